@@ -1,6 +1,6 @@
 //! Catalog data types and interfaces: tables, columns, indexes, functions, operators and casts.
-//! Descriptor storage, schema leases and schema locks belong to `sql`, and function bodies to
-//! `sql-functions`. The modules are listed in reading order.
+//! Descriptor storage, schema leases and schema locks belong to `sql-schema`, and function bodies
+//! to `sql-functions`. The modules are listed in reading order.
 
 pub mod function;
 
@@ -21,20 +21,17 @@ use descriptor::database::{Database, DatabaseId};
 use descriptor::policy::{AppliedPolicies, TableAccess};
 use descriptor::roles::Roles;
 use descriptor::view::ViewName;
-use descriptor::{TableDescriptor, TableId};
+use descriptor::{Descriptor, TableDescriptor, TableId};
 pub use preload::CatalogPreload;
 use statistics::{StatisticsStamp, TableStatistics};
 use system::PostgresVersion;
 
 /// A collation, with its descriptor if user-defined.
-pub type FoundCollation = (&'static NamedCollation, Option<Arc<TableDescriptor>>);
+pub type FoundCollation = (&'static NamedCollation, Option<Descriptor>);
 
 /// A statement's view of the catalog: a snapshot at the transaction's timestamp plus the
 /// transaction's own changes. The binder resolves all catalog objects through it.
 pub trait CatalogView: Send + Sync {
-    /// Returns a counter that grows with each change that can affect binding. Part of the plan
-    /// cache key.
-    fn version(&self) -> u64;
     /// Looks up a table, including system tables, in `schema` or along the search path.
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>>;
     /// Looks up a user-defined type in a schema or along the search path.
@@ -42,12 +39,12 @@ pub trait CatalogView: Send + Sync {
         &self,
         _schema: Option<&str>,
         _name: &str,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    ) -> SqlResult<Option<Descriptor>> {
         Ok(None)
     }
     /// Looks up user-defined functions in a schema or along the search path. Returns one descriptor
     /// per schema.
-    fn routines(&self, _schema: Option<&str>, _name: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    fn routines(&self, _schema: Option<&str>, _name: &str) -> SqlResult<Vec<Descriptor>> {
         Ok(Vec::new())
     }
     /// Returns whether [`Self::routines`] finds any. A plan stays cacheable if it finds none.
@@ -63,12 +60,12 @@ pub trait CatalogView: Send + Sync {
         &self,
         _schema: Option<&str>,
         _extension: Extension,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    ) -> SqlResult<Option<Descriptor>> {
         Ok(None)
     }
     /// Looks up an installed extension in any schema. Loads the whole catalog unless the search
     /// path has the extension.
-    fn installed(&self, _extension: Extension) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    fn installed(&self, _extension: Extension) -> SqlResult<Option<Descriptor>> {
         Ok(None)
     }
     /// Prefixes the SQL name of a built-in object with its extension's schema, if the search path
@@ -83,7 +80,7 @@ pub trait CatalogView: Send + Sync {
         Ok(name.to_owned())
     }
     /// Looks up a cast or a marker by its descriptor name. A plan stays cacheable if it is absent.
-    fn unscoped(&self, _name: &str) -> Option<Arc<TableDescriptor>> {
+    fn unscoped(&self, _name: &str) -> Option<Descriptor> {
         None
     }
     /// Looks up a user-defined text search object in a schema or along the search path. The type is
@@ -93,7 +90,7 @@ pub trait CatalogView: Send + Sync {
         _ty: SqlType,
         _schema: Option<&str>,
         _name: &str,
-    ) -> Option<Arc<TableDescriptor>> {
+    ) -> Option<Descriptor> {
         None
     }
     /// Looks up a user-defined collation in a schema or along the search path.
@@ -101,7 +98,7 @@ pub trait CatalogView: Send + Sync {
         &self,
         _schema: Option<&str>,
         _name: &str,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    ) -> SqlResult<Option<Descriptor>> {
         Ok(None)
     }
     /// Looks up a collation. Built-in collations take precedence and have no descriptor.
@@ -122,7 +119,7 @@ pub trait CatalogView: Send + Sync {
         for (schema, _) in
             self.schemas().into_iter().filter(|(schema, _)| !system::is_virtual_schema(schema))
         {
-            let made = self.tables(&schema)?.into_iter();
+            let made = self.descriptors(&schema)?.into_iter();
             all.extend(made.filter_map(|made| {
                 // The definition names the schema as it was called at CREATE COLLATION.
                 let def = CollationDef { schema: schema.clone(), ..made.collation()?.def.clone() };
@@ -136,7 +133,7 @@ pub trait CatalogView: Send + Sync {
         Ok(match self.collation(None, &def.name)? {
             Some((first, _)) if first.def.oid == def.oid => quoted_identifier(&def.name),
             _ if system::is_virtual_schema(&def.schema) => def.qualified(),
-            _ => match self.table_by_id(TableId(def.oid))? {
+            _ => match self.descriptor_by_id(TableId(def.oid))? {
                 Some(made) => {
                     CollationDef { schema: made.schema.clone(), ..def.clone() }.qualified()
                 }
@@ -144,8 +141,12 @@ pub trait CatalogView: Send + Sync {
             },
         })
     }
-    /// The table with this id.
-    fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>>;
+    /// Looks up an object of any kind, including a system table.
+    fn descriptor_by_id(&self, id: TableId) -> SqlResult<Option<Descriptor>>;
+    /// Looks up a table, view or sequence. Returns `None` for other objects.
+    fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        Ok(self.descriptor_by_id(id)?.and_then(Descriptor::into_relation))
+    }
     /// The table that a view or policy names. A system table has the columns of the version under
     /// which the definition was created.
     fn referenced_table(&self, name: &ViewName) -> SqlResult<Option<Arc<TableDescriptor>>> {
@@ -158,23 +159,23 @@ pub trait CatalogView: Send + Sync {
     fn postgres_version(&self) -> PostgresVersion {
         PostgresVersion::V15
     }
-    /// Every table of a schema, by name.
-    fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>>;
+    /// Every object of a schema, by name.
+    fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>>;
     /// The descriptor, of any kind, that has this name itself or has an index with this name.
-    fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        Ok(self.tables(schema)?.into_iter().find(|table| {
-            table.name == name || table.indexes.iter().any(|index| index.name == name)
+    fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Descriptor>> {
+        Ok(self.descriptors(schema)?.into_iter().find(|table| {
+            table.name == name || table.indexes().iter().any(|index| index.name == name)
         }))
     }
     /// The descriptor that has an index or constraint with this OID (see [`system::part_oids`]).
-    fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Descriptor>> {
         let mut all = Vec::new();
         for (schema, _) in self.schemas() {
-            all.extend(self.tables(&schema)?);
+            all.extend(self.descriptors(&schema)?);
         }
         Ok(all
             .into_iter()
-            .find(|table: &Arc<TableDescriptor>| system::part_oids(table).contains(&oid)))
+            .find(|table: &Descriptor| system::part_oids(table).contains(&oid)))
     }
     /// Returns a stored table's statistics if they are in memory. Never waits.
     fn statistics(&self, _table: &TableDescriptor) -> Option<Arc<TableStatistics>> {

@@ -1,7 +1,7 @@
 //! The catalog data that a statement needs at run time. It cannot be fetched during execution, so
 //! it is preloaded.
 
-use crate::descriptor::{DescriptorKind, TableDescriptor};
+use crate::descriptor::{RelationKind, TableDescriptor};
 use crate::function::{Function, Volatility};
 
 /// How much of the catalog to preload. Each level includes the previous ones.
@@ -48,8 +48,8 @@ impl CatalogPreload {
     /// Returns the level needed to scan a table.
     pub fn of_table(table: &TableDescriptor) -> CatalogPreload {
         match table.kind {
-            DescriptorKind::Virtual if table.name.contains("database") => CatalogPreload::Databases,
-            DescriptorKind::Virtual => CatalogPreload::Objects,
+            RelationKind::Virtual if table.name.contains("database") => CatalogPreload::Databases,
+            RelationKind::Virtual => CatalogPreload::Objects,
             _ => CatalogPreload::Nothing,
         }
     }

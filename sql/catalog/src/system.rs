@@ -13,7 +13,7 @@ use crate::descriptor::definition::FIRST_USER_OID;
 pub use crate::descriptor::table_of_row_type;
 use crate::descriptor::view::ViewName;
 use crate::descriptor::{
-    ColumnDescriptor, ColumnId, DescriptorKind, ROW_TYPE_BIT, TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Descriptor, Header, ROW_TYPE_BIT, RelationKind, TableDescriptor, TableId,
 };
 
 /// The system tables, by schema and name.
@@ -127,7 +127,7 @@ fn descriptor(oid: u32, schema: &str, name: &str, columns: &str) -> TableDescrip
             ColumnDescriptor::new(ColumnId(number), name, type_of(ty.trim_end_matches('!')));
         ColumnDescriptor { not_null: ty.ends_with('!'), ..column }
     });
-    TableDescriptor::new(TableId(oid), schema, name, DescriptorKind::Virtual)
+    TableDescriptor::new(TableId(oid), schema, name, RelationKind::Virtual)
         .with_columns(columns.collect())
 }
 
@@ -239,7 +239,7 @@ const MADE: u32 = 1 << 31;
 const DEFAULTS: usize = 512;
 
 /// The oid of the type of a table's rows.
-pub fn row_type(table: &TableDescriptor) -> u32 {
+pub fn row_type(table: &Header) -> u32 {
     ROW_TYPE_BIT | (table.id.0 << 1)
 }
 
@@ -273,15 +273,17 @@ pub const KEY_COMMENT: u16 = u16::MAX - 1;
 pub const LARGE_OBJECT_COMMENT: u16 = u16::MAX - 2;
 
 /// The oid of a check in `pg_constraint`, by its number.
-pub fn check_oid(table: &TableDescriptor, number: usize) -> u32 {
+pub fn check_oid(table: &Header, number: usize) -> u32 {
     MADE | (table.id.0 << 10) | (number as u32 & 0x3ff)
 }
 
 /// Returns the OIDs of a descriptor's indexes, foreign keys and domain checks.
-pub fn part_oids(table: &TableDescriptor) -> Vec<u32> {
-    let mut oids: Vec<u32> = table.indexes.iter().map(|index| index.oid).collect();
-    oids.extend(table.declared_foreign_keys().map(|key| key.oid));
-    if let Some(sql_values::types::UserType::Domain(domain)) = table.user_type() {
+pub fn part_oids(owner: &Descriptor) -> Vec<u32> {
+    let mut oids: Vec<u32> = owner.indexes().iter().map(|index| index.oid).collect();
+    if let Some(table) = owner.relation() {
+        oids.extend(table.declared_foreign_keys().map(|key| key.oid));
+    }
+    if let Some(sql_values::types::UserType::Domain(domain)) = owner.user_type() {
         oids.extend(domain.get().checks.iter().map(|check| check.oid));
     }
     oids
@@ -314,9 +316,9 @@ pub fn not_null_oid(owner: TableId, column: ColumnId) -> u32 {
 
 /// The name of a NOT NULL constraint. None is stored, so it is the default that PostgreSQL 18 would
 /// choose now. `column` is empty for a domain.
-pub fn not_null_name(owner: &TableDescriptor, column: &str) -> String {
+pub fn not_null_name(owner: &Descriptor, column: &str) -> String {
     let (mut name, mut number) = (generated_name(&owner.name, column, "not_null"), 0);
-    while owner.constraint_names().any(|taken| taken == name) {
+    while owner.relation().is_some_and(|table| table.constraint_names().any(|it| it == name)) {
         number += 1;
         name = generated_name(&owner.name, column, &format!("not_null{number}"));
     }

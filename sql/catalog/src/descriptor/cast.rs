@@ -4,7 +4,7 @@
 use sql_values::extension::Extension;
 
 use super::unscoped::NAME_SUFFIX;
-use super::{DescriptorKind, TableDescriptor, TableId, table_of_row_type};
+use super::{Descriptor, ObjectDefinition, TableId, table_of_row_type};
 use crate::function::{Callable, CastContext};
 
 /// The OID of `pg_cast`.
@@ -49,10 +49,10 @@ impl UserCast {
     }
 
     /// Returns whether `object` defines one of the two types.
-    pub fn converts(&self, object: &TableDescriptor) -> bool {
-        self.types.iter().any(|oid| match object.kind {
-            DescriptorKind::Type(ty) => [ty.oid(), ty.array_oid()].contains(oid),
-            DescriptorKind::Extension(extension) => Extension::of_oid(*oid) == Some(extension),
+    pub fn converts(&self, object: &Descriptor) -> bool {
+        self.types.iter().any(|oid| match object.definition() {
+            Some(ObjectDefinition::Type(ty)) => [ty.oid(), ty.array_oid()].contains(oid),
+            Some(ObjectDefinition::Extension(extension)) => Extension::of_oid(*oid) == Some(*extension),
             _ => table_of_row_type(*oid).is_some_and(|(id, _)| id == object.id.0),
         })
     }
@@ -63,11 +63,11 @@ pub fn descriptor_name([source, target]: [u32; 2]) -> String {
     format!("{source} {target}{NAME_SUFFIX}")
 }
 
-impl TableDescriptor {
+impl Descriptor {
     /// Returns the definition, if this is a cast.
     pub fn cast(&self) -> Option<&UserCast> {
-        match &self.kind {
-            DescriptorKind::Cast(cast) => Some(cast),
+        match self.definition()? {
+            ObjectDefinition::Cast(cast) => Some(cast),
             _ => None,
         }
     }

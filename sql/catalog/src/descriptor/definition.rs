@@ -16,7 +16,7 @@
 
 use std::borrow::Cow;
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, UserType};
 
@@ -24,7 +24,7 @@ use super::extension::{self, Provider};
 use super::family::KeySource;
 use super::policy::PolicyClause;
 use super::{
-    ColumnDescriptor, ColumnId, DescriptorKind, IndexDescriptor, TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Descriptor, IndexDescriptor, ObjectDefinition, TableDescriptor, TableId,
 };
 
 const ID_PREFIX: &str = "pg_oid_";
@@ -269,8 +269,64 @@ pub enum Site {
     Statistics(usize),
 }
 
+impl Descriptor {
+    /// Lists the object's definitions.
+    pub fn definitions(&self) -> Vec<(Site, &str)> {
+        if let Some(table) = self.relation() {
+            return table.definitions();
+        }
+        let mut all = Vec::new();
+        if let Some(UserType::Domain(domain)) = self.user_type() {
+            let domain = self.types.lend(domain);
+            all.push((Site::DomainDefault, domain.default.as_deref()));
+            for (at, check) in domain.checks.iter().enumerate() {
+                all.push((Site::DomainCheck(at), Some(&check.expr)));
+            }
+        }
+        for (at, routine) in self.routines().iter().enumerate() {
+            all.push((Site::Body(at), routine.is_bound.then_some(routine.text.as_str())));
+            for (nth, parameter) in routine.parameters.iter().enumerate() {
+                all.push((Site::Argument(at, nth), parameter.default.as_deref()));
+            }
+        }
+        if let Some((_, object)) = self.statistics_object() {
+            let texts = object.expressions.iter().enumerate();
+            all.extend(texts.map(|(at, text)| (Site::Statistics(at), Some(text.as_str()))));
+        }
+        all.into_iter().filter_map(|(site, text)| Some((site, text?))).collect()
+    }
+
+    /// Replaces a definition that [`Self::definitions`] listed.
+    pub fn set_definition(&mut self, site: Site, text: String) -> SqlResult<()> {
+        if let Some(table) = self.relation_mut() {
+            return table.set_definition(site, text);
+        }
+        match site {
+            Site::Argument(at, nth) => self.routines_mut()[at].parameters[nth].default = Some(text),
+            Site::Body(at) => self.routines_mut()[at].text = text,
+            Site::Statistics(at) => {
+                if let Some(ObjectDefinition::Statistics(object)) = self.definition_mut() {
+                    object.expressions[at] = text;
+                }
+            }
+            Site::DomainDefault | Site::DomainCheck(_) => {
+                let Some(UserType::Domain(domain)) = self.user_type() else { return Ok(()) };
+                let mut domain = domain.cloned();
+                match site {
+                    Site::DomainCheck(at) => domain.checks.to_mut()[at].expr = text.into(),
+                    _ => domain.default = Some(text.into()),
+                }
+                let ty = UserType::Domain(domain.kept()?);
+                *self = self.with_definition(ObjectDefinition::Type(ty));
+            }
+            _ => return Err(SqlError::internal("only a relation has such a definition")),
+        }
+        Ok(())
+    }
+}
+
 impl TableDescriptor {
-    /// Lists the descriptor's definitions.
+    /// Lists the relation's definitions.
     pub fn definitions(&self) -> Vec<(Site, &str)> {
         let mut all = vec![(Site::View, self.view().map(|view| view.query.as_str()))];
         for (at, column) in self.columns.iter().enumerate() {
@@ -288,27 +344,10 @@ impl TableDescriptor {
                 all.push((Site::PartitionKey(at), Some(text)));
             }
         }
-        if let Some(UserType::Domain(domain)) = self.user_type() {
-            let domain = self.types.lend(domain);
-            all.push((Site::DomainDefault, domain.default.as_deref()));
-            for (at, check) in domain.checks.iter().enumerate() {
-                all.push((Site::DomainCheck(at), Some(&check.expr)));
-            }
-        }
-        for (at, routine) in self.routines().iter().enumerate() {
-            all.push((Site::Body(at), routine.is_bound.then_some(routine.text.as_str())));
-            for (nth, parameter) in routine.parameters.iter().enumerate() {
-                all.push((Site::Argument(at, nth), parameter.default.as_deref()));
-            }
-        }
         for (at, policy) in self.row_security.policies.iter().enumerate() {
             for (clause, condition) in policy.clauses() {
                 all.push((Site::Policy(at, clause), Some(&condition.query)));
             }
-        }
-        if let Some((_, object)) = self.statistics_object() {
-            let texts = object.expressions.iter().enumerate();
-            all.extend(texts.map(|(at, text)| (Site::Statistics(at), Some(text.as_str()))));
         }
         all.into_iter().filter_map(|(site, text)| Some((site, text?))).collect()
     }
@@ -320,8 +359,6 @@ impl TableDescriptor {
             Site::Generated(at) => self.columns[at].generated = Some(text),
             Site::Check(at) => self.checks[at].expr = text,
             Site::Trigger(at) => self.triggers[at].condition = Some(text),
-            Site::Argument(at, nth) => self.routines_mut()[at].parameters[nth].default = Some(text),
-            Site::Body(at) => self.routines_mut()[at].text = text,
             Site::Policy(at, clause) => {
                 if let Some(condition) =
                     &mut self.row_security.policies[at].conditions[clause as usize]
@@ -334,24 +371,17 @@ impl TableDescriptor {
                     by.key[at].of = KeySource::Expression(text);
                 }
             }
-            Site::Statistics(at) => {
-                if let DescriptorKind::Statistics(object) = &mut self.kind {
-                    object.expressions[at] = text;
-                }
-            }
             Site::View => {
                 if let Some(view) = self.view_mut() {
                     view.query = text;
                 }
             }
-            Site::DomainDefault | Site::DomainCheck(_) => {
-                let Some(UserType::Domain(domain)) = self.user_type() else { return Ok(()) };
-                let mut domain = domain.cloned();
-                match site {
-                    Site::DomainCheck(at) => domain.checks.to_mut()[at].expr = text.into(),
-                    _ => domain.default = Some(text.into()),
-                }
-                self.kind = DescriptorKind::Type(UserType::Domain(domain.kept()?));
+            Site::Argument(..)
+            | Site::Body(_)
+            | Site::Statistics(_)
+            | Site::DomainDefault
+            | Site::DomainCheck(_) => {
+                return Err(SqlError::internal("a relation has no such definition"));
             }
         }
         Ok(())

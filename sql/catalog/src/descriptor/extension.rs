@@ -7,7 +7,7 @@ use sql_values::extension::Extension;
 use sql_values::types::{SqlType, TypeId, UserType};
 
 use super::routine::RoutineDescriptor;
-use super::{DescriptorKind, TableDescriptor};
+use super::{Descriptor, ObjectDefinition};
 
 pub(super) const PREFIX: &str = "pg_ext_";
 const CORE: &str = "core";
@@ -50,9 +50,9 @@ pub fn descriptor_name(extension: Extension) -> String {
 }
 
 /// Returns the extension that a descriptor installs.
-pub fn installed_by(descriptor: &TableDescriptor) -> Option<Extension> {
-    match descriptor.kind {
-        DescriptorKind::Extension(extension) => Some(extension),
+pub fn installed_by(descriptor: &Descriptor) -> Option<Extension> {
+    match descriptor.definition()? {
+        ObjectDefinition::Extension(extension) => Some(*extension),
         _ => None,
     }
 }
@@ -73,8 +73,8 @@ pub fn is_recent(ty: SqlType) -> bool {
 }
 
 /// Returns the types of a descriptor's columns and signatures, or the type that it defines.
-pub fn types_in(descriptor: &TableDescriptor) -> impl Iterator<Item = SqlType> + '_ {
-    let columns = descriptor.columns.iter().map(|column| column.ty);
+pub fn types_in(descriptor: &Descriptor) -> impl Iterator<Item = SqlType> + '_ {
+    let columns = descriptor.columns().iter().map(|column| column.ty);
     let signatures = descriptor.routines().iter().flat_map(RoutineDescriptor::types);
     columns.chain(signatures).chain(descriptor.user_type().map(UserType::ty))
 }

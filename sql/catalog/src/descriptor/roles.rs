@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::database::{Database, DatabaseId};
 use super::logins::Logins;
 use super::rights::{BOOTSTRAP_ROLE, EVERYBODY, Grant, Privileges, Rights, Securable};
-use super::{ColumnId, DescriptorKind, TableDescriptor, TableId};
+use super::{ColumnId, Descriptor, ObjectDefinition, TableDescriptor, TableId};
 
 /// The ID of the roles descriptor: the OID of `pg_authid`.
 pub const ROLES: TableId = TableId(1_260);
@@ -206,12 +206,12 @@ impl Roles {
     }
 
     /// Returns the initial, empty roles descriptor.
-    pub fn first() -> TableDescriptor {
-        TableDescriptor::new(
+    pub fn first() -> Descriptor {
+        Descriptor::object(
             ROLES,
             "pg_catalog",
             "pg_authid",
-            DescriptorKind::Roles(Box::default()),
+            ObjectDefinition::Roles(Box::default()),
         )
     }
 

@@ -4,11 +4,11 @@
 //!   invalidated when one is added.
 //! - G2. Callers see a routine as a [`Function`], like a built-in one.
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::interner::intern;
 use sql_values::types::SqlType;
 
-use super::TableDescriptor;
+use super::{Descriptor, ObjectDefinition};
 use crate::function::{
     Body, Callable, Function, ParamType, UserAggregate, UserFunction, Volatility,
 };
@@ -191,7 +191,7 @@ impl RoutineDescriptor {
     }
 
     /// Returns the interned `Function` for this routine. `group` is its descriptor.
-    pub fn function(&self, group: &TableDescriptor) -> SqlResult<&'static Function> {
+    pub fn function(&self, group: &Descriptor) -> SqlResult<&'static Function> {
         /// The heap size of a parameter's name and types.
         const PARAMETER_BYTES: usize = 160;
         // Interned values are never freed, so the key leaves out the body and the options.
@@ -263,7 +263,36 @@ impl RoutineDescriptor {
     }
 }
 
-impl TableDescriptor {
+impl Descriptor {
+    /// Returns whether this describes the functions and procedures that share a name.
+    pub fn is_routine_group(&self) -> bool {
+        matches!(self.definition(), Some(ObjectDefinition::Routines(_)))
+    }
+
+    /// Returns the overloads of a routine group, in OID order. Other kinds have none.
+    pub fn routines(&self) -> &[RoutineDescriptor] {
+        match self.definition() {
+            Some(ObjectDefinition::Routines(routines)) => routines,
+            _ => &[],
+        }
+    }
+
+    /// Like [`Self::routines`], but mutable.
+    pub fn routines_mut(&mut self) -> &mut [RoutineDescriptor] {
+        match self.definition_mut() {
+            Some(ObjectDefinition::Routines(routines)) => routines,
+            _ => &mut [],
+        }
+    }
+
+    /// Returns a routine group's list, for adding or removing overloads. Fails for other kinds.
+    pub fn overloads_mut(&mut self) -> SqlResult<&mut Vec<RoutineDescriptor>> {
+        match self.definition_mut() {
+            Some(ObjectDefinition::Routines(routines)) => Ok(routines),
+            _ => Err(SqlError::internal("descriptor is not a routine group")),
+        }
+    }
+
     /// Returns the function name of a routine group.
     pub fn routine_name(&self) -> &str {
         self.name.trim_end_matches('\0')
@@ -278,15 +307,15 @@ impl TableDescriptor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::descriptor::{DescriptorKind, TableId};
+    use crate::descriptor::TableId;
 
     #[test]
     fn replacing_a_body_interns_no_new_function() {
-        let group = TableDescriptor::new(
+        let group = Descriptor::object(
             TableId(20_000),
             "public",
             "f\0",
-            DescriptorKind::Routines(Vec::new()),
+            ObjectDefinition::Routines(Vec::new()),
         );
         let function = |text: &str, strict| {
             let routine = RoutineDescriptor {

@@ -1,7 +1,7 @@
 //! Extended statistics objects. They tell ANALYZE which groups of columns to describe
 //! ([`crate::statistics::ColumnGroup`]).
 
-use super::{DescriptorKind, TableDescriptor, TableId};
+use super::{Descriptor, ObjectDefinition, TableId};
 
 /// The OID of `pg_statistic_ext`.
 pub const PG_STATISTIC_EXT: u32 = 3_381;
@@ -31,11 +31,11 @@ pub fn descriptor_name(name: &str) -> String {
     format!("{name}{NAME_SUFFIX}")
 }
 
-impl TableDescriptor {
+impl Descriptor {
     /// Returns the name and definition, if this is a statistics object.
     pub fn statistics_object(&self) -> Option<(&str, &StatisticsObject)> {
-        match &self.kind {
-            DescriptorKind::Statistics(object) => {
+        match self.definition()? {
+            ObjectDefinition::Statistics(object) => {
                 Some((self.name.strip_suffix(NAME_SUFFIX)?, object))
             }
             _ => None,

@@ -7,7 +7,7 @@ use sql_values::extension::Extension;
 use sql_values::types::SqlType;
 
 use super::definition::map_oid_constants;
-use super::{DescriptorKind, TableDescriptor};
+use super::{Descriptor, ObjectDefinition};
 
 /// The OID of `pg_ts_config`.
 pub const PG_TS_CONFIG: u32 = 3_602;
@@ -74,9 +74,9 @@ impl SearchObject {
     }
 
     /// Returns whether `object` is one of its dictionaries, or the extension that provides a part.
-    pub fn uses(&self, object: &TableDescriptor) -> bool {
-        self.parts().into_iter().any(|oid| match object.kind {
-            DescriptorKind::Extension(extension) => Extension::of_oid(oid) == Some(extension),
+    pub fn uses(&self, object: &Descriptor) -> bool {
+        self.parts().into_iter().any(|oid| match object.definition() {
+            Some(ObjectDefinition::Extension(extension)) => Extension::of_oid(oid) == Some(*extension),
             _ => oid == object.id.0,
         })
     }
@@ -98,11 +98,11 @@ pub fn search_objects_in(text: &str) -> Vec<u32> {
     found
 }
 
-impl TableDescriptor {
+impl Descriptor {
     /// Returns the name and definition, if this is a text search configuration or dictionary.
     pub fn search_object(&self) -> Option<(&str, &SearchObject)> {
-        match &self.kind {
-            DescriptorKind::TextSearch(object) => Some((self.name.rsplit_once('\0')?.0, object)),
+        match self.definition()? {
+            ObjectDefinition::TextSearch(object) => Some((self.name.rsplit_once('\0')?.0, object)),
             _ => None,
         }
     }

@@ -1,0 +1,147 @@
+//! Indexes, and the key constraints that they enforce.
+
+use super::method::{ExclusionOperator, IndexMethod};
+use super::{ColumnId, IndexId};
+
+/// An index on a table.
+#[derive(Clone, Debug, PartialEq)]
+pub struct IndexDescriptor {
+    /// The index ID.
+    pub id: IndexId,
+    /// Its oid in `pg_class`.
+    pub oid: u32,
+    /// The index name, shared with its primary key or unique constraint.
+    pub name: String,
+    /// No two rows with equal, non-NULL keys.
+    pub unique: bool,
+    /// Was declared as a constraint (PRIMARY KEY, UNIQUE, EXCLUDE), not by CREATE INDEX.
+    pub constraint: bool,
+    /// Is the declared primary key.
+    pub primary: bool,
+    /// When the constraint is checked. A deferrable index is not `unique`: it stores non-unique
+    /// entries, and the check counts them.
+    pub deferral: Deferral,
+    /// Key columns and directions (true is descending). Primary keys are ascending. An expression
+    /// is represented by a hidden generated column.
+    pub key: Vec<(ColumnId, bool)>,
+    /// Key positions declared ASC NULLS FIRST or DESC NULLS LAST. Entries are still stored in the
+    /// default order, so a query that needs the declared order of a nullable column must sort.
+    pub other_nulls: Vec<usize>,
+    /// True for a partial index. Its last key column is hidden, and is true where the predicate
+    /// holds and NULL elsewhere. In an ordered index, excluded rows have entries that never conflict.
+    pub partial: bool,
+    /// True for a partial index with two buckets: one for the rows that satisfy its predicate, and
+    /// one for all others. Such an index is not hash-sharded.
+    pub predicate_buckets: bool,
+    /// INCLUDE columns. Recorded only; entries do not store them.
+    pub include: Vec<ColumnId>,
+    /// NULLS NOT DISTINCT: the uniqueness check treats NULLs as equal.
+    pub nulls_equal: bool,
+    /// The bucket count of a hash-sharded index, or zero. A hash of the key columns selects the
+    /// bucket.
+    pub buckets: u8,
+    /// On a partition, the OID of the parent index.
+    pub parent: Option<u32>,
+    /// The declared access method.
+    pub method: IndexMethod,
+    /// The operator for each declared key column of an exclusion constraint. Otherwise empty.
+    pub exclusion: Vec<ExclusionOperator>,
+    /// The operator classes that are not the default, with their positions in the key.
+    pub classes: Vec<(usize, String)>,
+    /// Storage parameters.
+    pub options: Vec<(String, String)>,
+}
+
+/// Whether a constraint check can be deferred.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Deferral {
+    /// NOT DEFERRABLE.
+    #[default]
+    Never,
+    /// DEFERRABLE: checked at statement end, or at commit if the transaction defers it.
+    Allowed,
+    /// INITIALLY DEFERRED: checked at commit, unless the transaction sets it to IMMEDIATE.
+    Initially,
+}
+
+impl IndexDescriptor {
+    /// Creates a plain, non-unique index.
+    pub fn new(id: IndexId, oid: u32, name: impl Into<String>, key: Vec<(ColumnId, bool)>) -> Self {
+        IndexDescriptor {
+            id,
+            oid,
+            name: name.into(),
+            unique: false,
+            constraint: false,
+            primary: false,
+            deferral: Deferral::Never,
+            key,
+            other_nulls: Vec::new(),
+            partial: false,
+            predicate_buckets: false,
+            include: Vec::new(),
+            nulls_equal: false,
+            buckets: 0,
+            parent: None,
+            method: IndexMethod::Btree,
+            exclusion: Vec::new(),
+            classes: Vec::new(),
+            options: Vec::new(),
+        }
+    }
+
+    /// Returns whether this key position is declared to sort NULLs first.
+    pub fn has_nulls_first(&self, at: usize) -> bool {
+        self.key
+            .get(at)
+            .is_some_and(|(_, descending)| *descending != self.other_nulls.contains(&at))
+    }
+
+    /// Returns the operator class at a position of the key, unless it is the default.
+    pub fn class(&self, at: usize) -> Option<&str> {
+        self.class_clause(at)?.split(' ').next()
+    }
+
+    /// Like [`Self::class`], followed by any parameters: `gist_trgm_ops (siglen='32')`.
+    pub fn class_clause(&self, at: usize) -> Option<&str> {
+        self.classes.iter().find(|(position, _)| *position == at).map(|(_, name)| name.as_str())
+    }
+
+    /// The number of hash or predicate buckets, or zero if keys have no bucket byte.
+    pub fn bucket_count(&self) -> u8 {
+        if self.predicate_buckets { 2 } else { self.buckets }
+    }
+
+    /// The key columns that were declared.
+    pub fn declared(&self) -> &[(ColumnId, bool)] {
+        &self.key[..self.key.len() - usize::from(self.partial && !self.key.is_empty())]
+    }
+
+    /// Returns whether a NULL at this key position exempts the row from uniqueness.
+    pub fn sets_apart(&self, at: usize) -> bool {
+        // The last column of a partial index is NULL where the predicate does not hold.
+        !self.nulls_equal || self.partial && at + 1 == self.key.len()
+    }
+
+    /// Returns whether the index enforces uniqueness, immediately or deferred.
+    pub fn demands_unique(&self) -> bool {
+        self.unique || self.deferral != Deferral::Never && !self.is_exclusion()
+    }
+
+    /// True if it enforces an exclusion constraint.
+    pub fn is_exclusion(&self) -> bool {
+        !self.exclusion.is_empty()
+    }
+
+    /// True if it has one entry for each row, in the order of its key.
+    pub fn is_ordered(&self) -> bool {
+        matches!(self.method, IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin)
+            && !self.is_exclusion()
+    }
+
+    /// True if it is a constraint that is checked after its entries have been written.
+    pub fn is_checked_late(&self) -> bool {
+        self.deferral != Deferral::Never || self.constraint && self.is_exclusion()
+    }
+}
+
