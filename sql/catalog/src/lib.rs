@@ -35,11 +35,7 @@ pub trait CatalogView: Send + Sync {
     /// Looks up a table, including system tables, in `schema` or along the search path.
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>>;
     /// Looks up a user-defined type in a schema or along the search path.
-    fn type_descriptor(
-        &self,
-        _schema: Option<&str>,
-        _name: &str,
-    ) -> SqlResult<Option<Descriptor>> {
+    fn type_descriptor(&self, _schema: Option<&str>, _name: &str) -> SqlResult<Option<Descriptor>> {
         Ok(None)
     }
     /// Looks up user-defined functions in a schema or along the search path. Returns one descriptor
@@ -173,9 +169,7 @@ pub trait CatalogView: Send + Sync {
         for (schema, _) in self.schemas() {
             all.extend(self.descriptors(&schema)?);
         }
-        Ok(all
-            .into_iter()
-            .find(|table: &Descriptor| system::part_oids(table).contains(&oid)))
+        Ok(all.into_iter().find(|table: &Descriptor| system::part_oids(table).contains(&oid)))
     }
     /// Returns a stored table's statistics if they are in memory. Never waits.
     fn statistics(&self, _table: &TableDescriptor) -> Option<Arc<TableStatistics>> {

@@ -13,7 +13,8 @@ use crate::descriptor::definition::FIRST_USER_OID;
 pub use crate::descriptor::table_of_row_type;
 use crate::descriptor::view::ViewName;
 use crate::descriptor::{
-    ColumnDescriptor, ColumnId, Descriptor, Header, ROW_TYPE_BIT, RelationKind, TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Descriptor, Header, ROW_TYPE_BIT, RelationKind, TableDescriptor,
+    TableId,
 };
 
 /// The system tables, by schema and name.

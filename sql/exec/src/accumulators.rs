@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use arrow_array::{Array, ArrayRef};
 use sql_catalog::function::{Accumulator, Body, EvalContext, Function};
+use sql_rows::decimal::Decimal;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, Numeric, SqlType, add_deviation};
 
 use crate::batch::Batch;
 use crate::batch::column::{self, Decimals};
-use crate::decimal::Decimal;
 
 /// Approximate size of an empty [`Accumulator`].
 const ACCUMULATOR_BYTES: usize = 128;

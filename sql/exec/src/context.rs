@@ -11,6 +11,7 @@ use sql_catalog::function::{
     UserFunctionCall,
 };
 use sql_plan::Node;
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::stack::GrowStack;
@@ -26,7 +27,6 @@ use crate::materialized::Materialized;
 use crate::pending::{BufferedWrites, Pending};
 use crate::profile::{Measurement, Profile};
 use crate::result_cache::SubqueryResult;
-use crate::row::Row;
 use crate::spill::Spool;
 
 /// Projection and filter hints for a virtual table. The table may ignore them, because the scan

@@ -7,13 +7,13 @@
 //!   code.
 
 use sql_plan::{Effects, Node, node};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 
 use crate::context::{ExecContext, Run};
 use crate::lookup_cache::LookupCache;
 use crate::read;
 use crate::read::point_row;
-use crate::row::Row;
 use crate::write::{WriteResult, input_of};
 
 /// Maximum chain length. Longer chains are rare and run in batches.

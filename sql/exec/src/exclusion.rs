@@ -16,15 +16,15 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::method::ExclusionOperator;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_rows::OrSql;
+use sql_rows::row::{self, Row};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Bound, Datum, Range as RangeValue, TextFormat};
 use txn::db::{Isolation, Txn};
 
-use crate::errors::OrSql;
 use crate::pending::Pending;
-use crate::row::{self, Row};
 use crate::search::ExclusionPlace;
 use crate::search::interval::{Interval, bounds};
 use crate::search::key::{RowKey, TermSpace, suffix};

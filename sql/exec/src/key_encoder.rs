@@ -13,13 +13,13 @@ use arrow_array::{Array, ArrayRef};
 use arrow_row::{RowConverter, Rows, SortField};
 use arrow_schema::{DataType, SortOptions};
 use sql_catalog::function::EvalContext;
+use sql_rows::row::encode_key_datum;
 use sql_values::error::SqlResult;
 use sql_values::types::pattern::comparable;
 use sql_values::types::{Datum, Form, Numeric, SqlType, TypeId};
 
 use crate::batch::arrow_bug;
 use crate::batch::column::{self, Decimals, Layout};
-use crate::row::encode_key_datum;
 
 /// Encodes lists of columns as keys.
 pub(crate) struct KeyEncoder {

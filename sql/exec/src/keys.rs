@@ -4,12 +4,11 @@ use std::cmp::Ordering;
 use std::hash::Hasher;
 
 use hashbrown::HashTable;
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::memory::{Reservation, row_bytes};
 use sql_values::types::{Datum, SqlType};
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
-
-use crate::row::Row;
 
 /// A set of keys, numbered from zero in insertion order. Equality follows each type's ordering, and
 /// NULL equals NULL.

@@ -16,13 +16,11 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::{Grant, Privileges, Rights};
 use sql_catalog::system::{LARGE_OBJECT_HEADERS, LARGE_OBJECT_PAGES};
+use sql_rows::OrSql;
+use sql_rows::row::{self, VALUE_VERSION};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use txn::db::Txn;
-
-use crate::errors::OrSql;
-use crate::row::{self, VALUE_VERSION};
-use crate::store;
 
 /// The size of a chunk. Clients write in multiples of it, so their writes read no chunk.
 pub(crate) const CHUNK_BYTES: u64 = 8 << 10;
@@ -77,7 +75,7 @@ pub(crate) async fn next_page(
     }
     let page = txn.scan(rest.start.clone(), rest.end.clone(), PAGE_CHUNKS).await.or_sql()?;
     rest.start = match page.last() {
-        Some(last) if page.len() == PAGE_CHUNKS => store::after(&last.key),
+        Some(last) if page.len() == PAGE_CHUNKS => row::after(&last.key),
         _ => rest.end.clone(),
     };
     Ok(page)

@@ -27,10 +27,6 @@
 
 pub mod sink;
 
-mod decimal;
-mod errors;
-pub mod row;
-
 pub mod search;
 pub mod store;
 
@@ -77,6 +73,7 @@ mod point_read;
 mod tests;
 
 use sql_plan::{Node, Plan};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::stack::GrowStack;
@@ -90,12 +87,10 @@ pub use context::{
     Routines, ScanHints, Sequences, VirtualTables,
 };
 use context::{Run, Shared};
-pub use errors::{OrSql, from_txn};
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use point_read::PointRead;
 pub use pushdown::scan_processor;
-pub use row::Row;
 pub use write::unique_violation;
 
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column

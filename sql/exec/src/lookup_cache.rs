@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_plan::Expr;
+use sql_rows::Row;
 use sql_values::memory::Reservation;
 use sql_values::types::{Form, SqlType};
 
 use crate::keys::KeyTable;
-use crate::row::Row;
 
 /// Linear searches that run before a table is built.
 pub(crate) const FEW_SEARCHES: usize = 4;

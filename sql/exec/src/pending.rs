@@ -5,13 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::QualifiedTableId;
+use sql_rows::{OrSql, from_txn, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Savepoint, Txn, TxnError};
-
-use crate::errors::{OrSql, from_txn};
-use crate::row;
 
 /// Approximate overhead per entry, excluding its key and value.
 const ENTRY_BYTES: usize = 96;

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::{Expr, Node, node};
+use sql_rows::{OrSql, Row, of_table, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::types::Datum;
@@ -11,8 +12,6 @@ use txn::db::Txn;
 
 use crate::access::AccessKey;
 use crate::authorized::Authorized;
-use crate::errors::{OrSql, of_table};
-use crate::row::Row;
 use crate::spans::simple_point_key;
 use crate::store;
 
@@ -66,11 +65,11 @@ impl<'p> PointRead<'p> {
         let entry_key = (!table.holds_rows(index)).then(|| key.clone());
         let Some(mut stored) = txn.get(key).await.or_sql().map_err(named)? else { return Ok(None) };
         if let Some(entry_key) = entry_key {
-            let key = store::row_key(table, index, &entry_key, &stored)?;
+            let key = row::primary_key_of_entry(table, index, &entry_key, &stored)?;
             let found = txn.get(key).await.or_sql().map_err(named)?;
             stored = found.ok_or_else(|| store::missing_row(table, index))?;
         }
-        let row = store::decode_columns(table, columns, &stored)?;
+        let row = row::decode_wanted(table, columns, &stored)?;
         let Some(exprs) = projection else { return Ok(Some(row)) };
         let value = |expr: &Expr| match expr {
             Expr::Slot(slot, _) if *slot < row.len() => Ok(row[*slot].clone()),

@@ -11,6 +11,8 @@ mod searches;
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{RowLock, WaitPolicy, node};
+use sql_rows::row::{self, Projection, Row};
+use sql_rows::{OrSql, of_table};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 use txn::db::Isolation;
@@ -23,8 +25,6 @@ pub(crate) use self::matching::{Candidates, Matcher};
 pub(crate) use self::searches::run_search;
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
-use crate::errors::{OrSql, of_table};
-use crate::row::{self, Projection, Row};
 pub(crate) use crate::spans::{Keys, inputs, keys};
 use crate::store;
 
@@ -137,7 +137,7 @@ pub(crate) fn row_keys(
     index: &IndexDescriptor,
     entries: &Rows,
 ) -> SqlResult<Vec<Bytes>> {
-    entries.iter().map(|(key, value)| store::row_key(table, index, key, value)).collect()
+    entries.iter().map(|(key, value)| row::primary_key_of_entry(table, index, key, value)).collect()
 }
 
 /// Fetches the rows for entries of any index.
@@ -187,8 +187,7 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
         let matched = matched.map_err(named)?;
         run.ctx.changes.count_reads(node, 1, matched.page.len());
         let rows = matched.rows;
-        let row =
-            rows.iter().next().map(|(_, stored)| store::decode_columns(table, columns, stored));
+        let row = rows.iter().next().map(|(_, stored)| row::decode_wanted(table, columns, stored));
         return row.transpose();
     }
     let entry = point(key, how.of_entries(table, index), run).await.map_err(named)?;
@@ -197,12 +196,12 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
         return Ok(None);
     };
     let row = if table.holds_rows(index) {
-        Some(store::decode_columns(table, columns, &entry.1))
+        Some(row::decode_wanted(table, columns, &entry.1))
     } else {
         let entries = [entry].into_iter().collect();
         let rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
         // `rows` is empty if SKIP LOCKED skipped the row.
-        rows.iter().next().map(|(_, stored)| store::decode_columns(table, columns, stored))
+        rows.iter().next().map(|(_, stored)| row::decode_wanted(table, columns, stored))
     };
     let row = row.transpose()?;
     if let (Some(row), Some(filter)) = (&row, &node.filter)

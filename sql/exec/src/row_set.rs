@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use sql_catalog::function::EvalContext;
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 
-use crate::row::Row;
 use crate::spill::KeySet;
 
 /// For each column, whether it is NULL.

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use sql_catalog::descriptor::family::KeyRestriction;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, IndexSpan, KeyRange, KeyValues, node};
+use sql_rows::row;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, SqlType};
 
 use crate::context::Run;
-use crate::row;
 
 /// A part of an index, as keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,15 +1,12 @@
-//! Maps rows to index entries. Wraps [`crate::row`] so that operators treat primary and secondary
+//! Maps rows to index entries. Wraps [`row`] so that operators treat primary and secondary
 //! indexes alike.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
+use sql_rows::row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-
-use crate::row;
-use crate::row::Row;
-pub(crate) use row::{missing, point_key};
 
 /// Converts a plan's row lock to the transaction layer's type.
 pub(crate) fn txn_lock(lock: RowLock) -> txn::db::RowLock {
@@ -90,38 +87,6 @@ pub(crate) fn exclusive_key(
         return Ok(None);
     }
     entry_key(table, index, row).map(Some)
-}
-
-/// Decodes the value of a primary index entry.
-pub(crate) fn decode_row(table: &TableDescriptor, value: &[u8]) -> SqlResult<Row> {
-    row::decode_row(table, value)
-}
-
-/// Decodes the given columns, in that order.
-pub(crate) fn decode_columns(
-    table: &TableDescriptor,
-    columns: &[ColumnId],
-    value: &[u8],
-) -> SqlResult<Row> {
-    row::decode_wanted(table, columns, value)
-}
-
-/// Returns the primary key that a secondary index entry points to.
-pub(crate) fn row_key(
-    table: &TableDescriptor,
-    index: &IndexDescriptor,
-    key: &[u8],
-    value: &[u8],
-) -> SqlResult<Bytes> {
-    row::primary_key_of_entry(table, index, key, value)
-}
-
-/// Returns the immediate successor of `key`.
-pub fn after(key: &[u8]) -> Bytes {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    next.into()
 }
 
 /// The error for an entry whose row is not there.

@@ -24,7 +24,8 @@ use super::extension::{self, Provider};
 use super::family::KeySource;
 use super::policy::PolicyClause;
 use super::{
-    ColumnDescriptor, ColumnId, Descriptor, IndexDescriptor, ObjectDefinition, TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Descriptor, IndexDescriptor, ObjectDefinition, TableDescriptor,
+    TableId,
 };
 
 const ID_PREFIX: &str = "pg_oid_";

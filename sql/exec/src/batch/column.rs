@@ -26,12 +26,12 @@ use arrow_array::{Array, ArrayRef, BinaryArray, Int64Array, new_null_array};
 use arrow_buffer::ScalarBuffer;
 use arrow_schema::DataType;
 use bytes::Bytes;
+use sql_rows::decimal::{Decimal, PRECISION};
+use sql_rows::row::{Encoded, decode_datum, decode_passing, encode_passing};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::arrow_bug;
-use crate::decimal::{Decimal, PRECISION};
-use crate::row::{Encoded, decode_datum, decode_passing, encode_passing};
 
 /// The physical representation of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

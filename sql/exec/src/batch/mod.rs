@@ -20,11 +20,11 @@ use std::sync::Arc;
 
 use arrow_array::{Array, ArrayRef, BooleanArray};
 use arrow_buffer::BooleanBuffer;
+use sql_rows::row::{Projection, Row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation, heap_bytes};
 use sql_values::types::{Datum, SqlType};
 
-use crate::row::{Projection, Row};
 use column::ColumnBuilder;
 pub(crate) use gather::{NONE, RowBuffer};
 
@@ -241,8 +241,8 @@ impl BatchBuilder {
         columns: &Projection<'_>,
         missing: &[Datum],
     ) -> SqlResult<()> {
-        if columns.len() != self.columns.len() {
-            let (given, wanted) = (columns.len(), self.columns.len());
+        if columns.width() != self.columns.len() {
+            let (given, wanted) = (columns.width(), self.columns.len());
             return Err(SqlError::internal(format!("{given} columns for {wanted} slots")));
         }
         self.len += 1;

@@ -4,6 +4,8 @@
 //! arrives. Other input makes a single pass at the end, unless it outgrows the temporary files.
 
 use bytes::Bytes;
+use sql_rows::pages::snapshot;
+use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
@@ -11,9 +13,7 @@ use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Db, TxnError};
 use txn::ingest::{Checksum, IngestError, IngestOptions, Ingested, Ingester};
 
-use super::pages::snapshot;
 use super::sorter::{EntrySorter, Record};
-use crate::errors::{OrSql, from_txn};
 
 /// Maximum runs in one merge.
 const MAX_RUNS: usize = 256;

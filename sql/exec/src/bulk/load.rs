@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::memory::row_bytes;
 use txn::db::Txn;
 
 use super::writer::BulkWriter;
-use crate::row::Row;
 
 /// Provides the staged indexes for a load.
 pub trait Stager: Send + Sync {

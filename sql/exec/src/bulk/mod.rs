@@ -9,11 +9,9 @@
 
 mod index_writer;
 mod load;
-mod pages;
 mod sorter;
 mod writer;
 
 pub(crate) use load::Phase;
 pub use load::{Load, Stager};
-pub use pages::{Pages, snapshot};
 pub use writer::{BulkWriter, Duplicate, Written, entries, row_of_entry};

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
+use sql_rows::OrSql;
+use sql_rows::pages::{Pages, snapshot};
+use sql_rows::row::{self, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
@@ -13,9 +16,6 @@ use txn::db::{Db, Txn};
 use txn::ingest::Checksum;
 
 use super::index_writer::IndexWriter;
-use super::pages::{Pages, snapshot};
-use crate::errors::OrSql;
-use crate::row::{self, Row};
 use crate::store::{self, Entry};
 
 /// Returns a row's entries in an index. Bulk work accepts any number, with distinct keys.
@@ -43,7 +43,7 @@ pub async fn row_of_entry(
     if table.holds_rows(index) {
         return row::decode_row(table, value);
     }
-    let found = txn.get(store::row_key(table, index, key, value)?).await.or_sql()?;
+    let found = txn.get(row::primary_key_of_entry(table, index, key, value)?).await.or_sql()?;
     row::decode_row(table, &found.ok_or_else(|| store::missing_row(table, index))?)
 }
 

@@ -25,6 +25,7 @@ use std::sync::Arc;
 
 use sql_catalog::function::{Body, ExecutorRequest, Volatility};
 use sql_plan::{Expr, SubqueryKind};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, Record};
@@ -32,7 +33,6 @@ use sql_values::types::{Datum, Record};
 use crate::context::ExecContext;
 use crate::lookup_cache::{LookupCache, ValueSet};
 use crate::result_cache::{ResultCache, SubqueryResult};
-use crate::row::Row;
 pub(crate) use call::output;
 
 /// The reason that evaluation stopped without a value.

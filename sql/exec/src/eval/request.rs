@@ -12,12 +12,12 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{IndexId, TableId};
 use sql_catalog::function::{ExecutorRequest, Function, RequestFn, SizeTarget, UserFunctionCall};
 use sql_plan::Expr;
+use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
 use super::{Evaluator, Stop, Value};
 use crate::context::Run;
-use crate::{OrSql, row};
 
 /// Returns the address that identifies a call.
 pub(super) fn address(call: &Expr) -> usize {

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_plan::{Expr, Node, SubqueryKind};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{datum_bytes, row_bytes};
 use sql_values::types::{Array, Datum, SqlType};
@@ -18,7 +19,6 @@ use super::{Evaluator, Stop, Value, request};
 use crate::context::{ExecContext, Run};
 use crate::lookup_cache::hash_alike;
 use crate::result_cache::{ResultCache, SubqueryResult, address, identity};
-use crate::row::Row;
 use crate::row_set::RowSet;
 use crate::spill::pace;
 

@@ -1,6 +1,7 @@
 //! Apply: runs an inner plan for each input row.
 
 use sql_plan::{JoinKind, Node, node};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
@@ -9,7 +10,6 @@ use super::{Op, prefetch};
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::direct;
-use crate::row::Row;
 
 /// The outer rows of the first batch. The number doubles, so that a LIMIT above wastes little work.
 const FIRST_ROWS: usize = 8;

@@ -11,13 +11,13 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_plan::{Expr, Node, node};
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::Input;
 use crate::bulk::entries;
 use crate::context::Run;
-use crate::errors::OrSql;
 use crate::store;
 
 /// Deletions that are sent together.

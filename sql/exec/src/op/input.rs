@@ -1,12 +1,12 @@
 //! Reading an input row by row.
 
 use sql_plan::{Expr, Node};
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 
 use super::Op;
 use crate::batch::Batch;
 use crate::context::Run;
-use crate::row::Row;
 use crate::spill::Threshold;
 
 /// An input and the batch of it that is being read.

@@ -7,12 +7,12 @@ use sql_catalog::descriptor::rights::AclDisplay;
 use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::system::{LARGE_OBJECT_HEADERS, LARGE_OBJECT_PAGES};
 use sql_plan::node::VirtualScan;
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use crate::context::Run;
 use crate::large_object::{self, CHUNK_BYTES, Header, ROW_BYTES, last_number, payload};
-use crate::row::Row;
 
 /// Returns the keys that a scan reads, or `None` if it is of another table.
 pub(super) async fn span(node: &VirtualScan, run: &mut Run<'_>) -> Option<Range<Bytes>> {

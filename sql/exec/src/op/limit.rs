@@ -1,6 +1,7 @@
 //! LIMIT and OFFSET.
 
 use sql_plan::{Expr, Node, SortKey, node};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -8,7 +9,6 @@ use super::Op;
 use crate::batch::Batch;
 use crate::context::Run;
 use crate::keys::compare;
-use crate::row::Row;
 
 /// Tracks how many rows remain to be skipped and returned.
 pub(crate) struct Limit {

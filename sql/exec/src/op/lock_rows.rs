@@ -11,6 +11,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use sql_plan::node;
+use sql_rows::{Row, of_table, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use txn::rows::Rows;
@@ -19,10 +20,7 @@ use super::Op;
 use super::limit::bound;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
-use crate::errors::of_table;
 use crate::read::{self, ReadMode};
-use crate::row::Row;
-use crate::store;
 
 /// Maximum number of passes over the input.
 const LOOKS: u32 = 16;
@@ -49,7 +47,7 @@ pub(crate) struct LockRows {
 
 impl LockRows {
     pub(super) fn open(node: &node::LockRows) -> Self {
-        let missing = node.columns.iter().map(|column| store::missing(&node.table, *column));
+        let missing = node.columns.iter().map(|column| row::missing(&node.table, *column));
         LockRows {
             input: Op::open(&node.input),
             looks: 1,
@@ -127,7 +125,7 @@ impl LockRows {
         self.seen += batch.len() as u64;
         for at in 0..batch.len() {
             let values = run.eval_all(&node.key, &batch.row(at)?).await?;
-            let key = store::point_key(&node.table, index, &values)?;
+            let key = row::point_key(&node.table, index, &values)?;
             if self.known.contains(&key) {
                 continue;
             }

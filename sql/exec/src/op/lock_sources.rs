@@ -4,6 +4,7 @@
 //! fails the refresh, and the statement restarts with the locks that it has.
 
 use sql_plan::node::{self, LockSource};
+use sql_rows::{OrSql, Row, of_table, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::Timestamp;
@@ -12,8 +13,6 @@ use super::Op;
 use super::limit::bound;
 use crate::batch::Batch;
 use crate::context::Run;
-use crate::errors::{OrSql, of_table};
-use crate::row::Row;
 use crate::{read, store};
 
 /// Maximum number of reruns of the input when other transactions lock all of its first rows.
@@ -117,7 +116,7 @@ async fn lock(
         let key = run.eval_all(&source.key, row).await?;
         if !key.iter().any(Datum::is_null) {
             places.push(at);
-            keys.push(store::point_key(table, index, &key)?);
+            keys.push(row::point_key(table, index, &key)?);
         }
     }
     let locked = run.txn.get_many_locked(&keys, store::txn_lock(source.lock)).await;
@@ -127,7 +126,7 @@ async fn lock(
         keep[at] = stored.is_some();
         // A row can differ from what the input saw only if the read timestamp has advanced.
         let Some(stored) = stored.filter(|_| run.txn.read_ts() != began) else { continue };
-        let current = store::decode_columns(table, &columns, &stored)?;
+        let current = row::decode_wanted(table, &columns, &stored)?;
         for ((_, seen), current) in source.unchanged.iter().zip(current) {
             let is_same = run.eval(seen, &rows[at]).await? == current;
             keep[at] &= is_same;

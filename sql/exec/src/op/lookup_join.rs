@@ -5,6 +5,7 @@
 //! matches.
 
 use sql_plan::{Expr, JoinKind, node};
+use sql_rows::of_table;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::rows::Rows;
@@ -13,7 +14,6 @@ use super::Op;
 use super::join_output::{JoinOutput, holds_for};
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
-use crate::errors::of_table;
 use crate::read::{self, EntryDecoder, FIRST_LOOKUPS, LookupQueue, ReadMode};
 
 /// The entries that a semi or anti join first tries for each row, if a condition may reject them.

@@ -8,13 +8,13 @@
 
 use bytes::BytesMut;
 use sql_plan::node;
+use sql_rows::row::encode_passing;
 use sql_values::error::SqlResult;
 
 use super::Op;
 use crate::batch::Batch;
 use crate::context::Run;
 use crate::materialized::Key;
-use crate::row::encode_passing;
 
 /// A Materialize that is being run.
 #[derive(Default)]

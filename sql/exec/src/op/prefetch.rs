@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sql_plan::{Expr, Node, node};
+use sql_rows::{OrSql, of_table};
 use sql_values::error::SqlResult;
 use txn::rows::{Rows, RowsBuilder};
 
 use crate::batch::{Batch, FULL_BYTES};
 use crate::context::{Prefetched, Run};
-use crate::errors::{OrSql, of_table};
 use crate::read::{self, EntryDecoder, FIRST_LOOKUPS, Keys, ReadMode};
 
 /// The most outer rows in a group.

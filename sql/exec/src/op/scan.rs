@@ -19,6 +19,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::node;
+use sql_rows::{OrSql, of_table, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use txn::mvcc::Order;
@@ -27,7 +28,6 @@ use txn::rows::Rows;
 use self::merge::Merge;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
-use crate::errors::{OrSql, of_table};
 use crate::pushdown::{JoinFilter, PushedScan, Step};
 use crate::read::{
     self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, ReadMode, next_count,
@@ -288,7 +288,7 @@ async fn page_of(
     };
     let rows = rows.or_sql()?;
     let rest = rows.last_key().filter(|_| rows.len() == page).map(|last| match reverse {
-        false => store::after(last)..span.end,
+        false => row::after(last)..span.end,
         true => span.start..Bytes::copy_from_slice(last),
     });
     Ok((rows, rest.filter(|rest| rest.start < rest.end)))

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use sql_catalog::function::{Body, Function, SetRows, UserFunctionCall};
 use sql_plan::node::SetCall;
 use sql_plan::{Expr, node};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, Record, SqlType};
 
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
-use crate::row::Row;
 
 /// Produces the rows of set-returning functions on demand.
 #[derive(Default)]

@@ -7,8 +7,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{ColumnId, DescriptorKind};
+use sql_catalog::descriptor::{ColumnId, RelationKind};
 use sql_plan::node;
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
@@ -18,7 +19,6 @@ use crate::batch::{Batch, next_batch};
 use crate::context::{ExecContext, Run, ScanHints};
 use crate::keys::KeyTable;
 use crate::lookup_cache::{FEW_SEARCHES, RowIndex, hash_alike, is_invariant};
-use crate::row::Row;
 
 /// Searches by name or OID that run before the table is hashed. They make few rows each.
 const KEYED_SEARCHES: usize = 256;
@@ -97,25 +97,16 @@ impl VirtualScan {
 /// Returns the scan's columns of at least the rows that pass its filter.
 async fn rows_of(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<Row>> {
     match node.table.kind {
-        DescriptorKind::Sequence(_) => {
+        RelationKind::Sequence(_) => {
             let state = run.ctx.sequences.state(run.txn, node.table.id).await?;
             // PostgreSQL's log_cnt counts pre-logged values. Meridian has none.
             let row = [Datum::Int8(state.last_value), Datum::Int8(0), Datum::Bool(state.is_called)];
             Ok(vec![pick(&row, &positions(node)?)?])
         }
-        DescriptorKind::View(_) => Err(SqlError::internal("cannot scan an unexpanded view")),
-        DescriptorKind::Virtual
-        | DescriptorKind::Table
-        | DescriptorKind::MaterializedView(_)
-        | DescriptorKind::Roles(_)
-        | DescriptorKind::Type(_)
-        | DescriptorKind::Routines(_)
-        | DescriptorKind::Extension(_)
-        | DescriptorKind::Cast(_)
-        | DescriptorKind::TextSearch(_)
-        | DescriptorKind::Marker
-        | DescriptorKind::Statistics(_)
-        | DescriptorKind::Collation(_) => system_rows(node, run).await,
+        RelationKind::View(_) => Err(SqlError::internal("cannot scan an unexpanded view")),
+        RelationKind::Virtual | RelationKind::Table | RelationKind::MaterializedView(_) => {
+            system_rows(node, run).await
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use std::ops::Range;
 
 use sql_catalog::function::{Body, WindowFn, WindowRows};
 use sql_plan::{AggregateCall, node};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
@@ -22,7 +23,6 @@ use self::sliding::Sliding;
 use super::user_aggregate::State;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
-use crate::row::Row;
 
 /// The state of one call within a partition.
 enum Call {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::ColumnId;
 use sql_plan::node;
+use sql_rows::row::{self, EntryLayout, Projection, decode_datum, encode_datum};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 use txn::rows::Rows;
@@ -18,9 +19,7 @@ use txn::rows::Rows;
 use super::expr::WireType;
 use crate::batch::BatchBuilder;
 use crate::batch::column::{ColumnBuilder, Layout, layout};
-use crate::row::{EntryLayout, Projection, decode_datum, encode_datum};
 use crate::search::key::suffix;
-use crate::store;
 
 /// A longer default could make a chunk's column far larger than its stored rows.
 const MAX_MISSING_BYTES: usize = 256;
@@ -82,7 +81,7 @@ pub(super) fn describe(scan: &node::Scan, id: ColumnId, ty: SqlType) -> Option<B
         Layout::Encoded => WireType::of(SqlType::Uuid),
         _ => None,
     })?;
-    let missing = encode_datum(&store::missing(table, id)).ok()?;
+    let missing = encode_datum(&row::missing(table, id)).ok()?;
     let mut entry = None;
     if scan.is_index_only() {
         let layout = EntryLayout::new(table, table.index(scan.index)?, &[id]).ok()?;

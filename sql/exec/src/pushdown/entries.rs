@@ -5,6 +5,7 @@ use std::ops::Range;
 use arrow_array::cast::AsArray;
 use bytes::Bytes;
 use prost::Message;
+use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 use txn::db::ScanStream;
@@ -14,9 +15,7 @@ use super::columns::describe_search;
 use super::output::Batches;
 use super::program::{VERSION, WireProgram};
 use crate::context::Run;
-use crate::errors::OrSql;
 use crate::search::key::suffix;
-use crate::store;
 
 /// The entries of an ordinary page.
 const PAGE: usize = 512;
@@ -79,7 +78,7 @@ impl EntryReader {
             visit(suffix(key, self.start)?, value);
         }
         let last = page.last_key().filter(|_| page.len() == PAGE);
-        self.unread.start = last.map_or_else(|| self.unread.end.clone(), store::after);
+        self.unread.start = last.map_or_else(|| self.unread.end.clone(), row::after);
         Ok(())
     }
 }

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use sql_catalog::function::{Body, Function, Registry, Volatility};
 use sql_plan::Expr;
+use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::types::json::text_of;
 use sql_values::types::jsonpath::Conversion;
 use sql_values::types::{Datum, Form, SqlType, TypeId};
 
 use crate::eval::Evaluator;
-use crate::row::{decode_datum, encode_datum};
 
 /// Deeper expressions stay at the gateway. This is well within protobuf's recursion limit.
 const MAX_DEPTH: usize = 24;

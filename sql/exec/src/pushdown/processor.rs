@@ -6,7 +6,7 @@ use arrow_array::ArrayRef;
 use bytes::Bytes;
 use prost::Message;
 use sql_catalog::CatalogView;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::{EvalContext, NoSession, Registry};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
@@ -200,19 +200,15 @@ fn no_catalog<T>() -> SqlResult<T> {
 }
 
 impl CatalogView for NoCatalog {
-    fn version(&self) -> u64 {
-        0
-    }
-
     fn table(&self, _: Option<&str>, _: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
         no_catalog()
     }
 
-    fn table_by_id(&self, _: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    fn descriptor_by_id(&self, _: TableId) -> SqlResult<Option<Descriptor>> {
         no_catalog()
     }
 
-    fn tables(&self, _: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    fn descriptors(&self, _: &str) -> SqlResult<Vec<Descriptor>> {
         no_catalog()
     }
 

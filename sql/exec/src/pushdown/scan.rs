@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use sql_plan::node;
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
 use txn::db::ScanStream;
@@ -17,7 +18,6 @@ use super::output::Batches;
 use super::split::SplitAggregate;
 use crate::batch::Batch;
 use crate::context::Run;
-use crate::errors::OrSql;
 use crate::eval::Evaluator;
 use crate::spans::Keys;
 

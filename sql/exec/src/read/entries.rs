@@ -2,6 +2,7 @@
 
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::node;
+use sql_rows::row::{self, Row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 use txn::rows::Rows;
@@ -9,8 +10,6 @@ use txn::rows::Rows;
 use super::ReadMode;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
-use crate::row::{self, Row};
-use crate::store;
 
 /// Turns the index entries of one scan into batches.
 pub(crate) struct EntryDecoder {
@@ -22,7 +21,7 @@ pub(crate) struct EntryDecoder {
 
 impl EntryDecoder {
     pub(crate) fn new(scan: &node::Scan) -> Self {
-        let missing = scan.columns.iter().map(|id| store::missing(&scan.table, *id)).collect();
+        let missing = scan.columns.iter().map(|id| row::missing(&scan.table, *id)).collect();
         EntryDecoder { types: scan.types(), is_index_only: scan.is_index_only(), missing }
     }
 

@@ -6,6 +6,8 @@
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor};
 use sql_plan::node;
+use sql_rows::OrSql;
+use sql_rows::row::{self, Row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
@@ -14,10 +16,7 @@ use txn::rows::{Rows, RowsBuilder};
 use super::{Keys, index_of, next_count};
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
-use crate::errors::OrSql;
-use crate::row::{self, Row};
 use crate::search::key::RowKey;
-use crate::store;
 
 /// The rows of the first fetch. Later ones are larger.
 const FIRST_FETCH: usize = 32;
@@ -70,7 +69,7 @@ impl FoundRows {
             is_exact: exact.is_some(),
             is_covered: exact.is_some_and(|slots| keys_cover(scan, slots)),
             types: slots.iter().map(|slot| all[*slot]).collect(),
-            missing: columns.iter().map(|id| store::missing(&scan.table, *id)).collect(),
+            missing: columns.iter().map(|id| row::missing(&scan.table, *id)).collect(),
             slots,
             columns,
             rows: Rows::default(),

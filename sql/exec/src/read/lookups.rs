@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult};
 use txn::rows::{Rows, RowsBuilder};
 
 use super::Keys;
 use crate::batch::MAX_ROWS;
 use crate::context::Run;
-use crate::errors::OrSql;
 
 /// The keys or spans of the first request, and the entries that it asks of each span.
 pub(crate) const FIRST_LOOKUPS: usize = 32;

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sql_plan::{Expr, RowLock, WaitPolicy, node};
+use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::db::{Isolation, Txn};
 use txn::mvcc::Order;
@@ -16,7 +17,6 @@ use txn::rows::{Row, Rows, RowsBuilder};
 
 use super::{ReadMode, points};
 use crate::context::Run;
-use crate::errors::OrSql;
 use crate::store;
 
 /// Keys of a table's primary index.
@@ -52,7 +52,7 @@ impl Candidates {
                 Candidates::Points(keys.split_off(at))
             }
             Candidates::Span(span, Order::Ascending) => {
-                let end = std::mem::replace(&mut span.end, store::after(last));
+                let end = std::mem::replace(&mut span.end, row::after(last));
                 Candidates::Span(span.end.clone()..end, Order::Ascending)
             }
             Candidates::Span(span, Order::Descending) => {
@@ -65,7 +65,7 @@ impl Candidates {
     fn track(self, txn: &mut Txn) {
         match self {
             Candidates::Points(keys) => {
-                keys.iter().for_each(|key| txn.track_read((key.clone(), store::after(key))));
+                keys.iter().for_each(|key| txn.track_read((key.clone(), row::after(key))));
             }
             Candidates::Span(span, _) => txn.track_read((span.start, span.end)),
         }
@@ -156,7 +156,7 @@ impl<'n> Matcher<'n> {
             return Ok(*matches);
         }
         run.step().await?;
-        let values = store::decode_columns(&self.scan.table, &self.scan.columns, &row.value)?;
+        let values = row::decode_wanted(&self.scan.table, &self.scan.columns, &row.value)?;
         let matches = run.holds(self.filter, &values).await?;
         self.tested.insert(row.key.clone(), (row.value.clone(), matches));
         Ok(matches)

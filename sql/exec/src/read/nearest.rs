@@ -8,13 +8,13 @@ use std::cmp::Ordering;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_catalog::function::{Body, Function};
 use sql_plan::node;
+use sql_rows::row::{self, VALUE_VERSION};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::{ReadMode, many};
 use crate::context::Run;
 use crate::pushdown::EntryReader;
-use crate::row::{self, VALUE_VERSION};
 use crate::search::key::{RowKey, TermSpace};
 use crate::search::quantize::Quantized;
 use crate::{search, store};
@@ -143,7 +143,7 @@ pub(super) async fn candidates(
         for (neighbour, row) in part.iter().zip(rows) {
             run.step().await?;
             let row = row.ok_or_else(|| store::missing_row(table, index))?;
-            if run.holds(filter, &store::decode_columns(table, &scan.columns, &row)?).await? {
+            if run.holds(filter, &row::decode_wanted(table, &scan.columns, &row)?).await? {
                 passed.push(neighbour);
             }
         }

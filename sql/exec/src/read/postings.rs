@@ -9,11 +9,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
 
 use crate::context::Run;
-use crate::errors::OrSql;
 use crate::pushdown::EntryReader;
 use crate::search::Query;
 use crate::search::key::{RowKey, suffix};

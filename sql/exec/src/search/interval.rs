@@ -15,11 +15,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_rows::row::encode_key_datum;
 use sql_values::error::SqlResult;
 use sql_values::types::{Bound, Datum, SqlType};
 
 use super::key::TermSpace;
-use crate::row::encode_key_datum;
 
 const DIGIT_BITS: u32 = 4;
 const FROM_START: u8 = 2;

@@ -1,6 +1,7 @@
 //! The terms of `jsonb` values. A scalar's term is a hash of its value and of the object keys above
 //! it. Arrays add nothing to the path, because containment and lax paths look through them.
 
+use sql_rows::row::encode_key_datum;
 use sql_values::error::SqlResult;
 use sql_values::types::json::{Json, Node, Step};
 use sql_values::types::jsonpath::{Accessor, Expr, Operator};
@@ -9,7 +10,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::key::TermSpace;
 use super::query::{MAX_DEPTH, Query};
-use crate::row::encode_key_datum;
 
 const ROOT: u64 = 0;
 

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_rows::row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-
-use crate::row;
 
 /// Longer terms are truncated, which preserves their order.
 pub(super) const MAX_TERM_BYTES: usize = 256;

@@ -24,11 +24,11 @@ use bytes::Bytes;
 use sql_catalog::descriptor::method::ExclusionOperator;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::search::TermKind;
+use sql_rows::row::{self, VALUE_VERSION};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::row::{self, VALUE_VERSION};
 pub(crate) use exact::is_exact;
 use key::TermSpace;
 pub(crate) use query::Query;

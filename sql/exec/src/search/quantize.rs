@@ -10,11 +10,10 @@
 
 use bytes::Bytes;
 use sql_plan::search::TermKind;
+use sql_rows::row::{VALUE_VERSION, encode_datum};
 use sql_values::distance::Metric;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, vector};
-
-use crate::row::{VALUE_VERSION, encode_datum};
 
 const HEADER_BYTES: usize = 5 * 8;
 /// A query has finer steps than a stored vector.

@@ -3,6 +3,7 @@
 use sql_catalog::function::EvalContext;
 use sql_plan::KeyRange;
 use sql_plan::search::{SearchOperator as O, TermKind as K};
+use sql_rows::row::encode_key_datum;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::trigram;
 use sql_values::types::json::{Json, text_of};
@@ -16,7 +17,6 @@ use super::interval::{self, Interval};
 use super::json::{self, PathQuery};
 use super::key::{MAX_TERM_BYTES, TermSpace};
 use super::query::{MAX_DEPTH, Query};
-use crate::row::encode_key_datum;
 
 /// The term of an array without elements.
 const EMPTY_ARRAY: &[u8] = &[];

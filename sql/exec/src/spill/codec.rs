@@ -8,11 +8,11 @@ use arrow_buffer::{Buffer, ToByteSlice};
 use arrow_data::ArrayData;
 use arrow_schema::DataType;
 use bytes::{Buf, BufMut};
+use sql_rows::decimal::PRECISION;
 use sql_values::types::SqlType;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::batch::{Batch, column};
-use crate::decimal::PRECISION;
 
 /// Marks a Binary column. Other columns start with their decimal scale, or with zero.
 const BINARY: i8 = -1;

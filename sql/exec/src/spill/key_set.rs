@@ -7,6 +7,7 @@
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
 use sql_catalog::function::EvalContext;
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::types::{Datum, SqlType};
@@ -14,7 +15,6 @@ use sql_values::types::{Datum, SqlType};
 use super::spool::Spool;
 use crate::batch::BatchBuilder;
 use crate::keys::{KeyTable, compare};
-use crate::row::Row;
 
 /// The most keys in a block of a run, and the size at which a block of long keys ends.
 const BLOCK_KEYS: usize = 32;

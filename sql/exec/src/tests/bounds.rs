@@ -1,5 +1,6 @@
 //! Tests that every operator accounts for its work and memory on unbounded input.
 
+use sql_rows::Row;
 use sql_values::error::{SqlResult, SqlState};
 use sql_values::interrupt::{Interrupt, Reason};
 use sql_values::memory::Pool;
@@ -7,7 +8,7 @@ use sql_values::types::Datum;
 
 use super::support::{Session, begin};
 use super::texts::planned;
-use crate::{Execution, Row};
+use crate::Execution;
 
 /// An effectively infinite input.
 const MANY: &str = "generate_series(1, 1000000000000)";

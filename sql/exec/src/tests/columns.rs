@@ -2,6 +2,7 @@
 
 use arrow_array::Array;
 use sql_catalog::function::{Body, ParamType};
+use sql_rows::row::{Encoded, encode_datum};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, Form, SqlType, TextFormat};
 
@@ -11,7 +12,6 @@ use crate::batch::column::{self, ColumnBuilder};
 use crate::batch::{Batch, next_batch};
 use crate::key_encoder::KeyEncoder;
 use crate::keys::compare;
-use crate::row::{Encoded, encode_datum};
 
 /// Returns ordinary and extreme values of a type, and NULL.
 pub(crate) fn samples(ty: SqlType) -> Vec<Datum> {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use kv::keys::Space;
 use sql_catalog::descriptor::{IndexId, TableDescriptor};
 use sql_plan::{IndexSpan, KeyBound, Node, WriteRules, node};
+use sql_rows::{Row, from_txn};
 use sql_values::error::SqlState;
 use txn::db::{Config, Db, Txn, TxnOptions};
 use txn::testing::LocalCluster;
 
 use super::support::*;
-use crate::{Row, from_txn};
 
 const ROWS: i32 = 40;
 

@@ -1,4 +1,5 @@
 use sql_plan::{Expr, JoinKind, Node, SortKey, node};
+use sql_rows::from_txn;
 use sql_values::error::SqlState;
 use sql_values::interrupt::Reason;
 use sql_values::memory::Pool;
@@ -6,7 +7,6 @@ use sql_values::types::{Datum, SqlType};
 use txn::db::TxnError;
 
 use super::support::*;
-use crate::from_txn;
 
 #[test]
 fn errors_of_the_transaction_keep_their_codes() {

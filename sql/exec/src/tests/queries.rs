@@ -1,9 +1,9 @@
 use sql_plan::{AggregateCall, Expr, JoinKind, Node, SortKey, SubqueryKind, node};
+use sql_rows::Row;
 use sql_values::error::SqlState;
 use sql_values::types::{Datum, SqlType};
 
 use super::support::*;
-use crate::Row;
 
 pub(super) fn aggregate(oid: u32, args: Vec<Expr>) -> AggregateCall {
     let (distinct, filter, order, ty) = (false, None, vec![], SqlType::Int8);

@@ -4,6 +4,7 @@ use std::io;
 
 use sql_plan::node::JoinMethod;
 use sql_plan::{JoinKind, Node, Plan, node};
+use sql_rows::Row;
 use sql_values::error::{SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
@@ -11,7 +12,6 @@ use sql_values::temp::{InMemory, RawFile, TempSpace, TempStorage};
 
 use super::support::{Session, begin, call, plan, slot};
 use super::texts::planned;
-use crate::Row;
 
 /// The OID of `int4lt`.
 const LESS: u32 = 66;

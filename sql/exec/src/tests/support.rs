@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, DescriptorKind, FIRST_INDEX, IndexDescriptor, IndexId,
+    ColumnDescriptor, ColumnId, Descriptor, FIRST_INDEX, IndexDescriptor, IndexId, RelationKind,
     TableDescriptor, TableId,
 };
 use sql_catalog::function::{EvalContext, Function, NoSession};
 use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, WriteRules, node};
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
@@ -17,7 +18,7 @@ use txn::db::{Config, Db, Txn, TxnOptions};
 use txn::testing::LocalCluster;
 
 use crate::changes::ChangeLog;
-use crate::{ExecContext, Execution, NoAdvisoryLocks, NoSequences, NoVirtualTables, Row};
+use crate::{ExecContext, Execution, NoAdvisoryLocks, NoSequences, NoVirtualTables};
 
 pub(crate) const EQ: u32 = 65;
 pub(crate) const LT: u32 = 66;
@@ -31,16 +32,13 @@ pub(crate) const SUM: u32 = 2108;
 struct NoCatalog;
 
 impl CatalogView for NoCatalog {
-    fn version(&self) -> u64 {
-        1
-    }
     fn table(&self, _: Option<&str>, _: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
         Ok(None)
     }
-    fn table_by_id(&self, _: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    fn descriptor_by_id(&self, _: TableId) -> SqlResult<Option<Descriptor>> {
         Ok(None)
     }
-    fn tables(&self, _: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    fn descriptors(&self, _: &str) -> SqlResult<Vec<Descriptor>> {
         Ok(Vec::new())
     }
     fn search_path(&self) -> Vec<String> {
@@ -170,7 +168,7 @@ pub(crate) fn table() -> Arc<TableDescriptor> {
         column(2, "n", SqlType::Int4, false),
         column(3, "name", SqlType::Text, false),
     ];
-    let table = TableDescriptor::new(TableId(16_384), "public", "t", DescriptorKind::Table);
+    let table = TableDescriptor::new(TableId(16_384), "public", "t", RelationKind::Table);
     Arc::new(TableDescriptor {
         indexes: vec![
             index(1, "t_pkey", true, 1),

@@ -1,11 +1,12 @@
 use sql_catalog::descriptor::IndexId;
 use sql_plan::{Expr, Node, OnConflict, WriteRules, node};
+use sql_rows::{Row, from_txn};
 use sql_values::error::SqlState;
 use sql_values::types::{Datum, SqlType};
 use txn::db::{Txn, TxnOptions};
 
 use super::support::*;
-use crate::{Execution, Row, from_txn, tag};
+use crate::{Execution, tag};
 
 fn update(input: Node, assignments: Vec<(usize, Expr)>) -> Node {
     Node::Update(node::Update {

@@ -11,15 +11,14 @@
 use bytes::Bytes;
 use sql_plan::Node;
 use sql_plan::node::{Delete, Scan};
+use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::api::MAX_DELETED_KEYS;
 use txn::mvcc::Order;
 
 use super::WriteResult;
 use crate::context::Run;
-use crate::errors::OrSql;
 use crate::read::{self, Keys};
-use crate::row;
 
 /// Rows that are counted by one read.
 const PAGE: usize = 10_000;
@@ -90,7 +89,7 @@ async fn count_rows(run: &mut Run<'_>, (mut start, end): KeySpan) -> SqlResult<O
         run.step().await?;
         match rows.last_key() {
             _ if count > MAX_DELETED_KEYS => return Ok(None),
-            Some(last) if rows.len() == PAGE => start = crate::store::after(last),
+            Some(last) if rows.len() == PAGE => start = row::after(last),
             _ => return Ok(Some(count as u64)),
         }
     }

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::node::Insert;
+use sql_rows::row::{self, Row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 
 use crate::bulk::{Load, Phase};
 use crate::context::Run;
-use crate::row::{self, Row};
 use crate::store;
 
 /// Adds a batch to the load. Returns false, with the rows unchanged, if the load uses intents.

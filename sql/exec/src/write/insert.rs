@@ -4,6 +4,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::{Leaf, Leaves, OnConflict, PolicyStage, WriteRules};
+use sql_rows::{Row, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::ingest::log_change;
@@ -11,7 +12,6 @@ use super::policy::Policies;
 use super::search_entries;
 use super::{shown, xmin};
 use crate::context::Run;
-use crate::row::Row;
 use crate::store::{self, Entry};
 
 /// An ON CONFLICT clause and, if rows are routed, the target leaf table.
@@ -138,7 +138,7 @@ impl Run<'_> {
         let (key, value) = if table.holds_rows(index) {
             (key, Some(value))
         } else {
-            let key = store::row_key(table, index, &key, &value)?;
+            let key = row::primary_key_of_entry(table, index, &key, &value)?;
             let value = self.locked(&key).await?;
             (key, value)
         };
@@ -152,7 +152,7 @@ impl Run<'_> {
             ));
         }
         let value = value.ok_or_else(|| store::missing_row(table, index))?;
-        let existing = store::decode_row(table, &value)?;
+        let existing = row::decode_row(table, &value)?;
         // The clause's expressions use the column layout of the statement's target table.
         let over: Row = match leaf {
             Some((leaf, _)) => [shown(leaf, &existing), shown(leaf, &proposed)].concat(),

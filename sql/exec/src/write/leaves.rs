@@ -10,6 +10,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing, TriggerDescriptor};
 use sql_catalog::partition::key_names;
 use sql_plan::{Expr, Leaf, Leaves, OnConflict, Part, PartitionRouting, PolicyStage, WriteRules};
+use sql_rows::Row;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -18,7 +19,6 @@ use super::policy::Policies;
 use super::shown;
 use crate::context::Run;
 use crate::eval::output;
-use crate::row::Row;
 
 /// Returns an input row's leaf index, its leaf, and the row in the leaf's layout.
 fn lies_in<'l>(

@@ -1,14 +1,12 @@
 //! Locks and reads keys before they are written, individually or in prefetch batches.
 
 use bytes::Bytes;
+use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::Mutant;
 use txn::mvcc::Order;
 
 use crate::context::Run;
-use crate::errors::OrSql;
-use crate::row;
-use crate::store;
 
 /// Keys per prefetch. Bounded because values are charged to the pool only after they arrive.
 const PREFETCHED_KEYS: usize = 1_000;
@@ -64,7 +62,7 @@ impl Run<'_> {
         {
             return Ok(false);
         }
-        let span = (first.clone(), store::after(last));
+        let span = (first.clone(), row::after(last));
         let before = self.txn.rely(true);
         let found = self.txn.scan_rows(span, Order::Ascending, 1, None).await;
         self.txn.rely(before);
@@ -98,7 +96,7 @@ mod tests {
     use sql_values::types::{Datum, SqlType};
 
     use super::is_dense;
-    use crate::row;
+    use sql_rows::row;
 
     #[test]
     fn keys_are_dense_if_no_other_could_be_between_them() {

@@ -2,6 +2,7 @@
 
 use sql_plan::PolicyStage;
 use sql_plan::node::{self, MergeAction, MergeClause};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -9,7 +10,6 @@ use super::modify::stored_part;
 use super::policy::Policies;
 use super::row_versions::RowVersions;
 use crate::context::Run;
-use crate::row::Row;
 
 /// Processes one input row. Returns the row for RETURNING, or `None` if nothing is written.
 pub(super) async fn merge_row(

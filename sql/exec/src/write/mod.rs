@@ -43,13 +43,13 @@ use std::collections::VecDeque;
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::{Expr, Leaf, Leaves, Node, OnConflict, PolicyStage, WriteRules, node};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::types::Datum;
 
 use crate::batch::{Batch, next_batch};
 use crate::context::Run;
-use crate::row::Row;
 use crate::spill::Spool;
 pub use constraint::unique_violation;
 pub(crate) use delete_range::try_delete_range;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, PolicyStage, WriteRules};
+use sql_rows::{Row, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::Mutant;
@@ -12,7 +13,6 @@ use super::ingest::log_change;
 use super::policy::Policies;
 use super::{search_entries, xmin};
 use crate::context::Run;
-use crate::row::Row;
 use crate::store;
 
 /// The state of a row's entry in an index that may still be under construction.
@@ -116,7 +116,7 @@ impl Run<'_> {
             return Ok(None);
         }
         let stored = Box::pin(self.locked(key)).await?;
-        stored.map(|stored| store::decode_row(table, &stored)).transpose()
+        stored.map(|stored| row::decode_row(table, &stored)).transpose()
     }
 
     /// Releases a row's key in an ordered index. A key that ends in the primary key stays if the

@@ -7,12 +7,12 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, Leaves, Node, OnConflict, node};
+use sql_rows::{Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::modify::stored_part;
 use crate::context::Run;
-use crate::row::Row;
 use crate::store;
 
 /// Locks and reads the keys that writing `rows` will need.
@@ -107,7 +107,7 @@ async fn prefetch_conflicts(
             None => keys.extend(keys_of(table, others.iter().copied(), [row])),
             Some((index, key, value)) if conflict.update.is_some() => {
                 if !table.holds_rows(index) {
-                    keys.extend(store::row_key(table, index, &key, &value));
+                    keys.extend(row::primary_key_of_entry(table, index, &key, &value));
                 }
             }
             Some(_) => {}

@@ -2,9 +2,8 @@
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::{Leaves, MORE_SLOTS, WriteRules};
+use sql_rows::Row;
 use sql_values::types::Datum;
-
-use crate::row::Row;
 
 /// Keeps the old version of a row while it is written.
 pub(super) struct RowVersions {

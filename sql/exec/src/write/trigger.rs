@@ -13,12 +13,12 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_plan::node::MergeAction;
 use sql_plan::{BoundTrigger, Node, WriteRules, node};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use crate::changes::{QueuedTrigger, TriggerCall};
 use crate::context::Run;
-use crate::row::Row;
 use crate::store;
 
 /// Returns a write's table, rules and events, in the firing order of BEFORE statement triggers.

@@ -6,11 +6,10 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::layout::XMIN;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_rows::row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::db::Txn;
-
-use crate::row;
 
 /// Hashes the transaction's ID (FNV-1a) to 31 bits, avoiding PostgreSQL's reserved IDs.
 fn of(txn: &Txn) -> Datum {

@@ -9,13 +9,13 @@ use arrow_array::{Array, ArrayRef, Datum as ArrowDatum, Scalar};
 use arrow_buffer::{BooleanBuffer, ScalarBuffer};
 use arrow_ord::cmp;
 use sql_catalog::function::{Body, Function, Kernel};
+use sql_rows::decimal::Decimal;
 use sql_values::types::datetime::{DAY, civil_from_days};
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::operands::Operands;
 use super::text;
 use crate::batch::column::{self, ColumnBuilder, Decimals};
-use crate::decimal::Decimal;
 
 /// How the operands of a binary operator are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use kv::env::Rng;
 use sql_catalog::function::{Body, Function, ParamType};
 use sql_functions::registry;
 use sql_plan::Expr;
+use sql_rows::Row;
 use sql_values::memory::Pool;
 use sql_values::types::{EnumType, Label};
 use txn::testing::TestRng;
@@ -11,7 +12,6 @@ use txn::testing::TestRng;
 use super::*;
 use crate::batch::BatchBuilder;
 use crate::batch::column;
-use crate::row::Row;
 use crate::tests::columns::{batch_of, samples};
 use crate::tests::support::Session;
 

@@ -9,6 +9,7 @@ use arrow_buffer::BooleanBufferBuilder;
 use arrow_row::OwnedRow;
 use sql_catalog::function::EvalContext;
 use sql_plan::{Expr, node};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::types::{Datum, SqlType};
@@ -19,7 +20,6 @@ use crate::key_encoder::KeyEncoder;
 use crate::op::Op;
 use crate::op::arguments::Arguments;
 use crate::op::parts::Parts;
-use crate::row::Row;
 use crate::spill::Spool;
 
 /// Blocks kept decoded, for the current row, the ends of its frame, and `lag` and `lead`.

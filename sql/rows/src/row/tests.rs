@@ -1,6 +1,6 @@
 use std::cmp::Ordering;
 
-use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, DescriptorKind};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, RelationKind};
 use sql_values::types::{Numeric, TypeId, datetime};
 
 use super::*;
@@ -190,7 +190,7 @@ fn index(id: u32, unique: bool, key: &[(u16, bool)]) -> IndexDescriptor {
 fn table() -> TableDescriptor {
     let columns =
         vec![column(1, SqlType::Int8), column(2, SqlType::Text), column(4, SqlType::Numeric(None))];
-    let table = TableDescriptor::new(TableId(16_385), "public", "t", DescriptorKind::Table);
+    let table = TableDescriptor::new(TableId(16_385), "public", "t", RelationKind::Table);
     TableDescriptor {
         indexes: vec![
             index(1, true, &[(1, false)]),

@@ -30,18 +30,16 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub use buckets::in_buckets;
-pub(crate) use entry::EntryLayout;
+pub use entry::EntryLayout;
 pub use key::{decode_key_datum, encode_key_datum};
-pub(crate) use ordered::steps;
+pub use ordered::steps;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-pub(crate) use value::{
-    Encoded, Projection, append_column, decode_passing, encode_passing, missing,
-};
 pub use value::{
-    decode_columns, decode_datum, decode_row, decode_wanted, encode_datum, encode_row,
+    Encoded, Projection, append_column, decode_columns, decode_datum, decode_passing, decode_row,
+    decode_wanted, encode_datum, encode_passing, encode_row, missing,
 };
 
 /// First byte of system table keys. Duplicates `kv::range::bootstrap::SYSTEM_PREFIX`, which this
@@ -93,7 +91,7 @@ pub fn table_prefix(table: QualifiedTableId) -> Vec<u8> {
 }
 
 /// Returns the prefix of a system catalog's data that lies among a database's tables.
-pub(crate) fn reserved_prefix(database: DatabaseId, catalog: TableId) -> Vec<u8> {
+pub fn reserved_prefix(database: DatabaseId, catalog: TableId) -> Vec<u8> {
     let mut out = database_prefix(database);
     ordered::put_integer(&mut out, catalog.0);
     out
@@ -138,6 +136,14 @@ fn prefix_end(prefix: &[u8]) -> Bytes {
         *last += 1;
     }
     end.into()
+}
+
+/// Returns the immediate successor of `key`.
+pub fn after(key: &[u8]) -> Bytes {
+    let mut next = Vec::with_capacity(key.len() + 1);
+    next.extend_from_slice(key);
+    next.push(0);
+    next.into()
 }
 
 /// Returns a table's key span, including its indexes.
@@ -228,7 +234,7 @@ pub fn index_entry(
 }
 
 /// Returns the encoded primary key columns that an index's entries point to.
-pub(crate) fn primary_suffix(
+pub fn primary_suffix(
     table: &TableDescriptor,
     index: &IndexDescriptor,
     row: &[Datum],
@@ -239,7 +245,7 @@ pub(crate) fn primary_suffix(
 }
 
 /// Returns the key of the row with a [`primary_suffix`], given in pieces.
-pub(crate) fn key_of_suffix(table: &TableDescriptor, suffix: [&[u8]; 2]) -> SqlResult<Bytes> {
+pub fn key_of_suffix(table: &TableDescriptor, suffix: [&[u8]; 2]) -> SqlResult<Bytes> {
     let primary = table.primary().ok_or_else(|| SqlError::internal("table has no primary key"))?;
     let mut out = index_prefix(table.place(), primary.id);
     let start = out.len();

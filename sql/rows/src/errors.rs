@@ -6,7 +6,7 @@ use txn::db::{RetryCause, TxnError};
 const COULD_NOT_LOCK: &str = "could not obtain lock on row";
 
 /// Adds the table name to a NOWAIT lock error.
-pub(crate) fn of_table(error: SqlError, table: &str) -> SqlError {
+pub fn of_table(error: SqlError, table: &str) -> SqlError {
     if error.state != SqlState::LOCK_NOT_AVAILABLE || error.message != COULD_NOT_LOCK {
         return error;
     }

@@ -9,12 +9,12 @@ use crate::decimal::Decimal;
 /// One datum in the row format. An accessor returns `None` for another type or for damaged bytes,
 /// which the full decoder then reports.
 #[derive(Clone, Copy)]
-pub(crate) struct Encoded<'b>(pub(crate) &'b [u8]);
+pub struct Encoded<'b>(pub &'b [u8]);
 
 impl<'b> Encoded<'b> {
     /// Reads an integer, date or time.
     #[inline]
-    pub(crate) fn integer(self) -> Option<i64> {
+    pub fn integer(self) -> Option<i64> {
         let [INT2 | INT4 | INT8 | DATE | TIME | TIMESTAMP | TIMESTAMPTZ, rest @ ..] = self.0 else {
             return None;
         };
@@ -22,18 +22,21 @@ impl<'b> Encoded<'b> {
         Some((value >> 1) as i64 ^ -((value & 1) as i64))
     }
 
+    /// Reads a string.
     #[inline]
-    pub(crate) fn text(self) -> Option<&'b str> {
+    pub fn text(self) -> Option<&'b str> {
         std::str::from_utf8(varint(self.0.strip_prefix(&[TEXT])?)?.1).ok()
     }
 
+    /// Reads a `bytea`.
     #[inline]
-    pub(crate) fn bytea(self) -> Option<&'b [u8]> {
+    pub fn bytea(self) -> Option<&'b [u8]> {
         Some(varint(self.0.strip_prefix(&[BYTEA])?)?.1)
     }
 
+    /// Reads a numeric that fits a [`Decimal`].
     #[inline]
-    pub(crate) fn decimal(self) -> Option<Decimal> {
+    pub fn decimal(self) -> Option<Decimal> {
         let [NUMERIC, sign @ (0 | 0x40), 0, w0, w1, 0, scale, 0..0x80, digits @ ..] = self.0 else {
             return None;
         };
@@ -43,7 +46,7 @@ impl<'b> Encoded<'b> {
 
     /// True if the stored bytes are also the value's encoding in a column.
     #[inline]
-    pub(crate) fn is_flat(self) -> bool {
+    pub fn is_flat(self) -> bool {
         matches!(self.0, [NUMERIC | INTERVAL | UUID | PACKED, ..])
     }
 }

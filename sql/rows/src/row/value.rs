@@ -14,7 +14,7 @@ use sql_values::types::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-pub(crate) use self::encoded::Encoded;
+pub use self::encoded::Encoded;
 use super::{VALUE_VERSION, corrupted};
 
 /// Maximum nesting depth of stored arrays and records.
@@ -78,7 +78,7 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
 }
 
 /// Appends a column that an encoded row lacks.
-pub(crate) fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<Bytes> {
+pub fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<Bytes> {
     let mut out = BytesMut::from(row);
     put_varint(&mut out, u64::from(column.0));
     put_datum(&mut out, value, DEPTH_MAX)?;
@@ -97,7 +97,7 @@ pub fn decode_columns(bytes: &[u8], wanted: &[ColumnId]) -> SqlResult<Vec<Option
 }
 
 /// The columns to decode from each row.
-pub(crate) struct Projection<'c> {
+pub struct Projection<'c> {
     columns: &'c [ColumnId],
     /// True if `columns` contains a duplicate.
     twice: bool,
@@ -106,19 +106,22 @@ pub(crate) struct Projection<'c> {
 }
 
 impl<'c> Projection<'c> {
-    pub(crate) fn new(columns: &'c [ColumnId]) -> Self {
+    /// Creates a projection onto `columns`, in that order.
+    pub fn new(columns: &'c [ColumnId]) -> Self {
         let is_again = |(at, column): (usize, &ColumnId)| columns[..at].contains(column);
         let mask = columns.iter().fold(0, |mask, column| mask | 1 << (column.0 % 64));
         Projection { columns, twice: columns.iter().enumerate().any(is_again), mask }
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// Returns the number of columns.
+    #[inline]
+    pub fn width(&self) -> usize {
         self.columns.len()
     }
 
     /// Calls `show` for each requested column in stored order, with its index in the request. Skips
     /// columns that the row lacks, except that a digest of the row stands in for its `xmin`.
-    pub(crate) fn each(
+    pub fn each(
         &self,
         bytes: &[u8],
         show: &mut impl FnMut(usize, Encoded<'_>) -> SqlResult<()>,
@@ -208,7 +211,7 @@ pub fn decode_wanted(
 }
 
 /// Returns a column's value for rows written before the column was added.
-pub(crate) fn missing(table: &TableDescriptor, column: ColumnId) -> Datum {
+pub fn missing(table: &TableDescriptor, column: ColumnId) -> Datum {
     let column = table.position(column).map(|position| &table.columns[position]);
     column.and_then(|column| column.missing.clone()).unwrap_or(Datum::Null)
 }
@@ -227,14 +230,14 @@ pub fn decode_datum(mut bytes: &[u8]) -> SqlResult<Datum> {
 }
 
 /// Encodes a datum for use within an execution, allowing deeper nesting than stored rows do.
-pub(crate) fn encode_passing(value: &Datum) -> SqlResult<BytesMut> {
+pub fn encode_passing(value: &Datum) -> SqlResult<BytesMut> {
     let mut out = BytesMut::with_capacity(16);
     put_datum(&mut out, value, u8::MAX)?;
     Ok(out)
 }
 
 /// See [`encode_passing`].
-pub(crate) fn decode_passing(mut bytes: &[u8]) -> SqlResult<Datum> {
+pub fn decode_passing(mut bytes: &[u8]) -> SqlResult<Datum> {
     get_datum(&mut bytes, u8::MAX)
 }
 

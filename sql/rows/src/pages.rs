@@ -10,7 +10,7 @@ use txn::mvcc::Order;
 use txn::rows::Rows;
 
 use crate::errors::OrSql;
-use crate::store;
+use crate::row;
 
 const FIRST_ROWS: usize = 64;
 const MAX_ROWS: usize = 4_096;
@@ -47,7 +47,7 @@ impl Pages {
         let rows = txn.scan_rows(span, Order::Ascending, self.limit, None).await.or_sql()?;
         let Some(last) = rows.last_key() else { return Ok(None) };
         self.unread.start =
-            if rows.len() < self.limit { self.unread.end.clone() } else { store::after(last) };
+            if rows.len() < self.limit { self.unread.end.clone() } else { row::after(last) };
         self.limit = (PAGE_BYTES * rows.len() / rows.bytes().max(1)).clamp(1, MAX_ROWS);
         Ok(Some(rows))
     }

@@ -87,7 +87,7 @@ pub(super) fn take_integer(mut next: impl FnMut() -> SqlResult<u8>) -> SqlResult
 
 /// Returns the difference between two ascending keys of equal length that differ only in a final
 /// integer. The result is unspecified for other keys.
-pub(crate) fn steps(first: &[u8], last: &[u8]) -> Option<u64> {
+pub fn steps(first: &[u8], last: &[u8]) -> Option<u64> {
     let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
     let (first, last) = (&first[common..], &last[common..]);
     if first.len() != last.len() || first.len() >= DIGITS_MAX {

@@ -7,7 +7,7 @@ use sql_values::types::Numeric;
 use sql_values::types::numeric::NumericSign;
 
 /// The most digits, and the largest scale, of a [`Decimal`].
-pub(crate) const PRECISION: u8 = 38;
+pub const PRECISION: u8 = 38;
 /// The base of the digits of a [`Numeric`].
 const BASE: u128 = 10_000;
 
@@ -23,9 +23,11 @@ static POWERS: [i128; PRECISION as usize + 1] = {
 
 /// The number `value / 10^scale`, displayed with `scale` fractional digits.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Decimal {
-    pub(crate) value: i128,
-    pub(crate) scale: u8,
+pub struct Decimal {
+    /// The unscaled value.
+    pub value: i128,
+    /// The number of fractional digits.
+    pub scale: u8,
 }
 
 impl Decimal {
@@ -35,7 +37,9 @@ impl Decimal {
         (fits && scale <= PRECISION).then_some(Decimal { value, scale })
     }
 
-    pub(crate) fn from_numeric(number: &Numeric) -> Option<Decimal> {
+    /// Converts a number, unless it is not finite or has too many digits.
+    #[inline]
+    pub fn from_numeric(number: &Numeric) -> Option<Decimal> {
         if !number.is_finite() {
             return None;
         }
@@ -45,7 +49,7 @@ impl Decimal {
 
     /// Converts the fields of a finite [`Numeric`].
     #[inline]
-    pub(crate) fn from_digits(
+    pub fn from_digits(
         negative: bool,
         digits: impl ExactSizeIterator<Item = u16>,
         weight: i16,
@@ -70,14 +74,16 @@ impl Decimal {
         Decimal::new(if negative { -value } else { value }, scale)
     }
 
-    pub(crate) fn to_numeric(self) -> Numeric {
+    /// Converts to a [`Numeric`] with the same display scale.
+    #[inline]
+    pub fn to_numeric(self) -> Numeric {
         let mut number = Numeric::ZERO;
         self.write_numeric(&mut number);
         number
     }
 
     /// Overwrites `number`, reusing its allocation.
-    pub(crate) fn write_numeric(self, number: &mut Numeric) {
+    pub fn write_numeric(self, number: &mut Numeric) {
         number.sign = if self.value < 0 { NumericSign::Negative } else { NumericSign::Positive };
         number.scale = self.scale.into();
         number.digits.clear();
@@ -110,24 +116,28 @@ impl Decimal {
         }
     }
 
+    /// Adds, at the larger of the two scales.
     #[inline]
-    pub(crate) fn checked_add(self, other: Decimal) -> Option<Decimal> {
+    pub fn checked_add(self, other: Decimal) -> Option<Decimal> {
         let scale = self.scale.max(other.scale);
         Decimal::new(self.at_scale(scale)?.checked_add(other.at_scale(scale)?)?, scale)
     }
 
+    /// Subtracts, at the larger of the two scales.
     #[inline]
-    pub(crate) fn checked_sub(self, other: Decimal) -> Option<Decimal> {
+    pub fn checked_sub(self, other: Decimal) -> Option<Decimal> {
         self.checked_add(Decimal { value: -other.value, ..other })
     }
 
+    /// Multiplies, at the sum of the two scales.
     #[inline]
-    pub(crate) fn checked_mul(self, other: Decimal) -> Option<Decimal> {
+    pub fn checked_mul(self, other: Decimal) -> Option<Decimal> {
         Decimal::new(multiply(self.value, other.value)?, self.scale + other.scale)
     }
 
+    /// Compares by value, regardless of the scales.
     #[inline]
-    pub(crate) fn compare(self, other: Decimal) -> Ordering {
+    pub fn compare(self, other: Decimal) -> Ordering {
         let scale = self.scale.max(other.scale);
         match (self.at_scale(scale), other.at_scale(scale)) {
             (Some(a), Some(b)) => a.cmp(&b),

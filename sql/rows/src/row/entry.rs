@@ -7,12 +7,13 @@ use sql_values::types::{Datum, SqlType};
 use super::{VALUE_VERSION, corrupted, decode_key_datum, index_prefix, key_column, primary};
 
 /// The positions of some columns in the entries of a secondary index.
-pub(crate) struct EntryLayout {
+pub struct EntryLayout {
     /// The length of the index prefix and the bucket.
-    pub(crate) start: usize,
+    pub start: usize,
     /// The index columns and then the primary key, up to the last one that is wanted.
     fields: Vec<Field>,
-    pub(crate) index_columns: usize,
+    /// The number of columns in the index's key.
+    pub index_columns: usize,
 }
 
 struct Field {
@@ -24,7 +25,7 @@ struct Field {
 
 impl EntryLayout {
     /// The index and the primary key must together contain all `columns`.
-    pub(crate) fn new(
+    pub fn new(
         table: &TableDescriptor,
         index: &IndexDescriptor,
         columns: &[ColumnId],
@@ -46,7 +47,7 @@ impl EntryLayout {
     }
 
     /// Creates a layout that decodes the last of `fields` into slot 0.
-    pub(crate) fn of_last(
+    pub fn of_last(
         start: usize,
         index_columns: usize,
         fields: impl Iterator<Item = (SqlType, bool)>,
@@ -58,11 +59,12 @@ impl EntryLayout {
     }
 
     /// Returns each field's type, and whether it descends.
-    pub(crate) fn fields(&self) -> impl Iterator<Item = (SqlType, bool)> {
+    pub fn fields(&self) -> impl Iterator<Item = (SqlType, bool)> {
         self.fields.iter().map(|field| (field.ty, field.descending))
     }
 
-    pub(crate) fn decode(&self, key: &[u8], value: &[u8], out: &mut [Datum]) -> SqlResult<()> {
+    /// Decodes the wanted columns of an entry into `out`.
+    pub fn decode(&self, key: &[u8], value: &[u8], out: &mut [Datum]) -> SqlResult<()> {
         let (Some(mut rest), [VALUE_VERSION, pointer @ ..]) = (key.get(self.start..), value) else {
             return Err(corrupted("an index entry is malformed"));
         };

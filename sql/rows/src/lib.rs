@@ -1,0 +1,11 @@
+//! SQL data in the transactional store: the encoding of rows and keys, paged scans, and the
+//! conversion of transaction errors. Schema storage and the executor both build on it.
+
+pub mod decimal;
+mod errors;
+pub mod row;
+
+pub mod pages;
+
+pub use errors::{OrSql, from_txn, of_table};
+pub use row::Row;
