@@ -52,8 +52,8 @@ pub mod object_store {
 
 pub use sql_auth as auth;
 pub use sql_exec::bulk::entries as index_entries;
-pub use sql_exec::row;
 pub use sql_plan as plan;
+pub use sql_rows::row;
 pub use sql_schema::credentials;
 pub use sql_schema::events;
 pub use sql_schema::monitoring;

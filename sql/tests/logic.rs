@@ -35,7 +35,7 @@ use sql::plan::OutputColumn;
 use sql::session::{Notice, ResultSink, Session, SqlEngine};
 use sql::types::{Datum, TextFormat};
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 /// Collects a query's output.
 #[derive(Default)]
@@ -147,13 +147,13 @@ impl Runner {
             return None;
         }
         let result = self.run(&record.sql).await;
-        if words[0] == "statement" && record.is_told {
-            let told = match &result {
-                Ok(output) => told(&output.notices, None),
-                Err((output, error)) => told(&output.notices, Some(error)),
+        if words[0] == "statement" && record.checks_messages {
+            let sent = match &result {
+                Ok(output) => messages(&output.notices, None),
+                Err((output, error)) => messages(&output.notices, Some(error)),
             };
-            if told != record.expected {
-                return Some(format!("told\n{}", told.join("\n")));
+            if sent != record.expected {
+                return Some(format!("told\n{}", sent.join("\n")));
             }
         }
         match words.as_slice() {
@@ -204,7 +204,7 @@ impl Runner {
 }
 
 /// Formats notices and error fields as psql does.
-fn told(notices: &[Notice], error: Option<&SqlError>) -> Vec<String> {
+fn messages(notices: &[Notice], error: Option<&SqlError>) -> Vec<String> {
     let mut lines = Vec::new();
     for notice in notices {
         let word = if notice.is_warning() { "WARNING" } else { "NOTICE" };
@@ -237,7 +237,7 @@ struct Record {
     sql: String,
     expected: Vec<String>,
     /// The record has a `----` section, possibly empty.
-    is_told: bool,
+    checks_messages: bool,
 }
 
 fn records(text: &str) -> Vec<Record> {
@@ -252,13 +252,13 @@ fn records(text: &str) -> Vec<Record> {
             head: head.trim().into(),
             sql: String::new(),
             expected: Vec::new(),
-            is_told: false,
+            checks_messages: false,
         };
         let mut in_rows = false;
         while let Some((text, _)) = lines.next_if(|(text, _)| !text.trim().is_empty()) {
             if text == "----" {
                 in_rows = true;
-                record.is_told = true;
+                record.checks_messages = true;
             } else if in_rows {
                 record.expected.push(text.to_owned());
             } else {
@@ -305,7 +305,7 @@ async fn a_notice_has_the_call_stack_as_its_context() {
 }
 
 #[test]
-fn scripts_give_what_they_say() {
+fn scripts_give_their_recorded_results() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/logic");
     // `SCRIPTS` overrides the directory, and `ONLY` filters by file name.
     let folder = std::env::var("SCRIPTS").map_or(folder, std::path::PathBuf::from);

@@ -14,7 +14,10 @@ pub(super) fn begin_statement(session: &Session, statement: &Statement) {
         _ => false,
     };
     let has_written = matches!(&session.state, State::Open(open) if !open.txn.has_only_read());
-    let may_queue = is_query && session.number != 0 && !has_written && session.advisory.is_empty();
+    let may_queue = is_query
+        && session.client.connection_id != 0
+        && !has_written
+        && session.resources.advisory.is_empty();
     // Writers spend most of their time in commits, so many at once do not indicate overload.
     let is_select = matches!(statement, Statement::Query(query) if query.kind == QueryKind::Select);
     let query = session.recorder.query_id().filter(|_| is_select);

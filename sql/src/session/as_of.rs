@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use sql_parse::{AsOf, Control, Ddl, Parsed, Statement};
 use sql_statement::context::transaction::{HistoricalRead, OpenTxn, State};
+use sql_statement::engine::EPOCH_MS;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Interval, SqlType, TextFormat};
@@ -16,8 +17,6 @@ use txn::Timestamp;
 
 use super::Session;
 
-/// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
-const EPOCH_MS: i64 = 946_684_800_000;
 /// Bounded-staleness functions, which give the oldest acceptable timestamp.
 const BOUNDED: [&str; 2] = ["with_max_staleness", "with_min_timestamp"];
 
@@ -95,7 +94,7 @@ pub(super) async fn evaluate(
 /// Evaluates the clause to a timestamp.
 async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
     let format = session.text_format();
-    let said = |text: &str| {
+    let invalid = |text: &str| {
         let text = format!("AS OF SYSTEM TIME: {text}");
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text).at_if(as_of.position)
     };
@@ -109,24 +108,24 @@ async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
     }
     // The plan was bound without policies.
     if !plan.row_security.is_empty() {
-        return Err(said("only constant expressions are allowed"));
+        return Err(invalid("only constant expressions are allowed"));
     }
     let mut rows = Collected::default();
     Box::pin(cx.run(&plan, &[], &mut rows)).await.map_err(placed)?;
     let mut rows = rows.0;
     let has_read = matches!(&session.state, State::Open(open) if open.txn.has_read());
     if has_read != had_read || rows.len() != 1 {
-        return Err(said("only constant expressions are allowed"));
+        return Err(invalid("only constant expressions are allowed"));
     }
     let value = rows.pop().and_then(|mut row| row.pop()).unwrap_or(Datum::Null);
     let now = session.engine.env.clock.now();
-    let ts = match understood(value, &format) {
+    let ts = match parse_value(value, &format) {
         Some(AsOfValue::Exactly(ts)) => ts,
         Some(AsOfValue::Micros(micros)) => timestamp(micros),
-        Some(AsOfValue::Away(interval)) => {
-            timestamp(format.zone.add_interval(session.statement_time, interval)?)
+        Some(AsOfValue::Offset(interval)) => {
+            timestamp(format.zone.add_interval(session.running.started, interval)?)
         }
-        None => return Err(said("value is neither timestamp, decimal, nor interval")),
+        None => return Err(invalid("value is neither timestamp, decimal, nor interval")),
     };
     let name = as_of.text.trim_start().to_ascii_lowercase();
     if BOUNDED.iter().any(|function| name.starts_with(function)) {
@@ -135,7 +134,7 @@ async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
         return Ok(ts.max(here).min(now));
     }
     if ts > now {
-        return Err(said("cannot specify timestamp in the future"));
+        return Err(invalid("cannot specify timestamp in the future"));
     }
     Ok(ts)
 }
@@ -146,10 +145,10 @@ enum AsOfValue {
     /// Microseconds since 2000.
     Micros(i64),
     /// An offset from the statement's start.
-    Away(Interval),
+    Offset(Interval),
 }
 
-fn understood(value: Datum, format: &TextFormat) -> Option<AsOfValue> {
+fn parse_value(value: Datum, format: &TextFormat) -> Option<AsOfValue> {
     match value {
         Datum::TimestampTz(micros) => Some(AsOfValue::Micros(micros)),
         Datum::Timestamp(micros) => {
@@ -161,20 +160,20 @@ fn understood(value: Datum, format: &TextFormat) -> Option<AsOfValue> {
             }
         }
         Datum::Interval { months, days, micros } => {
-            Some(AsOfValue::Away(Interval { months, days, micros }))
+            Some(AsOfValue::Offset(Interval { months, days, micros }))
         }
-        Datum::Int2(nanos) => decimal(&nanos.to_string()).map(AsOfValue::Exactly),
-        Datum::Int4(nanos) => decimal(&nanos.to_string()).map(AsOfValue::Exactly),
-        Datum::Int8(nanos) => decimal(&nanos.to_string()).map(AsOfValue::Exactly),
-        Datum::Numeric(nanos) => decimal(&nanos.to_string()).map(AsOfValue::Exactly),
+        Datum::Int2(nanos) => parse_decimal(&nanos.to_string()).map(AsOfValue::Exactly),
+        Datum::Int4(nanos) => parse_decimal(&nanos.to_string()).map(AsOfValue::Exactly),
+        Datum::Int8(nanos) => parse_decimal(&nanos.to_string()).map(AsOfValue::Exactly),
+        Datum::Numeric(nanos) => parse_decimal(&nanos.to_string()).map(AsOfValue::Exactly),
         Datum::Text(text) => {
-            if let Some(ts) = decimal(text.trim()) {
+            if let Some(ts) = parse_decimal(text.trim()) {
                 return Some(AsOfValue::Exactly(ts));
             }
             let parsed = |ty| Datum::parse_text(ty, &text, format).ok();
             match parsed(SqlType::TimestampTz(None)).or_else(|| parsed(SqlType::Interval(None)))? {
                 Datum::Text(_) => None,
-                value => understood(value, format),
+                value => parse_value(value, format),
             }
         }
         _ => None,
@@ -182,7 +181,7 @@ fn understood(value: Datum, format: &TextFormat) -> Option<AsOfValue> {
 }
 
 /// Parses Unix nanoseconds, with the hybrid clock's counter as ten fractional digits.
-fn decimal(text: &str) -> Option<Timestamp> {
+pub fn parse_decimal(text: &str) -> Option<Timestamp> {
     let (nanos, counter) = text.split_once('.').unwrap_or((text, ""));
     let nanos: u64 = nanos.parse().ok()?;
     if counter.len() > 10 || !counter.bytes().all(|digit| digit.is_ascii_digit()) {
@@ -190,46 +189,30 @@ fn decimal(text: &str) -> Option<Timestamp> {
     }
     let counter: u64 = format!("{counter:0<10}").parse().ok()?;
     if !nanos.is_multiple_of(1_000_000) {
-        return Some(within(nanos / 1_000_000));
+        return Some(end_of_millisecond(nanos / 1_000_000));
     }
     let ms = Timestamp::from_wall_ms(nanos / 1_000_000);
-    Some(Timestamp::from_raw(ms.raw().saturating_add(counter)).min(within(nanos / 1_000_000)))
+    Some(
+        Timestamp::from_raw(ms.raw().saturating_add(counter))
+            .min(end_of_millisecond(nanos / 1_000_000)),
+    )
 }
 
 /// Returns a millisecond's last timestamp, so a read within it sees all earlier acknowledged
 /// writes.
-fn within(unix_ms: u64) -> Timestamp {
+pub fn end_of_millisecond(unix_ms: u64) -> Timestamp {
     Timestamp::from_wall_ms(unix_ms.saturating_add(1)).prev().unwrap_or_default()
 }
 
-fn timestamp(micros: i64) -> Timestamp {
+/// Converts microseconds since 2000.
+pub fn timestamp(micros: i64) -> Timestamp {
     let ms = micros.div_euclid(1_000).saturating_add(EPOCH_MS);
     let ms = u64::try_from(ms).unwrap_or(0);
-    if micros.rem_euclid(1_000) == 0 { Timestamp::from_wall_ms(ms) } else { within(ms) }
+    if micros.rem_euclid(1_000) == 0 { Timestamp::from_wall_ms(ms) } else { end_of_millisecond(ms) }
 }
 
 fn inconsistent() -> SqlError {
     let text = "inconsistent AS OF SYSTEM TIME timestamp: the transaction reads as of another time";
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
         .hint("try SET TRANSACTION AS OF SYSTEM TIME")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn decimals_are_the_hybrid_clocks() {
-        let ms = 1_800_000_000_123;
-        let exact = |text: &str| decimal(text).map(|ts| (ts.wall_ms(), ts.counter()));
-        assert_eq!(exact("1800000000123000000"), Some((ms, 0)));
-        assert_eq!(exact("1800000000123000000.0000000007"), Some((ms, 7)));
-        assert_eq!(decimal("1800000000123000001"), Some(within(ms)));
-        assert_eq!(
-            (exact("-1"), exact("1.00000000001"), exact("1e3"), exact("")),
-            (None, None, None, None)
-        );
-        assert_eq!(timestamp((ms as i64 - EPOCH_MS) * 1_000).wall_ms(), ms);
-        assert!(timestamp((ms as i64 - EPOCH_MS) * 1_000 + 1) == within(ms));
-    }
 }

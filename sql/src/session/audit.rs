@@ -12,11 +12,12 @@ use sql_auth::audit::{AuditEvent, AuditLog, Source};
 use sql_auth::redact;
 use sql_parse::{Control, Ddl, Parsed, Statement};
 use sql_statement::LoggedChange;
-use sql_statement::context::authority::SessionIdentity;
+use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Clock;
 
-use super::{Session, SqlEngine};
+use super::SqlEngine;
+use super::client::Client;
 
 /// A session's handle to the log. Clones share the session's label.
 #[derive(Clone)]
@@ -86,45 +87,6 @@ pub(super) struct SessionAudit {
     pub(super) may_have_committed: bool,
 }
 
-/// Notes the start of a statement, if it is one that the log records.
-pub(super) fn begin_statement(session: &mut Session, parsed: &Parsed) -> SqlResult<()> {
-    let kind = match &parsed.statement {
-        _ if !session.audit.log.log.is_enabled() => return Ok(()),
-        Statement::Ddl(Ddl::DoBlock(_)) => return Ok(()),
-        Statement::Ddl(ddl) => kind_of(ddl),
-        Statement::Control(Control::BackupCommand(_)) => "backup",
-        Statement::Control(Control::SetClusterSetting(_)) => "setting",
-        Statement::Control(
-            Control::Savepoint(_) | Control::Release(_) | Control::RollbackTo(_),
-        ) if session.audit.transaction.is_some() => "savepoint",
-        _ => return Ok(()),
-    };
-    let (event, text) = (event(session, kind), redact::statement(&parsed.text).into_owned());
-    session.audit.statement =
-        Some(Running { event, text, is_setting: kind == "setting", has_committed: false });
-    session.audit.log.check_room(session.connected.name())
-}
-
-/// Records the running statement's success.
-pub(super) fn end_statement(session: &mut Session, is_committed: bool) {
-    let Some(running) = session.audit.statement.take() else { return };
-    let is_committed = is_committed || running.is_setting;
-    let outcome = if is_committed { "success" } else { "pending" };
-    session.audit.log.record_statement(&running.event, &running.text, &[("outcome", outcome)]);
-    if !is_committed {
-        session.audit.transaction = Some(event(session, "transaction"));
-    }
-}
-
-/// Records a statement that a function has run.
-pub(super) fn record_nested(session: &mut Session, change: &LoggedChange) {
-    if session.audit.log.log.is_enabled() {
-        let statement = event_as(session, change.kind, &change.role);
-        session.audit.log.record_statement(&statement, &change.text, &[("outcome", "pending")]);
-        session.audit.transaction = Some(event(session, "transaction"));
-    }
-}
-
 pub(super) fn kind_of(ddl: &Ddl) -> &'static str {
     match ddl {
         Ddl::CreateRole(_) | Ddl::AlterRole(_) | Ddl::AlterRoleSettings(_) | Ddl::DropRole(_) => {
@@ -143,19 +105,73 @@ pub(super) fn kind_of(ddl: &Ddl) -> &'static str {
     }
 }
 
-fn event(session: &Session, kind: &'static str) -> AuditEvent {
-    let identity = SessionIdentity { connected: &session.connected, definer: None };
-    event_as(session, kind, identity.name(session.settings.present()))
-}
-
-fn event_as(session: &Session, kind: &'static str, role: &str) -> AuditEvent {
-    let names = [session.connected.name(), role, session.database.as_str()];
-    session.audit.log.event(kind, session.number, names)
-}
-
 impl SessionAudit {
     pub(super) fn new(log: SessionLog) -> SessionAudit {
         SessionAudit { log, statement: None, transaction: None, may_have_committed: false }
+    }
+
+    /// Remembers the start of a statement, if it is one that the log records.
+    pub(super) fn begin_statement(
+        &mut self,
+        client: &Client,
+        settings: &Settings,
+        parsed: &Parsed,
+    ) -> SqlResult<()> {
+        let kind = match &parsed.statement {
+            _ if !self.log.log.is_enabled() => return Ok(()),
+            Statement::Ddl(Ddl::DoBlock(_)) => return Ok(()),
+            Statement::Ddl(ddl) => kind_of(ddl),
+            Statement::Control(Control::BackupCommand(_)) => "backup",
+            Statement::Control(Control::SetClusterSetting(_)) => "setting",
+            Statement::Control(
+                Control::Savepoint(_) | Control::Release(_) | Control::RollbackTo(_),
+            ) if self.transaction.is_some() => "savepoint",
+            _ => return Ok(()),
+        };
+        let (event, text) =
+            (self.event(client, settings, kind), redact::statement(&parsed.text).into_owned());
+        self.statement =
+            Some(Running { event, text, is_setting: kind == "setting", has_committed: false });
+        self.log.check_room(client.login.name())
+    }
+
+    /// Records the running statement's success.
+    pub(super) fn end_statement(
+        &mut self,
+        client: &Client,
+        settings: &Settings,
+        is_committed: bool,
+    ) {
+        let Some(running) = self.statement.take() else { return };
+        let is_committed = is_committed || running.is_setting;
+        let outcome = if is_committed { "success" } else { "pending" };
+        self.log.record_statement(&running.event, &running.text, &[("outcome", outcome)]);
+        if !is_committed {
+            self.transaction = Some(self.event(client, settings, "transaction"));
+        }
+    }
+
+    /// Records a statement that a function has run.
+    pub(super) fn record_nested(
+        &mut self,
+        client: &Client,
+        settings: &Settings,
+        change: &LoggedChange,
+    ) {
+        if self.log.log.is_enabled() {
+            let statement = self.event_as(client, change.kind, &change.role);
+            self.log.record_statement(&statement, &change.text, &[("outcome", "pending")]);
+            self.transaction = Some(self.event(client, settings, "transaction"));
+        }
+    }
+
+    fn event(&self, client: &Client, settings: &Settings, kind: &'static str) -> AuditEvent {
+        self.event_as(client, kind, client.identity().name(settings.present()))
+    }
+
+    fn event_as(&self, client: &Client, kind: &'static str, role: &str) -> AuditEvent {
+        let names = [client.login.name(), role, client.database.as_str()];
+        self.log.event(kind, client.connection_id, names)
     }
 
     /// Records the running statement's failure. Omits the message, which may quote table data.

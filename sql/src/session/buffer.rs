@@ -7,7 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, TextStyle};
 
-use super::row_buffer::{KEPT_BYTES_MAX, RowBuffer};
+use super::row_buffer::{MAX_KEPT_BYTES, RowBuffer};
 
 /// Buffers a statement's rows for a client that fetches them in batches.
 pub(super) struct Buffer<'a> {
@@ -24,8 +24,8 @@ impl ResultSink for Buffer<'_> {
     }
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         self.rows.push(row.to_vec());
-        if self.rows.bytes() > KEPT_BYTES_MAX {
-            let text = format!("A portal keeps at most {KEPT_BYTES_MAX} bytes of rows.");
+        if self.rows.bytes() > MAX_KEPT_BYTES {
+            let text = format!("A portal keeps at most {MAX_KEPT_BYTES} bytes of rows.");
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").detail(text));
         }
         self.held.set(self.rows.bytes())

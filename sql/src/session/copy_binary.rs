@@ -1,7 +1,7 @@
 //! COPY's binary format: a header, rows of a field count and length-prefixed values, and a trailer.
 
 use bytes::{Buf, BufMut, BytesMut};
-use sql_exec::Row;
+use sql_rows::Row;
 use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::recode;

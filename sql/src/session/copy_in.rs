@@ -15,10 +15,10 @@ mod skipped;
 use std::pin::pin;
 use std::sync::Arc;
 
-use sql_exec::Row;
 use sql_parse as parse;
-use sql_parse::{Copy, CopyColumns, CopySource, Script, Statement};
+use sql_parse::{Copy, CopyColumns, CopySource, Statement};
 use sql_plan::Plan;
+use sql_rows::Row;
 use sql_statement::context::loads::Loader;
 use sql_statement::context::transaction::State;
 use sql_statement::context::{StatementContext, undefined};
@@ -239,12 +239,12 @@ impl Session {
             defaults = Some(Defaults { dialect, exist });
         }
         let mut condition = None;
-        if let Some(said) = &copy.condition {
+        if let Some(clause) = &copy.condition {
             let (table, row) = (quote_name(&name.name), slots.join(", "));
-            let text = format!("select from (values ({row})) {table} ({columns}) where {said}");
+            let text = format!("select from (values ({row})) {table} ({columns}) where {clause}");
             let plan = match copy_plan(&mut cx, &text, &parameters).await {
                 Err(error) if error.state == SqlState::UNDEFINED_COLUMN => {
-                    let of_table = format!("select from {target} where {said}");
+                    let of_table = format!("select from {target} where {clause}");
                     let refused =
                         SqlError::unsupported("a condition of COPY on a column that is not copied");
                     copy_plan(&mut cx, &of_table, &[]).await.and(Err(refused))
@@ -406,7 +406,7 @@ impl Session {
         match finished {
             Ok(()) => Box::pin(self.run_queue(sink)).await,
             Err(error) => {
-                self.queue = Script::empty();
+                self.query.end();
                 Err(self.failed(error))
             }
         }
@@ -452,7 +452,7 @@ impl Session {
 
     /// Aborts the COPY at the client's request. Returns the error to report.
     pub fn copy_fail(&mut self, why: SqlError) -> SqlError {
-        self.queue = Script::empty();
+        self.query.end();
         self.failed(why)
     }
 }

@@ -10,11 +10,11 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::checked_text;
 
 /// A field of a line. `None` is NULL.
-pub(super) type Field<'l> = Option<Cow<'l, str>>;
+pub type Field<'l> = Option<Cow<'l, str>>;
 
 /// COPY format options.
 #[derive(Clone, Debug)]
-pub(super) struct Dialect {
+pub struct Dialect {
     /// Use `copy_binary` instead of lines.
     pub(super) binary: bool,
     pub(super) csv: bool,
@@ -29,7 +29,7 @@ pub(super) struct Dialect {
 
 impl Dialect {
     /// Builds the format from COPY FROM or COPY TO options.
-    pub(super) fn new(options: &CopyOptions, from: bool, client: Encoding) -> SqlResult<Dialect> {
+    pub fn new(options: &CopyOptions, from: bool, client: Encoding) -> SqlResult<Dialect> {
         let csv = match options.format.as_deref() {
             None | Some("text" | "binary") => false,
             Some("csv") => true,
@@ -156,7 +156,7 @@ impl Dialect {
     }
 
     /// Splits a line into fields. A line without quotes or escapes is not copied.
-    pub(super) fn split<'l>(&self, line: &'l str) -> SqlResult<Vec<Field<'l>>> {
+    pub fn split<'l>(&self, line: &'l str) -> SqlResult<Vec<Field<'l>>> {
         let special = if self.csv { self.quote as u8 } else { b'\\' };
         let (bytes, delimiter) = (line.as_bytes(), self.delimiter as u8);
         let has_special = memchr::memchr(special, bytes).is_some();
@@ -272,50 +272,5 @@ fn split_csv(line: &str, dialect: &Dialect) -> SqlResult<Vec<Option<String>>> {
                 return Ok(values);
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn dialect(format: &str) -> Dialect {
-        let options = CopyOptions { format: Some(format.into()), ..CopyOptions::default() };
-        Dialect::new(&options, true, Encoding::UTF8).unwrap()
-    }
-
-    #[test]
-    fn text_has_escapes_and_nulls() {
-        let values = split_text("a\\tb\t\\N\t\t\\\\N", &dialect("text")).unwrap();
-        let wanted = [Some("a\tb"), None, Some(""), Some("\\N")];
-        assert_eq!(values, wanted.map(|value| value.map(str::to_owned)));
-    }
-
-    #[test]
-    fn text_has_bytes_in_figures() {
-        let values = split_text("\\x41\\101\\x4g\t\\xg\\8\t\\xc3\\xa4\\303\\266", &dialect("text"));
-        let wanted = ["AA\u{4}g", "xg8", "äö"].map(|value| Some(value.to_owned()));
-        assert_eq!(values.unwrap(), wanted);
-        for text in ["\\xff", "\\0", "\\xc3"] {
-            assert_eq!(split_text(text, &dialect("text")).unwrap_err().state.0, "22021");
-        }
-    }
-
-    #[test]
-    fn csv_has_an_escape_of_its_own() {
-        let escape = Some("\\".to_owned());
-        let options = CopyOptions { format: Some("csv".into()), escape, ..CopyOptions::default() };
-        let dialect = Dialect::new(&options, true, Encoding::UTF8).unwrap();
-        let values = split_csv("\"a\\\"b\\\\\\c\",\\", &dialect).unwrap();
-        let wanted = [Some("a\"b\\\\c"), Some("\\")];
-        assert_eq!(values, wanted.map(|value| value.map(str::to_owned)));
-    }
-
-    #[test]
-    fn csv_has_quotes_and_nulls() {
-        let values = split_csv("1,,\"\",\"a \"\"b\"\", c\"", &dialect("csv")).unwrap();
-        let wanted = [Some("1"), None, Some(""), Some("a \"b\", c")];
-        assert_eq!(values, wanted.map(|value| value.map(str::to_owned)));
-        assert_eq!(split_csv("\"a", &dialect("csv")).unwrap_err().state.0, "22P04");
     }
 }

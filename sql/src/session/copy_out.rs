@@ -11,13 +11,13 @@ use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::copy_in::{self, quote_names};
 use super::copy_lines::Dialect;
-use super::portal::gives_rows;
+use super::portal::returns_rows;
 use super::{Session, copy_binary};
 
 impl Session {
     /// Returns the aliases under which the client receives long `ctid` values in binary.
     pub fn row_aliases(&self) -> RowAliases {
-        self.engine.row_aliases.of_role(self.connected.role())
+        self.engine.row_aliases.of_role(self.client.login.role())
     }
 
     /// Runs COPY TO STDOUT.
@@ -32,7 +32,7 @@ impl Session {
         let plan = match &copy.source {
             CopySource::Query { query, text } => {
                 let plan = cx.plan(query, text, &[]).await?;
-                if !gives_rows(query, &plan.columns) {
+                if !returns_rows(query, &plan.columns) {
                     let text = "COPY query must have a RETURNING clause";
                     return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
                 }

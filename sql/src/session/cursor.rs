@@ -2,10 +2,10 @@
 //!
 //! A cursor returns the rows as of its declaration. It reads lazily, but buffers the rest before
 //! the transaction writes ([`Session::read_ahead`]) or, WITH HOLD, commits. A session's cursors
-//! share one buffer limit ([`KEPT_BYTES_MAX`]). A cursor that exceeds it fails with 53200 after its
+//! share one buffer limit ([`MAX_KEPT_BYTES`]). A cursor that exceeds it fails with 53200 after its
 //! buffered rows.
 //!
-//! [`KEPT_BYTES_MAX`]: super::row_buffer::KEPT_BYTES_MAX
+//! [`MAX_KEPT_BYTES`]: super::row_buffer::MAX_KEPT_BYTES
 
 pub(crate) mod plpgsql;
 
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use sql_parse::{DeclareCursor, FetchDirection, Statement};
 use sql_planner::bind;
-use sql_statement::sinks::give;
+use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::portal::{self, Portal};
@@ -41,7 +41,7 @@ impl Session {
         }
         let query = (*declare.query).clone();
         let mut prepared = self.prepare(Some(query), mode.types.to_vec()).await?;
-        prepared.gives_keys = true;
+        prepared.returns_keys = true;
         prepared.written = Some(declare.text.clone());
         if prepared.types.len() > mode.params.len() {
             let text = format!("there is no parameter ${}", mode.params.len() + 1);
@@ -82,7 +82,7 @@ impl Session {
         {
             return Ok(format!("{verb} {count}"));
         }
-        let mut portal = self.take_portal(name)?;
+        let mut portal = self.portals.take(name)?;
         let sink = if only_move {
             None
         } else {
@@ -150,17 +150,17 @@ impl Session {
     /// Buffers open cursors before a write that they must not see. Their errors are deferred to
     /// FETCH.
     pub(super) async fn read_ahead(&mut self) -> SqlResult<()> {
-        self.read_ahead_but(None).await
+        self.read_ahead_except(None).await
     }
 
     /// Like [`Session::read_ahead`], but skips the portal that is about to start.
-    pub(super) async fn read_ahead_but(&mut self, but: Option<&str>) -> SqlResult<()> {
+    pub(super) async fn read_ahead_except(&mut self, but: Option<&str>) -> SqlResult<()> {
         let open = self.portals.iter().filter(|(name, portal)| {
             portal.is_open_query() && but.is_none_or(|but| but != name.as_str())
         });
         let names: Vec<String> = open.map(|(name, _)| name.clone()).collect();
         for name in names {
-            let mut portal = self.take_portal(&name)?;
+            let mut portal = self.portals.take(&name)?;
             let read = Box::pin(self.read_to_end(&mut portal)).await;
             match read {
                 Ok(()) => {}
@@ -177,7 +177,7 @@ impl Session {
 
     async fn read_to_end(&mut self, portal: &mut Portal) -> SqlResult<()> {
         while portal.end.is_none() {
-            self.read_on(portal, BATCH_ROWS).await?;
+            self.read_more(portal, BATCH_ROWS).await?;
         }
         Ok(())
     }
@@ -188,7 +188,7 @@ impl Session {
         let found = self.portals.iter().filter(|(_, portal)| fresh(portal));
         let names: Vec<String> = found.map(|(name, _)| name.clone()).collect();
         for name in names {
-            let mut portal = self.take_portal(&name)?;
+            let mut portal = self.portals.take(&name)?;
             Box::pin(self.read_to_end(&mut portal)).await?;
             if let Some(Err(error)) = &portal.end {
                 return Err(error.clone());
@@ -197,28 +197,6 @@ impl Session {
             self.portals.insert(name, portal);
         }
         Ok(())
-    }
-
-    /// Closes all but held cursors at the end of a transaction.
-    pub(super) fn end_cursors(&mut self, committed: bool) {
-        for portal in self.portals.values_mut() {
-            if committed && portal.hold && !portal.is_broken() {
-                (portal.held, portal.depth) = (true, 0);
-            }
-        }
-        self.portals.retain(|_, portal| portal.held);
-    }
-
-    /// Closes the cursors declared since a savepoint.
-    pub(super) fn roll_back_cursors(&mut self, savepoint: usize) {
-        self.portals.retain(|_, portal| portal.held || portal.depth <= savepoint);
-    }
-
-    /// Moves the cursors of released savepoints to the enclosing level.
-    pub(super) fn release_cursors(&mut self, savepoint: usize) {
-        for portal in self.portals.values_mut() {
-            portal.depth = portal.depth.min(savepoint);
-        }
     }
 }
 
@@ -231,7 +209,7 @@ impl Portal {
         let Some(sink) = sink else { return Ok(1) };
         match self.kept.get(self.at) {
             Some(row) if self.scroll != Scroll::Never => {
-                give(sink, self.prepared.shown(), row).map(|()| 1)
+                send_row(sink, self.prepared.shown(), row).map(|()| 1)
             }
             _ => Err(forward_only()),
         }
@@ -249,7 +227,7 @@ impl Portal {
             let row = self.kept.get(number).ok_or_else(forward_only)?;
             given += 1;
             if let Some(sink) = &mut sink {
-                give(*sink, self.prepared.shown(), row)?;
+                send_row(*sink, self.prepared.shown(), row)?;
             }
         }
         Ok(given)

@@ -3,31 +3,34 @@
 use std::time::Duration;
 
 use sql_catalog::descriptor::roles::role_of_name;
-use sql_exec::OrSql;
 use sql_exec::sink::ResultSink;
+use sql_rows::OrSql;
 use sql_schema::store::roles_now;
 use sql_statement::context::transaction::State;
 use sql_values::error::SqlResult;
 use txn::zone_config::load_settings;
 
 use super::Session;
-use super::reply::tell;
+use super::reply::report_parameters;
 
 /// How long a new connection waits for the defaults.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How far a session has followed the cluster's defaults.
+/// How far a session has followed its defaults.
 #[derive(Default)]
-pub(super) struct ClusterDefaults {
+pub(super) struct Defaults {
+    /// The stored defaults could not be read yet.
+    is_due: bool,
+    /// The last revision of the cluster settings that the session has adopted.
     revision: u64,
-    /// Changed parameters that the client has not been told of.
+    /// Changed parameters that have not been reported to the client.
     unreported: Vec<(String, String)>,
 }
 
 impl Session {
     /// Adopts changed cluster defaults, unless a transaction is open.
     pub(super) fn follow_cluster_defaults(&mut self) {
-        let (settings, known) = (self.engine.db.settings(), &mut self.cluster_defaults);
+        let (settings, known) = (self.engine.db.settings(), &mut self.defaults);
         let revision = settings.revision();
         if revision != known.revision && matches!(self.state, State::Idle) {
             known.revision = revision;
@@ -38,7 +41,7 @@ impl Session {
     /// Like [`Session::follow_cluster_defaults`], and reports changed parameters to the client.
     pub(super) fn report_cluster_defaults(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.follow_cluster_defaults();
-        tell(sink, &std::mem::take(&mut self.cluster_defaults.unreported))
+        report_parameters(sink, &std::mem::take(&mut self.defaults.unreported))
     }
 
     /// Applies the defaults stored by ALTER ROLE and ALTER DATABASE.
@@ -46,22 +49,22 @@ impl Session {
     /// An operator must be able to connect while the catalog is unavailable. The session then
     /// applies the defaults before its first query or transaction block.
     pub async fn with_stored_defaults(mut self) -> Session {
-        self.lacks_defaults = true;
+        self.defaults.is_due = true;
         let clock = self.engine.env.clock.clone();
         let _ = clock.timeout(CONNECT_TIMEOUT, Box::pin(self.load_defaults())).await;
         // The connection reports all parameters when it starts.
-        self.cluster_defaults.unreported.clear();
+        self.defaults.unreported.clear();
         self
     }
 
     /// Applies the defaults if that is still due.
     pub(super) async fn load_defaults(&mut self) -> SqlResult<()> {
-        if !self.lacks_defaults {
+        if !self.defaults.is_due {
             return Ok(());
         }
         load_settings(&self.engine.db).await.or_sql()?;
         let roles = roles_now(&self.engine.db).await?.unwrap_or_default();
-        let (user, bootstrap) = (self.connected.role(), self.connected.bootstrap_name());
+        let (user, bootstrap) = (self.client.login.role(), self.client.login.bootstrap_name());
         let may_become = |name: &str| {
             let role = role_of_name(Some(&roles), bootstrap, name);
             name == "none" || role.is_some_and(|role| roles.authority(user).may_become(role))
@@ -71,7 +74,7 @@ impl Session {
         self.settings.apply_stored(&defaults);
         self.follow_cluster_defaults();
         self.settings.fix_cluster_version_default();
-        self.lacks_defaults = false;
+        self.defaults.is_due = false;
         Ok(())
     }
 }

@@ -33,12 +33,12 @@ pub(super) async fn run(
         return Err(SqlError::unsupported("EXPLAIN of anything but a query"));
     };
     session.ensure_open();
-    session.note_whole(mode.last && call.is_none());
+    session.set_alone(mode.last && call.is_none());
     let started = session.engine.env.clock.monotonic();
     let plan = session.statement_context()?.plan(query, text, types).await?;
     let planning_time = session.engine.env.clock.monotonic().saturating_sub(started);
     let positioned = match options.analyze {
-        true => current_of::with_position(session, query, &plan, params)?,
+        true => current_of::with_position(&session.portals, query, &plan, params)?,
         false => None,
     };
     let params = positioned.as_deref().unwrap_or(params);

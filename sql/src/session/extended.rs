@@ -22,7 +22,7 @@ impl Session {
     /// Prepares a statement. The binder infers parameters whose type OID is zero.
     #[txn::boxed]
     pub async fn parse(&mut self, name: &str, text: &str, oids: &[u32]) -> SqlResult<()> {
-        self.in_text = false;
+        self.query.is_block = false;
         self.follow_cluster_defaults();
         let result = self.payer().charge(pin!(self.try_parse(name, text, oids))).await;
         result.map_err(|error| self.failed(error))
@@ -122,7 +122,7 @@ impl Session {
         last: bool,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
-        self.in_text = false;
+        self.query.is_block = false;
         self.report_cluster_defaults(sink)?;
         let result = self.payer().charge(pin!(self.try_execute(name, max_rows, last, sink))).await;
         result.map_err(|error| self.failed(error))
@@ -154,11 +154,11 @@ impl Session {
         }
         self.check_not_failed(statement)?;
         self.configure(sink);
-        self.note_statement(parsed);
+        self.record_start(parsed);
         admission::begin_statement(self, statement);
         as_of::find_time(self, parsed).await?;
-        self.note_side_effects(statement);
-        self.note_whether_alone();
+        self.record_side_effects(statement);
+        self.update_was_alone();
         let max = (max_rows > 0).then_some(max_rows as usize);
         if let Some(columns) = &prepared.columns {
             sink.columns(columns)?;
@@ -259,13 +259,13 @@ impl Session {
         };
         if kind.is_some_and(|kind| kind != QueryKind::Select) {
             self.ensure_open();
-            self.note_whole(last);
+            self.set_alone(last);
         }
         let (given, more) = self.take_rows_timed(name, max, sink).await?;
         self.apply_call_effects(sink)?;
         if more {
             self.recorder.note_rows(given);
-            self.make_certain().await?;
+            self.state.resolve_uncertainty().await?;
             return Ok(None);
         }
         let done = self.portals.get(name).and_then(|portal| match (&portal.run, &portal.ran) {

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_ddl::{Rebuild, SchemaChanger};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_schema::databases;
 use sql_schema::jobs::{self, Job, JobKey, Progress, Status};
 use sql_statement::sinks::Collected;
@@ -268,7 +268,7 @@ impl Runner {
         let session = Session::new(engine.within(database).await?, &job.user, &name, &settings)?;
         let mut session = session.of_role(Login::on_behalf_of(job.role));
         // The runner may hold a schema lock or lease, so it must yield to long-held row locks.
-        session.changing = true;
+        session.running.changes_schema = true;
         Ok(Some(Runner {
             session,
             key: job.key(),
@@ -283,7 +283,7 @@ impl Runner {
     async fn take_steps(&mut self) {
         let engine = self.session.engine.clone();
         let mut failures = 0;
-        while failures < MAX_FAILURES && self.session.must_end().is_none() {
+        while failures < MAX_FAILURES && self.session.fatal_error().is_none() {
             engine.env.throttle().await;
             let step = match jobs::read(&engine.db, self.key).await.or_sql() {
                 Ok(Some(job)) if job.has_ended() => {
@@ -338,7 +338,7 @@ impl Runner {
             return Box::pin(sql_backup::job::transfer(&engine, job)).await;
         }
         self.session.find_schema_of_user().await?;
-        self.session.statement_time = engine.now();
+        self.session.running.started = engine.now();
         let mut cx = self.session.statement_context()?;
         if job.awaited_by.is_some() {
             cx.open.txn.belongs_to(job.awaited_by.clone());

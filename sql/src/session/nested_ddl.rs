@@ -15,7 +15,7 @@ use sql_statement::context::{StatementContext, statistics};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::{Session, audit, events};
+use super::{Session, audit};
 
 pub(super) struct NestedDdl {
     audit_log: audit::SessionLog,
@@ -139,7 +139,7 @@ pub(super) fn log_changes(session: &mut Session) {
     let depth = open.depth();
     session.has_changed_schemas = true;
     for change in changes {
-        audit::record_nested(session, &change);
-        events::note_nested(session, &change, depth);
+        session.audit.record_nested(&session.client, &session.settings, &change);
+        session.events.push_nested(&change, depth);
     }
 }

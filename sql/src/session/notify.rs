@@ -17,11 +17,11 @@ impl Session {
     }
 
     /// Applies pending LISTEN and NOTIFY actions, as the last step before a commit.
-    pub(super) async fn prepare_notes(&mut self) -> SqlResult<()> {
+    pub(super) async fn prepare_notifications(&mut self) -> SqlResult<()> {
         match &mut self.state {
             State::Open(open) if !open.notes.is_empty() => {
-                let (hub, listening) = (&self.engine.hub, &mut self.listening);
-                let sender = (self.number, self.connected.role());
+                let (hub, listening) = (&self.engine.hub, &mut self.resources.listening);
+                let sender = (self.client.connection_id, self.client.login.role());
                 Box::pin(listening.prepare(hub, &mut open.txn, sender, &open.notes)).await
             }
             _ => Ok(()),
@@ -29,19 +29,19 @@ impl Session {
     }
 
     /// Returns a listening session's wakeup signal. After a wakeup, also check
-    /// [`Session::must_end`].
-    pub fn told(&self) -> Option<Arc<Notify>> {
-        self.listening.wake()
+    /// [`Session::fatal_error`].
+    pub fn notification_signal(&self) -> Option<Arc<Notify>> {
+        self.resources.listening.wake()
     }
 
     /// Waits up to a second for the session's own notifications. Call before ReadyForQuery.
     #[txn::boxed]
-    pub async fn hear_itself(&mut self) {
-        self.listening.settled(&self.engine.env.clock).await;
+    pub async fn wait_for_own_notifications(&mut self) {
+        self.resources.listening.settled(&self.engine.env.clock).await;
     }
 
     /// Returns the next notification, or `None` inside a transaction.
     pub fn next_notification(&mut self) -> Option<Notification> {
-        (self.status() == TxnStatus::Idle).then(|| self.listening.next()).flatten()
+        (self.status() == TxnStatus::Idle).then(|| self.resources.listening.next()).flatten()
     }
 }

@@ -5,19 +5,22 @@ pub(crate) mod listing;
 pub(crate) mod parameters;
 pub(crate) mod statements;
 
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::system::PostgresVersion;
-use sql_exec::{Execution, Row};
+use sql_exec::Execution;
 use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement};
 use sql_plan::{Node, OutputColumn, Plan, node};
+use sql_rows::Row;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
 use sql_statement::context::transaction::State;
 use sql_statement::context::{FIRST_USER_ID, StatementContext};
-use sql_statement::engine::Shape;
-use sql_statement::sinks::give;
+use sql_statement::plan_cache::Shape;
+use sql_statement::sinks::send_row;
 use sql_system::settings::ParsedSettings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Reservation, row_bytes};
@@ -25,7 +28,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::reply::{unknown_cursor, unknown_statement};
 use super::retry::Attempts;
-use super::row_buffer::{KEPT_BYTES_MAX, RowBuffer, Scroll};
+use super::row_buffer::{MAX_KEPT_BYTES, RowBuffer, Scroll};
 use super::{ResultSink, Session, as_of, control};
 
 /// Maximum portals per session.
@@ -52,7 +55,7 @@ pub(super) struct Prepared {
     pub(super) types: Vec<SqlType>,
     pub(super) columns: Option<Vec<OutputColumn>>,
     /// Rows include their primary keys, for cursors.
-    pub(super) gives_keys: bool,
+    pub(super) returns_keys: bool,
     /// The plan of a cursor over tables with row security. It keeps the declaring role's policies.
     pub(super) declared_plan: Option<Arc<Plan>>,
     /// The text of the PREPARE or DECLARE that created it, if any.
@@ -66,7 +69,7 @@ pub(super) struct Prepared {
     _types: sql_values::types::Held,
 }
 
-/// A weak reference to a plan in the node's bounded cache ([`sql_statement::engine`]).
+/// A weak reference to a plan in the node's bounded cache ([`sql_statement::plan_cache`]).
 struct OwnPlan {
     plan: Weak<Plan>,
     /// The search path and temporary-object state at binding.
@@ -89,7 +92,7 @@ impl Prepared {
             parsed,
             types,
             columns,
-            gives_keys: false,
+            returns_keys: false,
             declared_plan: None,
             written: None,
             since: 0,
@@ -232,7 +235,7 @@ impl Portal {
     }
 
     /// Returns the placeholder that replaces the portal during use and after a failure.
-    fn stand_in(&self) -> Self {
+    fn placeholder(&self) -> Self {
         let mut portal = Portal::new(self.prepared.clone(), self.params.clone());
         (portal.broken, portal.held, portal.depth) = (true, self.held, self.depth);
         portal
@@ -249,7 +252,7 @@ impl Portal {
     fn is_untouched(&self) -> bool {
         let is_new = self.run.is_none() && self.end.is_none() && self.tag.is_none();
         let is_plain = matches!(self.scroll, Scroll::Never) && !self.hold;
-        is_new && is_plain && !self.broken && !self.prepared.gives_keys
+        is_new && is_plain && !self.broken && !self.prepared.returns_keys
     }
 
     /// True iff rows were asked for.
@@ -264,6 +267,59 @@ impl Portal {
     /// True iff it has gone beyond its last row.
     pub(super) fn is_past_end(&self) -> bool {
         self.at > self.kept.last()
+    }
+}
+
+/// A session's portals and cursors, by name.
+#[derive(Default)]
+pub(super) struct Portals(BTreeMap<String, Box<Portal>>);
+
+impl Deref for Portals {
+    type Target = BTreeMap<String, Box<Portal>>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl DerefMut for Portals {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
+}
+
+impl Portals {
+    /// Takes a portal to work with. If it is not put back it is broken (S1).
+    pub(super) fn take(&mut self, name: &str) -> SqlResult<Box<Portal>> {
+        let portal = self.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
+        if portal.broken {
+            let text = format!("portal \"{name}\" cannot be run");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
+        }
+        let placeholder = Box::new(portal.placeholder());
+        Ok(std::mem::replace(portal, placeholder))
+    }
+
+    /// Closes all but held cursors at the end of a transaction.
+    pub(super) fn end_transaction(&mut self, committed: bool) {
+        for portal in self.values_mut() {
+            if committed && portal.hold && !portal.is_broken() {
+                (portal.held, portal.depth) = (true, 0);
+            }
+        }
+        self.retain(|_, portal| portal.held);
+    }
+
+    /// Closes the cursors declared since a savepoint.
+    pub(super) fn roll_back(&mut self, savepoint: usize) {
+        self.retain(|_, portal| portal.held || portal.depth <= savepoint);
+    }
+
+    /// Moves the cursors of released savepoints to the enclosing level.
+    pub(super) fn release(&mut self, savepoint: usize) {
+        for portal in self.values_mut() {
+            portal.depth = portal.depth.min(savepoint);
+        }
     }
 }
 
@@ -287,7 +343,7 @@ pub(super) async fn plan_of(
     {
         return Ok(plan);
     }
-    let shape = if prepared.gives_keys { Shape::WithKeys } else { Shape::Plain };
+    let shape = if prepared.returns_keys { Shape::WithKeys } else { Shape::Plain };
     let (text, types) = (prepared.text(), &prepared.types);
     let (plan, is_plain) = cx.plan_shaped(query, text, types, shape).await?;
     prepared.keep(&plan, (is_plain && is_usual).then_some(present));
@@ -316,7 +372,7 @@ impl Session {
             self.find_schema_of_user().await?;
         }
         if let Some(parsed) = &parsed {
-            self.statement_time = self.engine.now();
+            self.running.started = self.engine.now();
             if !self.recorder.is_running() {
                 // Planning for a Parse message may wait for a schema change.
                 self.recorder.rest();
@@ -351,7 +407,7 @@ impl Session {
                 (Vec::new(), columns)
             }
         };
-        Ok(Prepared { since: self.statement_time, ..Prepared::new(parsed, types, columns) })
+        Ok(Prepared { since: self.running.started, ..Prepared::new(parsed, types, columns) })
     }
 
     /// Plans a query that does not run yet.
@@ -410,17 +466,6 @@ impl Session {
         Ok(())
     }
 
-    /// Takes a portal to work with. If it is not put back it is broken (S1).
-    pub(super) fn take_portal(&mut self, name: &str) -> SqlResult<Box<Portal>> {
-        let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
-        if portal.broken {
-            let text = format!("portal \"{name}\" cannot be run");
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
-        }
-        let stand_in = Box::new(portal.stand_in());
-        Ok(std::mem::replace(portal, stand_in))
-    }
-
     /// The statement behind SQL's EXECUTE with the values of its arguments.
     pub(super) async fn prepared_call(
         &mut self,
@@ -450,7 +495,7 @@ impl Session {
         if self.portals.get(name).is_some_and(|portal| portal.is_untouched() && is_whole(portal)) {
             return Ok((Box::pin(self.run_at_once(name, sink)).await?, false));
         }
-        let mut portal = self.take_portal(name)?;
+        let mut portal = self.portals.take(name)?;
         let max = max.map(|max| max as u64);
         let given = Box::pin(self.forward(&mut portal, max, Some(sink))).await?;
         let more = !portal.is_past_end();
@@ -491,7 +536,7 @@ impl Session {
         if plan.writes {
             self.read_ahead().await?;
         }
-        if let Some(positioned) = current_of::with_position(self, query, &plan, params)? {
+        if let Some(positioned) = current_of::with_position(&self.portals, query, &plan, params)? {
             *params = positioned;
         }
         Ok(plan)
@@ -513,18 +558,18 @@ impl Session {
                 && let Some(row) = portal.kept.get(portal.at + 1)
             {
                 if let Some(sink) = &mut sink {
-                    give(*sink, portal.prepared.shown(), row)?;
+                    send_row(*sink, portal.prepared.shown(), row)?;
                 }
                 (portal.at, count) = (portal.at + 1, count + 1);
             }
             if count > 0 && portal.table.is_some() {
-                portal.note_key();
+                portal.save_key();
             }
             portal.kept.forget(portal.scroll, portal.at);
             given += count as u64;
             if let Some(sink) = &mut sink {
                 if sink.is_full() && sink.can_discard() {
-                    self.make_certain().await?;
+                    self.state.resolve_uncertainty().await?;
                 }
                 sink.ready().await?;
             }
@@ -532,7 +577,7 @@ impl Session {
                 continue;
             }
             match &portal.end {
-                None => self.read_on(portal, batch_rows - count).await?,
+                None => self.read_more(portal, batch_rows - count).await?,
                 Some(Ok(())) => {
                     portal.at = portal.kept.last() + 1;
                     portal.kept.forget(portal.scroll, portal.at);
@@ -546,7 +591,7 @@ impl Session {
     }
 
     /// Reads more rows into the portal's buffer.
-    pub(super) async fn read_on(&mut self, portal: &mut Portal, count: usize) -> SqlResult<()> {
+    pub(super) async fn read_more(&mut self, portal: &mut Portal, count: usize) -> SqlResult<()> {
         let others: usize = self.portals.values().map(|portal| portal.kept.bytes()).sum();
         let rows = self.next_rows(portal, count).await?;
         self.charge_rows(portal, rows.iter().map(|row| row_bytes(row)).sum())?;
@@ -555,10 +600,10 @@ impl Session {
             portal.end = Some(Ok(()));
         }
         rows.into_iter().for_each(|row| portal.kept.push(row));
-        if others + portal.kept.bytes() > KEPT_BYTES_MAX && portal.kept.is_more_than(BATCH_ROWS) {
+        if others + portal.kept.bytes() > MAX_KEPT_BYTES && portal.kept.is_more_than(BATCH_ROWS) {
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
                 .detail(format!(
-                    "The cursors of a session keep at most {KEPT_BYTES_MAX} bytes of rows."
+                    "The cursors of a session keep at most {MAX_KEPT_BYTES} bytes of rows."
                 ))
                 .hint(
                     "Close other cursors, or declare this one with NO SCROLL and without HOLD.",
@@ -604,15 +649,16 @@ impl Session {
 
 /// Fails with 0A000 if the result columns changed, which makes drivers prepare again.
 pub(super) fn check_same(prepared: &Prepared, query: &Query, plan: &Plan) -> SqlResult<()> {
-    let columns = gives_rows(query, &plan.columns).then_some(plan.columns.as_slice());
+    let columns = returns_rows(query, &plan.columns).then_some(plan.columns.as_slice());
     let is_same = |one: &OutputColumn, other: &OutputColumn| {
         (one.name.as_str(), one.ty) == (other.name.as_str(), other.ty)
     };
     let are_same = match (columns, prepared.columns.as_deref()) {
-        (Some(columns), Some(told)) => {
-            columns.len() == told.len() && columns.iter().zip(told).all(|(a, b)| is_same(a, b))
+        (Some(columns), Some(described)) => {
+            columns.len() == described.len()
+                && columns.iter().zip(described).all(|(a, b)| is_same(a, b))
         }
-        (columns, told) => columns.is_none() && told.is_none(),
+        (columns, described) => columns.is_none() && described.is_none(),
     };
     if are_same {
         return Ok(());
@@ -631,11 +677,11 @@ fn signature(query: &Query, plan: &Plan) -> (Vec<SqlType>, Option<Vec<OutputColu
     if let Some(positioned) = query.source_map.current_of() {
         types.truncate(positioned.parameters);
     }
-    (types, gives_rows(query, &plan.columns).then(|| plan.columns.clone()))
+    (types, returns_rows(query, &plan.columns).then(|| plan.columns.clone()))
 }
 
 /// Returns whether the statement has a row description.
-pub(super) fn gives_rows(query: &Query, columns: &[OutputColumn]) -> bool {
+pub(super) fn returns_rows(query: &Query, columns: &[OutputColumn]) -> bool {
     query.kind == QueryKind::Select || !columns.is_empty()
 }
 

@@ -11,7 +11,7 @@ use sql_statement::plpgsql::procedure::{self, Checkpoint, Progress};
 use sql_system::settings::Modes;
 use sql_values::error::{SqlError, SqlResult};
 
-use super::reply::tell;
+use super::reply::report_parameters;
 use super::{Mode, Notice, ResultSink, Session};
 
 /// The point from which the running statement continues.
@@ -33,7 +33,7 @@ pub(super) fn may_commit(session: &Session, statement: &Statement) -> bool {
         statement => matches!(statement, Statement::Ddl(Ddl::DoBlock(_))),
     };
     is_call
-        && !session.in_text
+        && !session.query.is_block
         && session.fence.is_none()
         && match &session.state {
             State::Open(open) => !open.explicit && open.past().is_none(),
@@ -50,12 +50,12 @@ pub(super) async fn run(
     sink: &mut dyn ResultSink,
 ) -> SqlResult<String> {
     session.read_ahead().await?;
-    let mut progress = match (&session.procedure, &parsed.statement) {
+    let mut progress = match (&session.running.procedure, &parsed.statement) {
         (Some(resumption), _) => {
             for notice in &resumption.notices {
                 sink.notice(notice.clone())?;
             }
-            tell(sink, &session.settings.reported())?;
+            report_parameters(sink, &session.settings.reported())?;
             let checkpoint = resumption.checkpoint.clone();
             procedure::resume(&mut session.statement_context()?, &checkpoint).await?
         }
@@ -90,7 +90,7 @@ async fn next_transaction(
     checkpoint: Arc<Checkpoint>,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
-    let mut raised = session.advisory.notices();
+    let mut raised = session.resources.advisory.notices();
     raised.retain(|notice| session.settings.wants(notice));
     raised.iter().try_for_each(|notice| sink.notice(notice.clone()))?;
     session.apply_call_effects(sink)?;
@@ -108,17 +108,17 @@ async fn next_transaction(
     if ended.is_err() && session.retry.commits == commits {
         return ended;
     }
-    let mut notices = session.procedure.take().map_or_else(Vec::new, |last| last.notices);
+    let mut notices = session.running.procedure.take().map_or_else(Vec::new, |last| last.notices);
     notices.append(&mut raised);
     let (modes, started) =
         (chained.unwrap_or(session.settings.present().modes), session.engine.now());
-    session.procedure =
+    session.running.procedure =
         Some(Box::new(Resumption { checkpoint, modes, started, notices, is_new: true }));
     session.retry.was_alone = true;
     session.statements.settle();
     session.forbid_scope_retry();
     ended?;
-    session.advisory.settled(&session.engine.env.clock).await;
+    session.resources.advisory.settled(&session.engine.env.clock).await;
     session.find_schema_of_user().await?;
     session.state = State::Open(OpenTxn::begin(&session.engine, false, modes, started));
     session.begin_statement(None).await

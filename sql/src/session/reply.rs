@@ -24,6 +24,9 @@ pub(super) fn text_rows(sink: &mut dyn ResultSink, name: &str, rows: &[String]) 
     rows.iter().try_for_each(|row| sink.row(&[Datum::text(row.as_str())]))
 }
 
-pub(super) fn tell(sink: &mut dyn ResultSink, changes: &[(String, String)]) -> SqlResult<()> {
+pub(super) fn report_parameters(
+    sink: &mut dyn ResultSink,
+    changes: &[(String, String)],
+) -> SqlResult<()> {
     changes.iter().try_for_each(|(name, value)| sink.parameter(name, value))
 }

@@ -22,9 +22,9 @@
 
 use std::time::Duration;
 
-use sql_exec::from_txn;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Close, Control, IsolationLevel, Statement};
+use sql_rows::from_txn;
 use sql_schema::store::SchemaLocks;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -112,7 +112,7 @@ impl Attempts {
         has_input: bool,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<bool> {
-        if session.procedure.as_mut().is_some_and(|call| std::mem::take(&mut call.is_new)) {
+        if session.running.procedure.as_mut().is_some_and(|call| std::mem::take(&mut call.is_new)) {
             self.failed = 0;
         }
         if !session.schema_locks.is_empty() {
@@ -184,7 +184,7 @@ impl Session {
 
     /// Records a statement's non-transactional effects before it runs. Advisory locks are checked
     /// afterwards.
-    pub(super) fn note_side_effects(&mut self, statement: &Statement) {
+    pub(super) fn record_side_effects(&mut self, statement: &Statement) {
         let is_held = |name: &String| self.portals.get(name).is_some_and(|portal| portal.held);
         let has_side_effects = match statement {
             Statement::Control(control) => {
@@ -210,7 +210,7 @@ impl Session {
     }
 
     /// Tells the transaction whether the session can restart the statement that begins now.
-    pub(super) fn note_restartable(&mut self) {
+    pub(super) fn update_restartable(&mut self) {
         let State::Open(open) = &mut self.state else { return };
         let repeats = self
             .retry
@@ -245,16 +245,16 @@ impl Session {
     ) -> Option<usize> {
         let again = attempt < MAX_SCOPE_ATTEMPTS && self.can_retry(error) && sink.can_take_back();
         // A single statement has already been retried.
-        self.retry.scope.filter(|_| again && self.in_text).map(|scope| scope.before)
+        self.retry.scope.filter(|_| again && self.query.is_block).map(|scope| scope.before)
     }
 
     /// Converts a schema change's internal lock timeout to a retryable error.
     pub(super) fn retryable_lock_timeout(&self, error: SqlError) -> SqlError {
         let client = self.settings.present().lock_timeout;
         // The client's `lock_timeout` spans all attempts.
-        let waited = Duration::from_micros(self.engine.now().abs_diff(self.statement_time));
+        let waited = Duration::from_micros(self.engine.now().abs_diff(self.running.started));
         let own = client.is_none_or(|client| client > CHANGE_LOCK_TIMEOUT.max(waited));
-        if !self.changing || !own || error != from_txn(TxnError::LockTimeout) {
+        if !self.running.changes_schema || !own || error != from_txn(TxnError::LockTimeout) {
             return error;
         }
         let text = "could not serialize access due to concurrent transactions";
@@ -264,7 +264,7 @@ impl Session {
     }
 
     /// Remembers whether the statement that begins now is the first of an implicit transaction.
-    pub(super) fn note_whether_alone(&mut self) {
+    pub(super) fn update_was_alone(&mut self) {
         self.retry.was_alone = match &self.state {
             State::Open(open) => !open.explicit && open.statements == 0,
             State::Idle => true,
@@ -274,7 +274,7 @@ impl Session {
 
     /// Returns whether a retry could succeed.
     fn may_succeed_on_retry(&mut self, error: &SqlError) -> bool {
-        let was_victim = self.advisory.was_victim();
+        let was_victim = self.resources.advisory.was_victim();
         if was_victim {
             self.forbid_scope_retry();
         }
@@ -291,12 +291,12 @@ impl Session {
     /// Restarts the statement, or the transaction if it has run nothing else. A failed implicit
     /// commit leaves no transaction open.
     async fn restart(&mut self, attempt: u32) -> SqlResult<bool> {
-        self.advisory.undo();
+        self.resources.advisory.undo();
         if let State::Open(open) = &mut self.state
             && open.is_deadlock_victim
         {
             open.give_back();
-            if self.changing || !self.schema_locks.is_empty() {
+            if self.running.changes_schema || !self.schema_locks.is_empty() {
                 self.schema_locks.clear();
                 self.engine.env.clock.sleep(SchemaLocks::GIVE_WAY).await;
             }
@@ -308,9 +308,9 @@ impl Session {
                 open.begin_statement().await?;
             }
             State::Idle if self.retry.was_alone => {
-                let (modes, time) = match &self.procedure {
+                let (modes, time) = match &self.running.procedure {
                     Some(call) => (call.modes, call.started),
-                    None => (self.settings.present().modes, self.statement_time),
+                    None => (self.settings.present().modes, self.running.started),
                 };
                 let mut open = OpenTxn::begin_again(&self.engine, false, modes, time, attempt);
                 open.begin_statement().await?;
@@ -319,8 +319,8 @@ impl Session {
             _ => return Ok(false),
         }
         self.statements.undo();
-        if !self.changing {
-            self.note_restartable();
+        if !self.running.changes_schema {
+            self.update_restartable();
         }
         Ok(true)
     }

@@ -16,7 +16,7 @@ use super::Session;
 #[txn::boxed]
 pub async fn set_initial_root_password(engine: &Arc<SqlEngine>, password: &str) -> SqlResult<bool> {
     let mut session = Session::new(engine.clone(), BOOTSTRAP_NAME, FIRST_NAME, &[])?;
-    session.changing = true;
+    session.running.changes_schema = true;
     let result = set(&mut session, password).await;
     session.close();
     result

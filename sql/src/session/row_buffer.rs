@@ -2,13 +2,13 @@
 
 use std::collections::VecDeque;
 
-use sql_exec::Row;
+use sql_rows::Row;
 use sql_values::memory::{self, row_bytes};
 
 /// Maximum bytes buffered by all of a session's portals.
-pub(super) const KEPT_BYTES_MAX: usize = memory::DEFAULT_STATEMENT_BYTES;
+pub(super) const MAX_KEPT_BYTES: usize = memory::DEFAULT_STATEMENT_BYTES;
 /// Scroll-back bytes for a cursor declared with neither SCROLL nor NO SCROLL.
-const UNASKED_BYTES_MAX: usize = 1 << 20;
+const MAX_UNASKED_BYTES: usize = 1 << 20;
 
 /// Whether a portal can go back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl RowBuffer {
         let is_superfluous = |kept: &RowBuffer| match scroll {
             Scroll::Never => kept.before < at,
             // The current row may be fetched again.
-            Scroll::Limited => kept.before + 1 < at && kept.bytes > UNASKED_BYTES_MAX,
+            Scroll::Limited => kept.before + 1 < at && kept.bytes > MAX_UNASKED_BYTES,
             Scroll::Always => false,
         };
         while is_superfluous(self)

@@ -16,8 +16,8 @@ use super::{Session, TxnStatus};
 
 /// The target of all exported spans.
 pub const TARGET: &str = "meridian::spans";
-const TEXT_BYTES_MAX: usize = 2_048;
-const OPERATION_BYTES_MAX: usize = 32;
+const MAX_TEXT_BYTES: usize = 2_048;
+const MAX_OPERATION_BYTES: usize = 32;
 
 /// What a span covers.
 #[derive(Clone, Copy)]
@@ -37,8 +37,8 @@ pub fn statement(session: &Session, work: Work<'_>) -> Span {
         "statement",
         traceparent = traceparent(text(session, work)),
         db.system.name = "meridian",
-        db.namespace = session.database.as_str(),
-        meridian.pid = session.number,
+        db.namespace = session.client.database.as_str(),
+        meridian.pid = session.client.connection_id,
         meridian.node = session.engine.env.node_id.0,
         db.operation.name = Empty,
         db.query.text = Empty,
@@ -92,11 +92,11 @@ fn text<'a>(session: &'a Session, work: Work<'a>) -> &'a str {
 /// The exporter formats these values only for the spans that it samples.
 fn describe(span: &Span, text: &str) {
     let operation = fmt::from_fn(|f| {
-        let start = normalize::text(text, OPERATION_BYTES_MAX).to_ascii_uppercase();
+        let start = normalize::text(text, MAX_OPERATION_BYTES).to_ascii_uppercase();
         let mut words = start.split(|c: char| !c.is_ascii_alphabetic());
         f.write_str(words.find(|word| !word.is_empty()).unwrap_or("EMPTY"))
     });
-    let normalized = fmt::from_fn(|f| f.write_str(&normalize::text(text, TEXT_BYTES_MAX)));
+    let normalized = fmt::from_fn(|f| f.write_str(&normalize::text(text, MAX_TEXT_BYTES)));
     span.record("db.operation.name", display(operation));
     span.record("db.query.text", display(normalized));
 }

@@ -2,21 +2,18 @@
 //! [`StatementContext`].
 
 use sql_ddl::SchemaChanger;
-use sql_exec::OrSql;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
+use sql_rows::OrSql;
 use sql_schema::store::{self, schema_exists};
-use sql_statement::context::authority::SessionIdentity;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::context::{SessionContext, StatementContext, loads, nested, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::cursor::plpgsql;
-use super::portal::{self, check_same, current_of, gives_rows, listing};
+use super::portal::{self, check_same, current_of, listing, returns_rows};
 use super::retry::{Attempts, CHANGE_LOCK_TIMEOUT};
-use super::{
-    Mode, Session, Step, admission, as_of, audit, control, events, explain, nested_ddl, procedure,
-};
+use super::{Mode, Session, Step, admission, as_of, control, explain, nested_ddl, procedure};
 
 impl Session {
     /// Runs a statement.
@@ -31,7 +28,7 @@ impl Session {
             return Box::pin(self.run_apart(parsed, mode, sink)).await;
         }
         let step = self.run_attempts(parsed, mode, sink).await;
-        (self.changing, self.procedure) = (false, None);
+        (self.running.changes_schema, self.running.procedure) = (false, None);
         step
     }
 
@@ -52,17 +49,17 @@ impl Session {
             // Let the read-only block reject it.
             return self.run_attempts(parsed, mode, sink).await;
         }
-        self.has_left_block = block.is_some();
+        self.running.has_left_block = block.is_some();
         if block.is_some() || has_run {
             self.commit(sink).await?;
             let text = "committing the transaction before a schema change because autocommit_before_ddl is on";
             self.notify(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text), sink)?;
         }
         let step = self.run_attempts(parsed, mode, sink).await?;
-        self.has_left_block = false;
+        self.running.has_left_block = false;
         if let Some(modes) = block {
             self.state =
-                State::Open(OpenTxn::begin(&self.engine, true, modes, self.statement_time));
+                State::Open(OpenTxn::begin(&self.engine, true, modes, self.running.started));
         }
         Ok(step)
     }
@@ -79,11 +76,11 @@ impl Session {
             self.find_schema_of_user().await?;
         }
         self.configure(sink);
-        self.note_statement(parsed);
-        audit::begin_statement(self, parsed)?;
+        self.record_start(parsed);
+        self.audit.begin_statement(&self.client, &self.settings, parsed)?;
         admission::begin_statement(self, &parsed.statement);
         as_of::find_time(self, parsed).await?;
-        self.note_side_effects(&parsed.statement);
+        self.record_side_effects(&parsed.statement);
         if matches!(parsed.statement, Statement::Ddl(_)) {
             super::return_reserves(&self.engine).await;
         }
@@ -96,7 +93,7 @@ impl Session {
             open.txn.note_request();
         }
         if streams_rows(&parsed.statement) {
-            self.note_restartable();
+            self.update_restartable();
         }
         loop {
             let error = match self.attempt(parsed, mode, sink).await {
@@ -108,8 +105,13 @@ impl Session {
                         open.end_statement();
                     }
                     let is_committed = matches!(self.state, State::Idle);
-                    audit::end_statement(self, is_committed);
-                    events::end_statement(self, parsed);
+                    self.audit.end_statement(&self.client, &self.settings, is_committed);
+                    self.events.end_statement(
+                        &self.engine.events,
+                        &self.client,
+                        &self.state,
+                        parsed,
+                    );
                     if step == Step::Done {
                         self.recorder.succeed(is_committed);
                     }
@@ -120,7 +122,7 @@ impl Session {
             };
             if !attempts.restart_statement(self, &error, true, sink).await? {
                 // Send the notices raised before the failure.
-                self.tell_notices(sink)?;
+                self.send_notices(sink)?;
                 return Err(sql_auth::redact::error(error, &parsed.text));
             }
             sink.discard();
@@ -137,9 +139,9 @@ impl Session {
         }
         self.ensure_open();
         if matches!(&self.state, State::Open(open) if open.is_read_committed()) {
-            self.read_ahead_but(portal).await?;
+            self.read_ahead_except(portal).await?;
         }
-        self.changing = false;
+        self.running.changes_schema = false;
         let State::Open(open) = &mut self.state else { return Ok(()) };
         open.catalog.begin_statement();
         open.txn.note_request();
@@ -150,17 +152,9 @@ impl Session {
             open.txn.try_catch_up().await.or_sql()?;
         }
         if portal.is_some() {
-            self.note_restartable();
+            self.update_restartable();
         }
         Ok(())
-    }
-
-    /// Ensures that the remaining reads need no retry, which is impossible once rows are sent.
-    pub(super) async fn make_certain(&mut self) -> SqlResult<()> {
-        match &mut self.state {
-            State::Open(open) => Box::pin(open.txn.make_certain()).await.or_sql(),
-            _ => Ok(()),
-        }
     }
 
     /// In a failed block, fails with 25P02 unless the statement ends or rewinds it
@@ -193,7 +187,7 @@ impl Session {
     pub(super) fn ensure_open(&mut self) {
         if matches!(self.state, State::Idle) {
             let modes = self.settings.present().modes;
-            let open = OpenTxn::begin(&self.engine, false, modes, self.statement_time);
+            let open = OpenTxn::begin(&self.engine, false, modes, self.running.started);
             self.state = State::Open(open);
         }
     }
@@ -205,37 +199,34 @@ impl Session {
         let State::Open(open) = &mut self.state else {
             return Err(SqlError::internal("no open transaction"));
         };
-        let lock_timeout = open.patience(self.settings.present().lock_timeout);
-        let longest = self.changing.then_some(CHANGE_LOCK_TIMEOUT);
+        let lock_timeout = open.lock_timeout(self.settings.present().lock_timeout);
+        let longest = self.running.changes_schema.then_some(CHANGE_LOCK_TIMEOUT);
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
-        open.txn.set_connection(self.number);
-        self.activity_entry.iter().for_each(|entry| open.catalog.show_locks(entry));
+        open.txn.set_connection(self.client.connection_id);
+        self.client.activity.iter().for_each(|entry| open.catalog.show_locks(entry));
         if open.read_only && open.explicit {
             open.txn.declare_read_only();
         }
         open.catalog.set_lock_timeout(lock_timeout);
         open.catalog.know_statement(store::Statement {
-            changes_schema: self.changing,
+            changes_schema: self.running.changes_schema,
             is_first: open.statements == 0,
             is_read_only: open.read_only,
         });
         open.catalog.set_schema_locks(&self.schema_locks);
         let temporary = self.temporary.as_ref().map(|schema| (schema.name().clone(), schema.oid()));
         open.catalog.know_temporary(temporary);
-        self.advisory.bind(&mut open.txn, false);
-        open.catalog.session_waits().set_owner(self.advisory.owner());
+        self.resources.advisory.bind(&mut open.txn, false);
+        open.catalog.session_waits().set_owner(self.resources.advisory.owner());
         let session = SessionContext {
             engine: &self.engine,
             settings: &self.settings,
-            identity: SessionIdentity { connected: &self.connected, definer: None },
-            database: &self.database,
-            connection_id: self.number,
-            statement_time: self.statement_time,
+            identity: self.client.identity(),
+            database: &self.client.database,
+            connection_id: self.client.connection_id,
+            statement_time: self.running.started,
             interrupt: &self.interrupt,
-            sequences: &self.sequences,
-            generator: &self.generator,
-            advisory: &self.advisory,
-            listening: &self.listening,
+            resources: &self.resources,
             temporary: self.temporary.as_ref(),
             ddl: &self.nested_ddl,
             statements: &self.statements,
@@ -249,8 +240,8 @@ impl Session {
         mode: Mode<'_>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
-        self.note_whether_alone();
-        self.changing = changes_schema(&parsed.statement);
+        self.update_was_alone();
+        self.running.changes_schema = changes_schema(&parsed.statement);
         let tag = match &parsed.statement {
             statement if procedure::may_commit(self, statement) => {
                 Box::pin(procedure::run(self, parsed, mode, sink)).await?
@@ -273,7 +264,7 @@ impl Session {
             Statement::DeclareCursor(declare) => {
                 let tag = Box::pin(self.declare(declare, mode)).await?;
                 // A FETCH cannot be restarted.
-                self.make_certain().await?;
+                self.state.resolve_uncertainty().await?;
                 tag
             }
             Statement::Fetch { name, direction, only_move } => {
@@ -296,18 +287,18 @@ impl Session {
                 }
                 self.read_ahead().await?;
                 self.ensure_open();
-                self.note_whole(mode.last);
+                self.set_alone(mode.last);
                 if change.makes_temporary() || self.settings.creates_temporary() {
                     self.ensure_temporary().await?;
                 }
                 // At every isolation level, a schema change's catalog and row reads must hold at
                 // commit.
-                self.rely(self.changing);
+                self.state.validate_reads(self.running.changes_schema);
                 let mut cx = self.statement_context()?;
                 cx.open.change = cx.open.alone.then(|| parsed.text.clone());
                 let (tag, notices) =
                     Box::pin(sql_ddl::run(SchemaChanger::new(&mut cx), change)).await?;
-                self.rely(false);
+                self.state.validate_reads(false);
                 self.apply_loads(false).await?;
                 if self.temporary.is_some() {
                     self.settings.note_shadows();
@@ -345,17 +336,10 @@ impl Session {
         }
     }
 
-    /// Sets whether the commit must validate subsequent reads.
-    pub(super) fn rely(&mut self, rely: bool) {
-        if let State::Open(open) = &mut self.state {
-            open.txn.rely(rely);
-        }
-    }
-
     /// Records whether the running statement is the whole transaction.
-    pub(super) fn note_whole(&mut self, last: bool) {
+    pub(super) fn set_alone(&mut self, last: bool) {
         if let State::Open(open) = &mut self.state {
-            open.note_whole(last && self.retry.was_alone);
+            open.set_alone(last && self.retry.was_alone);
         }
     }
 
@@ -367,15 +351,15 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<String> {
         self.ensure_open();
-        self.note_whole(last);
+        self.set_alone(last);
         let plan = self.statement_context()?.plan(query, text, types).await?;
-        let positioned = current_of::with_position(self, query, &plan, params)?;
+        let positioned = current_of::with_position(&self.portals, query, &plan, params)?;
         let params = positioned.as_deref().unwrap_or(params);
         if plan.parameters.len() > params.len() {
             let text = format!("there is no parameter ${}", params.len() + 1);
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
         }
-        if gives_rows(query, &plan.columns) {
+        if returns_rows(query, &plan.columns) {
             sink.columns(&plan.columns)?;
         }
         if plan.writes {
@@ -414,8 +398,8 @@ impl Session {
             let mode = Mode { types: &prepared.types, params: &params, last: false };
             return self.run_query(query, prepared.text(), mode, sink).await;
         }
-        self.note_whole(false);
-        if gives_rows(query, &plan.columns) {
+        self.set_alone(false);
+        if returns_rows(query, &plan.columns) {
             sink.columns(&plan.columns)?;
         }
         listing::capture(self, &plan);
@@ -427,13 +411,17 @@ impl Session {
     }
 
     /// Sends the notices that functions raised.
-    pub(super) fn tell_notices(&self, sink: &mut dyn ResultSink) -> SqlResult<()> {
-        self.advisory.notices().into_iter().try_for_each(|notice| self.notify(notice, sink))
+    pub(super) fn send_notices(&self, sink: &mut dyn ResultSink) -> SqlResult<()> {
+        self.resources
+            .advisory
+            .notices()
+            .into_iter()
+            .try_for_each(|notice| self.notify(notice, sink))
     }
 
     /// Hands the notices, setting changes and cursors of function calls to the session.
     pub(super) fn apply_call_effects(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
-        self.tell_notices(sink)?;
+        self.send_notices(sink)?;
         nested_ddl::end_statement(self);
         let State::Open(open) = &mut self.state else { return Ok(()) };
         for assignment in open.assignments.replace(Vec::new()) {

@@ -27,7 +27,11 @@ impl Session {
     /// Returns the deadline of the open transaction, or else of one that begins now. The sessions
     /// of jobs have no client that could connect again, and no limit.
     fn transaction_deadline(&self) -> Option<i64> {
-        let limit = self.settings.present().transaction_timeout.filter(|_| self.number != 0)?;
+        let limit = self
+            .settings
+            .present()
+            .transaction_timeout
+            .filter(|_| self.client.connection_id != 0)?;
         let started = match &self.state {
             State::Open(open) | State::Failed(Some(open)) => open.started,
             State::Failed(None) | State::Idle => self.engine.now(),

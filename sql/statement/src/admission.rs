@@ -143,8 +143,8 @@ impl Admission {
         }
     }
 
-    /// Waits for a slot for at most `patience`, and returns its ticket.
-    async fn admit(&self, patience: Duration) -> SqlResult<u64> {
+    /// Waits for a slot for at most `max_wait`, and returns its ticket.
+    async fn admit(&self, max_wait: Duration) -> SqlResult<u64> {
         let (clock, wake) = (&self.env.clock, Arc::new(Notify::new()));
         let arrived = clock.monotonic();
         let (ticket, deadline) = {
@@ -155,7 +155,7 @@ impl Admission {
             // The waiting queries must not take the memory of the running ones.
             let is_full = queue.waiting.len() > queue.length_max
                 && self.memory.used() > self.memory.limit() / 4 * 3;
-            (ticket, if is_full { arrived } else { arrived + queue.timeout.min(patience) })
+            (ticket, if is_full { arrived } else { arrived + queue.timeout.min(max_wait) })
         };
         let _waiting = Waiting { admission: self, ticket, arrived };
         while let Some(wait) = self.try_admit(ticket, deadline)? {
@@ -231,7 +231,7 @@ struct SessionState {
     has_used_slice: AtomicBool,
     yields: AtomicU32,
     /// The microseconds for which the statement may queue. Zero: it needs no slot.
-    patience: AtomicU64,
+    max_wait: AtomicU64,
     /// The ticket of the statement's slot, or zero.
     ticket: AtomicU64,
 }
@@ -246,7 +246,7 @@ impl SessionScheduler {
             yields_early: AtomicBool::new(false),
             has_used_slice: AtomicBool::new(false),
             yields: AtomicU32::new(0),
-            patience: AtomicU64::new(0),
+            max_wait: AtomicU64::new(0),
             ticket: AtomicU64::new(0),
         }))
     }
@@ -269,8 +269,8 @@ impl SessionScheduler {
         if is_costly {
             interrupt.make_due();
         }
-        let patience = timeout.map_or(u64::MAX, |timeout| timeout.as_micros() as u64 / 2);
-        self.0.patience.store(if may_queue { patience } else { 0 }, Relaxed);
+        let max_wait = timeout.map_or(u64::MAX, |timeout| timeout.as_micros() as u64 / 2);
+        self.0.max_wait.store(if may_queue { max_wait } else { 0 }, Relaxed);
         self.0.yields.store(0, Relaxed);
         self.0.is_running.store(true, Relaxed);
     }
@@ -322,12 +322,12 @@ impl SessionState {
                 admission.env.tasks.give_way().await;
                 return Ok(());
             }
-            match (self.ticket.load(Relaxed), self.patience.load(Relaxed)) {
+            match (self.ticket.load(Relaxed), self.max_wait.load(Relaxed)) {
                 (_, 0) => {}
-                (0, patience) => {
+                (0, max_wait) => {
                     // A query that is shed or cancelled in the queue has not proved to be short.
                     let yields_early = self.yields_early.swap(false, Relaxed);
-                    let ticket = admission.admit(Duration::from_micros(patience)).await?;
+                    let ticket = admission.admit(Duration::from_micros(max_wait)).await?;
                     self.ticket.store(ticket, Relaxed);
                     self.yields_early.store(yields_early, Relaxed);
                 }

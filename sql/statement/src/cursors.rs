@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
-use sql_exec::Row;
 use sql_parse::{FetchDirection, Script};
 use sql_plan::{Node, Plan};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Pool, Reservation};
 use sql_values::types::Datum;

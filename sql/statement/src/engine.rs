@@ -1,16 +1,13 @@
 //! State shared by a node's sessions.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
-use sql_catalog::system::PostgresVersion;
-use sql_exec::OrSql;
 use sql_parse::procedural::Block;
 use sql_parse::template::{SplitText, Template};
 use sql_parse::{Parsed, Script};
 use sql_plan::Plan;
-use sql_planner::bind::Arguments;
+use sql_rows::OrSql;
 use sql_schema::activity::Activities;
 use sql_schema::databases;
 use sql_schema::events::{AuditLog, EventLog};
@@ -20,7 +17,6 @@ use sql_schema::presence::{Presence, Presences};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
-use sql_values::types::{DateOrder, SqlType};
 use txn::Env;
 use txn::db::{Db, TxnOptions};
 
@@ -28,17 +24,10 @@ use crate::admission::{Admission, SessionScheduler};
 use crate::notify::Hub;
 use crate::object_store::ObjectStores;
 use crate::parse_cache::ParseCache;
+use crate::plan_cache::{PlanKey, Plans};
 use crate::sequence_queue::SequenceQueues;
 use crate::sequence_reserve::Reserves;
 
-/// Maximum cached plans per node.
-const MAX_PLANS: usize = 4_096;
-/// Approximate size limit of the plan cache.
-const MAX_PLANS_BYTES: usize = 64 << 20;
-/// Bytes of the largest plan that is kept.
-const MAX_PLAN_BYTES: usize = MAX_PLANS_BYTES / 64;
-/// Estimated bytes per plan node or expression.
-const PART_BYTES: usize = 160;
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
 pub const EPOCH_MS: i64 = 946_684_800_000;
 
@@ -90,127 +79,6 @@ pub struct SqlEngine {
     templates: Arc<ParseCache<OnceLock<Option<Box<Template>>>>>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
     pub(crate) sequence_reserves: Arc<Reserves>,
-}
-
-/// The plan cache key: all of a plan's inputs except table versions.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct PlanKey {
-    pub(crate) database: DatabaseId,
-    pub(crate) text: String,
-    /// The text is bound SQL, whose function names do not resolve by the search path.
-    pub(crate) is_bound: bool,
-    pub(crate) search_path: Arc<[String]>,
-    /// The change counter of the session's temporary schema.
-    pub(crate) shadows: u64,
-    /// Determines which date literals are valid. The binder checks them because it knows their
-    /// positions.
-    pub(crate) dates: DateOrder,
-    /// Determines the columns of system tables.
-    pub(crate) version: PostgresVersion,
-    pub(crate) shape: Shape,
-    pub(crate) parameters: Vec<SqlType>,
-    /// Parameter names, for a statement in a function.
-    pub(crate) arguments: Option<Arc<Arguments>>,
-}
-
-/// The requested form of a plan's output.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Shape {
-    /// The query's own columns.
-    Plain,
-    /// The query's columns, with optimizations disabled ([`sql_planner::plan_without`]).
-    Without(sql_planner::DisabledOptimization),
-    /// Rows followed by their primary keys ([`sql_planner::plan_with_keys`]).
-    WithKeys,
-    /// Columns cast to these types ([`sql_planner::plan_as`]).
-    As(Vec<SqlType>),
-    /// One value of this type ([`sql_planner::plan_value`]).
-    Value(SqlType),
-    /// The verified plan of a template ([`sql_planner::template::plan`]).
-    Template(sql_planner::template::Sharing),
-    /// A plan with the row security policies of the named role.
-    ForRole(String, Box<Shape>),
-}
-
-/// An LRU cache of plans.
-#[derive(Default)]
-struct Plans {
-    by_key: BTreeMap<PlanKey, CachedPlan>,
-    by_use: BTreeMap<u64, PlanKey>,
-    clock: u64,
-    bytes: usize,
-}
-
-struct CachedPlan {
-    plan: Arc<Plan>,
-    /// The time of its last use.
-    used: u64,
-    /// Its key in `by_use`. Only eviction brings it up to `used`, which keeps lookups cheap.
-    listed: u64,
-    bytes: usize,
-}
-
-impl PlanKey {
-    /// Adds what a query's source map contributes to its plan.
-    pub(crate) fn describe(
-        &mut self,
-        source_map: &sql_parse::source_map::SourceMap,
-        present: &sql_system::settings::ParsedSettings,
-    ) {
-        self.is_bound = !source_map.is_written;
-        if let Some(format) = source_map.earlier_format(&present.time_zone, present.style) {
-            // No statement's own text contains a NUL.
-            self.text += &format!("\0{format:?}");
-        }
-    }
-
-    /// Estimates the size of a plan and of its key in both maps.
-    fn bytes_with(&self, plan: &Plan) -> usize {
-        let parts = plan.root.size() + plan.ctes.iter().map(|cte| cte.size()).sum::<usize>();
-        let columns = plan.columns.len() + plan.parameters.len() + self.parameters.len();
-        let parts = parts.saturating_add(columns).saturating_add(1);
-        // Count the text for both keys and for the plan's constants.
-        parts.saturating_mul(PART_BYTES).saturating_add(3 * self.text.len())
-    }
-}
-
-impl Plans {
-    fn get(&mut self, key: &PlanKey) -> Option<Arc<Plan>> {
-        let kept = self.by_key.get_mut(key)?;
-        self.clock += 1;
-        kept.used = self.clock;
-        Some(kept.plan.clone())
-    }
-
-    fn keep(&mut self, key: PlanKey, plan: Arc<Plan>) {
-        let bytes = key.bytes_with(&plan);
-        if bytes > MAX_PLAN_BYTES {
-            return;
-        }
-        self.forget(&key);
-        self.clock += 1;
-        self.bytes += bytes;
-        self.by_use.insert(self.clock, key.clone());
-        self.by_key.insert(key, CachedPlan { plan, used: self.clock, listed: self.clock, bytes });
-        while (self.by_key.len() > MAX_PLANS || self.bytes > MAX_PLANS_BYTES)
-            && let Some((_, oldest)) = self.by_use.pop_first()
-        {
-            match self.by_key.get_mut(&oldest) {
-                Some(kept) if kept.listed < kept.used => {
-                    kept.listed = kept.used;
-                    self.by_use.insert(kept.used, oldest);
-                }
-                _ => self.forget(&oldest),
-            }
-        }
-    }
-
-    fn forget(&mut self, key: &PlanKey) {
-        if let Some(kept) = self.by_key.remove(key) {
-            self.by_use.remove(&kept.listed);
-            self.bytes -= kept.bytes;
-        }
-    }
 }
 
 impl SqlEngine {
@@ -327,16 +195,13 @@ impl SqlEngine {
 
     /// Counts the cached plans.
     pub fn cached_plans(&self) -> usize {
-        self.plans.lock().unwrap_or_else(PoisonError::into_inner).by_key.len()
+        self.plans.lock().unwrap_or_else(PoisonError::into_inner).size().0
     }
 
     /// Evicts the chosen plans among those that own types, so that the types can be freed.
     pub fn forget_typed_plans(&self, is_chosen: &dyn Fn(&Plan) -> bool) {
         let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
-        let typed = plans.by_key.iter().filter(|(_, kept)| !kept.plan.types.is_empty());
-        let chosen = typed.filter(|(_, kept)| is_chosen(&kept.plan));
-        let keys: Vec<PlanKey> = chosen.map(|(key, _)| key.clone()).collect();
-        for key in &keys {
+        for key in &plans.keys_of(&|plan| !plan.types.is_empty() && is_chosen(plan)) {
             plans.forget(key);
         }
     }
@@ -349,63 +214,5 @@ impl SqlEngine {
     /// Caches a plan unless it is too large.
     pub(crate) fn keep(&self, key: PlanKey, plan: Arc<Plan>) {
         self.plans.lock().unwrap_or_else(PoisonError::into_inner).keep(key, plan);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use sql_plan::{Expr, Node, node};
-    use sql_values::types::Datum;
-
-    fn plan(rows: usize) -> Arc<Plan> {
-        let row = || vec![Expr::Const(Datum::Int4(1), SqlType::Int4)];
-        let root = Node::Values(node::Values {
-            rows: (0..rows).map(|_| row()).collect(),
-            types: Vec::new(),
-        });
-        Arc::new(Plan::of(root))
-    }
-
-    fn key(number: usize) -> PlanKey {
-        let (search_path, parameters) = (Arc::new([]), Vec::new());
-        PlanKey {
-            database: DatabaseId::FIRST,
-            text: number.to_string(),
-            is_bound: false,
-            search_path,
-            shadows: 0,
-            dates: DateOrder::Mdy,
-            version: PostgresVersion::V15,
-            shape: Shape::Plain,
-            parameters,
-            arguments: None,
-        }
-    }
-
-    #[test]
-    fn plans_are_bounded_by_their_bytes_and_the_longest_unused_goes() {
-        let mut plans = Plans::default();
-        let (large, too_large) = (plan(2_000), plan(10_000));
-        plans.keep(key(0), too_large);
-        assert!(plans.get(&key(0)).is_none());
-        for number in 0..1_000 {
-            plans.keep(key(number), large.clone());
-            assert!(plans.get(&key(0)).is_some(), "it is in use");
-            assert!(plans.bytes <= MAX_PLANS_BYTES);
-        }
-        let kept = plans.by_key.len();
-        assert!(kept > 50 && kept < 500, "{kept}");
-        assert_eq!(plans.by_use.len(), kept);
-        assert!(plans.get(&key(999)).is_some() && plans.get(&key(1)).is_none());
-        let small = plan(1);
-        for number in 0..2 * MAX_PLANS {
-            plans.keep(key(number % (MAX_PLANS + 1)), small.clone());
-        }
-        assert!(plans.by_key.len() <= MAX_PLANS);
-        for number in 0..=MAX_PLANS {
-            plans.forget(&key(number));
-        }
-        assert_eq!((plans.bytes, plans.by_use.len()), (0, 0));
     }
 }

@@ -3,10 +3,11 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql_catalog::function::EvalContext;
+use sql_exec::ExecContext;
 use sql_exec::sink::{Notice, ResultSink};
-use sql_exec::{ExecContext, Row};
 use sql_functions as func;
 use sql_plan::{OutputColumn, Plan};
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
@@ -27,7 +28,7 @@ pub(crate) fn append_current_names(
 }
 
 /// For each column that may show names, appends its value with names in place of OIDs, or NULL if
-/// it has none. [`give`] displays them.
+/// it has none. [`send_row`] displays them.
 pub(crate) fn append_names(
     row: &mut Row,
     columns: &[OutputColumn],
@@ -44,7 +45,11 @@ pub(crate) fn append_names(
 }
 
 /// Sends a row, replacing OIDs with names in text-format columns.
-pub fn give(sink: &mut dyn ResultSink, columns: &[OutputColumn], row: &[Datum]) -> SqlResult<()> {
+pub fn send_row(
+    sink: &mut dyn ResultSink,
+    columns: &[OutputColumn],
+    row: &[Datum],
+) -> SqlResult<()> {
     let Some((values, [_, ..])) = row.split_at_checked(columns.len()) else {
         return sink.row(row);
     };
@@ -79,7 +84,7 @@ impl ResultSink for Named<'_> {
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         let mut row = row.to_vec();
         append_current_names(&mut row, &self.plan.columns, self.context)?;
-        give(self.sink, &self.plan.columns, &row)
+        send_row(self.sink, &self.plan.columns, &row)
     }
     fn complete(&mut self, tag: &str) -> SqlResult<()> {
         self.sink.complete(tag)

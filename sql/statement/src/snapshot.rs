@@ -6,7 +6,8 @@
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::function::AdvisoryKey;
-use sql_exec::{OrSql, store};
+use sql_exec::store;
+use sql_rows::OrSql;
 use sql_schema::keys;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;

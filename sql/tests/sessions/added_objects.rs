@@ -5,11 +5,11 @@ use sql::object_store::MemoryStore;
 use sql::session::{Session, SqlEngine, Value};
 use txn::Env;
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::LocalCluster;
 
 use super::backups::{enter, first, new_cluster};
-use super::told::Told;
+use super::transcript::Transcript;
 use super::{engine, ok, run, session, state, text};
 
 const OBJECTS: &str = "
@@ -31,12 +31,12 @@ const NOTES: &str = "select lang, words, to_tsvector(lang, body), spot[1] from n
     where spot <@ box '0,0,5,5' order by 4";
 
 async fn execute(session: &mut Session, statement: &str, values: &[Value]) -> String {
-    let mut told = Told::default();
+    let mut output = Transcript::default();
     session.parse("", statement, &[]).await.expect("parses");
     session.bind("", "", values).await.expect("binds");
-    session.execute("", 0, false, &mut told).await.expect("runs");
+    session.execute("", 0, false, &mut output).await.expect("runs");
     session.sync().await.expect("commits");
-    told.lines.remove(0)
+    output.lines.remove(0)
 }
 
 #[tokio::test(start_paused = true)]

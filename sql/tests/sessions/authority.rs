@@ -6,8 +6,8 @@ use std::time::Duration;
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, login, resume_jobs};
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, session, state};
 
@@ -225,12 +225,12 @@ async fn force_ends_only_the_sessions_that_the_role_may_signal() {
     let mut root = session(&engine);
     ok(&mut root, "create user app; create user other; create user admin superuser").await;
     ok(&mut root, "create database app owner app").await;
-    let mut app = connect(&engine, "app", "defaultdb").await.with_number(1);
-    let mut other = connect(&engine, "other", "app").await.with_number(2);
+    let mut app = connect(&engine, "app", "defaultdb").await.with_connection_id(1);
+    let mut other = connect(&engine, "other", "app").await.with_connection_id(2);
     assert_eq!(state(&mut app, DROP).await, "42501");
     // Membership in a superuser's role does not suffice.
     ok(&mut root, "grant pg_signal_backend, admin to app").await;
-    let mut admin = connect(&engine, "admin", "app").await.with_number(3);
+    let mut admin = connect(&engine, "admin", "app").await.with_connection_id(3);
     assert_eq!(state(&mut app, DROP).await, "42501");
     assert_eq!(state(&mut app, "select pg_terminate_backend(3)").await, "42501");
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -239,7 +239,7 @@ async fn force_ends_only_the_sessions_that_the_role_may_signal() {
     drop(admin);
     let leaves = async move {
         tokio::time::sleep(Duration::from_secs(2)).await;
-        other.must_end().map(|error| error.state.0)
+        other.fatal_error().map(|error| error.state.0)
     };
     assert_eq!(tokio::join!(Box::pin(ok(&mut app, DROP)), Box::pin(leaves)).1, Some("57P01"));
 }

@@ -7,13 +7,13 @@ use sql::object_store::MemoryStore;
 use sql::session::{SqlEngine, resume_jobs};
 use txn::Env;
 use txn::db::{Config, Db};
-use txn::testing::{CrashableScope, LocalCluster};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::{CrashableScope, LocalCluster};
 
 use super::backups::{TABLE, attach, enter, first, kinds, mark_time, new_cluster};
 use super::jobs::{comes_to, youngest};
 use super::schema::pause;
-use super::told::Told;
+use super::transcript::Transcript;
 use super::{engine, ok, session, state};
 
 fn node(cluster: &Arc<LocalCluster>, env: Env, store: &MemoryStore) -> Arc<SqlEngine> {
@@ -65,10 +65,10 @@ async fn a_restore_promises_to_pause_ttl_only_after_the_upgrade() {
     ok(&mut root, "create table t (a int primary key) with (ttl_expire_after = '1 day')").await;
     ok(&mut root, "backup table t into '/b'").await;
     for (name, state) in [("during", "01000"), ("afterwards", "00000")] {
-        let mut told = Told::default();
+        let mut output = Transcript::default();
         let restore = format!("restore from '/b' with new_table_name = {name}");
-        root.simple_query(&restore, &mut told).await.unwrap();
-        let about_ttl = told.notices.iter().find(|it| it.message.contains("TTL is paused"));
+        root.simple_query(&restore, &mut output).await.unwrap();
+        let about_ttl = output.notices.iter().find(|it| it.message.contains("TTL is paused"));
         assert_eq!(about_ttl.map(|it| it.state.0), Some(state));
         version.activate(ClusterVersion::NEWEST);
     }

@@ -8,8 +8,8 @@ use sql::object_store::MemoryStore;
 use sql::session::{Session, SqlEngine, resume_jobs};
 use txn::Env;
 use txn::db::{Config, Db, TxnOptions};
-use txn::testing::{CrashableScope, LocalCluster};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::{CrashableScope, LocalCluster};
 
 use super::jobs::{comes_to, youngest};
 use super::schema::pause;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql::interner::{Payer, ROLE_BYTES_MAX};
 use sql::memory::Memory;
 use sql::session::{Session, SqlEngine, login};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{db, ok, run, session, state};
 

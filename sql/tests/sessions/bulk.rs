@@ -8,9 +8,9 @@ use sql::error::SqlError;
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, Step};
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
-use crate::told::Told;
+use crate::transcript::Transcript;
 use crate::{engine, ok, run, session};
 
 struct World {
@@ -42,14 +42,14 @@ impl World {
 
     /// COPY of lines, each a message of its own.
     async fn copy(&mut self, command: &str, lines: &[String]) -> Result<Vec<String>, SqlError> {
-        let mut told = Told::default();
-        let step = self.session.simple_query(command, &mut told).await?;
+        let mut output = Transcript::default();
+        let step = self.session.simple_query(command, &mut output).await?;
         assert!(matches!(step, Step::CopyIn { .. }));
         for line in lines {
             self.session.copy_data(format!("{line}\n").as_bytes()).await?;
         }
-        self.session.copy_done(&mut told).await?;
-        Ok(told.lines)
+        self.session.copy_done(&mut output).await?;
+        Ok(output.lines)
     }
 }
 
@@ -75,7 +75,7 @@ async fn a_block_of_single_rows_may_be_larger_than_its_buffer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_statement_sends_a_request_a_row() {
+async fn no_statement_sends_a_request_per_row() {
     let mut world = World::new();
     world.ok("create table t (id int primary key, n int unique, c int)").await;
     world.ok("create index t_c on t (c)").await;
@@ -118,12 +118,12 @@ async fn no_statement_sends_a_request_a_row() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn copy_inserts_in_portions_and_names_the_line_that_fails() {
+async fn copy_inserts_in_batches_and_names_the_failing_line() {
     let mut world = World::new();
     world.ok("create table t (a int primary key, b int)").await;
     let before = world.cluster.sent().len();
-    let told = world.copy("copy t from stdin", &lines(1..=2_500)).await.unwrap();
-    assert_eq!(told, ["COPY 2500"]);
+    let output = world.copy("copy t from stdin", &lines(1..=2_500)).await.unwrap();
+    assert_eq!(output, ["COPY 2500"]);
     let requests = world.cluster.sent().len() - before;
     assert!(requests < 30, "{requests}");
     let failure = async |world: &mut World, lines: &[String]| {
@@ -158,14 +158,14 @@ async fn copy_after_truncate_in_one_transaction() {
     world.ok("begin; truncate table t").await;
     world.copy("copy t from stdin with (freeze on)", &lines(600..=2_000)).await.unwrap();
     world.ok("commit").await;
-    let told = world.ok("select count(*) from t; select min(a) from t").await;
-    assert_eq!(told, ["1401", "SELECT 1", "600", "SELECT 1"]);
+    let output = world.ok("select count(*) from t; select min(a) from t").await;
+    assert_eq!(output, ["1401", "SELECT 1", "600", "SELECT 1"]);
 }
 
 /// A standalone full-table DELETE writes one range tombstone per index, in either protocol.
 /// Otherwise it deletes row by row.
 #[tokio::test(start_paused = true)]
-async fn a_table_is_emptied_by_an_entry_an_index() {
+async fn truncate_writes_one_entry_per_index() {
     let cluster = LocalCluster::new();
     let engine = engine(&cluster);
     let mut session = session(&engine);
@@ -184,17 +184,17 @@ async fn a_table_is_emptied_by_an_entry_an_index() {
     session.parse("d", "delete from t", &[]).await.unwrap();
     for last in [true, false] {
         session.bind("", "d", &[]).await.unwrap();
-        let mut told = Told::default();
-        session.execute("", 0, last, &mut told).await.unwrap();
+        let mut output = Transcript::default();
+        session.execute("", 0, last, &mut output).await.unwrap();
         if !last {
             session.parse("", "select count(*) from t", &[]).await.unwrap();
             session.bind("", "", &[]).await.unwrap();
-            session.execute("", 0, true, &mut told).await.unwrap();
+            session.execute("", 0, true, &mut output).await.unwrap();
         }
         session.sync().await.unwrap();
         let expected: &[&str] =
             if last { &["DELETE 1500"] } else { &["DELETE 1500", "0", "SELECT 1"] };
-        assert_eq!(told.lines, expected);
+        assert_eq!(output.lines, expected);
         erased(4);
         ok(&mut session, fill).await;
     }

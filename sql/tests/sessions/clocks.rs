@@ -10,7 +10,7 @@ use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine};
 use txn::Env;
 use txn::db::{Config, Db};
-use txn::testing::{FaultTrigger, LocalCluster, MAX_OFFSET, SendFault};
+use txn_testing::{FaultTrigger, LocalCluster, MAX_OFFSET, SendFault};
 
 use super::jobs::youngest;
 use super::schema::pause;
@@ -283,7 +283,7 @@ async fn a_lease_is_not_given_up_below_the_reads_of_its_transaction() {
 
 /// An advisory lock's new holder sees the previous holder's writes.
 #[tokio::test(start_paused = true)]
-async fn who_has_waited_for_a_lock_sees_what_was_committed_meanwhile() {
+async fn a_lock_waiter_sees_commits_made_during_its_wait() {
     let cluster = LocalCluster::new();
     tables(&cluster, 1).await;
     let (mut other, mut behind) = (session(&engine(&cluster)), behind(&cluster));

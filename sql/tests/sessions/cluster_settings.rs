@@ -1,6 +1,6 @@
 //! Cluster settings and the event log on one node.
 
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, session, state};
 

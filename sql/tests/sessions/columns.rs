@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use sql::session::{Session, resume_jobs};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::jobs::{agrees, begin, comes_to, on_mortal_node, write, youngest};
 use super::schema::{large, lock_row, pause};
@@ -22,7 +22,7 @@ async fn shape(session: &mut Session) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_node_goes_on_where_a_filler_has_died() {
+async fn another_node_resumes_a_column_backfill_after_a_crash() {
     let cases = [
         ("alter table t alter b type numeric", "pg_typeof(b) = 'numeric'::regtype and b >= 0"),
         ("alter table t alter c type bytea using decode(md5(c), 'hex')", "length(c) = 16"),
@@ -135,7 +135,7 @@ async fn a_column_that_cannot_be_filled_leaves_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_view_that_comes_meanwhile_keeps_its_columns_type() {
+async fn a_concurrent_view_prevents_a_type_change() {
     let cluster = LocalCluster::new();
     let here = engine(&cluster);
     let mut one = session(&here);
@@ -172,7 +172,7 @@ async fn a_column_changes_its_type_again_and_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn integers_get_wider_where_they_lie() {
+async fn integers_are_widened_in_place() {
     let cluster = LocalCluster::new();
     let mut one = session(&engine(&cluster));
     large(&mut one).await;

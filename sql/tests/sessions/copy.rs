@@ -6,12 +6,12 @@ use super::*;
 
 /// A COPY FROM STDIN with its data.
 async fn copy_in(session: &mut Session, text: &str, data: &str) -> Result<Vec<String>, SqlError> {
-    let mut told = Told::default();
-    let step = session.simple_query(text, &mut told).await?;
+    let mut output = Transcript::default();
+    let step = session.simple_query(text, &mut output).await?;
     assert!(matches!(step, Step::CopyIn { .. }));
     session.copy_data(data.as_bytes()).await?;
-    session.copy_done(&mut told).await?;
-    Ok(told.lines)
+    session.copy_done(&mut output).await?;
+    Ok(output.lines)
 }
 
 async fn filled() -> Session {
@@ -151,7 +151,7 @@ async fn names_are_looked_up() {
     let insert = "insert into names values (2, $1, $2)";
     session.parse("i", insert, &[]).await.unwrap();
     session.bind("", "i", &[text("names"), text("{names}")]).await.unwrap();
-    session.execute("", 0, true, &mut Told::default()).await.unwrap();
+    session.execute("", 0, true, &mut Transcript::default()).await.unwrap();
     let expected = ["1\tcf\t{cf,pg_class,NULL}", "2\tnames\t{names}", "COPY 2"];
     assert_eq!(ok(&mut session, "copy (select * from names order by a) to stdout").await, expected);
     let error =
@@ -175,41 +175,41 @@ async fn the_binary_form_is_postgresqls_however_it_is_cut() {
     let mut session = session(&engine);
     ok(&mut session, "create table cb (a int4, b text, c int8, d int2[])").await;
     for size in [1, 7, BINARY.len()] {
-        let mut told = Told::default();
+        let mut output = Transcript::default();
         let text = "copy cb from stdin (format binary)";
-        let step = session.simple_query(text, &mut told).await.unwrap();
+        let step = session.simple_query(text, &mut output).await.unwrap();
         assert!(matches!(step, Step::CopyIn { format: CopyFormat::Binary, columns: 4 }));
         for piece in BINARY.chunks(size) {
             session.copy_data(piece).await.unwrap();
         }
-        session.copy_done(&mut told).await.unwrap();
-        assert_eq!(told.lines, ["COPY 1"]);
+        session.copy_done(&mut output).await.unwrap();
+        assert_eq!(output.lines, ["COPY 1"]);
     }
     let rows = ok(&mut session, "select a, b, c, d from cb").await;
     let row = "1,ab,,{1,NULL}";
     assert_eq!(rows, [row, row, row, "SELECT 3"]);
-    let mut told = Told::default();
+    let mut output = Transcript::default();
     session
-        .simple_query("copy (select * from cb limit 1) to stdout binary", &mut told)
+        .simple_query("copy (select * from cb limit 1) to stdout binary", &mut output)
         .await
         .unwrap();
-    assert_eq!(told.copied, BINARY);
+    assert_eq!(output.copied, BINARY);
     for (data, state) in [
         (&b"1\tab\t\\N\t{1}\n"[..], "22P04"),
         (&BINARY[..BINARY.len() - 9], "22P04"),
         (&[&BINARY[..19], b"\0\x01\0\0\0\0"].concat(), "22P04"),
         (&[&BINARY[..21], b"\0\0\0\x01\0"].concat(), "22P04"),
     ] {
-        let mut told = Told::default();
-        session.simple_query("copy cb from stdin binary", &mut told).await.unwrap();
+        let mut output = Transcript::default();
+        session.simple_query("copy cb from stdin binary", &mut output).await.unwrap();
         let error = match session.copy_data(data).await {
-            Ok(()) => session.copy_done(&mut told).await.map(|_| ()),
+            Ok(()) => session.copy_done(&mut output).await.map(|_| ()),
             error => error,
         };
         assert_eq!(error.unwrap_err().state.0, state);
     }
     let error = session
-        .simple_query("copy cb to stdout (format binary, null 'x')", &mut Told::default())
+        .simple_query("copy cb to stdout (format binary, null 'x')", &mut Transcript::default())
         .await;
     assert_eq!(error.map(|_| ()).unwrap_err().state.0, "42601");
 }
@@ -234,7 +234,7 @@ async fn only_rows_that_satisfy_a_condition_are_taken() {
 
 /// The ENCODING option converts data in both directions.
 #[tokio::test(start_paused = true)]
-async fn lines_are_in_the_encoding_that_is_said() {
+async fn lines_use_the_specified_encoding() {
     let mut session = filled().await;
     // The two bytes of an ä are two letters in Latin-1.
     copy_in(&mut session, "copy cf (a, b) from stdin (encoding 'latin1')", "9\tä\n").await.unwrap();
@@ -243,7 +243,7 @@ async fn lines_are_in_the_encoding_that_is_said() {
     assert_eq!(ok(&mut session, back).await[0], "ä");
     for (encoding, state) in [("latin1", "22P05"), ("sjis", "0A000"), ("none", "22023")] {
         let copy = format!("copy (select '€') to stdout (encoding '{encoding}')");
-        let error = session.simple_query(&copy, &mut Told::default()).await.unwrap_err();
+        let error = session.simple_query(&copy, &mut Transcript::default()).await.unwrap_err();
         assert_eq!(error.state.0, state);
     }
 }

@@ -12,12 +12,12 @@ async fn people() -> Session {
 
 /// Sends the data one byte per message, so that every boundary is tried.
 async fn load(session: &mut Session, options: &str, data: &[u8]) -> Result<(), SqlError> {
-    let mut told = Told::default();
-    session.simple_query(&format!("copy people from stdin {options}"), &mut told).await?;
+    let mut output = Transcript::default();
+    session.simple_query(&format!("copy people from stdin {options}"), &mut output).await?;
     for byte in data {
         session.copy_data(&[*byte]).await?;
     }
-    session.copy_done(&mut told).await.map(drop)
+    session.copy_done(&mut output).await.map(drop)
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,11 +5,11 @@ use super::*;
 
 /// Returns the notices and the tag of `COPY t FROM STDIN`.
 async fn copy(session: &mut Session, options: &str, data: &str) -> Result<Vec<String>, SqlError> {
-    let mut told = Told::default();
-    session.simple_query(&format!("copy t from stdin {options}"), &mut told).await?;
+    let mut output = Transcript::default();
+    session.simple_query(&format!("copy t from stdin {options}"), &mut output).await?;
     session.copy_data(data.as_bytes()).await?;
-    session.copy_done(&mut told).await?;
-    Ok(told.notices.into_iter().map(|notice| notice.message).chain(told.lines).collect())
+    session.copy_done(&mut output).await?;
+    Ok(output.notices.into_iter().map(|notice| notice.message).chain(output.lines).collect())
 }
 
 async fn with_table(columns: &str) -> (Arc<LocalCluster>, Session) {
@@ -104,10 +104,10 @@ async fn a_load_skips_rows_and_bounds_its_notices() {
     let error = copy(&mut session, options, &format!("x,1\n{good}y,1\n5,1\nz,1\n")).await;
     let context = error.unwrap_err().object.and_then(|object| object.context);
     assert_eq!(context.as_deref(), Some("COPY t, line 103"));
-    let told = copy(&mut session, options, &("x,1\n".repeat(1_200) + &good)).await.unwrap();
-    assert_eq!(told.len(), 1_002);
-    assert_eq!(told[999], skipping(1_000, "a", "\"x\""));
-    assert!(told[1_000].starts_with("1200 rows were skipped"));
+    let output = copy(&mut session, options, &("x,1\n".repeat(1_200) + &good)).await.unwrap();
+    assert_eq!(output.len(), 1_002);
+    assert_eq!(output[999], skipping(1_000, "a", "\"x\""));
+    assert!(output[1_000].starts_with("1200 rows were skipped"));
     assert_eq!(ok(&mut session, "select sum(b) from t").await[0], "300");
     assert_eq!(ingested(&cluster).await, 1);
 }

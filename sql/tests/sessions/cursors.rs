@@ -2,9 +2,9 @@
 //! `testdata/logic/cursors.slt`.
 
 use sql::session::{Session, TxnStatus};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
-use crate::told::Told;
+use crate::transcript::Transcript;
 use crate::{engine, ok, run, session, state, text};
 
 async fn filled() -> Session {
@@ -16,7 +16,7 @@ async fn filled() -> Session {
 }
 
 #[tokio::test(start_paused = true)]
-async fn move_says_how_many_rows_its_last_step_passed() {
+async fn move_reports_the_row_count_of_its_last_step() {
     let mut session = filled().await;
     ok(&mut session, "begin; declare c cursor for select a from t order by a").await;
     for (text, tag) in [
@@ -52,10 +52,10 @@ async fn a_cursor_takes_the_parameters_of_its_statement() {
     let described = session.describe_statement("").unwrap();
     assert_eq!((described.parameters.len(), described.columns), (2, None));
     session.bind("", "", &[text("4"), text("y")]).await.unwrap();
-    let mut told = Told::default();
-    session.execute("", 0, false, &mut told).await.unwrap();
+    let mut output = Transcript::default();
+    session.execute("", 0, false, &mut output).await.unwrap();
     session.sync().await.unwrap();
-    assert_eq!(told.lines, ["DECLARE CURSOR"]);
+    assert_eq!(output.lines, ["DECLARE CURSOR"]);
     assert_eq!(ok(&mut session, "fetch all from c").await, ["5,yx5", "6,yx6", "FETCH 2"]);
 }
 
@@ -97,12 +97,12 @@ async fn a_portal_that_is_suspended_does_not_see_what_is_written() {
     ok(&mut session, "begin").await;
     session.parse("s", "select a from t order by a", &[]).await.unwrap();
     session.bind("p", "s", &[]).await.unwrap();
-    let mut told = Told::default();
-    session.execute("p", 2, false, &mut told).await.unwrap();
+    let mut output = Transcript::default();
+    session.execute("p", 2, false, &mut output).await.unwrap();
     session.sync().await.unwrap();
     ok(&mut session, "update t set a = a + 10 where a < 5; delete from t where a = 6").await;
-    session.execute("p", 0, false, &mut told).await.unwrap();
-    assert_eq!(told.lines, ["1", "2", "suspended", "3", "4", "5", "6", "SELECT 4"]);
+    session.execute("p", 0, false, &mut output).await.unwrap();
+    assert_eq!(output.lines, ["1", "2", "suspended", "3", "4", "5", "6", "SELECT 4"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -111,20 +111,20 @@ async fn the_limit_of_an_execution_holds_for_a_fetch() {
     ok(&mut session, "begin; declare c cursor for select a from t order by a").await;
     session.parse("f", "fetch 3 from c", &[]).await.unwrap();
     session.bind("p", "f", &[]).await.unwrap();
-    let mut told = Told::default();
+    let mut output = Transcript::default();
     for _ in 0..3 {
-        session.execute("p", 1, false, &mut told).await.unwrap();
+        session.execute("p", 1, false, &mut output).await.unwrap();
     }
-    assert_eq!(told.lines, ["1", "suspended", "2", "suspended", "3", "suspended"]);
-    let mut told = Told::default();
-    session.execute("p", 1, false, &mut told).await.unwrap();
-    assert_eq!(told.lines, ["FETCH 3"]);
+    assert_eq!(output.lines, ["1", "suspended", "2", "suspended", "3", "suspended"]);
+    let mut output = Transcript::default();
+    session.execute("p", 1, false, &mut output).await.unwrap();
+    assert_eq!(output.lines, ["FETCH 3"]);
     // The cursor has moved by all that was fetched.
     session.bind("", "f", &[]).await.unwrap();
-    let mut told = Told::default();
-    session.execute("", 2, false, &mut told).await.unwrap();
-    session.execute("", 0, false, &mut told).await.unwrap();
-    assert_eq!(told.lines, ["4", "5", "suspended", "6", "FETCH 3"]);
+    let mut output = Transcript::default();
+    session.execute("", 2, false, &mut output).await.unwrap();
+    session.execute("", 0, false, &mut output).await.unwrap();
+    assert_eq!(output.lines, ["4", "5", "suspended", "6", "FETCH 3"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -140,17 +140,17 @@ async fn names_are_for_text_and_numbers_for_binary() {
         for statement in ["s", "f"] {
             ok(&mut session, &format!("declare c cursor for {query}")).await;
             session.bind("", statement, &[]).await.unwrap();
-            let mut told = Told::default();
-            told.binary = binary;
-            session.execute("", 0, false, &mut told).await.unwrap();
-            assert_eq!(told.lines[0], expected, "{statement}");
+            let mut output = Transcript::default();
+            output.binary = binary;
+            session.execute("", 0, false, &mut output).await.unwrap();
+            assert_eq!(output.lines[0], expected, "{statement}");
             ok(&mut session, "close c").await;
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cursors_keep_has_a_bound() {
+async fn cursor_buffers_are_bounded() {
     let mut session = filled().await;
     let many = "select g, repeat('x', 1000) from generate_series(1, 100000) g";
     ok(&mut session, &format!("begin; declare c scroll cursor for {many}")).await;
@@ -172,16 +172,16 @@ async fn what_cursors_keep_has_a_bound() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plan_of_other_names_is_another_result() {
+async fn renaming_a_column_changes_the_result_type() {
     let mut session = filled().await;
     ok(&mut session, "prepare p as select * from t where a = 1").await;
     session.parse("q", "select * from t where a = 1", &[]).await.unwrap();
     session.sync().await.unwrap();
     assert_eq!(ok(&mut session, "execute p").await, ["1,x1", "SELECT 1"]);
     ok(&mut session, "alter table t rename column b to c").await;
-    let mut told = Told::default();
+    let mut output = Transcript::default();
     session.bind("", "q", &[]).await.unwrap();
-    let by_protocol = session.execute("", 0, true, &mut told).await.unwrap_err();
+    let by_protocol = session.execute("", 0, true, &mut output).await.unwrap_err();
     session.sync().await.unwrap();
     for error in [run(&mut session, "execute p").await.unwrap_err(), by_protocol] {
         assert_eq!(error.state.0, "0A000");

@@ -1,10 +1,10 @@
 //! Tests decoding of corrupted catalog records.
 
 use bytes::Bytes;
-use kv::sim::damage::damaged;
+use kv_sim::damage::damaged;
 use sql::catalog::is_readable;
 use txn::db::TxnOptions;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{db, engine, ok, session};
 

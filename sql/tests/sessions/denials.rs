@@ -6,7 +6,7 @@ use std::time::Duration;
 use sql::session::{Session, login};
 use sql_parse::Statement;
 use tokio::time::timeout;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session};
 
@@ -115,7 +115,7 @@ async fn a_denied_statement_neither_requests_nor_keeps_a_lock() {
     ok(&mut root, USE_ALL).await;
     for (text, state) in &texts {
         let guest = Session::new(here.clone(), "guest", "defaultdb", &[]).unwrap();
-        let mut guest = guest.of_role(role).with_number(guests.len() as u32 + 1);
+        let mut guest = guest.of_role(role).with_connection_id(guests.len() as u32 + 1);
         let found = outcome(&mut guest, text, 500).await;
         failures.extend((found != *state).then(|| format!("{found}: {text}")));
         guests.push(guest);

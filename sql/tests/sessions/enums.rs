@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session};
 
@@ -43,7 +43,7 @@ async fn labels_change_behind_open_blocks() {
 
 /// CREATE TABLE and a concurrent enum change serialize, and the table gets all labels.
 #[tokio::test(start_paused = true)]
-async fn a_table_that_is_being_made_hears_of_a_new_label() {
+async fn an_uncommitted_table_accepts_a_new_label() {
     let cluster = LocalCluster::new();
     let (here, there) = (engine(&cluster), engine(&cluster));
     let (mut one, mut two) = (session(&here), session(&there));

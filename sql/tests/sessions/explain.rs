@@ -2,9 +2,9 @@
 
 use sql::session::Session;
 use sql::types::SqlType;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
-use super::told::Told;
+use super::transcript::Transcript;
 use super::{engine, ok, session, text};
 
 /// Returns the value at a path of a JSON plan, or -1 if there is none.
@@ -30,10 +30,10 @@ async fn reads_and_spills_belong_to_the_node_that_made_them() {
     let columns = one.describe_statement("").expect("exists").columns.expect("has rows");
     assert_eq!(columns[0].ty, SqlType::Json);
     one.bind("", "", &[text("3")]).await.expect("binds");
-    let mut told = Told::default();
-    one.execute("", 0, true, &mut told).await.expect("runs");
+    let mut output = Transcript::default();
+    one.execute("", 0, true, &mut output).await.expect("runs");
     one.sync().await.expect("commits");
-    let plan = &told.lines[0];
+    let plan = &output.lines[0];
     for (path, expected) in [
         ("Plan,Actual Rows", 999.0..=999.0),
         ("Plan,Disk Usage", -1.0..=-1.0),

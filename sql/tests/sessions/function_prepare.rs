@@ -1,6 +1,6 @@
 //! Tests prepared statements in functions under retries.
 
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session};
 

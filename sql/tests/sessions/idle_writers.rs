@@ -1,7 +1,7 @@
 //! Tests that readers and backups pass an idle writer, and that a commit follows its last write.
 
 use sql::object_store::MemoryStore;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::schema::pause;
 use super::{engine, ok, session, state};

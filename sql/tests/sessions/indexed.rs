@@ -5,7 +5,7 @@ mod conditions;
 mod partial;
 mod searches;
 
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::schema::large;
 use super::{engine, ok, run, session};

@@ -42,13 +42,13 @@ async fn count(session: &mut Session) -> String {
 /// Runs a statement. `copy` loads 150 rows and then the lines that follow the word.
 async fn step(session: &mut Session, text: &str) -> Result<Vec<String>, SqlError> {
     let Some(more) = text.strip_prefix("copy") else { return run(session, text).await };
-    let mut told = Told::default();
-    session.simple_query("copy t from stdin (format csv, header)", &mut told).await?;
+    let mut output = Transcript::default();
+    session.simple_query("copy t from stdin (format csv, header)", &mut output).await?;
     let rows: String = (1..=150).map(|a| format!("{a},-{a},{}\n", a % 3)).collect();
     session.copy_data(format!("a,b,c\n{rows}").as_bytes()).await?;
     session.copy_data(more.trim().replace(' ', "\n").as_bytes()).await?;
-    session.copy_done(&mut told).await?;
-    Ok(told.lines)
+    session.copy_done(&mut output).await?;
+    Ok(output.lines)
 }
 
 /// Scripts, with the number of indexes that they leave ingested.
@@ -84,15 +84,15 @@ async fn ingestion_gives_the_same_rows_and_errors_as_intents() {
             let cluster = LocalCluster::new();
             let mut one = session(&engine(&cluster));
             ok(&mut one, &format!("{TABLES}; set ingest_threshold = {threshold}")).await;
-            let mut told = Vec::new();
+            let mut output = Vec::new();
             let all =
                 format!("{script}; table t; select a from t where b = -77").replace("FILL", FILL);
             for text in all.split(';') {
-                told.push(step(&mut one, text.trim()).await);
+                output.push(step(&mut one, text.trim()).await);
             }
-            assert_eq!(ingested(&cluster).await, expected, "{script}: {told:?}");
+            assert_eq!(ingested(&cluster).await, expected, "{script}: {output:?}");
             pause(17_000).await;
-            results.push((told, keys(&cluster).await));
+            results.push((output, keys(&cluster).await));
         }
         assert_eq!(results[0], results[1], "{script}");
     }

@@ -3,7 +3,7 @@
 use sql::session::overview::list_jobs;
 use sql_schema::jobs::{self, Job, Status, Task};
 use txn::db::TxnOptions;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, session};
 
@@ -35,7 +35,7 @@ async fn the_last_backup_of_each_target_outlasts_newer_jobs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_job_of_a_unique_index_says_so() {
+async fn the_job_of_a_unique_index_is_listed_as_unique() {
     let mut root = session(&engine(&LocalCluster::new()));
     ok(&mut root, "create table t (a int); insert into t select generate_series(1, 2000)").await;
     ok(&mut root, "create unique index concurrently u on t (a)").await;

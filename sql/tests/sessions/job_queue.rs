@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use sql::session::Session;
 use tokio::time::Instant;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::schema::pause;
 use super::{engine, ok, session};

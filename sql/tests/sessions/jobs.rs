@@ -9,7 +9,7 @@ use sql::session::{Session, SqlEngine, resume_jobs};
 use tokio::task::JoinHandle;
 use txn::Env;
 use txn::db::{Config, Db};
-use txn::testing::{CrashableScope, LocalCluster};
+use txn_testing::{CrashableScope, LocalCluster};
 
 use super::schema::{large, lock_row, pause};
 use super::{engine, ok, run, session};
@@ -91,7 +91,7 @@ pub(super) async fn write(engine: &Arc<SqlEngine>, stop: &Cell<bool>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_node_goes_on_where_a_builder_has_died() {
+async fn another_node_resumes_an_index_build_after_a_crash() {
     let cases = [
         ("create index by_job on t (b)", "b between 0 and 9999", "b + 0 >= 0"),
         ("create unique index by_job on t (upper(c))", "upper(c) between 'X' and 'Y'", "c >= 'x'"),
@@ -153,12 +153,12 @@ async fn a_job_is_paused_resumed_and_canceled() {
             paused.1 == "paused" && youngest(&mut one).await == paused && !client.is_finished()
         );
         ok(&mut one, &format!("{end} job {id}")).await;
-        let told = client.await.unwrap().map_err(|error| error.state.0);
+        let output = client.await.unwrap().map_err(|error| error.state.0);
         let (status, expected) = match end {
             "resume" => ("succeeded", Ok(vec!["CREATE INDEX".to_owned()])),
             _ => ("canceled", Err("57014")),
         };
-        assert_eq!((told, youngest(&mut one).await.1.as_str()), (expected, status));
+        assert_eq!((output, youngest(&mut one).await.1.as_str()), (expected, status));
         assert_eq!(run(&mut one, &format!("pause job {id}")).await.unwrap_err().state.0, "55000");
         assert_eq!(ok(&mut one, &format!("show job {id}")).await.len(), 2);
     }
@@ -170,7 +170,7 @@ async fn a_job_is_paused_resumed_and_canceled() {
 
 /// Deleting a duplicate ahead of the backfill must keep the already indexed row's entry.
 #[tokio::test(start_paused = true)]
-async fn a_duplicate_that_goes_takes_no_other_rows_entry_along() {
+async fn deleting_a_duplicate_keeps_the_other_rows_index_entry() {
     let cluster = LocalCluster::new();
     let here = engine(&cluster);
     let mut one = session(&here);

@@ -6,7 +6,7 @@ use sql::error::SqlError;
 use sql::interner::{Payer, ROLE_BYTES_MAX};
 use sql::loaded::Holder;
 use sql::types::{CompositeType, SqlType};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::budgets::new_role;
 use super::{engine, ok, session, state};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine};
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::LocalCluster;
 
 use super::denials::outcome;
 use super::schema::pause;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sql::session::{Session, TxnStatus};
 use tokio::time::{Instant, timeout};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session};
 

@@ -6,7 +6,7 @@ use sql::catalog::roles_now;
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{SqlEngine, login};
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, session};
 

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "plays clients, on tokio's paused clock")]
 
 mod added_objects;
+mod as_of;
 mod authority;
 mod backup_chains;
 mod backups;
@@ -16,6 +17,7 @@ mod columns;
 mod copy;
 mod copy_files;
 mod copy_input;
+mod copy_lines;
 mod cursors;
 mod damage;
 mod denials;
@@ -52,7 +54,7 @@ mod sql_json;
 mod statistics;
 mod templates;
 mod temporary;
-mod told;
+mod transcript;
 mod transitions;
 mod unblocked;
 mod upgrade;
@@ -69,9 +71,9 @@ use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, Step, TxnStatus, Value};
 use sql::types::SqlType;
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
-use told::Told;
+use transcript::Transcript;
 
 fn db(cluster: &Arc<LocalCluster>) -> Db {
     cluster.server().set_scan_processor(sql::scan_processor());
@@ -87,9 +89,9 @@ fn session(engine: &Arc<SqlEngine>) -> Session {
 }
 
 async fn run(session: &mut Session, text: &str) -> Result<Vec<String>, SqlError> {
-    let mut told = Told::default();
-    session.simple_query(text, &mut told).await?;
-    Ok(told.lines)
+    let mut output = Transcript::default();
+    session.simple_query(text, &mut output).await?;
+    Ok(output.lines)
 }
 
 /// Runs a text that must succeed.
@@ -107,7 +109,7 @@ fn text(value: &str) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_portal_gives_its_rows_in_portions() {
+async fn a_portal_returns_its_rows_in_batches() {
     let engine = engine(&LocalCluster::new());
     let mut session = session(&engine);
     ok(&mut session, "create table t (a int primary key, b text)").await;
@@ -117,20 +119,20 @@ async fn a_portal_gives_its_rows_in_portions() {
     assert_eq!(described.parameters, [SqlType::Int4]);
     assert_eq!(described.columns.unwrap().len(), 2);
     session.bind("p", "s", &[text("2")]).await.unwrap();
-    let mut told = Told::default();
-    assert_eq!(session.execute("p", 3, false, &mut told).await.unwrap(), Step::Done);
-    assert_eq!(told.lines, ["2,x2", "3,x3", "4,x4", "suspended"]);
-    let mut told = Told::default();
-    session.execute("p", 3, false, &mut told).await.unwrap();
-    assert_eq!(told.lines, ["5,x5", "SELECT 1"]);
+    let mut output = Transcript::default();
+    assert_eq!(session.execute("p", 3, false, &mut output).await.unwrap(), Step::Done);
+    assert_eq!(output.lines, ["2,x2", "3,x3", "4,x4", "suspended"]);
+    let mut output = Transcript::default();
+    session.execute("p", 3, false, &mut output).await.unwrap();
+    assert_eq!(output.lines, ["5,x5", "SELECT 1"]);
     session.sync().await.unwrap();
     assert_eq!(session.status(), TxnStatus::Idle);
     // The portal ended with its transaction, the statement lives on.
-    assert_eq!(session.execute("p", 0, false, &mut told).await.unwrap_err().state.0, "34000");
+    assert_eq!(session.execute("p", 0, false, &mut output).await.unwrap_err().state.0, "34000");
     session.bind("", "s", &[Value::Binary(vec![0, 0, 0, 5].into())]).await.unwrap();
-    let mut told = Told::default();
-    session.execute("", 0, false, &mut told).await.unwrap();
-    assert_eq!(told.lines, ["5,x5", "SELECT 1"]);
+    let mut output = Transcript::default();
+    session.execute("", 0, false, &mut output).await.unwrap();
+    assert_eq!(output.lines, ["5,x5", "SELECT 1"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -139,10 +141,10 @@ async fn a_batch_is_one_transaction() {
     let mut session = session(&engine);
     ok(&mut session, "create table t (a int primary key)").await;
     session.parse("i", "insert into t values ($1)", &[]).await.unwrap();
-    let mut told = Told::default();
+    let mut output = Transcript::default();
     for value in ["1", "2", "2"] {
         session.bind("", "i", &[text(value)]).await.unwrap();
-        if let Err(error) = session.execute("", 0, false, &mut told).await {
+        if let Err(error) = session.execute("", 0, false, &mut output).await {
             assert_eq!((value, error.state.0), ("2", "23505"));
         }
     }
@@ -150,9 +152,9 @@ async fn a_batch_is_one_transaction() {
     assert_eq!(ok(&mut session, "select count(*) from t").await, ["0", "SELECT 1"]);
     session.parse("", "", &[]).await.unwrap();
     session.bind("", "", &[]).await.unwrap();
-    let mut told = Told::default();
-    session.execute("", 0, false, &mut told).await.unwrap();
-    assert_eq!(told.lines, ["empty"]);
+    let mut output = Transcript::default();
+    session.execute("", 0, false, &mut output).await.unwrap();
+    assert_eq!(output.lines, ["empty"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,15 +162,15 @@ async fn copy_takes_and_gives_lines() {
     let engine = engine(&LocalCluster::new());
     let mut session = session(&engine);
     ok(&mut session, "create table t (a int primary key, b text)").await;
-    let mut told = Told::default();
-    let step = session.simple_query("copy t from stdin; select count(*) from t", &mut told).await;
+    let mut output = Transcript::default();
+    let step = session.simple_query("copy t from stdin; select count(*) from t", &mut output).await;
     assert!(matches!(step, Ok(Step::CopyIn { columns: 2, .. })));
     // Chunks need not end at line boundaries.
     for piece in ["1\to", "ne\n2\t", "\\N\n3\ta\\tb", "\n\\.\n"] {
         session.copy_data(piece.as_bytes()).await.unwrap();
     }
-    assert_eq!(session.copy_done(&mut told).await.unwrap(), Step::Done);
-    assert_eq!(told.lines, ["COPY 3", "3", "SELECT 1"]);
+    assert_eq!(session.copy_done(&mut output).await.unwrap(), Step::Done);
+    assert_eq!(output.lines, ["COPY 3", "3", "SELECT 1"]);
     assert_eq!(
         ok(&mut session, "copy (select * from t order by a) to stdout").await,
         ["1\tone", "2\t\\N", "3\ta\\tb", "COPY 3"]
@@ -177,7 +179,7 @@ async fn copy_takes_and_gives_lines() {
         ok(&mut session, "copy t (b, a) to stdout with (format csv, header)").await,
         ["b,a", "one,1", ",2", "a\tb,3", "COPY 3"]
     );
-    session.simple_query("copy t from stdin", &mut told).await.unwrap();
+    session.simple_query("copy t from stdin", &mut output).await.unwrap();
     let error = session.copy_data(b"4\tx\ty\n").await.unwrap_err();
     let context = error.object.and_then(|object| object.context);
     assert_eq!((error.state.0, context.as_deref()), ("22P04", Some("COPY t, line 1: \"4\tx\ty\"")));
@@ -225,10 +227,10 @@ async fn the_commit_of_a_batch_is_retried_with_its_last_statement() {
             let text = "insert into t select max(a) + 1 from t returning a";
             session.parse("", text, &[]).await?;
             session.bind("", "", &[]).await?;
-            let mut told = Told::default();
-            session.execute("", 0, true, &mut told).await?;
+            let mut output = Transcript::default();
+            session.execute("", 0, true, &mut output).await?;
             session.sync().await?;
-            Ok::<_, SqlError>(told.lines)
+            Ok::<_, SqlError>(output.lines)
         }
     });
     let mut rows = Vec::new();
@@ -246,11 +248,11 @@ async fn the_commit_of_a_batch_is_retried_with_its_last_statement() {
 #[tokio::test(start_paused = true)]
 async fn a_prepared_statement_is_planned_anew_when_what_it_names_has_changed() {
     async fn execute(session: &mut Session, name: &str) -> Result<Vec<String>, SqlError> {
-        let mut told = Told::default();
+        let mut output = Transcript::default();
         session.bind("", name, &[]).await?;
-        session.execute("", 0, false, &mut told).await?;
+        session.execute("", 0, false, &mut output).await?;
         session.sync().await?;
-        Ok(told.lines)
+        Ok(output.lines)
     }
     let engine = engine(&LocalCluster::new());
     let (mut one, mut two) = (session(&engine), session(&engine));
@@ -360,6 +362,6 @@ async fn a_cancelled_commit_ends_its_block() {
 #[tokio::test(start_paused = true)]
 async fn a_session_knows_the_number_of_its_connection() {
     let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine).with_number(7);
+    let mut session = session(&engine).with_connection_id(7);
     assert_eq!(ok(&mut session, "select pg_backend_pid()").await, ["7", "SELECT 1"]);
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use sql::auth::normalize;
 use sql::session::{Session, SqlEngine};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
-use super::told::Told;
+use super::transcript::Transcript;
 use super::{engine, ok, run, session, state, text};
 
 /// Returns an engine with the table `t`, and an internal session, whose statements do not count.
@@ -43,14 +43,14 @@ fn normalization_removes_every_literal() {
 #[tokio::test(start_paused = true)]
 async fn statements_are_grouped_across_literals_and_protocols() {
     let (engine, mut admin) = setup().await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     ok(&mut admin, "CREATE EXTENSION pg_stat_statements").await;
     for id in [1, 2, -3] {
         ok(&mut client, &format!("SELECT n FROM t WHERE id = {id}")).await;
     }
     client.parse("s", "select n from t where id=$1", &[]).await.unwrap();
     client.bind("", "s", &[text("4")]).await.unwrap();
-    client.execute("", 0, true, &mut Told::default()).await.unwrap();
+    client.execute("", 0, true, &mut Transcript::default()).await.unwrap();
     ok(&mut client, "EXECUTE s(5)").await;
     state(&mut client, "SELECT 1 / 0").await;
     assert_eq!(
@@ -75,7 +75,7 @@ async fn statements_are_grouped_across_literals_and_protocols() {
 #[tokio::test(start_paused = true)]
 async fn the_statements_function_can_omit_the_text() {
     let (engine, mut admin) = setup().await;
-    ok(&mut session(&engine).with_number(1), "SELECT 1").await;
+    ok(&mut session(&engine).with_connection_id(1), "SELECT 1").await;
     let query = |argument| {
         format!("SELECT calls, length(s.query) IS NULL FROM pg_stat_statements({argument}) s")
     };
@@ -90,7 +90,7 @@ async fn the_statements_function_can_omit_the_text() {
 #[tokio::test(start_paused = true)]
 async fn other_roles_statements_need_pg_monitor() {
     let (engine, mut guest) = setup().await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     ok(&mut client, "SELECT hmac('text', 'secret', 'md5')").await;
     ok(&mut guest, "SET ROLE guest").await;
     let queries =
@@ -116,7 +116,7 @@ async fn other_roles_statements_need_pg_monitor() {
 async fn tables_and_databases_count_their_use() {
     let (engine, mut admin) = setup().await;
     ok(&mut admin, "SELECT pg_stat_reset()").await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     for statement in [
         "SELECT * FROM t WHERE n = 1",
         "SET scan_pushdown = always; SELECT sum(n) FROM t",
@@ -142,7 +142,7 @@ async fn a_conflict_names_what_the_role_may_read() {
     let read =
         "CREATE FUNCTION peek() RETURNS bigint SECURITY DEFINER RETURN (SELECT sum(n) FROM t)";
     ok(&mut admin, read).await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     ok(&mut client, "SET ROLE guest").await;
     for (change, shown) in [
         ("GRANT INSERT ON t TO guest", ""),
@@ -168,7 +168,7 @@ async fn a_conflict_names_what_the_role_may_read() {
 #[tokio::test(start_paused = true)]
 async fn automatic_retries_are_not_errors() {
     let (engine, mut admin) = setup().await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     for retried in [
         "INSERT INTO t SELECT max(id) + 1, length(pg_sleep(2)::text) FROM t WHERE n >= 0",
         "SELECT sum(n) FROM t; SELECT pg_sleep(2); INSERT INTO t VALUES (0)",
@@ -178,7 +178,7 @@ async fn automatic_retries_are_not_errors() {
             ok(&mut admin, "UPDATE t SET n = (SELECT count(*) FROM t) WHERE id >= 100").await
         };
         tokio::join!(ok(&mut client, retried), interfere);
-        client.note_rest();
+        client.set_idle();
     }
     let metrics = engine.monitor.metrics();
     assert!(metrics.retries.contains(&("conflict", 2)), "{metrics:?}");
@@ -191,7 +191,7 @@ async fn automatic_retries_are_not_errors() {
 async fn a_queue_behind_a_schema_change_is_visible() {
     let (engine, mut admin) = setup().await;
     let [mut holder, mut changer, mut reader] =
-        [1, 2, 3].map(|pid| session(&engine).with_number(pid));
+        [1, 2, 3].map(|pid| session(&engine).with_connection_id(pid));
     let pause = |seconds| tokio::time::sleep(Duration::from_secs(seconds));
     ok(&mut holder, "BEGIN; SELECT count(*) FROM t").await;
     let read = async {

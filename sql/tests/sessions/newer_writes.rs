@@ -5,8 +5,8 @@ use sql::object_store::MemoryStore;
 use sql::session::SqlEngine;
 use txn::Env;
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::LocalCluster;
 
 use super::backups::{enter, first, new_cluster};
 use super::{ok, run, session};

@@ -4,13 +4,13 @@ use super::*;
 
 /// Runs the statement named `s`, and returns its first line or its SQLSTATE.
 async fn call(session: &mut Session, values: &[Value]) -> String {
-    let mut told = Told::default();
+    let mut output = Transcript::default();
     let result = match session.bind("", "s", values).await {
-        Ok(()) => session.execute("", 0, true, &mut told).await.map(drop),
+        Ok(()) => session.execute("", 0, true, &mut output).await.map(drop),
         error => error,
     };
     session.sync().await.expect("syncs");
-    result.map_or_else(|error| error.state.0.to_owned(), |()| told.lines.remove(0))
+    result.map_or_else(|error| error.state.0.to_owned(), |()| output.lines.remove(0))
 }
 
 async fn prepare(session: &mut Session, query: &str, types: &[&str]) {
@@ -126,10 +126,10 @@ async fn binary_rows_declare_their_field_types() {
     let mut session = session(&engine(&LocalCluster::new()));
     let rows = "select row(null::int, n::varchar) from generate_series(1, 2) n order by n desc";
     prepare(&mut session, &format!("copy ({rows}) to stdout (format binary)"), &[]).await;
-    let mut told = Told::default();
+    let mut output = Transcript::default();
     session.bind("", "s", &[]).await.expect("binds");
-    session.execute("", 0, true, &mut told).await.expect("runs");
+    session.execute("", 0, true, &mut output).await.expect("runs");
     // Two fields: a NULL integer, and a varchar of one byte.
     let start = [2, 23, -1, 1043, 1].map(i32::to_be_bytes).concat();
-    assert_eq!(told.copied.windows(start.len()).filter(|bytes| *bytes == start).count(), 2);
+    assert_eq!(output.copied.windows(start.len()).filter(|bytes| *bytes == start).count(), 2);
 }

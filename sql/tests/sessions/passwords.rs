@@ -3,15 +3,15 @@
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{SqlEngine, set_initial_root_password};
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session, state};
 
 #[tokio::test(start_paused = true)]
 async fn views_and_errors_do_not_show_passwords() {
     let engine = engine(&LocalCluster::new());
-    let (mut writer, mut reader) = (session(&engine).with_number(1), session(&engine));
+    let (mut writer, mut reader) = (session(&engine).with_connection_id(1), session(&engine));
     ok(&mut writer, "CREATE USER a PASSWORD 'hunter2'").await;
     let shown = ok(&mut reader, "SELECT query FROM pg_stat_activity").await;
     assert_eq!(shown[0], "CREATE USER a PASSWORD '********'");

@@ -7,8 +7,8 @@ use sql::memory::Memory;
 use sql::session::{Session, SqlEngine};
 use txn::api::RequestKind;
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session, state};
 

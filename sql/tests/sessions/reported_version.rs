@@ -3,8 +3,8 @@
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::SqlEngine;
 use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, session, state};
 

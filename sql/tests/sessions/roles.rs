@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sql::session::{Session, SqlEngine};
-use txn::testing::LocalCluster;
 use txn::version::ClusterVersion;
+use txn_testing::LocalCluster;
 
 use super::denials::outcome;
 use super::lock_levels::unfinalized;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql::session::{Session, resume_jobs};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::schema::large;
 use super::{engine, ok, session, state};

@@ -14,7 +14,7 @@ use sql::types::{Datum, SqlType};
 use tokio::time::Instant;
 use txn::Env;
 use txn::db::{Config, Db, Txn, TxnOptions};
-use txn::testing::{CrashableScope, LocalCluster};
+use txn_testing::{CrashableScope, LocalCluster};
 
 use super::{engine, ok, run, session};
 
@@ -72,7 +72,7 @@ async fn a_change_waits_for_open_blocks_and_new_statements_for_the_change() {
 /// A node whose lease expired must not read newer rows with a stale descriptor
 /// (C4 of `sql_schema::store`).
 #[tokio::test(start_paused = true)]
-async fn who_has_outlived_a_lease_reads_on_only_if_the_table_is_the_same() {
+async fn a_reader_outlives_its_lease_only_if_the_table_is_unchanged() {
     let cluster = LocalCluster::new();
     let life = Arc::new(CrashableScope::default());
     let env = Env { tasks: life.clone(), ..cluster.env.clone() };
@@ -378,7 +378,7 @@ async fn a_build_that_is_cancelled_is_undone() {
 /// Adding a column with a constant default touches no row. Existing rows keep that original
 /// default.
 #[tokio::test(start_paused = true)]
-async fn rows_of_before_have_the_default_of_then() {
+async fn existing_rows_keep_the_original_default() {
     let cluster = LocalCluster::new();
     let here = engine(&cluster);
     let mut one = session(&here);

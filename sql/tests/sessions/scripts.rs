@@ -15,9 +15,9 @@ use sql::session::{Notification, Session, SqlEngine, login};
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
-use super::told::Told;
+use super::transcript::Transcript;
 use super::{engine, session};
 
 type Answer = Result<String, Box<dyn Error>>;
@@ -30,20 +30,20 @@ struct World {
     running: BTreeMap<String, JoinHandle<String>>,
 }
 
-async fn say(session: Arc<Mutex<Session>>, text: String) -> String {
-    let mut told = Told::default();
+async fn submit(session: Arc<Mutex<Session>>, text: String) -> String {
+    let mut output = Transcript::default();
     let mut session = session.lock().await;
-    let result = session.simple_query(&text, &mut told).await;
-    let mut lines = told.lines;
+    let result = session.simple_query(&text, &mut output).await;
+    let mut lines = output.lines;
     if let Err(error) = result {
         lines.push(format!("ERROR {}: {}", error.state.0, error.message));
     }
     // As a connection does it before ReadyForQuery.
-    session.hear_itself().await;
+    session.wait_for_own_notifications().await;
     while let Some(Notification { channel, payload, .. }) = session.next_notification() {
         lines.push(format!("told on {channel}: {payload}"));
     }
-    lines.extend(session.must_end().map(|error| format!("FATAL {}", error.state.0)));
+    lines.extend(session.fatal_error().map(|error| format!("FATAL {}", error.state.0)));
     lines.join("\n")
 }
 
@@ -100,14 +100,14 @@ impl World {
         let engine = &self.engines[usize::from(name.ends_with("@2"))];
         let opened = || Arc::new(Mutex::new(session(engine)));
         let session = self.sessions.entry(name.to_owned()).or_insert_with(opened).clone();
-        let said = say(session, text.to_owned());
+        let reply = submit(session, text.to_owned());
         if goes_on {
-            self.running.insert(name.to_owned(), self.runtime.spawn(said));
+            self.running.insert(name.to_owned(), self.runtime.spawn(reply));
             self.settle();
             let is_done = self.running.get(name).is_some_and(JoinHandle::is_finished);
             return Ok(if is_done { "is done".into() } else { "waits".into() });
         }
-        Ok(self.runtime.block_on(said))
+        Ok(self.runtime.block_on(reply))
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sql::session::Session;
 use txn::api::RequestKind;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session};
 
@@ -54,7 +54,7 @@ async fn no_value_is_given_twice() {
 
 /// A statement returns unused values unless another session has advanced the sequence.
 #[tokio::test(start_paused = true)]
-async fn what_is_left_of_a_block_goes_back() {
+async fn unused_values_of_a_block_are_returned() {
     let cluster = LocalCluster::new();
     let engine = engine(&cluster);
     let mut one = session(&engine);

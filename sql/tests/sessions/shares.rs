@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql::session::{Session, SqlEngine, login, resume_jobs};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session, state};
 
@@ -16,7 +16,7 @@ async fn user(engine: &Arc<SqlEngine>, name: &str, number: u32) -> Session {
     let (role, _) = login(engine, name, "defaultdb").await.expect("opens");
     Session::new(engine.clone(), name, "postgres", &[])
         .expect("opens")
-        .with_number(number)
+        .with_connection_id(number)
         .of_role(role)
 }
 
@@ -122,6 +122,6 @@ async fn one_roles_backlog_of_notifications_disconnects_only_that_role() {
         wait(1).await;
     }
     wait(5).await;
-    assert!(bob.must_end().is_some() && ann.must_end().is_none());
+    assert!(bob.fatal_error().is_some() && ann.fatal_error().is_none());
     assert_eq!(ann.next_notification().unwrap().payload, "kept");
 }

@@ -1,7 +1,7 @@
 //! Exported snapshots, and what a client is told about a serialization failure.
 
 use sql::session::Session;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session, state};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv::keys::Space;
 use tokio::time::sleep;
 use txn::db::{Config, Db, TxnOptions};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{Session, engine, ok, session};
 

@@ -1,7 +1,7 @@
 //! The expressions of PostgreSQL 16 to 18 during an upgrade, and where they differ from PostgreSQL.
 
-use txn::testing::LocalCluster;
 use txn::version::ClusterVersion;
+use txn_testing::LocalCluster;
 
 use super::lock_levels::unfinalized;
 use super::{engine, ok, session, state};

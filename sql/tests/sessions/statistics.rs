@@ -7,10 +7,10 @@ use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine};
 use txn::Env;
 use txn::db::{Config, Db, TxnOptions};
-use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::LocalCluster;
 
-use super::told::Told;
+use super::transcript::Transcript;
 use super::{db, engine, ok, session};
 
 const CREATE: &str = "create table t (id int primary key, kind int)";
@@ -131,11 +131,11 @@ async fn an_existing_table_is_analyzed_without_failing_a_writer() {
 #[tokio::test(start_paused = true)]
 async fn a_prepared_statement_is_planned_again_after_analyze() {
     async fn requests(cluster: &LocalCluster, session: &mut Session) -> usize {
-        let (before, mut told) = (cluster.sent().len(), Told::default());
+        let (before, mut output) = (cluster.sent().len(), Transcript::default());
         session.bind("", "s", &[]).await.expect("binds");
-        session.execute("", 0, true, &mut told).await.expect("runs");
+        session.execute("", 0, true, &mut output).await.expect("runs");
         session.sync().await.expect("commits");
-        assert_eq!(told.lines, ["1,1,1", "SELECT 1"]);
+        assert_eq!(output.lines, ["1,1,1", "SELECT 1"]);
         cluster.sent()[before..].iter().map(|batch| batch.requests.len()).sum()
     }
     let cluster = LocalCluster::new();

@@ -1,6 +1,6 @@
 //! Tests of the parses and plans that statements share when they differ only in literals.
 
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session};
 

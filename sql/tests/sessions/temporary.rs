@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{engine, ok, run, session, state};
 

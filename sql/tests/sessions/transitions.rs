@@ -8,7 +8,7 @@ use sql::session::{Session, TxnStatus, resume_jobs};
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{FIRST_INDEX, TableId};
 use txn::db::{Txn, TxnOptions};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::ingestion::{change_with_writes, ingested};
 use super::jobs::{begin, comes_to, on_mortal_node, youngest};
@@ -111,7 +111,7 @@ const CHANGES: &[(&str, &str)] = &[
 ];
 
 #[tokio::test(start_paused = true)]
-async fn a_job_makes_of_a_table_what_a_block_does() {
+async fn a_job_and_a_block_produce_the_same_table() {
     for (key, change) in CHANGES {
         let cluster = LocalCluster::new();
         let there = engine(&cluster);
@@ -154,7 +154,7 @@ async fn a_job_makes_of_a_table_what_a_block_does() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_that_fails_says_what_a_block_says_and_leaves_nothing() {
+async fn a_failed_job_reports_the_same_error_as_a_block_and_leaves_nothing() {
     let cluster = LocalCluster::new();
     let mut one = session(&engine(&cluster));
     ok(&mut one, &tables("")).await;
@@ -280,7 +280,7 @@ async fn an_index_that_is_built_anew_keeps_its_zone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn changes_in_a_block_are_jobs_for_who_asks() {
+async fn changes_in_a_block_run_as_jobs_on_request() {
     let mut one = session(&engine(&LocalCluster::new()));
     ok(&mut one, &tables("")).await;
     ok(&mut one, "begin; alter table t add primary key (a); rollback").await;

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, resume_jobs};
 use txn::db::{Config, Db, TxnOptions};
-use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::LocalCluster;
 
 use super::{db, engine, ok, session, state};
 

@@ -1,6 +1,6 @@
 //! Every cycle of waits ends in a deadlock error, whichever kinds of lock it passes through.
 
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::denials::outcome;
 use super::jobs::youngest;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use txn::api::RequestKind;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{DEFAULT_NODE_BYTES, Memory, Session, SqlEngine, db, engine, ok, session, state};
 

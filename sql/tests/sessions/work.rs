@@ -2,7 +2,7 @@
 
 use sql::memory::Memory;
 use sql::session::{Session, SqlEngine};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::{db, engine, ok, session};
 

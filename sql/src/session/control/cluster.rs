@@ -25,7 +25,7 @@ impl Run for ShowCluster {
         let mut cx = session.statement_context()?;
         cx.current_role = cx.current_role().await?;
         cx.check_superuser("see the cluster")?;
-        let nodes = cx.session.engine.db.nodes().await.map_err(sql_exec::from_txn)?;
+        let nodes = cx.session.engine.db.nodes().await.map_err(sql_rows::from_txn)?;
         sink.columns(&output(&COLUMNS))?;
         for node in nodes {
             let status = node.status();

@@ -1,9 +1,9 @@
 //! Statements for cluster settings and the event log.
 
-use sql_exec::OrSql;
 use sql_exec::sink::ResultSink;
 use sql_parse::{SetClusterSetting, ShowClusterSettings, ShowEvents};
 use sql_plan::OutputColumn;
+use sql_rows::OrSql;
 use sql_statement::engine::EPOCH_MS;
 use sql_system::settings::cluster;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -51,10 +51,10 @@ impl Run for SetClusterSetting {
         };
         // Its own transaction lets the statement undo a cluster-wide read-only default.
         let _commits = session.interrupt.commits();
-        session.commits_apart = true;
+        session.running.commits_apart = true;
         change_setting(&engine.db, change).await.or_sql()?;
-        session.commits_apart = false;
-        let user = session.connected.name();
+        session.running.commits_apart = false;
+        let user = session.client.login.name();
         tracing::info!(?user, change = ?message, "a cluster setting was changed");
         engine.events.record("setting", user, &message);
         Ok(self.tag.into())

@@ -87,10 +87,6 @@ macro_rules! dispatch {
 sql_parse::controls!(dispatch);
 
 impl Session {
-    fn in_block(&self) -> bool {
-        matches!(&self.state, State::Open(open) if open.explicit)
-    }
-
     /// The open block, or 25P01.
     fn block(&mut self, what: &str) -> SqlResult<&mut OpenTxn> {
         match &mut self.state {
@@ -101,13 +97,17 @@ impl Session {
 
     /// Fails with 25P01 outside a block or multi-statement query.
     pub(in crate::session) fn require_transaction(&self, what: &str) -> SqlResult<()> {
-        if self.in_block() || self.in_text { Ok(()) } else { Err(only_in_blocks(what)) }
+        if self.state.in_block() || self.query.is_block {
+            Ok(())
+        } else {
+            Err(only_in_blocks(what))
+        }
     }
 
     /// Fails with 25001 in a block, a multi-statement query or a started pipeline.
     pub(in crate::session) fn forbid_transaction(&self, what: &str) -> SqlResult<()> {
         let is_begun = matches!(&self.state, State::Open(open) if open.statements > 0);
-        let text = if self.in_block() || self.in_text {
+        let text = if self.state.in_block() || self.query.is_block {
             format!("{what} cannot run inside a transaction block")
         } else if is_begun {
             format!("{what} cannot be executed within a pipeline")

@@ -26,7 +26,7 @@ impl Run for Unlisten {
 impl Run for Notify {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         let (notes, memory) = session.notes()?;
-        notes.say(memory, self.channel.clone(), self.payload.clone())?;
+        notes.notify(memory, self.channel.clone(), self.payload.clone())?;
         Ok("NOTIFY".into())
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::descriptor::TableDescriptor;
-use sql_exec::row;
+use sql_rows::row;
 use sql_schema::jobs::{self, Job};
 use sql_schema::store::descriptors_of;
 use sql_schema::{databases, schedules};
@@ -16,7 +16,7 @@ use super::jobs::{doing, job_type};
 use super::ranges::within;
 
 /// The most schedules that are described. Each needs further reads.
-const SCHEDULES_MAX: usize = 200;
+const MAX_SCHEDULES: usize = 200;
 
 /// A job's record with its display names.
 pub struct JobInfo {
@@ -67,7 +67,7 @@ pub struct ScheduleInfo {
 #[txn::boxed]
 pub async fn list_schedules(db: &Db) -> SqlResult<Vec<ScheduleInfo>> {
     let (mut txn, mut all) = (db.begin(TxnOptions::default()), Vec::new());
-    for mut schedule in schedules::all(&mut txn).await?.into_iter().take(SCHEDULES_MAX) {
+    for mut schedule in schedules::all(&mut txn).await?.into_iter().take(MAX_SCHEDULES) {
         if schedules::resolve(&mut txn, &mut schedule).await? {
             let last = schedules::last_run(&mut txn, &schedule).await?;
             let last_status = last.map(|job| job.status().name());

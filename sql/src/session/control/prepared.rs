@@ -7,7 +7,7 @@ use sql_values::error::SqlResult;
 
 use super::{Run, Tag};
 use crate::session::Session;
-use crate::session::reply::{tell, unknown_cursor, unknown_statement};
+use crate::session::reply::{report_parameters, unknown_cursor, unknown_statement};
 
 impl Run for Prepare {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
@@ -48,10 +48,10 @@ async fn discard_temporary(session: &mut Session) -> SqlResult<()> {
         return Ok(());
     }
     session.ensure_open();
-    session.rely(true);
+    session.state.validate_reads(true);
     let dropped =
         sql_ddl::drop_temporary(&mut SchemaChanger::new(&mut session.statement_context()?)).await;
-    session.rely(false);
+    session.state.validate_reads(false);
     session.settings.note_shadows();
     dropped
 }
@@ -63,22 +63,22 @@ impl Run for Discard {
                 session.forbid_transaction("DISCARD ALL")?;
                 session.statements.clear();
                 session.portals.clear();
-                session.sequences.discard();
-                session.advisory.unlock_all();
-                if session.told().is_some() {
+                session.resources.sequences.discard();
+                session.resources.advisory.unlock_all();
+                if session.notification_signal().is_some() {
                     let (notes, memory) = session.notes()?;
                     notes.unlisten(memory, None)?;
                 }
                 discard_temporary(session).await?;
                 // The reset must commit, or the next rollback would bring the old values back.
                 session.ensure_open();
-                tell(sink, &session.settings.reset())?;
+                report_parameters(sink, &session.settings.reset())?;
                 session.settings.set_role("session_authorization", None, false);
                 "DISCARD ALL"
             }
             Discard::Plans => "DISCARD PLANS",
             Discard::Sequences => {
-                session.sequences.discard();
+                session.resources.sequences.discard();
                 "DISCARD SEQUENCES"
             }
             Discard::Temp => {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_ddl::{SchemaChanger, zone};
-use sql_exec::row;
 use sql_exec::sink::ResultSink;
 use sql_parse::{ShowRanges, ZoneTarget};
 use sql_plan::OutputColumn;
+use sql_rows::row;
 use sql_schema::store::descriptors_of;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, TextFormat};
@@ -35,7 +35,7 @@ impl Run for ShowRanges {
             zone::resolve(&mut SchemaChanger::new(&mut cx), self.of.as_ref().unwrap_or(&database))
                 .await?;
         let ranges =
-            cx.session.engine.db.ranges(zone.span.clone()).await.map_err(sql_exec::from_txn)?;
+            cx.session.engine.db.ranges(zone.span.clone()).await.map_err(sql_rows::from_txn)?;
         let mut all = Vec::new();
         if zone.table.is_none() {
             for database in SchemaChanger::new(&mut cx).all_databases().await? {

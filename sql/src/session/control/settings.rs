@@ -11,12 +11,12 @@ use sql_values::types::Datum;
 
 use super::{Run, Tag, transaction};
 use crate::session::Session;
-use crate::session::reply::{tell, text_column, text_rows};
+use crate::session::reply::{report_parameters, text_column, text_rows};
 
 impl Run for Set {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let Set { name, value, local } = self;
-        if *local && !session.in_block() && !session.in_text {
+        if *local && !session.state.in_block() && !session.query.is_block {
             let text = "SET LOCAL can only be used in transaction blocks";
             session.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
         }
@@ -86,7 +86,7 @@ impl Run for Reset {
             }
             None => session.settings.reset(),
         };
-        tell(sink, &changes)?;
+        report_parameters(sink, &changes)?;
         Ok("RESET".into())
     }
 }

@@ -11,7 +11,8 @@ use sql_system::settings::{level_name, on_or_off};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{Run, Tag};
-use crate::session::{Session, as_of, tell};
+use crate::session::reply::report_parameters;
+use crate::session::{Session, as_of};
 
 impl Run for Begin {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
@@ -46,7 +47,7 @@ impl Run for SetTransaction {
 
 impl Run for SetSnapshot {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        if !session.in_block() && !session.in_text {
+        if !session.state.in_block() && !session.query.is_block {
             let text = "SET TRANSACTION can only be used in transaction blocks";
             session.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
         }
@@ -66,7 +67,7 @@ impl Run for SetSnapshot {
 
 impl Run for SetConstraints {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        if !session.in_block() && !session.in_text {
+        if !session.state.in_block() && !session.query.is_block {
             let text = "SET CONSTRAINTS can only be used in transaction blocks";
             session.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
         }
@@ -163,8 +164,8 @@ impl Run for Savepoint {
 impl Run for Release {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         let savepoint = session.block("RELEASE SAVEPOINT")?.release(&self.0)?;
-        session.release_cursors(savepoint);
-        session.advisory.release(savepoint);
+        session.portals.release(savepoint);
+        session.resources.advisory.release(savepoint);
         Ok("RELEASE".into())
     }
 }
@@ -175,7 +176,7 @@ fn begin_block(
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
     session.ensure_open();
-    if session.in_block() {
+    if session.state.in_block() {
         let text = "there is already a transaction in progress";
         session.notify(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text), sink)?;
     }
@@ -262,7 +263,7 @@ async fn end_block(
     };
     if chain {
         session.state =
-            State::Open(OpenTxn::begin(&session.engine, true, modes, session.statement_time));
+            State::Open(OpenTxn::begin(&session.engine, true, modes, session.running.started));
     }
     Ok(tag)
 }
@@ -289,9 +290,9 @@ async fn rollback_to(
             session.block("ROLLBACK TO SAVEPOINT")?.rollback_to(name).await?
         }
     };
-    session.roll_back_cursors(savepoint);
-    session.advisory.roll_back(Some(savepoint));
+    session.portals.roll_back(savepoint);
+    session.resources.advisory.roll_back(Some(savepoint));
     let State::Open(open) = &session.state else { return Ok(()) };
     let changes = open.saved_settings().map(|saved| session.settings.restore(saved));
-    tell(sink, &changes.unwrap_or_default())
+    report_parameters(sink, &changes.unwrap_or_default())
 }

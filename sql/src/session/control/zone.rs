@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use sql_ddl::{SchemaChanger, zone};
 use sql_exec::sink::ResultSink;
-use sql_exec::{OrSql, row};
 use sql_parse::{ShowZone, ZoneTarget};
 use sql_plan::OutputColumn;
+use sql_rows::{OrSql, row};
 use sql_schema::zone::PARAMETERS;
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::SqlResult;
@@ -66,10 +66,10 @@ impl Run for ShowZone {
 
 /// Formats a configuration as an ALTER statement.
 fn statement(name: &str, rule: &ZoneConfig) -> String {
-    let said = PARAMETERS.iter().filter_map(|parameter| {
+    let settings = PARAMETERS.iter().filter_map(|parameter| {
         Some(format!("    {} = {}", parameter.name, (parameter.show)(rule)?))
     });
-    format!("ALTER {name} CONFIGURE ZONE USING\n{}", said.collect::<Vec<_>>().join(",\n"))
+    format!("ALTER {name} CONFIGURE ZONE USING\n{}", settings.collect::<Vec<_>>().join(",\n"))
 }
 
 /// Returns the names of all possible zones by start key.

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::fmt::Display;
 use std::ops::Range;
 
-use sql_exec::Row;
 use sql_exec::bulk::Load;
 use sql_functions as func;
 use sql_parse::CopyHeader;
+use sql_rows::Row;
 use sql_statement::context::loads::{LoadError, Loader};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
@@ -291,9 +291,10 @@ impl CopyIn {
     /// Skips a line because of a column's text.
     fn skip(&mut self, line: u64, column: usize, text: Option<&str>) -> SqlResult<()> {
         let name = &self.names[column];
-        let noted = self.skipped.as_mut().map_or(Ok(()), |skipped| skipped.note(line, name, text));
+        let counted =
+            self.skipped.as_mut().map_or(Ok(()), |skipped| skipped.record(line, name, text));
         let shown = text.map_or("null input".to_owned(), |text| format!("\"{text}\""));
-        noted.map_err(|error| self.placed(error, format!("{line}, column {name}: {shown}")))
+        counted.map_err(|error| self.placed(error, format!("{line}, column {name}: {shown}")))
     }
 
     /// Skips a line because of a column's parsed value.

@@ -39,7 +39,7 @@ impl Skipped {
     }
 
     /// Skips a line because of a column's value, given as an excerpt. Fails beyond REJECT_LIMIT.
-    pub(super) fn note(&mut self, line: u64, column: &str, value: Option<&str>) -> SqlResult<()> {
+    pub(super) fn record(&mut self, line: u64, column: &str, value: Option<&str>) -> SqlResult<()> {
         self.count += 1;
         if let Some(limit) = self.limit.filter(|limit| self.count > *limit) {
             let text = format!(

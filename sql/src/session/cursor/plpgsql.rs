@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use sql_parse::FetchDirection;
 use sql_statement::context::transaction::State;
-use sql_statement::sinks::give;
+use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::session::portal::{Portal, Prepared};
@@ -37,7 +37,7 @@ pub(crate) fn publish_cursors(session: &mut Session) -> SqlResult<()> {
         }
         let result = &cursor.result;
         let mut prepared = Prepared::new(None, Vec::new(), Some(result.plan.columns.clone()));
-        (prepared.written, prepared.since) = (Some(result.text.clone()), session.statement_time);
+        (prepared.written, prepared.since) = (Some(result.text.clone()), session.running.started);
         let mut portal = Portal::new(Arc::new(prepared), Vec::new());
         portal.scroll = if result.scrolls { Scroll::Always } else { Scroll::Never };
         session.portals.insert(name.clone(), Box::new(portal));
@@ -62,7 +62,7 @@ pub(super) async fn fetch_procedural(
     if !only_move {
         sink.columns(&result.plan.columns)?;
         for at in &fetched {
-            give(sink, &result.plan.columns, &result.rows[*at])?;
+            send_row(sink, &result.plan.columns, &result.rows[*at])?;
             sink.ready().await?;
         }
     }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
-use sql_exec::OrSql;
 use sql_exec::sink::{Notice, ResultSink};
 use sql_plan::OutputColumn;
+use sql_rows::OrSql;
 use sql_schema::jobs::{self, Job, JobKey, ScheduledRun, StartedJob, Status, Task};
 use sql_schema::{databases, schedules};
 use sql_statement::context::transaction::State;
@@ -231,9 +231,9 @@ async fn expire(engine: &Arc<SqlEngine>, mut job: Job, table: TableId) -> SqlRes
     job.task = Some(Task::Scheduled(ScheduledRun { attempts: 1, ..run_of(&job) }));
     let clock = &engine.env.clock;
     while !job.progress.is_through {
-        session.must_end().map_or(Ok(()), Err)?;
+        session.fatal_error().map_or(Ok(()), Err)?;
         session.find_schema_of_user().await?;
-        session.statement_time = engine.now();
+        session.running.started = engine.now();
         let (began, deleted) = (clock.monotonic(), job.progress.rows);
         let mut cx = session.statement_context()?;
         job.progress = sql_ddl::expire_batch(&mut cx, table, &job.progress, failures).await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::roles::{BOOTSTRAP_NAME, Roles, name_of_role};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_schema::jobs::{self, JobKey};
 use sql_schema::schedules::{self, Schedule};
 use sql_schema::store::roles_now;

@@ -47,7 +47,7 @@ async fn upgrade_all(engine: Arc<SqlEngine>) -> SqlResult<()> {
         }
         let name = database.name.clone();
         let mut session = Session::new(engine.within(database).await?, "root", &name, &[])?;
-        session.changing = true;
+        session.running.changes_schema = true;
         for table in tables {
             match upgrade_one(&mut session, table.id).await.map_err(|error| session.failed(error)) {
                 Ok(()) => {}
@@ -63,7 +63,7 @@ async fn upgrade_all(engine: Arc<SqlEngine>) -> SqlResult<()> {
 }
 
 async fn upgrade_one(session: &mut Session, id: TableId) -> SqlResult<()> {
-    session.statement_time = session.engine.now();
+    session.running.started = session.engine.now();
     definition::upgrade(&mut SchemaChanger::new(&mut session.statement_context()?), id).await?;
     session.commit(&mut Collected::default()).await
 }

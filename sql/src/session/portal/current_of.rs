@@ -1,14 +1,13 @@
 //! WHERE CURRENT OF: which row a cursor is on.
 
-use sql_exec::Row;
 use sql_parse::{Query, Statement};
 use sql_plan::{Node, Plan, node};
 use sql_planner::bind;
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use super::Portal;
-use crate::session::Session;
+use super::{Portal, Portals};
 use crate::session::reply::unknown_cursor;
 
 fn invalid(text: String) -> SqlError {
@@ -24,7 +23,7 @@ impl Portal {
     }
 
     /// Saves the current row's key, since the buffer may discard the row.
-    pub(super) fn note_key(&mut self) {
+    pub(super) fn save_key(&mut self) {
         let key = self.kept.get(self.at).and_then(|row| self.key_in(row));
         self.key = key.map(|key| (self.at, key));
     }
@@ -32,7 +31,7 @@ impl Portal {
 
 /// For WHERE CURRENT OF, appends the cursor row's key to the parameters.
 pub(crate) fn with_position(
-    session: &Session,
+    portals: &Portals,
     query: &Query,
     plan: &Plan,
     params: &[Datum],
@@ -44,7 +43,7 @@ pub(crate) fn with_position(
         return Err(SqlError::unsupported("WHERE CURRENT OF in a WITH query"));
     };
     let name = &positioned.cursor;
-    let portal = session.portals.get(name).ok_or_else(|| unknown_cursor(name))?;
+    let portal = portals.get(name).ok_or_else(|| unknown_cursor(name))?;
     if portal.held {
         return Err(invalid(format!("cursor \"{name}\" is held from a previous transaction")));
     }
@@ -60,8 +59,8 @@ pub(crate) fn with_position(
         return Err(invalid(format!("cursor \"{name}\" {what} table \"{}\"", table.name)));
     }
     let kept = portal.kept.get(portal.at).and_then(|row| portal.key_in(row));
-    let noted = portal.key.as_ref().filter(|(at, _)| *at == portal.at);
-    let key = kept.or_else(|| noted.map(|(_, key)| key.clone()));
+    let saved = portal.key.as_ref().filter(|(at, _)| *at == portal.at);
+    let key = kept.or_else(|| saved.map(|(_, key)| key.clone()));
     let key = key.filter(|_| portal.at > 0);
     let key =
         key.ok_or_else(|| invalid(format!("cursor \"{name}\" is not positioned on a row")))?;

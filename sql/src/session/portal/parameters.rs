@@ -74,7 +74,7 @@ pub(in crate::session) async fn refreshed(
 /// Finds a user-defined type in the catalog that the statement will see.
 async fn look_up(session: &mut Session, parsed: &Parsed, oid: u32) -> SqlResult<Option<SqlType>> {
     session.check_not_failed(&parsed.statement)?;
-    session.statement_time = session.engine.now();
+    session.running.started = session.engine.now();
     as_of::find_time(session, parsed).await?;
     session.read_catalog_ahead(&oid, |cx, oid| Box::pin(type_with_oid(cx, *oid))).await
 }

@@ -20,7 +20,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::function::{AdvisoryKey, AdvisoryRequest};
-use sql_exec::{AdvisoryLocks, OrSql};
+use sql_exec::AdvisoryLocks;
+use sql_rows::OrSql;
 use sql_schema::keys;
 use sql_schema::store::SessionWaits;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -28,6 +29,8 @@ use sql_values::memory::Pool;
 use sql_values::types::Datum;
 use txn::db::{Db, LockStrength, Released, RowLock, SessionLocks, Txn, TxnError, WaitPolicy};
 
+use super::SessionContext;
+use super::transaction::OpenTxn;
 use crate::notices::NoticeQueue;
 
 /// Maximum wait at statement end for releases to take effect.
@@ -151,7 +154,7 @@ impl SessionAdvisory {
     }
 
     /// Queues a warning about the cluster, unless notices have used up the session's memory.
-    pub(crate) fn say(&self, warning: SqlError) {
+    pub(crate) fn warn(&self, warning: SqlError) {
         drop(self.raise(warning));
     }
 
@@ -259,7 +262,22 @@ pub(crate) struct StatementAdvisory<'a> {
     pub(crate) waits: SessionWaits,
 }
 
-impl StatementAdvisory<'_> {
+impl<'a> StatementAdvisory<'a> {
+    pub(crate) fn new(
+        session: &SessionContext<'a>,
+        open: &OpenTxn,
+        lock_timeout: Option<Duration>,
+    ) -> Self {
+        StatementAdvisory {
+            db: &session.engine.db,
+            session: &session.resources.advisory,
+            connection: session.connection_id,
+            lock_timeout,
+            depth: open.depth(),
+            waits: open.catalog.session_waits(),
+        }
+    }
+
     fn cluster(&self) -> Arc<SessionLocks> {
         let mut state = self.session.state();
         let new = || Arc::new(self.db.session_locks(self.connection));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_parse::Query;
 use sql_plan::Plan;
-use sql_values::error::{SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::StatementContext;
@@ -60,5 +60,25 @@ impl StatementContext<'_> {
         let table = self.follow_change(id).await?;
         check(self, &table)?;
         Ok(table)
+    }
+
+    /// Acquires a table's schema lock for a change and checks ownership.
+    #[txn::boxed]
+    pub async fn begin_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
+        self.begin_checked_change(id, Self::check_owns).await
+    }
+
+    /// Acquires the schema lock for a dependent change, without checking ownership.
+    #[txn::boxed]
+    pub async fn follow_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
+        if self.open.constraints.triggers.are_of(id) {
+            let table = self.open.catalog.known_by_id(id);
+            let name = table.map_or("", |table| table.name.as_str());
+            let text =
+                format!("cannot ALTER TABLE \"{name}\" because it has pending trigger events");
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, text));
+        }
+        self.open.record_temporary_use([id].into_iter());
+        self.open.catalog.begin_change(&mut self.open.txn, self.schema_locks, id).await
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges};
 use sql_catalog::descriptor::roles::{Authority, ROLES, Roles, role_of_name};
-use sql_exec::row;
+use sql_rows::row;
 use sql_schema::store::TxnCatalog;
 use sql_system::settings::ParsedSettings;
 use sql_values::error::SqlError;

@@ -24,10 +24,10 @@ use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor, TableId};
 use sql_exec::changes::{AffectedConstraint, ChangeLog, ConstraintChanges, Side};
 use sql_exec::exclusion::ExclusionCheck;
-use sql_exec::row::{encode_key_datum, index_prefix};
-use sql_exec::{OrSql, Row};
 use sql_parse::{Name, Statement};
 use sql_plan::{Node, node};
+use sql_rows::row::{encode_key_datum, index_prefix};
+use sql_rows::{OrSql, Row};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
@@ -65,8 +65,8 @@ pub struct Constraints {
 impl Constraints {
     /// Queues a statement's recorded changes.
     pub(crate) fn take(&mut self, log: ChangeLog) {
-        let (noted, calls) = log.into_parts();
-        self.now.extend(noted.map(Arc::new));
+        let (queued, calls) = log.into_parts();
+        self.now.extend(queued.map(Arc::new));
         self.triggers.take(calls);
     }
 
@@ -96,11 +96,11 @@ impl Constraints {
     }
 
     pub(crate) fn is_deferred(&self, oid: u32, deferral: Deferral) -> bool {
-        let said = self.each.get(&oid).copied().or(self.all);
+        let setting = self.each.get(&oid).copied().or(self.all);
         match deferral {
             Deferral::Never => false,
-            Deferral::Allowed => said.unwrap_or(false),
-            Deferral::Initially => said.unwrap_or(true),
+            Deferral::Allowed => setting.unwrap_or(false),
+            Deferral::Initially => setting.unwrap_or(true),
         }
     }
 
@@ -222,16 +222,16 @@ impl StatementContext<'_> {
     /// Runs pending immediate constraint checks, then triggers.
     #[txn::boxed]
     pub async fn settle(&mut self) -> SqlResult<()> {
-        match self.settle_noted().await {
+        match self.settle_queued().await {
             Ok(()) => Ok(()),
             Err(error) => Err(Box::pin(self.redact(error)).await),
         }
     }
 
-    async fn settle_noted(&mut self) -> SqlResult<()> {
+    async fn settle_queued(&mut self) -> SqlResult<()> {
         self.look_at_constraints().await?;
         while let Some(fired) = self.open.constraints.triggers.next() {
-            if let Err(error) = self.fire_noted(fired).await {
+            if let Err(error) = self.fire_queued(fired).await {
                 self.open.constraints.triggers.forget();
                 return Err(error);
             }
@@ -241,8 +241,8 @@ impl StatementContext<'_> {
 
     /// Runs pending immediate constraint checks.
     pub(crate) async fn look_at_constraints(&mut self) -> SqlResult<()> {
-        while let Some(noted) = self.open.constraints.now.pop_front() {
-            if let Err(error) = Box::pin(self.look_at(noted)).await {
+        while let Some(queued) = self.open.constraints.now.pop_front() {
+            if let Err(error) = Box::pin(self.look_at(queued)).await {
                 self.open.constraints.now.clear();
                 self.open.constraints.triggers.forget();
                 return Err(error);
@@ -313,8 +313,8 @@ impl StatementContext<'_> {
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text))
     }
 
-    async fn look_at(&mut self, noted: Arc<ConstraintChanges>) -> SqlResult<()> {
-        let AffectedConstraint { side, oid, table } = noted.concern;
+    async fn look_at(&mut self, queued: Arc<ConstraintChanges>) -> SqlResult<()> {
+        let AffectedConstraint { side, oid, table } = queued.concern;
         // A dropped table needs no check.
         let Some(table) = self.open.catalog.table_of_constraint(&mut self.open.txn, table).await?
         else {
@@ -327,18 +327,18 @@ impl StatementContext<'_> {
             if self.open.constraints.is_deferred(oid, index.deferral) {
                 self.open
                     .call_state
-                    .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
-                self.open.constraints.later.push(noted);
+                    .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                self.open.constraints.later.push(queued);
                 return Ok(());
             }
-            let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
             if index.is_exclusion() {
                 let commits_next = self.open.alone && !self.calls.is_nested();
                 if ExclusionCheck::is_provisional(commits_next, &self.open.txn) {
                     self.open
                         .call_state
-                        .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
-                    self.open.constraints.unconfirmed.push((table.clone(), noted.clone()));
+                        .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                    self.open.constraints.unconfirmed.push((table.clone(), queued.clone()));
                 }
                 let (pool, interrupt) = (&self.memory(), self.session.interrupt);
                 let check = ExclusionCheck { table: &table, index, pool, interrupt };
@@ -364,21 +364,21 @@ impl StatementContext<'_> {
             if is_deferred {
                 self.open
                     .call_state
-                    .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
-                self.open.constraints.later.push(noted);
+                    .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                self.open.constraints.later.push(queued);
                 return Ok(());
             }
-            let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
             return self.require_referred(&link, &keys, true).await;
         }
         for (action, is_deleted) in [(link.key.on_delete, true), (link.key.on_update, false)] {
-            let Some(part) = noted.only(|change| change.new.is_none() == is_deleted) else {
+            let Some(part) = queued.only(|change| change.new.is_none() == is_deleted) else {
                 continue;
             };
             if action == ReferentialAction::NoAction && is_deferred {
                 self.open
                     .call_state
-                    .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
+                    .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
                 self.open.constraints.later.push(Arc::new(part));
                 continue;
             }
@@ -422,9 +422,9 @@ impl StatementContext<'_> {
         link: &Link,
         action: ReferentialAction,
         is_deleted: bool,
-        noted: &ConstraintChanges,
+        queued: &ConstraintChanges,
     ) -> SqlResult<()> {
-        let changes = &noted.changes;
+        let changes = &queued.changes;
         let gone: Vec<&Key> = changes.iter().filter_map(|change| change.old.as_deref()).collect();
         let table = own(&link.referring.table);
         let nothing = |value: &str| {
@@ -657,7 +657,7 @@ impl StatementContext<'_> {
 
     /// Repeats the provisional exclusion checks (C4 of `sql_exec::exclusion`).
     async fn confirm_exclusions(&mut self) -> SqlResult<()> {
-        for (then, noted) in std::mem::take(&mut self.open.constraints.unconfirmed) {
+        for (then, queued) in std::mem::take(&mut self.open.constraints.unconfirmed) {
             let table = self.open.catalog.table_of_constraint(&mut self.open.txn, then.id).await?;
             let Some(table) = table else { continue };
             // A change of type has checked all rows, and the recorded keys no longer fit.
@@ -665,9 +665,9 @@ impl StatementContext<'_> {
                 let ty = |of: &TableDescriptor| of.position(*id).map(|at| of.columns[at].ty.base());
                 ty(&then).zip(ty(&table)).is_some_and(|(a, b)| a == b || a.is_text() && b.is_text())
             };
-            let index = table.indexes.iter().find(|index| index.oid == noted.concern.oid);
+            let index = table.indexes.iter().find(|index| index.oid == queued.concern.oid);
             let Some(index) = index.filter(|index| index.key.iter().all(fits)) else { continue };
-            let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
             if let Err(error) = self.check_exclusion(&table, index, &keys, false).await {
                 return Err(Box::pin(self.redact(error)).await);
             }
@@ -827,7 +827,7 @@ impl StatementContext<'_> {
         let mut cx = self.as_role(owner.as_ref());
         // A foreign key requires no SELECT on either table.
         let mut cx = exempt(&mut cx, Exemption::NamedTables);
-        cx.execute_noting(values, &plan, RunMode::Run(&mut rows)).await?;
+        cx.execute_plan(values, &plan, RunMode::Run(&mut rows)).await?;
         Ok(rows.0)
     }
 }

@@ -160,7 +160,7 @@ async fn load_by_key(
     cx.open.catalog.browse_context(&mut cx.open.txn).await?;
     for _ in 0..MAX_DRY_RUNS {
         let mut missing = BTreeSet::new();
-        Box::pin(cx.execute_noting(params, plan, RunMode::Dry(&mut missing))).await?;
+        Box::pin(cx.execute_plan(params, plan, RunMode::Dry(&mut missing))).await?;
         // A search of the whole catalog may be only the fallback for a descriptor not yet loaded.
         if !cx.open.catalog.browse_keys(&mut cx.open.txn, &missing).await? {
             return Ok(!missing.contains(&Missing::Whole) && cx.open.txn.read_ts() == read_ts);

@@ -43,7 +43,7 @@ pub(super) async fn gather(session: &SessionContext<'_>, request: Request) -> Ar
     let snapshot = session.engine.monitor.gather(request).await;
     for (node, error) in &snapshot.missing {
         let text = format!("the result does not cover node {node}: {error}");
-        session.advisory.say(SqlError::new(SqlState::WARNING, text));
+        session.resources.advisory.warn(SqlError::new(SqlState::WARNING, text));
     }
     Arc::new(snapshot)
 }
@@ -173,7 +173,7 @@ impl MonitorCall<'_> {
             }
         }
         let text = format!("backend with PID {pid} did not terminate within {millis} milliseconds");
-        self.session.advisory.say(SqlError::new(SqlState::WARNING, text));
+        self.session.resources.advisory.warn(SqlError::new(SqlState::WARNING, text));
         Ok(false)
     }
 

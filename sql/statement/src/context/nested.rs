@@ -9,20 +9,22 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use sql_catalog::function::SettingChange;
+use sql_exec::Execution;
 use sql_exec::sink::ResultSink;
-use sql_exec::{Execution, OrSql, Row};
 use sql_parse::{Control, Ddl, Expression, Parsed, Query, Reset, SetValue, Show, Statement};
 use sql_plan::{Node, Plan, node};
 use sql_planner::bind;
+use sql_rows::{OrSql, Row};
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
+use super::plan_writes::verb;
 use super::prepared::{self, CallArguments};
 use super::{StatementContext, explain, restricted, schema_change, set_config};
-use crate::engine::Shape;
-use crate::sinks::give;
+use crate::plan_cache::Shape;
+use crate::sinks::send_row;
 
 /// Rows that are fetched at a time.
 const BATCH_ROWS: usize = 1_000;
@@ -179,7 +181,7 @@ pub async fn run_prepared(
 ) -> SqlResult<u64> {
     let outcome = run_with(cx, query, plan.clone(), arguments, Wanted::All).await?;
     for row in &outcome.rows {
-        give(sink, &plan.columns, row)?;
+        send_row(sink, &plan.columns, row)?;
     }
     Ok(outcome.count)
 }
@@ -198,7 +200,7 @@ pub(crate) async fn run_plan(
     };
     if cx.calls.is_read_only {
         if has(Node::is_modification) {
-            check_volatile(cx, super::verb(&plan))?;
+            check_volatile(cx, verb(&plan))?;
         }
         if let Some(lock) = bind::first_lock(query) {
             check_volatile(cx, &format!("SELECT {lock}"))?;
@@ -223,11 +225,11 @@ pub(crate) async fn run_plan(
         false => None,
     };
     if timeout != outer_timeout {
-        cx.open.txn.set_lock_timeout(cx.open.patience(timeout));
+        cx.open.txn.set_lock_timeout(cx.open.lock_timeout(timeout));
     }
     let outcome = collect(&mut cx, plan, params, wanted).await;
     if timeout != outer_timeout {
-        cx.open.txn.set_lock_timeout(cx.open.patience(outer_timeout));
+        cx.open.txn.set_lock_timeout(cx.open.lock_timeout(outer_timeout));
     }
     if let Some(reads) = outer_reads {
         cx.open.txn.end_nested_statement(reads);
@@ -421,7 +423,7 @@ async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlRe
         }
         Control::Notify(notify) => {
             check_volatile(cx, "NOTIFY")?;
-            cx.open.notes.say(
+            cx.open.notes.notify(
                 &cx.session.engine.memory,
                 notify.channel.clone(),
                 notify.payload.clone(),

@@ -11,7 +11,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Held, SqlType};
 
 use super::{StatementContext, descriptors};
-use crate::engine::{PlanKey, Shape};
+use crate::plan_cache::{PlanKey, Shape};
 
 /// A template without a shared plan is tried at doubling intervals of up to this many statements.
 const MAX_RETRY_INTERVAL: u32 = 1_024;

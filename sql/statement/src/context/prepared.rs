@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use sql_catalog::system::PREPARED;
-use sql_exec::OrSql;
 use sql_parse::{CreateTableAs, Ddl, Expression, Parsed, Prepare, Query, QueryKind, Statement};
 use sql_plan::{Effects, Expr, Plan};
 use sql_planner::bind::{self, Environment};
+use sql_rows::OrSql;
 use sql_system::tables::{PreparedInfo, SessionObjects};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;

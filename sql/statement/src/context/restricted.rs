@@ -48,8 +48,8 @@ impl<'a> Restriction<'a> {
             call_state: cx.open.call_state.clone(),
             cursors: std::mem::take(&mut shared.cursors.open),
             large_objects: std::mem::take(&mut shared.large_objects),
-            advisory: cx.session.advisory,
-            locks: cx.session.advisory.session_counts(),
+            advisory: &cx.session.resources.advisory,
+            locks: cx.session.resources.advisory.session_counts(),
             constraint_modes: cx.open.constraints.modes(),
             deferred: cx.open.constraints.count_deferred(),
         }))

@@ -19,10 +19,11 @@ use sql_catalog::function::{
 };
 use sql_catalog::{CatalogPreload, system};
 use sql_exec::changes::TriggerCall;
-use sql_exec::{BufferedWrites, OrSql, Routines};
+use sql_exec::{BufferedWrites, Routines};
 use sql_parse::{Parsed, Statement};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
+use sql_rows::OrSql;
 use sql_schema::store::SchemaLocks;
 use sql_schema::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -37,7 +38,7 @@ use super::set_config::{self, Clauses};
 use super::transaction::{OpenTxn, Outer};
 use super::{SessionContext, StatementContext, schema_change};
 use crate::call_state::Location;
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 /// Maximum call depth.
 const MAX_CALLS: usize = 100;
@@ -119,8 +120,8 @@ impl Depth {
 
 /// The context for a statement's function calls.
 pub(crate) struct StatementRoutines<'a> {
-    pub(crate) session: SessionContext<'a>,
-    pub(crate) outer: Outer<'a>,
+    pub(crate) session: &'a SessionContext<'a>,
+    pub(crate) outer: &'a Outer<'a>,
     /// The enclosing function calls.
     pub(crate) calls: Depth,
     /// The calling statement.
@@ -202,7 +203,7 @@ impl StatementRoutines<'_> {
             progress.calls += 1;
             calls.count_call(progress.calls);
             progress.open.take().unwrap_or_else(|| {
-                let mut open = OpenTxn::within(self.session.engine, &self.outer);
+                let mut open = OpenTxn::within(self.session.engine, self.outer);
                 open.active_tables.extend(schema_change::tables_of(self.plan));
                 open
             })
@@ -218,7 +219,7 @@ impl StatementRoutines<'_> {
             calls.pin = Some(lent.suspended);
             let mut cx = StatementContext {
                 calls,
-                ..StatementContext::new(self.session, lent.open, &mut schema_locks)
+                ..StatementContext::new(*self.session, lent.open, &mut schema_locks)
             };
             match called {
                 CallTarget::Written(call) => cx.run_written(call).await,
@@ -292,7 +293,7 @@ impl Routines for StatementRoutines<'_> {
     fn with_current_settings(&self, eval: EvalContext<'_>, run: &mut dyn FnMut(EvalContext<'_>)) {
         let Ok(Some(settings)) = self.outer.assignments.current() else { return run(eval) };
         let (present, absent) = (settings.present(), BTreeSet::new());
-        let identity = super::identity(&self.session.identity, self.session.database, present);
+        let identity = self.session.catalog_identity(present);
         let inner = self.progress().open.take();
         let changed = inner.as_ref().map(|open| &open.catalog).filter(|fork| {
             fork.has_nested_change() && self.plan.looks_up >= CatalogPreload::Objects

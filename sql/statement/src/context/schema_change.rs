@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_exec::OrSql;
 use sql_parse::{Control, Discard, Parsed, Statement};
 use sql_plan::{Node, Plan, node};
+use sql_rows::OrSql;
 use sql_schema::temporary::TemporarySchema;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
@@ -86,7 +86,7 @@ pub(super) async fn run(
     if let Some(unwritten) = &mut open.unwritten {
         unwritten.give(&mut open.txn)?;
     }
-    open.note_whole(false);
+    open.set_alone(false);
     open.change = None;
     let mut outer_reads = None;
     if open.is_read_committed() {
@@ -123,7 +123,7 @@ pub(super) async fn run(
 
 /// Applies `lock_timeout` to the waits for rows and for schema locks.
 fn limit_waits(cx: &mut StatementContext<'_>) {
-    let limit = cx.open.patience(cx.session.settings.present().lock_timeout);
+    let limit = cx.open.lock_timeout(cx.session.settings.present().lock_timeout);
     cx.open.txn.set_lock_timeout(limit);
     cx.open.catalog.set_lock_timeout(limit);
 }
@@ -180,7 +180,7 @@ async fn run_beside(
     let session = cx.session;
     let (count, notices) = session.ddl.run(cx, statement, parameters).await?;
     for notice in notices.into_iter().filter(|notice| session.settings.wants(notice)) {
-        session.advisory.raise(notice)?;
+        session.resources.advisory.raise(notice)?;
     }
     for old in active {
         if !cx.open.catalog.is_changed(old.id) {

@@ -31,7 +31,8 @@ use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::{Block, SequenceState};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::SequenceRequest;
-use sql_exec::{OrSql, Sequences, from_txn};
+use sql_exec::Sequences;
+use sql_rows::{OrSql, from_txn};
 use sql_schema::sequence::{self, Stored, not_a_sequence};
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -39,6 +40,8 @@ use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 
+use super::SessionContext;
+use super::transaction::Outer;
 use crate::call_state::CallState;
 use crate::engine::SqlEngine;
 use crate::sequence_queue::SequenceQueues;
@@ -296,22 +299,18 @@ fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, T
 
 impl<'a> StatementSequences<'a> {
     pub(crate) fn new(
-        engine: &'a SqlEngine,
-        catalog: &'a TxnCatalog,
-        session: &'a SessionSequences,
-        call_state: &'a CallState,
-        read_only: bool,
-        lock_timeout: Option<Duration>,
+        session: &SessionContext<'a>,
+        outer: &Outer<'a>,
         bound: Option<Bound>,
     ) -> Self {
         StatementSequences {
-            db: &engine.db,
-            engine,
-            catalog,
-            session,
-            call_state,
-            read_only,
-            lock_timeout,
+            db: &session.engine.db,
+            engine: session.engine,
+            catalog: outer.catalog,
+            session: &session.resources.sequences,
+            call_state: outer.call_state,
+            read_only: outer.modes.read_only,
+            lock_timeout: session.settings.present().lock_timeout,
             bound,
             taken: Mutex::default(),
             announced: Mutex::default(),

@@ -14,7 +14,7 @@
 //! - K2. A transaction waiting for a table's advisory lock holds no lease on it that could block
 //!   the owner. Mutual lock waits thus appear in the lock table's deadlock detector.
 //! - K3. Earlier releases do not report cycles through both an advisory lock and a schema lock.
-//!   Until `Gate::ScopedLocks` opens, the waits that could form one time out after [`PATIENCE`].
+//!   Until `Gate::ScopedLocks` opens, the waits that could form one time out after [`MAX_UNDETECTED_WAIT`].
 //! - K4. Privileges are checked before any other transaction is blocked. Behind a view, those of
 //!   its owner apply.
 
@@ -40,19 +40,19 @@ use super::transaction::OpenTxn;
 use super::{StatementContext, undefined};
 
 /// Timeout for waits that could form an undetected cycle (K3).
-const PATIENCE: Duration = Duration::from_secs(30);
+const MAX_UNDETECTED_WAIT: Duration = Duration::from_secs(30);
 /// How long NOWAIT waits for a schema lock, so that idle nodes can release their leases.
-const MOMENT: Duration = Duration::from_secs(1);
+const NOWAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl OpenTxn {
     /// Returns `lock_timeout`, capped if the wait could form an undetected cycle (K3).
-    pub fn patience(&self, lock_timeout: Option<Duration>) -> Option<Duration> {
+    pub fn lock_timeout(&self, lock_timeout: Option<Duration>) -> Option<Duration> {
         self.capped(lock_timeout, self.has_locked_table)
     }
 
     fn capped(&self, lock_timeout: Option<Duration>, may_block_others: bool) -> Option<Duration> {
         let is_capped = may_block_others && !self.txn.version().is_active(Gate::ScopedLocks);
-        lock_timeout.into_iter().chain(is_capped.then_some(PATIENCE)).min()
+        lock_timeout.into_iter().chain(is_capped.then_some(MAX_UNDETECTED_WAIT)).min()
     }
 }
 
@@ -209,15 +209,9 @@ impl StatementContext<'_> {
         let (id, open) = (table.id, &mut *self.open);
         let is_strong = lock.mode >= TableLockMode::Share;
         let has_something = open.catalog.known().next().is_some() || open.txn.has_read();
-        let patience = open.patience(self.session.settings.present().lock_timeout);
-        let locks = StatementAdvisory {
-            db: &self.session.engine.db,
-            session: self.session.advisory,
-            connection: self.session.connection_id,
-            lock_timeout: open.capped(patience, has_something),
-            depth: open.depth(),
-            waits: open.catalog.session_waits(),
-        };
+        let timeout = open.lock_timeout(self.session.settings.present().lock_timeout);
+        let locks =
+            StatementAdvisory::new(&self.session, open, open.capped(timeout, has_something));
         let wanted = [
             (lock.mode > TableLockMode::AccessShare)
                 .then_some((AdvisoryKey::Table(id.0), !is_strong)),
@@ -235,7 +229,7 @@ impl StatementContext<'_> {
             open.catalog.do_without_lease(&mut open.txn, id);
             locks.ask(&mut open.txn, request(true)).await?;
         }
-        open.catalog.set_lock_timeout(if lock.nowait { Some(MOMENT) } else { patience });
+        open.catalog.set_lock_timeout(if lock.nowait { Some(NOWAIT_TIMEOUT) } else { timeout });
         if is_strong {
             // An earlier release looks for the fence only if it has no lease at all.
             let admits_readers = lock.mode < TableLockMode::Exclusive

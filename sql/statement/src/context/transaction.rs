@@ -13,9 +13,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{OnCommit, Persistence, TableId};
-use sql_exec::{BufferedWrites, OrSql};
+use sql_exec::BufferedWrites;
 use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
+use sql_rows::OrSql;
 use sql_schema::jobs::JobKey;
 use sql_schema::statistics::TxnStatistics;
 use sql_schema::store::{LockMark, RoleChanges, SchemaLocks, TxnCatalog};
@@ -56,6 +57,29 @@ pub enum State {
     Open(Box<OpenTxn>),
     /// A failed block. The transaction is kept for its savepoints unless it was aborted.
     Failed(Option<Box<OpenTxn>>),
+}
+
+impl State {
+    /// Returns whether a transaction block is open and has not failed.
+    pub fn in_block(&self) -> bool {
+        matches!(self, State::Open(open) if open.explicit)
+    }
+
+    /// Sets whether the commit must validate subsequent reads.
+    pub fn validate_reads(&mut self, validates: bool) {
+        if let State::Open(open) = self {
+            open.txn.rely(validates);
+        }
+    }
+
+    /// Ensures that the remaining reads need no retry, which is impossible once rows are sent.
+    #[txn::boxed]
+    pub async fn resolve_uncertainty(&mut self) -> SqlResult<()> {
+        match self {
+            State::Open(open) => open.txn.make_certain().await.or_sql(),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// A historical read timestamp.
@@ -154,7 +178,7 @@ pub struct OpenTxn {
     committing: bool,
 }
 
-/// The calling statement's state that nested statements inherit.
+/// The transaction's state as a running statement reads it, and as nested statements inherit it.
 pub(crate) struct Outer<'a> {
     pub(crate) catalog: &'a TxnCatalog,
     pub(crate) constraints: &'a Constraints,
@@ -162,11 +186,11 @@ pub(crate) struct Outer<'a> {
     pub(crate) call_state: &'a CallState,
     pub(crate) active_tables: &'a [TableId],
     pub(crate) has_locked_table: bool,
-    pub(crate) past: Option<HistoricalRead>,
+    pub(crate) past: Option<&'a HistoricalRead>,
     pub(crate) modes: Modes,
     pub(crate) started: i64,
     pub(crate) depth: usize,
-    pub(crate) shown: Option<Arc<SessionObjects>>,
+    pub(crate) shown: Option<&'a Arc<SessionObjects>>,
 }
 
 impl OpenTxn {
@@ -242,6 +266,24 @@ impl OpenTxn {
         open
     }
 
+    /// Splits the transaction into the parts that a running statement changes, and the rest.
+    pub(crate) fn lend(&mut self) -> (&mut Txn, &mut NotifyActions, Outer<'_>) {
+        let outer = Outer {
+            modes: self.modes(),
+            depth: self.depth(),
+            catalog: &self.catalog,
+            constraints: &self.constraints,
+            assignments: &self.assignments,
+            call_state: &self.call_state,
+            active_tables: &self.active_tables,
+            has_locked_table: self.has_locked_table,
+            past: self.past.as_ref(),
+            started: self.started,
+            shown: self.shown.as_ref(),
+        };
+        (&mut self.txn, &mut self.notes, outer)
+    }
+
     /// Creates the state for nested statements, which borrow the caller's transaction.
     pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<OpenTxn> {
         let mut open = Self::begin(engine, true, outer.modes, outer.started);
@@ -251,9 +293,9 @@ impl OpenTxn {
         open.call_state = outer.call_state.clone();
         open.active_tables = outer.active_tables.to_vec();
         open.has_locked_table = outer.has_locked_table;
-        open.past = outer.past.clone();
+        open.past = outer.past.cloned();
         (open.below, open.statements) = (outer.depth, 1);
-        open.shown = outer.shown.clone();
+        open.shown = outer.shown.cloned();
         open
     }
 
@@ -295,13 +337,13 @@ impl OpenTxn {
     }
 
     /// Records whether any accessed table is temporary.
-    pub(crate) fn note_used(&mut self, mut tables: impl Iterator<Item = TableId>) {
+    pub(crate) fn record_temporary_use(&mut self, mut tables: impl Iterator<Item = TableId>) {
         let is_temporary = |id| self.catalog.known_by_id(id).is_some_and(|t| t.is_temporary());
         self.uses_temporary = self.uses_temporary || tables.any(is_temporary);
     }
 
     /// Records written tables that have an ON COMMIT action.
-    pub fn note_temporary(&mut self, tables: impl Iterator<Item = TableId>) {
+    pub fn record_on_commit(&mut self, tables: impl Iterator<Item = TableId>) {
         let ends = |id: &TableId| {
             let table = self.catalog.known_by_id(*id);
             table.is_some_and(|table| {
@@ -376,7 +418,7 @@ impl OpenTxn {
     }
 
     /// Records whether the running statement is the whole transaction.
-    pub fn note_whole(&mut self, alone: bool) {
+    pub fn set_alone(&mut self, alone: bool) {
         self.alone = alone;
         // A single statement can simply retry if its commit finds a lock lost.
         self.txn.replicate_locks(self.is_read_committed() && !alone);

@@ -135,7 +135,7 @@ impl PendingTriggers {
 
 impl StatementContext<'_> {
     /// Fires or defers a queued trigger.
-    pub(crate) fn fire_noted(&mut self, pending: Pending) -> BoxFuture<'_, SqlResult<()>> {
+    pub(crate) fn fire_queued(&mut self, pending: Pending) -> BoxFuture<'_, SqlResult<()>> {
         Box::pin(GrowStack::new(async move {
             let fired = pending.fired.clone();
             let table = self.open.catalog.table_by_id(&mut self.open.txn, fired.table).await?;

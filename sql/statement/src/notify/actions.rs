@@ -14,10 +14,10 @@ const PAYLOAD_BYTES: usize = 8_000;
 const STEP_BYTES: usize = 160;
 
 /// A channel and payload.
-pub(super) type ChannelMessage = Arc<(String, String)>;
+pub type ChannelMessage = Arc<(String, String)>;
 
 enum Step {
-    Say(ChannelMessage),
+    Notify(ChannelMessage),
     Listen(String),
     /// `None` means all channels.
     Unlisten(Option<String>),
@@ -27,7 +27,7 @@ enum Step {
 #[derive(Default)]
 pub struct NotifyActions {
     steps: Vec<Step>,
-    said: BTreeSet<ChannelMessage>,
+    distinct: BTreeSet<ChannelMessage>,
     held: Option<Reservation>,
 }
 
@@ -51,21 +51,21 @@ impl NotifyActions {
     }
 
     /// Queues a notification unless it is a duplicate.
-    pub fn say(&mut self, memory: &Memory, channel: String, payload: String) -> SqlResult<()> {
+    pub fn notify(&mut self, memory: &Memory, channel: String, payload: String) -> SqlResult<()> {
         check(&channel, &payload)?;
-        let said = Arc::new((channel, payload));
-        if self.said.contains(&said) {
+        let message = Arc::new((channel, payload));
+        if self.distinct.contains(&message) {
             return Ok(());
         }
-        self.push(memory, Step::Say(said.clone()))?;
-        self.said.insert(said);
+        self.push(memory, Step::Notify(message.clone()))?;
+        self.distinct.insert(message);
         Ok(())
     }
 
     /// Queues the notifications from `others`.
     pub(crate) fn join(&mut self, memory: &Memory, others: &NotifyActions) -> SqlResult<()> {
         others.steps.iter().try_for_each(|step| match step {
-            Step::Say(said) => self.say(memory, said.0.clone(), said.1.clone()),
+            Step::Notify(message) => self.notify(memory, message.0.clone(), message.1.clone()),
             Step::Listen(channel) => self.listen(memory, channel.clone()),
             Step::Unlisten(channel) => self.unlisten(memory, channel.clone()),
         })
@@ -82,20 +82,25 @@ impl NotifyActions {
     }
 
     /// Returns the action count, for use as a savepoint.
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.steps.len()
     }
 
     /// Rolls back to the first `len` actions.
-    pub(crate) fn truncate(&mut self, len: usize) {
+    pub fn truncate(&mut self, len: usize) {
         for step in self.steps.drain(len.min(self.steps.len())..) {
-            if let Step::Say(said) = &step {
-                self.said.remove(said);
+            if let Step::Notify(message) = &step {
+                self.distinct.remove(message);
             }
             if let Some(held) = &mut self.held {
                 held.shrink(step.bytes());
             }
         }
+    }
+
+    /// Returns the memory that the actions hold.
+    pub fn bytes(&self) -> usize {
+        self.held.as_ref().map_or(0, Reservation::bytes)
     }
 
     /// Returns whether no action is queued.
@@ -104,9 +109,9 @@ impl NotifyActions {
     }
 
     /// Returns the queued notifications.
-    pub(super) fn said(&self) -> impl Iterator<Item = &ChannelMessage> {
+    pub fn notifications(&self) -> impl Iterator<Item = &ChannelMessage> {
         self.steps.iter().filter_map(|step| match step {
-            Step::Say(said) => Some(said),
+            Step::Notify(message) => Some(message),
             Step::Listen(_) | Step::Unlisten(_) => None,
         })
     }
@@ -116,7 +121,7 @@ impl NotifyActions {
         let mut channels = before.clone();
         for step in &self.steps {
             match step {
-                Step::Say(_) => {}
+                Step::Notify(_) => {}
                 Step::Listen(channel) => {
                     channels.insert(channel.clone());
                 }
@@ -133,48 +138,10 @@ impl NotifyActions {
 impl Step {
     fn bytes(&self) -> usize {
         let text = match self {
-            Step::Say(said) => said.0.len() + said.1.len(),
+            Step::Notify(message) => message.0.len() + message.1.len(),
             Step::Listen(channel) | Step::Unlisten(Some(channel)) => channel.len(),
             Step::Unlisten(None) => 0,
         };
         STEP_BYTES + text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_same_is_said_once_and_going_back_unsays_it() {
-        let memory = Memory::new(1 << 20);
-        let mut notes = NotifyActions::default();
-        let say = |notes: &mut NotifyActions, text: &str| {
-            notes.say(&memory, "c".into(), text.into()).expect("short enough");
-        };
-        say(&mut notes, "one");
-        let place = notes.len();
-        say(&mut notes, "two");
-        say(&mut notes, "one");
-        let texts =
-            |notes: &NotifyActions| notes.said().map(|said| said.1.clone()).collect::<Vec<_>>();
-        assert_eq!(texts(&notes), ["one", "two"]);
-        notes.truncate(place);
-        say(&mut notes, "one");
-        say(&mut notes, "two");
-        assert_eq!(texts(&notes), ["one", "two"]);
-        notes.truncate(0);
-        assert!(notes.is_empty() && notes.held.as_ref().is_some_and(|held| held.bytes() == 0));
-    }
-
-    #[test]
-    fn bounds_are_those_of_postgresql() {
-        let of = |channel: usize, payload: usize| {
-            check(&"c".repeat(channel), &"p".repeat(payload)).map_err(|error| error.message)
-        };
-        assert_eq!(of(0, 0), Err("channel name cannot be empty".into()));
-        assert_eq!(of(64, 8_000), Err("channel name too long".into()));
-        assert_eq!(of(63, 8_000), Err("payload string too long".into()));
-        assert_eq!(of(63, 7_999), Ok(()));
     }
 }

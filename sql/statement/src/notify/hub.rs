@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prost::Message;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_schema::{codec, keys};
 use sql_values::error::SqlResult;
 use tokio::sync::Notify;
@@ -19,17 +19,17 @@ use super::actions::NotifyActions;
 use super::log::Log;
 
 /// Commit time limit for a notifying transaction (N3 of `notify`).
-pub(super) const COMMIT_MAX: Duration = Duration::from_secs(10);
+pub(super) const MAX_COMMIT: Duration = Duration::from_secs(10);
 /// Row retention, and the interval between sweeps.
-const KEPT: Duration = Duration::from_secs(60);
+const RETENTION: Duration = Duration::from_secs(60);
 /// GC TTL of deleted rows. A node partitioned for longer terminates its listeners (N5 of `notify`).
 const GARBAGE_SECONDS: u64 = 600;
 /// Rows that are removed by one transaction.
-const REMOVED: usize = 500;
+const SWEEP_BATCH_ROWS: usize = 500;
 /// Target row size in bytes.
 const ROW_BYTES: usize = 1 << 20;
 /// Pause after a failure.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Some or all of a transaction's notifications.
 #[derive(Clone, PartialEq, Message)]
@@ -37,7 +37,7 @@ struct Row {
     #[prost(int32, tag = "1")]
     pid: i32,
     #[prost(message, repeated, tag = "2")]
-    said: Vec<StoredMessage>,
+    messages: Vec<StoredMessage>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -83,8 +83,8 @@ impl Hub {
     }
 
     /// Returns the fraction of the delivery queue in use.
-    pub(crate) fn fullness(&self) -> f64 {
-        self.log(|log| log.fullness())
+    pub(crate) fn queue_usage(&self) -> f64 {
+        self.log(|log| log.queue_usage())
     }
 
     /// Registers a listener and returns its ID and wakeup signal.
@@ -134,22 +134,22 @@ impl Hub {
     ) -> SqlResult<()> {
         let now = self.env.clock.now();
         let id = [self.env.rng.next_u64(), self.env.rng.next_u64()];
-        let (mut row, mut bytes, mut part) = (Row { pid, said: Vec::new() }, 0, 0);
-        let mut said = notes.said().peekable();
-        while let Some((channel, payload)) = said.next().map(|said| &**said) {
+        let (mut row, mut bytes, mut part) = (Row { pid, messages: Vec::new() }, 0, 0);
+        let mut queued = notes.notifications().peekable();
+        while let Some((channel, payload)) = queued.next().map(|message| &**message) {
             bytes += channel.len() + payload.len();
-            row.said.push(StoredMessage { channel: named(channel), payload: payload.clone() });
-            if bytes >= ROW_BYTES || said.peek().is_none() {
+            row.messages.push(StoredMessage { channel: named(channel), payload: payload.clone() });
+            if bytes >= ROW_BYTES || queued.peek().is_none() {
                 txn.make_room().await.or_sql()?;
                 txn.put(keys::notes(now.wall_ms(), id, part), codec::encode(&row)).or_sql()?;
-                row.said.clear();
+                row.messages.clear();
                 (bytes, part) = (0, part + 1);
             }
         }
         if part > 0 {
             // Commit after all notifications received so far, however old the transaction is.
             txn.commit_after(now);
-            txn.commit_before(CommitDeadline::new(now.saturating_add(COMMIT_MAX)));
+            txn.commit_before(CommitDeadline::new(now.saturating_add(MAX_COMMIT)));
             self.keep_clean();
         }
         Ok(())
@@ -160,11 +160,11 @@ impl Hub {
         let (start, end) = span_from(from);
         let mut feed = self.db.subscribe(start..end, from, FeedOptions::default());
         loop {
-            let portion = feed.next().await;
+            let batch = feed.next().await;
             {
                 let mut state = self.state();
-                match &portion {
-                    Ok(portion) => state.log.hear(notifications(portion), portion.resolved),
+                match &batch {
+                    Ok(batch) => state.log.receive(notifications(batch), batch.resolved),
                     // Notifications were garbage-collected, and any listener may have missed some.
                     Err(TxnError::TooOld) => state.log.lose_all(),
                     Err(error) => tracing::debug!(%error, "notification feed failed"),
@@ -174,9 +174,9 @@ impl Hub {
                     return;
                 }
             }
-            match portion {
-                Ok(portion) => feed.skip_to(span_from(portion.resolved).0),
-                Err(_) => self.env.clock.sleep(AGAIN).await,
+            match batch {
+                Ok(batch) => feed.skip_to(span_from(batch.resolved).0),
+                Err(_) => self.env.clock.sleep(RETRY_DELAY).await,
             }
         }
     }
@@ -195,12 +195,12 @@ impl Hub {
         let mut is_bounded = false;
         loop {
             is_bounded = is_bounded || self.bound_garbage().await.is_ok();
-            self.env.clock.sleep(KEPT).await;
+            self.env.clock.sleep(RETENTION).await;
             let began = self.env.clock.monotonic();
             // The next sweep retries on failure.
             let is_clean = self.remove().await.is_ok();
             let mut state = self.state();
-            if is_clean && state.log.is_empty() && state.used + KEPT + COMMIT_MAX < began {
+            if is_clean && state.log.is_empty() && state.used + RETENTION + MAX_COMMIT < began {
                 state.sweeps = false;
                 return;
             }
@@ -225,18 +225,18 @@ impl Hub {
     }
 
     async fn remove(&self) -> Result<(), TxnError> {
-        let old = self.env.clock.now().saturating_sub(KEPT);
+        let old = self.env.clock.now().saturating_sub(RETENTION);
         loop {
             let removed = self.db.run(TxnOptions::default(), move |txn| {
                 Box::pin(async move {
                     let (start, end) = (keys::notes_since(0).0, keys::notes_since(old.wall_ms()).0);
-                    let rows = txn.scan(start, end, REMOVED).await?;
+                    let rows = txn.scan(start, end, SWEEP_BATCH_ROWS).await?;
                     let count = rows.len();
                     rows.into_iter().try_for_each(|row| txn.delete(row.key))?;
                     Ok::<_, TxnError>(count)
                 })
             });
-            if removed.await? < REMOVED {
+            if removed.await? < SWEEP_BATCH_ROWS {
                 return Ok(());
             }
         }
@@ -245,23 +245,23 @@ impl Hub {
 
 /// Returns the span of rows that can commit after `ts`.
 fn span_from(ts: Timestamp) -> (bytes::Bytes, bytes::Bytes) {
-    keys::notes_since(ts.saturating_sub(COMMIT_MAX).wall_ms())
+    keys::notes_since(ts.saturating_sub(MAX_COMMIT).wall_ms())
 }
 
 /// Decodes a feed batch, ignoring deletions.
-fn notifications(portion: &FeedBatch) -> impl Iterator<Item = (Timestamp, Notification)> {
-    let said = |change: &Change| {
+fn notifications(batch: &FeedBatch) -> impl Iterator<Item = (Timestamp, Notification)> {
+    let decode = |change: &Change| {
         let ts = Timestamp::from_raw(change.ts);
         let row = change.value.as_ref().map(|value| codec::decode::<Row>(value));
         let row = row.transpose().unwrap_or_else(|error| {
             tracing::error!(%error, "failed to decode notification");
             None
         });
-        row.into_iter().flat_map(move |Row { pid, said }| {
+        row.into_iter().flat_map(move |Row { pid, messages }| {
             let notification =
                 move |StoredMessage { channel, payload }| Notification { pid, channel, payload };
-            said.into_iter().map(move |said| (ts, notification(said)))
+            messages.into_iter().map(move |message| (ts, notification(message)))
         })
     };
-    portion.changes.iter().flat_map(said)
+    batch.changes.iter().flat_map(decode)
 }

@@ -16,11 +16,11 @@ use super::actions::NotifyActions;
 use super::hub::Hub;
 
 /// Maximum channels per session.
-const CHANNELS_MAX: usize = 10_000;
+const MAX_CHANNELS: usize = 10_000;
 /// The memory of one subscription, in the session and in the node's log.
 const CHANNEL_BYTES: usize = 384;
 /// Maximum wait for a session's own notifications (N4 of `notify`).
-const OWN: Duration = Duration::from_secs(1);
+const OWN_DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A listening session's registration in the node's log.
 struct Subscription {
@@ -38,12 +38,12 @@ impl Drop for Subscription {
 /// A session's subscriptions.
 pub struct Listening {
     database: DatabaseId,
-    ear: Option<Subscription>,
+    subscription: Option<Subscription>,
     channels: BTreeSet<String>,
     /// The channels after the pending commit. They are already subscribed.
     planned: Option<BTreeSet<String>>,
     /// Commit timestamp of the session's last notification to itself.
-    said: Option<Timestamp>,
+    last_own: Option<Timestamp>,
     held: Reservation,
 }
 
@@ -59,7 +59,7 @@ impl Listening {
     /// Creates an empty subscription set. Channels are per database.
     pub fn new(database: DatabaseId, memory: &Pool) -> Self {
         let (channels, held) = (BTreeSet::new(), memory.reserve());
-        Listening { database, ear: None, channels, planned: None, said: None, held }
+        Listening { database, subscription: None, channels, planned: None, last_own: None, held }
     }
 
     /// Returns the subscribed channels.
@@ -77,8 +77,8 @@ impl Listening {
         notes: &NotifyActions,
     ) -> SqlResult<()> {
         let planned = notes.channels(&self.channels);
-        if planned.len() > CHANNELS_MAX {
-            let text = format!("a session listens on {CHANNELS_MAX} channels at most");
+        if planned.len() > MAX_CHANNELS {
+            let text = format!("a session listens on {MAX_CHANNELS} channels at most");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         let named = |channel: &str| in_cluster(self.database, channel);
@@ -86,11 +86,11 @@ impl Listening {
         self.held.set(CHANNEL_BYTES * (self.channels.len() + new.len()))?;
         self.planned = Some(planned);
         if !new.is_empty() {
-            let ear = self.ear.get_or_insert_with(|| {
+            let subscription = self.subscription.get_or_insert_with(|| {
                 let (id, wake) = hub.enter(role);
                 Subscription { hub: hub.clone(), id, wake }
             });
-            hub.listen(ear.id, new.iter()).await?;
+            hub.listen(subscription.id, new.iter()).await?;
         }
         hub.write(txn, pid, notes, named).await
     }
@@ -98,8 +98,8 @@ impl Listening {
     /// Records a commit whose notifications the session itself must await.
     pub fn committed(&mut self, ts: Timestamp, notes: &NotifyActions) {
         let planned = self.planned.as_ref().unwrap_or(&self.channels);
-        if notes.said().any(|said| planned.contains(&said.0)) {
-            self.said = Some(ts);
+        if notes.notifications().any(|message| planned.contains(&message.0)) {
+            self.last_own = Some(ts);
         }
     }
 
@@ -110,52 +110,56 @@ impl Listening {
             true => (planned, std::mem::take(&mut self.channels)),
             false => (std::mem::take(&mut self.channels), planned),
         };
-        if let Some(ear) = &self.ear {
+        if let Some(subscription) = &self.subscription {
             let gone = go.difference(&stay).map(|channel| in_cluster(self.database, channel));
-            ear.hub.log(|log| gone.for_each(|channel| log.unlisten(ear.id, &channel)));
+            subscription
+                .hub
+                .log(|log| gone.for_each(|channel| log.unlisten(subscription.id, &channel)));
         }
         self.channels = stay;
         self.held.shrink(self.held.bytes().saturating_sub(CHANNEL_BYTES * self.channels.len()));
         if self.channels.is_empty() {
-            self.ear = None;
+            self.subscription = None;
         }
     }
 
     /// Returns a termination error if the session missed notifications (N5 of `notify`).
     pub fn lost(&self) -> Option<SqlError> {
-        let ear = self.ear.as_ref()?;
-        if ear.hub.log(|log| log.has(ear.id)) {
+        let subscription = self.subscription.as_ref()?;
+        if subscription.hub.log(|log| log.has(subscription.id)) {
             return None;
         }
         let text = "terminating connection because it has missed notifications";
         let detail =
             "The session fell too far behind, or its node was partitioned from the cluster.";
-        Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(detail))
+        Some(SqlError::new(SqlState::ADMIN_SHUTDOWN_DELIVERY_TIMEOUT, text).detail(detail))
     }
 
     /// Waits for the session's own notifications to arrive.
     #[txn::boxed]
     pub async fn settled(&mut self, clock: &Clock) {
-        let (Some(said), Some(ear)) = (self.said.take(), &self.ear) else { return };
-        let heard = async {
-            while !ear.hub.log(|log| log.has_heard(ear.id, said)) {
-                ear.wake.notified().await;
+        let (Some(ts), Some(subscription)) = (self.last_own.take(), &self.subscription) else {
+            return;
+        };
+        let arrived = async {
+            while !subscription.hub.log(|log| log.is_resolved(subscription.id, ts)) {
+                subscription.wake.notified().await;
             }
         };
         // After a timeout, they are delivered later.
-        let _ = clock.timeout(OWN, heard).await;
+        let _ = clock.timeout(OWN_DELIVERY_TIMEOUT, arrived).await;
     }
 
     /// Returns the next notification for the client.
     pub fn next(&self) -> Option<Notification> {
-        let ear = self.ear.as_ref()?;
-        let mut next = ear.hub.log(|log| log.next(ear.id))?;
+        let subscription = self.subscription.as_ref()?;
+        let mut next = subscription.hub.log(|log| log.next(subscription.id))?;
         next.channel.truncate(next.channel.find('\0').unwrap_or(usize::MAX));
         Some(next)
     }
 
     /// Returns the wakeup signal, if the session is listening.
     pub fn wake(&self) -> Option<Arc<Notify>> {
-        self.ear.as_ref().map(|ear| ear.wake.clone())
+        self.subscription.as_ref().map(|subscription| subscription.wake.clone())
     }
 }

@@ -12,7 +12,7 @@ use super::Notification;
 
 /// Log size limit. Beyond it, the slowest listeners of the role with the largest backlog are
 /// evicted (N5 of `notify`).
-const KEPT_BYTES: usize = 64 << 20;
+pub const MAX_LOG_BYTES: usize = 64 << 20;
 
 /// A notification, and when it was committed.
 struct LogEntry {
@@ -50,7 +50,7 @@ struct Listener {
 
 /// The log of received notifications.
 #[derive(Default)]
-pub(super) struct Log {
+pub struct Log {
     queues: BTreeMap<u32, Queue>,
     bytes: usize,
     listeners: BTreeMap<u64, Listener>,
@@ -63,7 +63,7 @@ pub(super) struct Log {
 
 impl Log {
     /// Registers a listener with no channels.
-    pub(super) fn enter(&mut self, role: u32, wake: Arc<Notify>) -> u64 {
+    pub fn enter(&mut self, role: u32, wake: Arc<Notify>) -> u64 {
         self.last_listener += 1;
         let listener =
             Listener { role, next: self.queues.entry(role).or_default().end(), wake, awaits: None };
@@ -72,7 +72,7 @@ impl Log {
     }
 
     /// Unregisters a listener.
-    pub(super) fn leave(&mut self, id: u64) {
+    pub fn leave(&mut self, id: u64) {
         if let Some(listener) = self.listeners.remove(&id) {
             listener.wake.notify_one();
         }
@@ -84,27 +84,34 @@ impl Log {
     }
 
     /// Returns whether a listener is still registered.
-    pub(super) fn has(&self, id: u64) -> bool {
+    pub fn has(&self, id: u64) -> bool {
         self.listeners.contains_key(&id)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// Returns whether the log has no listener.
+    pub fn is_empty(&self) -> bool {
         self.listeners.is_empty()
     }
 
-    pub(super) fn resolved(&self) -> Timestamp {
+    /// Counts the queued entries and the subscribed channels.
+    pub fn counts(&self) -> (usize, usize) {
+        (self.queues.values().map(|queue| queue.entries.len()).sum(), self.channels.len())
+    }
+
+    /// Returns the timestamp up to which all notifications have arrived.
+    pub fn resolved(&self) -> Timestamp {
         self.resolved
     }
 
     /// Subscribes a listener to commits on `channel` after `since`.
-    pub(super) fn listen(&mut self, id: u64, channel: &str, since: Timestamp) {
+    pub fn listen(&mut self, id: u64, channel: &str, since: Timestamp) {
         if self.has(id) {
             self.channels.entry(channel.to_owned()).or_default().entry(id).or_insert(since);
         }
     }
 
     /// Unsubscribes a listener from `channel`.
-    pub(super) fn unlisten(&mut self, id: u64, channel: &str) {
+    pub fn unlisten(&mut self, id: u64, channel: &str) {
         if let Some(listeners) = self.channels.get_mut(channel) {
             listeners.remove(&id);
             if listeners.is_empty() {
@@ -113,13 +120,13 @@ impl Log {
         }
     }
 
-    fn is_for(&self, id: u64, heard: &LogEntry) -> bool {
-        let since = self.channels.get(&heard.notification.channel).and_then(|of| of.get(&id));
-        since.is_some_and(|since| *since < heard.ts)
+    fn is_for(&self, id: u64, entry: &LogEntry) -> bool {
+        let since = self.channels.get(&entry.notification.channel).and_then(|of| of.get(&id));
+        since.is_some_and(|since| *since < entry.ts)
     }
 
     /// Appends ordered notifications and advances the resolved timestamp.
-    pub(super) fn hear(
+    pub fn receive(
         &mut self,
         notifications: impl Iterator<Item = (Timestamp, Notification)>,
         resolved: Timestamp,
@@ -180,7 +187,7 @@ impl Log {
                 }
                 needed.is_some()
             });
-            if self.bytes <= KEPT_BYTES {
+            if self.bytes <= MAX_LOG_BYTES {
                 return;
             }
             let largest = self.queues.iter().max_by_key(|(_, queue)| queue.bytes);
@@ -204,20 +211,20 @@ impl Log {
     }
 
     /// Evicts all listeners.
-    pub(super) fn lose_all(&mut self) {
+    pub fn lose_all(&mut self) {
         self.lose(|_| true);
         self.forget();
     }
 
     /// Returns a listener's next notification.
-    pub(super) fn next(&mut self, id: u64) -> Option<Notification> {
+    pub fn next(&mut self, id: u64) -> Option<Notification> {
         let Listener { role, mut next, .. } = *self.listeners.get(&id)?;
         let queue = self.queues.get(&role)?;
         let (first, mut found) = (queue.first, None);
         while found.is_none()
-            && let Some(heard) = queue.entries.get((next - first) as usize)
+            && let Some(entry) = queue.entries.get((next - first) as usize)
         {
-            found = self.is_for(id, heard).then(|| heard.notification.clone());
+            found = self.is_for(id, entry).then(|| entry.notification.clone());
             next += 1;
         }
         let before = std::mem::replace(&mut self.listeners.get_mut(&id)?.next, next);
@@ -228,7 +235,7 @@ impl Log {
     }
 
     /// Returns true if `ts` is resolved or the listener is gone. Otherwise schedules a wakeup.
-    pub(super) fn has_heard(&mut self, id: u64, ts: Timestamp) -> bool {
+    pub fn is_resolved(&mut self, id: u64, ts: Timestamp) -> bool {
         match self.listeners.get_mut(&id) {
             Some(listener) if self.resolved < ts => {
                 listener.awaits = Some(ts);
@@ -239,63 +246,7 @@ impl Log {
     }
 
     /// Returns the fraction of the size limit in use.
-    pub(super) fn fullness(&self) -> f64 {
-        self.bytes as f64 / KEPT_BYTES as f64
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(number: u64) -> Timestamp {
-        Timestamp::from_raw(number)
-    }
-
-    fn said(ms: u64, channel: &str, payload: String) -> (Timestamp, Notification) {
-        (at(ms), Notification { pid: 1, channel: channel.into(), payload })
-    }
-
-    fn told(log: &mut Log, id: u64) -> Vec<String> {
-        std::iter::from_fn(|| log.next(id)).map(|heard| heard.payload).collect()
-    }
-
-    #[test]
-    fn everybody_is_told_what_came_later_and_nothing_is_kept_behind_the_last() {
-        let mut log = Log::default();
-        let [a, b] = [(); 2].map(|()| log.enter(1, Arc::default()));
-        log.listen(a, "x", at(5));
-        log.listen(b, "x", at(7));
-        log.listen(b, "y", at(1));
-        let heard = [(6, "x"), (8, "y"), (9, "x"), (9, "z")];
-        let heard = heard.map(|(ms, channel)| said(ms, channel, format!("{channel}{ms}")));
-        log.hear(heard.into_iter(), at(10));
-        assert_eq!(told(&mut log, a), ["x6", "x9"]);
-        assert_eq!(log.queues[&1].entries.len(), 2, "y8 and x9, for b");
-        log.unlisten(b, "x");
-        assert_eq!(told(&mut log, b), ["y8"]);
-        assert_eq!((log.queues[&1].entries.len(), log.bytes), (0, 0));
-        assert!(log.has_heard(a, at(10)) && !log.has_heard(a, at(11)));
-        log.leave(a);
-        log.leave(b);
-        assert!(log.is_empty() && log.channels.is_empty());
-    }
-
-    #[test]
-    fn who_is_too_far_behind_is_lost_and_nobody_else() {
-        let mut log = Log::default();
-        let [slow, quick, other] = [(); 3].map(|()| log.enter(1, Arc::default()));
-        log.listen(slow, "x", at(1));
-        log.listen(quick, "x", at(1));
-        log.listen(other, "y", at(1));
-        let count = KEPT_BYTES / (1 << 20) + 2;
-        for ms in 0..count {
-            let heard = said(2 + ms as u64, "x", "x".repeat(1 << 20));
-            log.hear([heard].into_iter(), at(2));
-            assert_eq!(told(&mut log, quick).len(), 1);
-        }
-        assert!(!log.has(slow) && log.has(quick) && log.has(other));
-        assert!(log.has_heard(slow, at(1_000)) && log.next(slow).is_none());
-        assert_eq!(log.bytes, 0);
+    pub fn queue_usage(&self) -> f64 {
+        self.bytes as f64 / MAX_LOG_BYTES as f64
     }
 }

@@ -13,7 +13,7 @@
 //! - N2. LISTEN first prevents further commits at or below its timestamp. The session receives all
 //!   later commits, however old their transactions are.
 //! - N3. A row's key holds the time its commit began, and the commit completes within
-//!   [`hub::COMMIT_MAX`]. Nodes therefore scan only recent rows.
+//!   [`hub::MAX_COMMIT`]. Nodes therefore scan only recent rows.
 //! - N4. As in PostgreSQL, a client receives its own notifications before ReadyForQuery. Clients
 //!   such as psql do not check again until the next query.
 //! - N5. A session that falls far enough behind to miss a notification is terminated.
@@ -25,9 +25,9 @@
 mod actions;
 mod hub;
 mod listening;
-mod log;
+pub mod log;
 
-pub use actions::NotifyActions;
+pub use actions::{ChannelMessage, NotifyActions};
 pub use hub::Hub;
 pub use listening::Listening;
 

@@ -2,7 +2,7 @@
 
 /// Condition names and SQLSTATEs, sorted by name.
 #[rustfmt::skip]
-const CONDITIONS: &[(&str, &str)] = &[
+pub const CONDITIONS: &[(&str, &str)] = &[
     ("active_sql_transaction", "25001"),
     ("admin_shutdown", "57P01"),
     ("ambiguous_alias", "42P09"),
@@ -251,7 +251,7 @@ const CONDITIONS: &[(&str, &str)] = &[
 ];
 
 /// The SQLSTATE of a condition, which may be a SQLSTATE itself.
-pub(super) fn state_of(condition: &str) -> Option<String> {
+pub fn state_of(condition: &str) -> Option<String> {
     let is_state = |c: char| c.is_ascii_digit() || c.is_ascii_uppercase();
     if condition.len() == 5 && condition.chars().all(is_state) {
         return Some(condition.to_owned());
@@ -261,28 +261,12 @@ pub(super) fn state_of(condition: &str) -> Option<String> {
 }
 
 /// Matches a SQLSTATE by condition or class. OTHERS excludes cancellation and failed ASSERTs.
-pub(super) fn catches(condition: &str, state: &str) -> bool {
+pub fn catches(condition: &str, state: &str) -> bool {
     if condition == "others" {
         return !["57014", "P0004"].contains(&state);
     }
     match state_of(condition) {
         Some(class) if class.ends_with("000") => class[..2] == state[..2],
         found => found.as_deref() == Some(state),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn conditions_are_found_by_their_names() {
-        assert!(CONDITIONS.is_sorted());
-        assert_eq!(state_of("division_by_zero").as_deref(), Some("22012"));
-        assert_eq!(state_of("22012").as_deref(), Some("22012"));
-        assert_eq!(state_of("nonsense"), None);
-        assert!(catches("data_exception", "22012"));
-        assert!(!catches("unique_violation", "22012"));
-        assert!(catches("others", "22012") && !catches("others", "57014"));
     }
 }

@@ -13,7 +13,7 @@ use super::values::{Variable, unknown_variable};
 use super::{Flow, Interpreter};
 use crate::context::nested::{Outcome, Wanted};
 use crate::cursors::CursorRows;
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 pub(super) fn not_bound() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "cursor FOR loop must use a bound cursor variable")
@@ -140,7 +140,7 @@ impl Interpreter<'_, '_> {
         };
         let targets = into.map_or(&[][..], |into| &into.targets);
         let count = self.advance(variable, direction, targets).await?;
-        self.note(count as u64)
+        self.set_row_count(count as u64)
     }
 
     /// Moves a cursor, assigns the first fetched row to `targets`, and returns the row count.

@@ -37,7 +37,7 @@ impl ExtraCheck {
             return Ok(());
         }
         problem.object.get_or_insert_default().severity = Some("WARNING");
-        cx.session.advisory.raise(problem)
+        cx.session.resources.advisory.raise(problem)
     }
 }
 

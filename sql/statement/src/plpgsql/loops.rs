@@ -9,7 +9,7 @@ use sql_values::types::{Array, Datum, SqlType};
 use super::procedure::Position;
 use super::values::Variable;
 use super::{Flow, Interpreter};
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 /// Whether a loop continues after an iteration.
 pub(super) enum LoopControl {

@@ -11,7 +11,7 @@
 //!   result rows, and the syntax trees of a long body.
 
 mod assignment;
-mod conditions;
+pub mod conditions;
 mod cursors;
 mod extra_checks;
 mod loops;
@@ -43,7 +43,7 @@ use crate::call_state::{Frame, Location};
 use crate::context::StatementContext;
 use crate::context::nested::Wanted;
 use crate::context::routines::is_row;
-use crate::parse_cache::ENTRY_BYTES_MAX;
+use crate::parse_cache::MAX_ENTRY_BYTES;
 use procedure::{Checkpoint, Position};
 use values::Variable;
 
@@ -149,7 +149,7 @@ fn name_of(action: &Action) -> &'static str {
 /// Returns the memory to charge for a body's syntax trees. Those of a short body are in the node's
 /// caches, which have their own limits.
 pub fn body_bytes(text: &str) -> usize {
-    if text.len() <= ENTRY_BYTES_MAX { 0 } else { Script::tree_bytes(text) }
+    if text.len() <= MAX_ENTRY_BYTES { 0 } else { Script::tree_bytes(text) }
 }
 
 /// Checks for cancellation, and yields to other tasks when the time slice is over.
@@ -408,8 +408,8 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             Action::Perform(query) => {
                 let text = format!("SELECT {query}");
                 let count =
-                    self.query(&text, crate::engine::Shape::Plain, Wanted::Count).await?.count;
-                self.note(count)?;
+                    self.query(&text, crate::plan_cache::Shape::Plain, Wanted::Count).await?.count;
+                self.set_row_count(count)?;
             }
             Action::Sql(text, None) if procedure::keyword_of(text).is_some() => {
                 return Box::pin(procedure::step(self, text)).await;

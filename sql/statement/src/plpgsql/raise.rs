@@ -30,9 +30,9 @@ pub(super) fn named(condition: &str) -> SqlResult<SqlState> {
 impl Interpreter<'_, '_> {
     pub(super) async fn raise(&mut self, raise: &Raise) -> SqlResult<()> {
         let level = raise.level.as_deref().unwrap_or("exception");
-        let says_nothing =
+        let is_bare =
             raise.format.is_none() && raise.condition.is_none() && raise.options.is_empty();
-        if says_nothing {
+        if is_bare {
             return Err(self.caught.clone().unwrap_or_else(|| {
                 let text = "RAISE without parameters cannot be used outside an exception handler";
                 SqlError::new(SqlState("0Z002"), text)
@@ -92,7 +92,7 @@ impl Interpreter<'_, '_> {
         let Some(level) = rank(level) else { return Err(error) };
         if Some(level) >= rank(&self.setting("client_min_messages").unwrap_or_default()) {
             error.object.get_or_insert_default().severity = Some(LEVELS[level]);
-            self.cx.session.advisory.raise(self.frame.locate(error))?;
+            self.cx.session.resources.advisory.raise(self.frame.locate(error))?;
         }
         Ok(())
     }

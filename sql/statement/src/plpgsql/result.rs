@@ -11,7 +11,7 @@ use sql_values::types::{Datum, Names, Record, SqlType};
 
 use super::{Flow, Interpreter, pace};
 use crate::context::routines::{has_types, is_row};
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 /// The types of the columns of a call's result, if it has rows.
 pub(super) fn columns_of(call: &UserFunctionCall, result: SqlType) -> Option<Vec<SqlType>> {
@@ -160,6 +160,6 @@ impl Interpreter<'_, '_> {
             held.shrink(bytes);
             self.add_row(value)?;
         }
-        self.note(count)
+        self.set_row_count(count)
     }
 }

@@ -14,7 +14,7 @@ use super::extra_checks::ExtraCheck;
 use super::{Interpreter, pace, procedure};
 use crate::call_state::Location;
 use crate::context::nested::{self, Outcome, Wanted};
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 /// Cost of parsing and binding a text, relative to scanning it.
 const PARSE_WORK: usize = 64;

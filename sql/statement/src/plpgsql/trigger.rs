@@ -58,7 +58,7 @@ fn variables(firing: &TriggerCall<'_>, row: Handle<CompositeType>) -> SqlResult<
     let level = if trigger.is_row { "ROW" } else { "STATEMENT" };
     let count = Datum::Int4(i32::try_from(trigger.arguments.len()).unwrap_or(i32::MAX));
     let texts = SqlType::Text.array().unwrap_or(SqlType::Text);
-    let told = [
+    let implicit = [
         ("new", rows, record(firing, row, *new, true)),
         ("old", rows, record(firing, row, *old, false)),
         ("tg_name", SqlType::Name, name(&trigger.name)),
@@ -73,8 +73,8 @@ fn variables(firing: &TriggerCall<'_>, row: Handle<CompositeType>) -> SqlResult<
         ("tg_argv", texts, arguments(firing)?),
         (FOUND, SqlType::Bool, Datum::Bool(false)),
     ];
-    let told = told.into_iter().map(|(name, ty, value)| Variable::new(name, ty, value));
-    let mut variables: Vec<Variable> = told.collect();
+    let implicit = implicit.into_iter().map(|(name, ty, value)| Variable::new(name, ty, value));
+    let mut variables: Vec<Variable> = implicit.collect();
     let array = rows.array().ok_or_else(|| SqlError::internal("row type has no array type"))?;
     let tables = [
         (&trigger.old_table, shown.map(|shown| &shown.old), *event != Event::Insert),

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use sql_exec::Row;
 use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, target_path};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::heap_bytes;
 use sql_values::types::{CompositeType, Datum, Record, SqlType};
@@ -11,7 +11,7 @@ use sql_values::types::{CompositeType, Datum, Record, SqlType};
 use super::assignment::{field_of, replaced};
 use super::{FOUND, Interpreter, simple};
 use crate::context::nested::Wanted;
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 /// A variable with its value.
 #[derive(Clone)]
@@ -454,7 +454,7 @@ impl Interpreter<'_, '_> {
     }
 
     /// Sets ROW_COUNT and FOUND.
-    pub(super) fn note(&mut self, count: u64) -> SqlResult<()> {
+    pub(super) fn set_row_count(&mut self, count: u64) -> SqlResult<()> {
         self.count = count;
         self.set_found(count > 0)
     }

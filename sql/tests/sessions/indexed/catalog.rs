@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use crate::{engine, ok, session};
 

@@ -1,7 +1,7 @@
 //! Index conditions: each must use an index and return the rows of an unoptimized table scan.
 
 use sql::session::Session;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use crate::{engine, ok, session};
 

@@ -1,6 +1,6 @@
 //! Tests scans that skip the rows outside a partial index.
 
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use crate::{engine, ok, session};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use crate::{db, engine, ok, run, session};
 

@@ -9,7 +9,7 @@ use sql::types::{Datum, SqlType, TextFormat};
 
 /// A session's output as lines.
 #[derive(Default)]
-pub(crate) struct Told {
+pub(crate) struct Transcript {
     types: Vec<SqlType>,
     pub(crate) lines: Vec<String>,
     /// The bytes of COPY TO STDOUT.
@@ -23,7 +23,7 @@ pub(crate) struct Told {
     pub(crate) binary: bool,
 }
 
-impl ResultSink for Told {
+impl ResultSink for Transcript {
     fn columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()> {
         self.types = columns.iter().map(|column| column.ty).collect();
         Ok(())

@@ -1,0 +1,226 @@
+//! Ends a session's transaction: by a commit, a rollback or an error.
+
+use sql_auth::redact;
+use sql_ddl::SchemaChanger;
+use sql_statement::boxed::pin_in_place;
+use sql_statement::context::conflict;
+use sql_statement::context::transaction::State;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interner;
+
+use super::reply::report_parameters;
+use super::retry::Attempts;
+use super::{ResultSink, Session, job, nested_ddl, spans};
+
+/// The hint of every 40001.
+const RETRY_HINT: &str = "The transaction might succeed if retried. If the application cannot retry, \
+    run it at READ COMMITTED: ALTER ROLE ... SET default_transaction_isolation = 'read committed' \
+    (or ALTER DATABASE ... SET).";
+
+impl Session {
+    /// Handles an error: rolls back an implicit transaction or marks a block as failed (T2 and
+    /// T4 of `sql_statement::context::transaction`).
+    pub(super) fn failed(&mut self, error: SqlError) -> SqlError {
+        let error = self.with_transaction_timeout(error);
+        let error = self.with_conflict(redact::error(error, ""));
+        if interner::is_full(&error) {
+            self.engine.forget_typed_plans(&|_| true);
+        }
+        self.audit.failed(&error);
+        self.running.procedure = None;
+        nested_ddl::adopt_temporary(self);
+        self.running.commits_apart = false;
+        self.interrupt.set_timeout(None);
+        self.running.awaits_unlock = false;
+        self.copy = None;
+        match std::mem::take(&mut self.state) {
+            State::Open(open) if open.explicit && !open.is_ending() => {
+                let mut open = open;
+                let dead = error.asks_for_another_attempt();
+                let savepoint = open.depth().checked_sub(1).filter(|_| !dead);
+                if dead || open.give_back() {
+                    self.schema_locks.clear();
+                    open.catalog.set_schema_locks(&self.schema_locks);
+                } else {
+                    open.release_denied(&error, &mut self.schema_locks);
+                }
+                self.resources.advisory.roll_back(savepoint);
+                self.state = State::Failed((!dead).then_some(open));
+            }
+            State::Failed(open) => self.state = State::Failed(open),
+            State::Open(_) | State::Idle => {
+                self.end_transaction(false);
+            }
+        }
+        if std::mem::take(&mut self.running.has_left_block) {
+            self.state = State::Failed(None);
+        }
+        if self.statements.settle() || self.resources.advisory.has_changed_session() {
+            self.forbid_scope_retry();
+        }
+        self.resources.advisory.settle();
+        self.recorder.set_isolation(self.settings.present().modes.isolation);
+        self.recorder.fail(&error, matches!(self.state, State::Idle));
+        match error.state {
+            SqlState::SERIALIZATION_FAILURE => error.hint(RETRY_HINT),
+            _ => error,
+        }
+    }
+
+    /// Names the table and key of a serialization failure, while the transaction still knows them.
+    fn with_conflict(&self, error: SqlError) -> SqlError {
+        let State::Open(open) = &self.state else { return error };
+        conflict::describe(error, &open.catalog, &self.client.login, self.settings.present())
+    }
+
+    /// Resets transaction-scoped state. Returns the parameter changes to report.
+    pub(super) fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
+        self.audit.end_transaction(committed);
+        self.recorder.end_transaction(committed);
+        self.events.end_transaction(&self.engine.events, &self.client, committed);
+        self.state = State::Idle;
+        self.schema_locks.clear();
+        self.resources.advisory.roll_back(None);
+        self.resources.listening.end(committed);
+        self.portals.end_transaction(committed);
+        if std::mem::take(&mut self.has_changed_schemas) {
+            self.settings.set_schema_of_user(None);
+        }
+        self.settings.end_transaction(committed)
+    }
+
+    /// Commits the open transaction. The session is idle afterwards, even on failure.
+    pub(super) async fn commit(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
+        let State::Open(open) = &mut self.state else { return Ok(()) };
+        open.begin_end();
+        let commits = self.interrupt.commits();
+        let prepared = match open.constraints.are_waiting() {
+            true => {
+                Box::pin(self.check_deferred()).await.and_then(|()| self.apply_call_effects(sink))
+            }
+            false => Ok(()),
+        };
+        let prepared = match prepared {
+            Ok(()) => self.read_held().await,
+            failed => failed,
+        };
+        let prepared = match prepared {
+            Ok(()) => self.apply_loads(true).await,
+            failed => failed,
+        };
+        let prepared = match prepared {
+            Ok(()) => self.end_temporary().await,
+            failed => failed,
+        };
+        let prepared = match prepared {
+            Ok(()) => self.prepare_notifications().await,
+            failed => failed,
+        };
+        let prepared = match (prepared, self.fence) {
+            (Ok(()), Some(fence)) => Box::pin(fence.mark(self)).await,
+            (prepared, _) => prepared,
+        };
+        if let Err(error) = prepared {
+            let error = self.with_conflict(error);
+            self.roll_back(sink)?;
+            return Err(error);
+        }
+        nested_ddl::log_changes(self);
+        let State::Open(open) = &mut self.state else { return Ok(()) };
+        self.resources.advisory.bind(&mut open.txn, true);
+        open.txn.set_commit_wait(self.settings.present().commit_wait);
+        // If the commit fails, dropping these cancels the jobs in case it applied after all.
+        let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
+        self.audit.may_have_committed = true;
+        let span = spans::commit();
+        let result = open.commit().await;
+        drop(span);
+        self.audit.may_have_committed = result
+            .as_ref()
+            .is_err_and(|error| error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN);
+        drop(commits);
+        if let Ok(ts) = &result {
+            self.retry.commits += 1;
+            if open.catalog.is_changing() {
+                let catalog = &open.catalog;
+                self.engine.forget_typed_plans(&|plan| {
+                    plan.tables.iter().any(|(id, _)| catalog.is_changed(*id))
+                });
+            }
+            self.resources.listening.committed(*ts, &open.notes);
+        }
+        let result = result.map_err(|error| self.with_conflict(error));
+        // Keep the schema locks for a retry. Without a retry, `failed` releases them.
+        let again = result.as_ref().is_err_and(SqlError::asks_for_another_attempt);
+        let schema_locks = again.then(|| std::mem::take(&mut self.schema_locks));
+        let changes = self.end_transaction(result.is_ok());
+        self.schema_locks = schema_locks.unwrap_or_default();
+        report_parameters(sink, &changes)?;
+        result?;
+        self.send_notices(sink)?;
+        for job in jobs {
+            Box::pin(job.committed()).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks deferred constraints. At READ COMMITTED this acts as a statement, with a new snapshot
+    /// and its own retries.
+    async fn check_deferred(&mut self) -> SqlResult<()> {
+        let waiting = match &mut self.state {
+            State::Open(open) if open.is_read_committed() => {
+                let waiting = open.constraints.clone();
+                open.begin_statement().await?;
+                waiting
+            }
+            _ => return self.statement_context()?.settle_all().await,
+        };
+        let mut attempts = Attempts::new(self);
+        loop {
+            let Err(error) = self.statement_context()?.settle_all().await else { break };
+            let State::Open(open) = &mut self.state else { return Err(error) };
+            if !attempts.may_repeat_step(open, &error) {
+                return Err(error);
+            }
+            open.constraints = waiting.clone();
+            open.repeat_statement().await?;
+            attempts.back_off(&self.engine.env).await;
+        }
+        if let State::Open(open) = &mut self.state {
+            open.end_statement();
+        }
+        Ok(())
+    }
+
+    /// Runs the ON COMMIT actions of temporary tables.
+    async fn end_temporary(&mut self) -> SqlResult<()> {
+        match &self.state {
+            State::Open(open) if !open.temporary.is_empty() => {
+                Box::pin(sql_ddl::end_temporary(&mut SchemaChanger::new(
+                    &mut self.statement_context()?,
+                )))
+                .await?;
+                self.settings.note_shadows();
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn roll_back(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
+        if let State::Open(open) | State::Failed(Some(open)) = &mut self.state {
+            open.txn.rollback();
+        }
+        let changes = self.end_transaction(false);
+        report_parameters(sink, &changes)
+    }
+
+    /// Commits an implicit transaction. Large or rarely used futures are boxed, here and elsewhere,
+    /// because a future is as large as its largest state and is copied when moved.
+    pub(super) async fn finish_implicit(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
+        match &self.state {
+            State::Open(open) if !open.explicit => pin_in_place(|| self.commit(sink)).await,
+            _ => Ok(()),
+        }
+    }
+}

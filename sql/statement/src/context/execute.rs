@@ -1,0 +1,349 @@
+//! Runs a plan: checks its privileges, lends the session and the transaction to the executor, and
+//! collects the effects of its function calls.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use sql_catalog::CatalogPreload;
+use sql_catalog::descriptor::roles::Authority;
+use sql_catalog::function::EvalContext;
+use sql_exec::access::Access;
+use sql_exec::bulk::Load;
+use sql_exec::changes::ChangeLog;
+use sql_exec::sink::ResultSink;
+use sql_exec::{self as exec, Authorized, ExecContext, Execution};
+use sql_plan::{Node, Plan, node};
+use sql_rows::Row;
+use sql_schema::store::Missing;
+use sql_schema::view::StatementCatalog;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+use txn::db::Txn;
+
+use super::advisory::StatementAdvisory;
+use super::plan_writes::{inserted, verb, writes_itself, written_tables};
+use super::routines::StatementRoutines;
+use super::sequences::StatementSequences;
+use super::session_view::SessionView;
+use super::{
+    RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted,
+    system_tables,
+};
+use crate::sinks::{Named, append_current_names};
+
+impl StatementContext<'_> {
+    /// Runs a plan and checks its constraints. Loads and COPY check them in a separate call.
+    pub(super) async fn execute(
+        &mut self,
+        params: &[Datum],
+        plan: &Plan,
+        mode: RunMode<'_>,
+    ) -> SqlResult<RunResult> {
+        let is_all = !matches!(mode, RunMode::Each(..) | RunMode::Load(_));
+        if plan.looks_up > CatalogPreload::Nothing {
+            Box::pin(descriptors::load(self, plan, params)).await?;
+        }
+        self.check_leases().await?;
+        let mut done = match self.execute_plan(params, plan, mode).await {
+            Err(error) => Err(Box::pin(self.redact(error)).await),
+            done => done,
+        };
+        if plan.writes && is_all && done.is_ok() {
+            done = self.settle().await.and(done);
+        }
+        // Errors of these classes do not depend on row contents.
+        if !done.as_ref().is_err_and(|error| error.state.0.starts_with(['4', '5'])) {
+            self.check_leases().await?;
+        }
+        done
+    }
+
+    /// Fails with 40001 if the schema leases cannot cover the read timestamp
+    /// (C4 of `sql_schema::store`).
+    pub(super) async fn check_leases(&mut self) -> SqlResult<()> {
+        let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.read_ts());
+        match catalog.covers(read_ts) {
+            true => Ok(()),
+            false => Box::pin(catalog.cover(read_ts)).await,
+        }
+    }
+
+    /// Checks a plan's privileges, runs it and queues its constraint checks.
+    pub(super) async fn execute_plan(
+        &mut self,
+        params: &[Datum],
+        plan: &Plan,
+        mut mode: RunMode<'_>,
+    ) -> SqlResult<RunResult> {
+        let resumed = match &mode {
+            RunMode::Fetch(execution, _) => execution.resumed(plan),
+            _ => None,
+        };
+        let is_new = resumed.is_none();
+        let (authorized, bound) = match resumed {
+            Some(authorized) => (authorized, self.current_role().await?.bound),
+            None => requirements::authorize(self, plan).await?,
+        };
+        self.check_writable(plan, verb(plan))?;
+        self.open.show_unwritten(plan)?;
+        if self.open.catalog.note_access(&plan.tables) && is_new {
+            self.open.catalog.check_children(&mut self.open.txn, &plan.tables).await?;
+        }
+        if !self.open.catalog.staged.loads.is_empty() {
+            Box::pin(loads::before_plan(self, plan)).await?;
+        }
+        if self.session.temporary.is_none()
+            && let RunMode::Run(sink) = &mut mode
+            && let Some(read) = exec::PointRead::of(authorized, params)
+        {
+            let key = read.access_key();
+            let row = read.row(&mut self.open.txn, self.session.interrupt).await?;
+            let (engine, pid) = (self.session.engine, self.session.connection_id);
+            let access = Access { scans: 1, rows_read: row.is_some().into(), ..Access::default() };
+            engine.monitor.count_access(pid, engine.database, key, access);
+            row.iter().try_for_each(|row| sink.row(row))?;
+            exec::let_leave(&mut self.open.txn, &mut **sink).await?;
+            return Ok(RunResult::Count(row.is_some().into()));
+        }
+        self.run_operators(params, plan, authorized, bound, mode).await
+    }
+
+    /// Runs any plan other than a point read, which needs none of this context.
+    async fn run_operators(
+        &mut self,
+        params: &[Datum],
+        plan: &Plan,
+        authorized: Authorized<'_>,
+        bound: Option<Arc<Authority>>,
+        mode: RunMode<'_>,
+    ) -> SqlResult<RunResult> {
+        let (session, open) = (&self.session, &mut *self.open);
+        let (engine, pid) = (session.engine, session.connection_id);
+        let present = session.settings.present();
+        let is_copy = matches!(mode, RunMode::Each(..));
+        let last_time = AtomicI64::new(if is_copy { open.copy_clock } else { i64::MIN });
+        let (tables, known_locks) = system_tables::load(session, open, plan, params, bound).await?;
+        if session.temporary.is_some() {
+            open.record_temporary_use(plan.tables.iter().map(|(id, _)| *id));
+        }
+        if plan.writes {
+            open.catalog.rely_on(&mut open.txn, &plan.tables, &written_tables(plan)).await?;
+            open.record_on_commit(plan.tables.iter().map(|(id, _)| *id));
+        }
+        let locks = StatementAdvisory::new(session, open, open.lock_timeout(present.lock_timeout));
+        // The client cannot resend COPY rows.
+        let may_repeat = open.alone && open.restarts == 0 && !is_copy;
+        let (txn, notes, outer) = open.lend();
+        let rights = tables.bound.clone().map(|bound| (bound, inserted(plan)));
+        let sequences = StatementSequences::new(session, &outer, rights);
+        let routines = StatementRoutines {
+            session,
+            outer: &outer,
+            calls: self.calls,
+            plan,
+            sequences: &sequences,
+            schema_locks: tokio::sync::Mutex::new(&mut *self.schema_locks),
+            inner: Mutex::default(),
+            has_changed_settings: false.into(),
+        };
+        let memory = match &mode {
+            RunMode::Fetch(execution, _) => execution.memory().clone(),
+            _ => engine.memory.statement(present.work_mem),
+        };
+        // The change log may outlive the statement, so it has its own memory pool.
+        let changes = ChangeLog::new(&engine.memory.statement(usize::MAX));
+        let is_replica = session.settings.is_replica();
+        let changes = changes.after(outer.constraints.begun()).for_replica(is_replica);
+        let absent = BTreeSet::new();
+        let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);
+        let state = SessionView {
+            session,
+            outer: &outer,
+            bound: tables.bound.as_deref(),
+            trigger_depth: self.calls.triggers,
+            locks: known_locks,
+            notes: Mutex::new(notes),
+        };
+        let clock = || next_time(&last_time, engine.now());
+        let random = || engine.env.rng.next_u64();
+        let context = ExecContext {
+            eval: EvalContext {
+                statement_time: session.statement_time,
+                transaction_time: outer.started,
+                clock: &clock,
+                random: &random,
+                time_zone: &present.time_zone,
+                style: present.style,
+                catalog: &view,
+                functions: sql_functions::registry(),
+                session: &state,
+                backend_pid: pid,
+                interrupt: session.interrupt,
+                memory: &memory,
+            },
+            params,
+            virtual_tables: &tables,
+            sequences: &sequences,
+            locks: &locks,
+            routines: &routines,
+            changes: &changes,
+            may_repeat,
+        };
+        let done = run_as(mode, authorized, txn, &context, &view).await;
+        sequences.give_back().await;
+        let inner = routines.end(txn);
+        open.copy_clock = open.copy_clock.max(last_time.load(Ordering::Relaxed));
+        if let Some(inner) = inner {
+            open.join(*inner, done.is_err(), &engine.memory)?;
+        }
+        let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
+        let written = changes.take_counts(&count);
+        if plan.writes && done.is_ok() {
+            open.catalog.statistics.count(written);
+            open.constraints.triggers.queue_as = restricted::role_of(session);
+            open.constraints.take(changes);
+        }
+        done
+    }
+
+    fn check_writable(&self, plan: &Plan, what: &str) -> SqlResult<()> {
+        // Read-only transactions may write temporary tables.
+        let is_temporary = match &plan.root {
+            Node::Insert(node::Insert { table, .. })
+            | Node::Update(node::Update { table, .. })
+            | Node::Delete(node::Delete { table, .. }) => table.is_temporary(),
+            _ => false,
+        };
+        let is_own = is_temporary && plan.ctes.is_empty();
+        // Writes by functions are checked when they run.
+        let writes = plan.writes && plan.ctes.iter().chain([&plan.root]).any(writes_itself);
+        if writes && !is_own { self.check_not_read_only(what) } else { Ok(()) }
+    }
+
+    /// 25006 in a read-only transaction.
+    pub fn check_not_read_only(&self, what: &str) -> SqlResult<()> {
+        if !self.open.read_only {
+            return Ok(());
+        }
+        let text = format!("cannot execute {what} in a read-only transaction");
+        Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text))
+    }
+
+    /// Runs a plan to its end. Returns how many rows were written or sent.
+    #[txn::boxed]
+    pub async fn run(
+        &mut self,
+        plan: &Plan,
+        params: &[Datum],
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<u64> {
+        if plan.writes
+            && !exec::is_single_row(plan)
+            && let Some(loader) = loads::Loader::of(self, plan)
+        {
+            return Box::pin(loader.run(self, plan, params)).await;
+        }
+        match self.execute(params, plan, RunMode::Run(sink)).await? {
+            RunResult::Count(count) => Ok(count),
+            RunResult::Rows(_) | RunResult::Failed(..) => {
+                Err(SqlError::internal("expected a row count"))
+            }
+        }
+    }
+
+    /// Checks a COPY batch's constraints early, unless later rows could affect the result.
+    #[txn::boxed]
+    pub async fn settle_batch(&mut self, plan: &Plan) -> SqlResult<()> {
+        let Node::Insert(node::Insert { table, .. }) = &plan.root else { return Ok(()) };
+        if table.foreign_keys.iter().any(|key| key.target == table.id) {
+            return Ok(());
+        }
+        self.look_at_constraints().await
+    }
+
+    /// Runs a single-row INSERT for each parameter list, as one statement. Errors carry the list's
+    /// index.
+    #[txn::boxed]
+    pub async fn run_each(
+        &mut self,
+        plan: &Plan,
+        params: &[Row],
+        load: &mut Option<Box<Load>>,
+    ) -> Result<u64, (usize, SqlError)> {
+        match self
+            .execute(&[], plan, RunMode::Each(params, load))
+            .await
+            .map_err(|error| (0, error))?
+        {
+            RunResult::Count(count) => Ok(count),
+            RunResult::Failed(number, error) => Err((number, Box::pin(self.redact(error)).await)),
+            RunResult::Rows(_) => Err((0, SqlError::internal("expected a count, got rows"))),
+        }
+    }
+
+    /// Fetches up to `max` rows, with object names appended. An empty result marks the end.
+    #[txn::boxed]
+    pub async fn fetch_rows(
+        &mut self,
+        plan: &Plan,
+        execution: &mut Execution,
+        params: &[Datum],
+        max: usize,
+    ) -> SqlResult<Vec<Row>> {
+        match self.execute(params, plan, RunMode::Fetch(execution, max)).await? {
+            RunResult::Rows(rows) => Ok(rows),
+            RunResult::Count(_) | RunResult::Failed(..) => Err(SqlError::internal("expected rows")),
+        }
+    }
+}
+
+/// Runs a plan in one of the modes.
+async fn run_as(
+    mode: RunMode<'_>,
+    plan: Authorized<'_>,
+    txn: &mut Txn,
+    context: &ExecContext<'_>,
+    view: &StatementCatalog<'_>,
+) -> SqlResult<RunResult> {
+    match mode {
+        RunMode::Dry(missing) => {
+            let is_complete = Box::pin(descriptors::dry_run(plan, txn, context)).await?;
+            *missing = view.take_missing();
+            missing.extend((!is_complete).then_some(Missing::Whole));
+            Ok(RunResult::Count(0))
+        }
+        RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.may_show_names()) => {
+            let mut named = Named { sink, plan: &plan, context };
+            Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
+        }
+        RunMode::Run(sink) => Ok(RunResult::Count(exec::run(plan, txn, context, sink).await?)),
+        RunMode::Profile(profile) => {
+            Box::pin(exec::run_profiled(plan, txn, context, profile)).await.map(RunResult::Count)
+        }
+        RunMode::Fetch(execution, max) => {
+            let mut rows = execution.next_chunk(plan, txn, context, max).await?;
+            for row in &mut rows {
+                append_current_names(row, &plan.columns, context)?;
+            }
+            Ok(RunResult::Rows(rows))
+        }
+        RunMode::Load(load) => {
+            Box::pin(exec::run_load(plan, txn, context, load)).await.map(RunResult::Count)
+        }
+        RunMode::Each(params, load) => {
+            Ok(match Box::pin(exec::run_each(plan, txn, context, params, load)).await {
+                Ok(count) => RunResult::Count(count),
+                Err((number, error)) => RunResult::Failed(number, error),
+            })
+        }
+    }
+}
+
+/// Returns a strictly increasing time in microseconds, so that row IDs ascend.
+fn next_time(last: &AtomicI64, now: i64) -> i64 {
+    let next = |before: i64| now.max(before.saturating_add(1));
+    let before =
+        last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(next(before)));
+    before.map_or(now, next)
+}

@@ -1,0 +1,85 @@
+//! Runs the queries that Meridian generates, and evaluates single expressions.
+
+use std::sync::Arc;
+
+use sql_parse::{self as parse, Query, Statement};
+use sql_plan::{Expr, Node, Plan, node};
+use sql_planner::bind::{self, Environment};
+use sql_rows::Row;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{Datum, SqlType};
+
+use super::StatementContext;
+use super::exemption::{Exemption, exempt};
+use crate::sinks::Collected;
+
+impl StatementContext<'_> {
+    /// Runs an internal query and returns its rows. It needs no privilege on the tables that it
+    /// names, so its text must have no subquery of a user. Its calls are checked as usual.
+    #[txn::boxed]
+    pub async fn query(&mut self, text: &str) -> SqlResult<Vec<Row>> {
+        let mut cx = exempt(self, Exemption::NamedTables);
+        // One-off queries are not cached.
+        let (plan, mut rows) = (cx.bind(&own_query(text)?, &[]).await?, Collected::default());
+        cx.run(&plan, &[], &mut rows).await?;
+        Ok(rows.0)
+    }
+
+    /// Binds an internal query only to report errors.
+    #[txn::boxed]
+    pub async fn bind_only(&mut self, text: &str) -> SqlResult<()> {
+        self.bind_text(text).await.map(|_| ())
+    }
+
+    /// Binds an internal query.
+    #[txn::boxed]
+    pub async fn bind_text(&mut self, text: &str) -> SqlResult<Plan> {
+        // Positions in generated SQL mean nothing to the user.
+        let bound = exempt(self, Exemption::NamedTables).bind(&own_query(text)?, &[]).await;
+        bound.map_err(|error| SqlError { position: None, ..error })
+    }
+
+    /// The value of an expression that reads no row.
+    #[txn::boxed]
+    pub async fn value_of(&mut self, expr: Expr, ty: SqlType) -> SqlResult<Datum> {
+        let mut row = self.row_of(vec![expr], vec![ty]).await?;
+        row.pop().ok_or_else(|| SqlError::internal("an expression without a value"))
+    }
+
+    pub(super) async fn row_of(&mut self, exprs: Vec<Expr>, types: Vec<SqlType>) -> SqlResult<Row> {
+        if types.iter().any(|ty| ty.holds_names()) {
+            self.open.catalog.browse(&mut self.open.txn).await?;
+        }
+        let plan = Plan::of(Node::Values(node::Values { rows: vec![exprs], types }));
+        let mut rows = Collected::default();
+        self.run(&Arc::new(plan), &[], &mut rows).await?;
+        rows.0.pop().ok_or_else(|| SqlError::internal("expressions without values"))
+    }
+
+    /// The values of expressions that read no row, converted to `types`.
+    #[txn::boxed]
+    pub async fn values_of(
+        &mut self,
+        arguments: &[parse::Expression],
+        types: &[SqlType],
+    ) -> SqlResult<Vec<Datum>> {
+        if arguments.is_empty() {
+            return Ok(Vec::new());
+        }
+        let bind =
+            |environment: &Environment<'_>| bind::bind_arguments(arguments, types, environment);
+        let exprs = self.bind_with(&[], bind).await?;
+        self.row_of(exprs, types.to_vec()).await
+    }
+}
+
+/// Parses an internal query.
+fn own_query(text: &str) -> SqlResult<Query> {
+    match parse::parse(text)?.pop() {
+        Some(parse::Parsed { statement: Statement::Query(mut query), .. }) => {
+            query.mark_bound();
+            Ok(*query)
+        }
+        _ => Err(SqlError::internal("one query was expected")),
+    }
+}

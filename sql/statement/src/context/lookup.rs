@@ -1,0 +1,73 @@
+//! Resolves the names of relations and other objects.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor};
+use sql_catalog::system;
+use sql_parse::Name;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use super::transaction::OpenTxn;
+use super::{FIRST_USER_ID, StatementContext, undefined};
+
+impl StatementContext<'_> {
+    /// Resolves a name to a user or system relation.
+    #[txn::boxed]
+    pub async fn find_table(&mut self, name: &Name) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        name.within(self.session.database)?;
+        let schemas = self.schemas_for(name).await?;
+        for schema in schemas {
+            if system::is_virtual_schema(&schema) {
+                if let Some(table) =
+                    self.session.settings.present().version.table(&schema, &name.name)
+                {
+                    return Ok(Some(table));
+                }
+            } else {
+                let OpenTxn { txn, catalog, .. } = &mut *self.open;
+                let found = catalog.table(txn, &schema, &name.name).await?;
+                if let Some(table) = found.filter(|found| found.is_relation()) {
+                    return Ok(Some(table));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Resolves a name to a non-system object.
+    #[txn::boxed]
+    pub async fn find_object(&mut self, name: &Name) -> SqlResult<Option<Object>> {
+        let schemas = self.schemas_for(name).await?;
+        for schema in schemas.iter().filter(|schema| !system::is_virtual_schema(schema)) {
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            if let Some(object) = catalog.object(txn, schema, &name.name).await? {
+                return Ok(Some(object));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Resolves a stored table. Fails with 42P01 if missing, 42809 for other kinds or 42501 for a
+    /// system table.
+    #[txn::boxed]
+    pub async fn stored_table(&mut self, name: &Name) -> SqlResult<Arc<TableDescriptor>> {
+        let Some(table) = self.find_table(name).await? else {
+            return Err(match self.find_object(name).await? {
+                Some(Object { kind, .. }) if kind != ObjectKind::Table => {
+                    let text = format!("\"{}\" is {}", name.name, kind.noun());
+                    SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
+                }
+                _ => undefined(name),
+            });
+        };
+        if table.object_kind() != ObjectKind::Table {
+            let text = format!("\"{}\" is not a table", table.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        }
+        if table.id.0 < FIRST_USER_ID {
+            let text = format!("permission denied: \"{}\" is a system catalog", table.name);
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
+        }
+        self.check_own_if_temporary(&table, self.current_role.bound.is_none()).map(|()| table)
+    }
+}

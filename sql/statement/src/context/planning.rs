@@ -1,0 +1,204 @@
+//! Plans and binds queries, and checks that a cached plan still fits the catalog.
+
+use std::sync::Arc;
+
+use sql_catalog::CatalogPreload;
+use sql_catalog::descriptor::TableDescriptor;
+use sql_parse::{self as parse, Query};
+use sql_plan::{Expr, Plan};
+use sql_planner::bind::{self, Environment};
+use sql_schema::store::concurrent_change;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::SqlType;
+use txn::Mutant;
+
+use super::names::has_names;
+use super::plan_writes::written_tables;
+use super::transaction::OpenTxn;
+use super::{FIRST_USER_ID, StatementContext, descriptors, plan_cache};
+use crate::boxed::pin_in_place;
+use crate::plan_cache::Shape;
+
+impl StatementContext<'_> {
+    /// Returns the plan of a query, from the cache if its tables are still the same.
+    #[txn::boxed]
+    pub async fn plan(
+        &mut self,
+        query: &Query,
+        text: &str,
+        parameters: &[SqlType],
+    ) -> SqlResult<Arc<Plan>> {
+        if let Some(literals) = &query.literals {
+            return pin_in_place(|| plan_cache::plan_with_literals(self, query, literals, text))
+                .await;
+        }
+        self.plan_shaped(query, text, parameters, Shape::Plain).await.map(|(plan, _)| plan)
+    }
+
+    /// Returns the plan and whether table versions alone decide its reuse: it is cacheable and
+    /// needs no other catalog data.
+    #[txn::boxed]
+    pub async fn plan_shaped(
+        &mut self,
+        query: &Query,
+        text: &str,
+        parameters: &[SqlType],
+        shape: Shape,
+    ) -> SqlResult<(Arc<Plan>, bool)> {
+        let present = self.session.settings.present();
+        let shape = match (shape, present.without) {
+            (Shape::Plain, Some(what)) => Shape::Without(what),
+            (shape, _) => shape,
+        };
+        let mut key = plan_cache::key(self, text, parameters, shape.clone());
+        key.describe(&query.source_map, present);
+        let names_objects = has_names(text);
+        if let Some(plan) = plan_cache::find(self, &key).await? {
+            let shows_names = self.load_names(&plan, names_objects).await?;
+            return Ok((plan, !shows_names));
+        }
+        if names_objects {
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            let what = if catalog.prefers_keys() {
+                CatalogPreload::Schemas
+            } else {
+                CatalogPreload::Objects
+            };
+            Box::pin(catalog.load(txn, what)).await?;
+        }
+        let (mut plan, is_cacheable) =
+            self.bind_shaped(query, parameters, &shape, names_objects).await?;
+        let shows_names = self.load_names(&plan, names_objects).await?;
+        if shows_names {
+            plan.looks_up = plan.looks_up.max(CatalogPreload::Objects);
+        }
+        let plan = Arc::new(plan);
+        // An uncommitted version may be rolled back and its number reused.
+        let may_keep = !self.open.catalog.is_changing() && is_cacheable;
+        if may_keep {
+            plan_cache::keep(self, key, plan.clone());
+        }
+        Ok((plan, may_keep && !shows_names))
+    }
+
+    /// Loads the catalog if `text` mentions an OID alias type, and returns whether it does.
+    pub(super) async fn load_named(&mut self, text: &str) -> SqlResult<bool> {
+        let has_names = has_names(text);
+        if has_names {
+            self.open.catalog.browse(&mut self.open.txn).await?;
+        }
+        Ok(has_names)
+    }
+
+    /// Loads the catalog if the plan may display OIDs as names, and returns whether it may.
+    pub(super) async fn load_names(&mut self, plan: &Plan, in_text: bool) -> SqlResult<bool> {
+        let mut shows = in_text || plan.columns.iter().any(|column| column.ty.holds_names());
+        for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_ID) {
+            let table = self.open.catalog.table_by_id(&mut self.open.txn, *id).await?;
+            let view = table.as_ref().and_then(|table| table.view());
+            shows |= view.is_some_and(|view| has_names(&view.query));
+            let mut columns = table.iter().flat_map(|table| &table.columns);
+            shows |= columns.any(|column| column.ty.holds_names());
+        }
+        // A dry run finds out what to load when the parameters are known.
+        if shows && !descriptors::allows_dry_run(plan) {
+            self.open.catalog.browse(&mut self.open.txn).await?;
+        }
+        Ok(shows)
+    }
+
+    /// Acquires the tables of a plan, and returns whether they are as the plan assumes (P1).
+    #[txn::boxed]
+    pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
+        plan.types.hold();
+        for (schema, name) in &plan.absent_names {
+            if Box::pin(self.open.catalog.table(&mut self.open.txn, schema, name)).await?.is_some()
+            {
+                return Ok(false);
+            }
+        }
+        let written = written_tables(plan);
+        for (id, version) in &plan.tables {
+            if id.0 < FIRST_USER_ID {
+                continue;
+            }
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            let table = match written.contains(id) {
+                true => catalog.table_for_writes(txn, *id).await?,
+                false => catalog.table_by_id(txn, *id).await?,
+            };
+            let is_same = |table: &TableDescriptor| {
+                table.version == *version
+                    || self.session.engine.env.mutation(Mutant::PlanOfOldSchema)
+            };
+            if !table.as_deref().is_some_and(is_same) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Binds a query.
+    pub(super) async fn bind(&mut self, query: &Query, parameters: &[SqlType]) -> SqlResult<Plan> {
+        self.bind_shaped(query, parameters, &Shape::Plain, false).await.map(|(plan, _)| plan)
+    }
+
+    /// Binds a query and returns whether `is_current` can validate its names later.
+    async fn bind_shaped(
+        &mut self,
+        query: &Query,
+        parameters: &[SqlType],
+        shape: &Shape,
+        browses: bool,
+    ) -> SqlResult<(Plan, bool)> {
+        let plan = |environment: &Environment<'_>| match shape {
+            Shape::Plain => sql_planner::plan(query, environment),
+            Shape::Without(what) => sql_planner::plan_without(query, *what, environment),
+            Shape::Template(_) | Shape::ForRole(..) => Err(SqlError::internal("only a cache key")),
+            Shape::WithKeys => sql_planner::plan_with_keys(query, environment),
+            Shape::As(types) => sql_planner::plan_as(query, types, environment),
+            Shape::Value(ty) => sql_planner::plan_value(query, *ty, environment),
+        };
+        let plan = |environment: &Environment<'_>| {
+            let (plan, types) = plan_cache::owning(parameters, shape, || plan(environment));
+            let mut plan = plan?;
+            plan.types = types;
+            plan.statistics = environment.catalog.statistics_used();
+            Ok(plan)
+        };
+        let mut attempts = 0;
+        loop {
+            // The binder may have seen descriptors that were only browsed. Each round acquires one.
+            let (mut bound, absent) = descriptors::bind(self, parameters, browses, &plan).await?;
+            if self.is_current(&bound).await? {
+                let is_cacheable = absent.is_some();
+                bound.absent_names = absent.unwrap_or_default();
+                return Ok((bound, is_cacheable));
+            }
+            attempts += 1;
+            if attempts > bound.tables.len() {
+                return Err(concurrent_change());
+            }
+        }
+    }
+
+    /// Binds a stored condition over the columns of a table, whose descriptor need not be written.
+    #[txn::boxed]
+    pub async fn bind_condition(
+        &mut self,
+        text: &str,
+        table: &Arc<TableDescriptor>,
+    ) -> SqlResult<Expr> {
+        let expression = parse::parse_expression(text)?;
+        self.bind_with(&[], |environment| bind::bind_check(&expression, table, environment)).await
+    }
+
+    /// Runs a binding closure, loading the descriptors that it needs.
+    pub async fn bind_with<T>(
+        &mut self,
+        parameters: &[SqlType],
+        bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        descriptors::bind(self, parameters, false, bind).await.map(|(bound, _)| bound)
+    }
+}

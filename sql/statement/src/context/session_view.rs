@@ -1,0 +1,81 @@
+//! The session as built-in functions see it.
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use sql_catalog::descriptor::roles::Authority;
+use sql_catalog::function::{Addresses, Generator, MonitorRequest, PendingValue, SessionState};
+use sql_schema::monitoring::Snapshot;
+use sql_values::error::SqlResult;
+
+use super::SessionContext;
+use super::monitoring::MonitorCall;
+use super::transaction::Outer;
+use crate::notify::NotifyActions;
+
+/// One statement's view of its session. Changes reach the session when the statement ends.
+pub(super) struct SessionView<'a> {
+    pub(super) session: &'a SessionContext<'a>,
+    pub(super) outer: &'a Outer<'a>,
+    /// The current role's privileges; `None` for a superuser.
+    pub(super) bound: Option<&'a Authority>,
+    pub(super) trigger_depth: i32,
+    pub(super) notes: Mutex<&'a mut NotifyActions>,
+    /// The cluster's locks, which a statement gathers at most once.
+    pub(super) locks: OnceLock<Arc<Snapshot>>,
+}
+
+impl SessionState for SessionView<'_> {
+    fn setting(&self, name: &str) -> Option<String> {
+        let of_transaction = || self.session.settings.of_transaction(name, self.outer.modes);
+        of_transaction()
+            .or_else(|| self.outer.assignments.shown(name))
+            .or_else(|| self.session.settings.get(name))
+    }
+
+    fn say(&self, channel: &str, payload: &str) -> SqlResult<()> {
+        let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
+        notes.notify(&self.session.engine.memory, channel.to_owned(), payload.to_owned())
+    }
+
+    fn channels(&self) -> Vec<String> {
+        self.session.resources.listening.channels().iter().cloned().collect()
+    }
+
+    fn unheard(&self) -> f64 {
+        self.session.engine.hub.queue_usage()
+    }
+
+    fn monitor(&self, request: MonitorRequest) -> PendingValue<'_> {
+        let (session, bound) = (self.session, self.bound);
+        let catalog = self.outer.past.is_none().then_some(self.outer.catalog);
+        Box::pin(MonitorCall { session, catalog, bound, locks: &self.locks }.run(request))
+    }
+
+    fn addresses(&self) -> Option<Addresses> {
+        self.session.engine.activities.find(self.session.connection_id)?.addresses()
+    }
+
+    fn statement(&self) -> Option<String> {
+        Some(self.session.engine.activities.find(self.session.connection_id)?.query)
+    }
+
+    fn trigger_depth(&self) -> i32 {
+        self.trigger_depth
+    }
+
+    fn node_started(&self) -> Option<i64> {
+        Some(self.session.engine.started)
+    }
+
+    fn row_aliases(&self) -> Option<sql_values::types::tid::aliases::RowAliases> {
+        Some(self.session.engine.row_aliases.of_role(self.session.identity.connected.role()))
+    }
+
+    fn has_row_digests(&self) -> bool {
+        self.session.engine.env.version.is_active(txn::version::Gate::NewerSql)
+    }
+
+    fn generator(&self) -> Option<&Generator> {
+        Some(&self.session.resources.generator)
+    }
+}

@@ -1,0 +1,159 @@
+//! A node's cache of plans, bounded by their number and their bytes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::system::PostgresVersion;
+use sql_plan::Plan;
+use sql_planner::bind::Arguments;
+use sql_values::types::{DateOrder, SqlType};
+
+/// Maximum cached plans per node.
+pub const MAX_PLANS: usize = 4_096;
+/// Approximate size limit of the plan cache.
+pub const MAX_PLANS_BYTES: usize = 64 << 20;
+/// Bytes of the largest plan that is kept.
+const MAX_PLAN_BYTES: usize = MAX_PLANS_BYTES / 64;
+/// Estimated bytes per plan node or expression.
+const PART_BYTES: usize = 160;
+
+/// The plan cache key: all of a plan's inputs except table versions.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PlanKey {
+    /// The database whose names the plan resolves.
+    pub database: DatabaseId,
+    /// The statement.
+    pub text: String,
+    /// The text is bound SQL, whose function names do not resolve by the search path.
+    pub is_bound: bool,
+    /// The session's `search_path`.
+    pub search_path: Arc<[String]>,
+    /// The change counter of the session's temporary schema.
+    pub shadows: u64,
+    /// Determines which date literals are valid. The binder checks them because it knows their
+    /// positions.
+    pub dates: DateOrder,
+    /// Determines the columns of system tables.
+    pub version: PostgresVersion,
+    /// The form of the output.
+    pub shape: Shape,
+    /// The declared parameter types.
+    pub parameters: Vec<SqlType>,
+    /// Parameter names, for a statement in a function.
+    pub arguments: Option<Arc<Arguments>>,
+}
+
+/// The requested form of a plan's output.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Shape {
+    /// The query's own columns.
+    Plain,
+    /// The query's columns, with optimizations disabled ([`sql_planner::plan_without`]).
+    Without(sql_planner::DisabledOptimization),
+    /// Rows followed by their primary keys ([`sql_planner::plan_with_keys`]).
+    WithKeys,
+    /// Columns cast to these types ([`sql_planner::plan_as`]).
+    As(Vec<SqlType>),
+    /// One value of this type ([`sql_planner::plan_value`]).
+    Value(SqlType),
+    /// The verified plan of a template ([`sql_planner::template::plan`]).
+    Template(sql_planner::template::Sharing),
+    /// A plan with the row security policies of the named role.
+    ForRole(String, Box<Shape>),
+}
+
+/// An LRU cache of plans.
+#[derive(Default)]
+pub struct Plans {
+    by_key: BTreeMap<PlanKey, CachedPlan>,
+    by_use: BTreeMap<u64, PlanKey>,
+    clock: u64,
+    bytes: usize,
+}
+
+struct CachedPlan {
+    plan: Arc<Plan>,
+    /// The time of its last use.
+    used: u64,
+    /// Its key in `by_use`. Only eviction brings it up to `used`, which keeps lookups cheap.
+    listed: u64,
+    bytes: usize,
+}
+
+impl PlanKey {
+    /// Adds what a query's source map contributes to its plan.
+    pub(crate) fn describe(
+        &mut self,
+        source_map: &sql_parse::source_map::SourceMap,
+        present: &sql_system::settings::ParsedSettings,
+    ) {
+        self.is_bound = !source_map.is_written;
+        if let Some(format) = source_map.earlier_format(&present.time_zone, present.style) {
+            // No statement's own text contains a NUL.
+            self.text += &format!("\0{format:?}");
+        }
+    }
+
+    /// Estimates the size of a plan and of its key in both maps.
+    fn bytes_with(&self, plan: &Plan) -> usize {
+        let parts = plan.root.size() + plan.ctes.iter().map(|cte| cte.size()).sum::<usize>();
+        let columns = plan.columns.len() + plan.parameters.len() + self.parameters.len();
+        let parts = parts.saturating_add(columns).saturating_add(1);
+        // Count the text for both keys and for the plan's constants.
+        parts.saturating_mul(PART_BYTES).saturating_add(3 * self.text.len())
+    }
+}
+
+impl Plans {
+    /// Returns a plan and marks it as used.
+    pub fn get(&mut self, key: &PlanKey) -> Option<Arc<Plan>> {
+        let kept = self.by_key.get_mut(key)?;
+        self.clock += 1;
+        kept.used = self.clock;
+        Some(kept.plan.clone())
+    }
+
+    /// Caches a plan unless it is too large, and evicts the least recently used ones.
+    pub fn keep(&mut self, key: PlanKey, plan: Arc<Plan>) {
+        let bytes = key.bytes_with(&plan);
+        if bytes > MAX_PLAN_BYTES {
+            return;
+        }
+        self.forget(&key);
+        self.clock += 1;
+        self.bytes += bytes;
+        self.by_use.insert(self.clock, key.clone());
+        self.by_key.insert(key, CachedPlan { plan, used: self.clock, listed: self.clock, bytes });
+        while (self.by_key.len() > MAX_PLANS || self.bytes > MAX_PLANS_BYTES)
+            && let Some((_, oldest)) = self.by_use.pop_first()
+        {
+            match self.by_key.get_mut(&oldest) {
+                Some(kept) if kept.listed < kept.used => {
+                    kept.listed = kept.used;
+                    self.by_use.insert(kept.used, oldest);
+                }
+                _ => self.forget(&oldest),
+            }
+        }
+    }
+
+    /// Returns the number of plans, the entries of the eviction order, and the estimated bytes.
+    pub fn size(&self) -> (usize, usize, usize) {
+        (self.by_key.len(), self.by_use.len(), self.bytes)
+    }
+
+    /// Returns the keys of the plans that `is_chosen` accepts.
+    pub(crate) fn keys_of(&self, is_chosen: &dyn Fn(&Plan) -> bool) -> Vec<PlanKey> {
+        let chosen = self.by_key.iter().filter(|(_, kept)| is_chosen(&kept.plan));
+        chosen.map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Evicts a plan.
+    pub fn forget(&mut self, key: &PlanKey) {
+        if let Some(kept) = self.by_key.remove(key) {
+            self.by_use.remove(&kept.listed);
+            self.bytes -= kept.bytes;
+        }
+    }
+}
