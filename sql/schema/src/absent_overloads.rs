@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::unscoped;
+use sql_catalog::function::Registry;
 use sql_values::types::SqlType;
 
 /// How long a node trusts a read.
@@ -21,31 +22,36 @@ pub(crate) const LIFETIME: Duration = Duration::from_millis(250);
 /// The number of names at which a node forgets them all.
 const MAX_NAMES: usize = 10_000;
 
-/// Returns whether a descriptor name is that of the user-defined overloads of a built-in function,
-/// or of a function-style cast. User-defined casts and markers follow the same rules.
-pub(crate) fn overloads_built_in(descriptor_name: &str) -> bool {
-    if descriptor_name.ends_with(unscoped::NAME_SUFFIX) {
-        return true;
-    }
-    descriptor_name.strip_suffix('\0').is_some_and(|name| {
-        let registry = sql_functions::registry();
-        !registry.functions(name).is_empty()
-            || !registry.extension_functions(name).is_empty()
-            || SqlType::from_any_name(name).is_some()
-    })
-}
-
 /// A database, a schema and a descriptor name.
 type Key = (DatabaseId, String, String);
 
-/// The monotonic time at which each name was last found absent.
-#[derive(Default)]
-pub(crate) struct AbsentOverloads(Mutex<BTreeMap<Key, Duration>>);
+pub(crate) struct AbsentOverloads {
+    built_ins: &'static Registry,
+    /// The monotonic time at which each name was last found absent.
+    names: Mutex<BTreeMap<Key, Duration>>,
+}
 
 impl AbsentOverloads {
+    pub(crate) fn new(built_ins: &'static Registry) -> Self {
+        AbsentOverloads { built_ins, names: Mutex::default() }
+    }
+
+    /// Returns whether a descriptor name is that of the user-defined overloads of a built-in
+    /// function, or of a function-style cast. User-defined casts and markers follow the same rules.
+    pub(crate) fn applies_to(&self, descriptor_name: &str) -> bool {
+        if descriptor_name.ends_with(unscoped::NAME_SUFFIX) {
+            return true;
+        }
+        descriptor_name.strip_suffix('\0').is_some_and(|name| {
+            !self.built_ins.functions(name).is_empty()
+                || !self.built_ins.extension_functions(name).is_empty()
+                || SqlType::from_any_name(name).is_some()
+        })
+    }
+
     /// Records that a read which started at `started` found no descriptor.
     pub(crate) fn insert(&self, key: Key, started: Duration) {
-        let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         if names.len() >= MAX_NAMES {
             names.clear();
         }
@@ -54,7 +60,7 @@ impl AbsentOverloads {
 
     /// Returns whether the name may be taken as absent (O1).
     pub(crate) fn contains(&self, key: &Key, now: Duration) -> bool {
-        let names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         names.get(key).is_some_and(|started| now < *started + LIFETIME)
     }
 }

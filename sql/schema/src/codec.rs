@@ -29,7 +29,7 @@ use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, DescriptorKind, Identity,
     IndexDescriptor, Object, ObjectKind, OnCommit, Persistence, TableDescriptor, TableId,
 };
-use sql_exec::row::{decode_datum, encode_datum};
+use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::{Datum, Held, UserType};

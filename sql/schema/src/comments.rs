@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::database::{DatabaseId, TEMPLATES};
 use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::Txn;
 

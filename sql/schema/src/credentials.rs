@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
 use prost::Message;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 use txn::version::Gate;

@@ -5,7 +5,7 @@
 
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME, MAINTENANCE, TEMPLATES};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError};
 
@@ -80,8 +80,8 @@ pub(crate) async fn browse(txn: &mut Txn) -> SqlResult<Vec<Database>> {
 }
 
 pub(crate) fn decode_all(rows: Vec<txn::rows::Row>) -> SqlResult<Vec<Database>> {
-    let is_said = rows.iter().any(|row| row.key == keys::database(MAINTENANCE.1));
-    let mut all: Vec<Database> = fixed().chain((!is_said).then(maintenance)).collect();
+    let is_stored = rows.iter().any(|row| row.key == keys::database(MAINTENANCE.1));
+    let mut all: Vec<Database> = fixed().chain((!is_stored).then(maintenance)).collect();
     for row in rows {
         all.extend(decode(&row.value).or_sql()?);
     }

@@ -19,7 +19,7 @@ use sql_catalog::descriptor::TableId;
 use txn::db::{LockWaitObserver, SessionLocks, TxnError, TxnMeta, TxnOptions};
 use txn::version::Gate;
 
-use crate::activity::{TableLock, TableLocks};
+use crate::table_lock::{TableLock, TableLocks};
 use crate::codec::{self, invalid};
 use crate::keys;
 use crate::lease::Leases;

@@ -24,7 +24,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::BOOTSTRAP_NAME;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{cut_bytes, kept};
 use txn::Timestamp;

@@ -94,7 +94,7 @@ pub(crate) fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
 
 /// Returns the span of per-database keys with this prefix.
 pub(crate) fn all_own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> (Bytes, Bytes) {
-    let span = sql_exec::row::prefix_span(&own(database, kind, rest));
+    let span = sql_rows::row::prefix_span(&own(database, kind, rest));
     (span.start, span.end)
 }
 
@@ -131,17 +131,17 @@ fn marked(mark: &[u8]) -> Option<DatabaseId> {
 }
 
 /// Returns the key of a slot of the event log.
-pub(crate) fn event(slot: u32) -> Bytes {
+pub fn event(slot: u32) -> Bytes {
     key(b'E', &[&slot.to_be_bytes()])
 }
 
 /// Returns the span of all slots of the event log.
-pub(crate) fn events() -> (Bytes, Bytes) {
+pub fn events() -> (Bytes, Bytes) {
     (event(0), event(u32::MAX))
 }
 
 /// Returns the key that holds the next slot of the event log.
-pub(crate) fn next_event() -> Bytes {
+pub fn next_event() -> Bytes {
     key(b'E', &[])
 }
 

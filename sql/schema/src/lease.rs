@@ -48,6 +48,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
+use sql_catalog::function::Registry;
 use tokio::sync::Notify;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 use txn::{Env, Timestamp};
@@ -59,7 +60,7 @@ use crate::ids::Ids;
 use crate::keys;
 use crate::lease_state::{Held, Lease, LeaseRecord, Taken, epoch_of};
 use crate::level::Level;
-use crate::schema_lock_state::{HeldLock, closed_by, held_schema_locks};
+use crate::schema_lock_state::{HeldLock, held_lock, held_schema_locks};
 use crate::statistics::Statistics;
 
 /// Lease duration, which bounds a change's wait for a dead or partitioned node.
@@ -69,11 +70,11 @@ const RENEW_BELOW: Duration = Duration::from_secs(5);
 /// Longest that a transaction waits for a lease before it does without.
 const ACQUIRE: Duration = Duration::from_secs(1);
 /// Schema lock polling interval, roughly how long a change waits for an idle node.
-const LOOK: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// Interval between sweeps for state abandoned by dead nodes.
 const SWEEP: Duration = Duration::from_secs(5);
 /// Timeout for polling schema locks, which must not delay renewals.
-const LOOK_TIMEOUT: Duration = Duration::from_millis(900);
+const POLL_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum lease rows scanned per table. Each node incarnation has one.
 pub(crate) const MAX_LEASES: usize = 10_000;
 
@@ -91,7 +92,7 @@ struct State {
     /// Tables for which a lease is being taken or renewed in the background.
     busy: BTreeSet<TableId>,
     /// The `keep` task is running.
-    is_kept: bool,
+    is_polling: bool,
     /// Prefixes being deleted (`pending_drops`).
     clearing: BTreeSet<Bytes>,
     /// The latest timestamp at which a local transaction relied on a lease (L10).
@@ -150,12 +151,12 @@ pub struct Leases {
 
 impl Leases {
     /// Creates an empty lease set.
-    pub fn new(db: Db, env: Env, sweep: Sweep) -> Arc<Self> {
+    pub fn new(db: Db, env: Env, sweep: Sweep, built_ins: &'static Registry) -> Arc<Self> {
         let holder = env.rng.next_u64();
         let (state, decoded) = (Mutex::default(), DescriptorCache::default());
         let statistics = Arc::new(Statistics::new(db.clone(), env.clone()));
         let (ids, settled) = (Ids::default(), Notify::new());
-        let absent_overloads = AbsentOverloads::default();
+        let absent_overloads = AbsentOverloads::new(built_ins);
         Arc::new(Leases {
             db,
             env,
@@ -315,7 +316,7 @@ impl Leases {
         let found = self.db.run(TxnOptions::default(), move |txn| {
             let own = own.clone();
             Box::pin(async move {
-                let schema_lock = closed_by(txn, id).await?;
+                let schema_lock = held_lock(txn, id).await?;
                 let shared = schema_lock
                     .map_or(Some(Level::Privileges), |schema_lock| schema_lock.level.unaffected());
                 let level = shared.max(claim.map(|claim| claim.level));
@@ -353,7 +354,7 @@ impl Leases {
         let (lease, begin) = {
             let mut state = self.state();
             state.held.install(taken.clone());
-            (state.held.begin_use(taken, level), !std::mem::replace(&mut state.is_kept, true))
+            (state.held.begin_use(taken, level), !std::mem::replace(&mut state.is_polling, true))
         };
         if begin {
             self.env.tasks.spawn("schema lease keeper", Box::pin(self.clone().keep()));
@@ -367,19 +368,19 @@ impl Leases {
         // A running sweep holds a second reference.
         let sweeping = Arc::new(());
         loop {
-            self.env.clock.pace(LOOK).await;
+            self.env.clock.pace(POLL_INTERVAL).await;
             let now = self.env.clock.now();
             {
                 let mut state = self.state();
                 state.held.forget(now);
                 if state.held.uses.is_empty() {
-                    state.is_kept = false;
+                    state.is_polling = false;
                     return;
                 }
             }
             // On failure, retry at the next poll. At worst the change waits for expiration.
             for (id, schema_lock) in self.closed().await.unwrap_or_default() {
-                self.give_back(id, schema_lock.level).await;
+                self.release_unused(id, schema_lock.level).await;
             }
             // An overloaded node may have let a lease lapse just now.
             let since = now.saturating_sub(DURATION);
@@ -426,14 +427,14 @@ impl Leases {
 
     /// Tables whose schema lock is held.
     async fn closed(&self) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
-        let deadline = Some(self.env.clock.monotonic() + LOOK_TIMEOUT);
+        let deadline = Some(self.env.clock.monotonic() + POLL_TIMEOUT);
         let mut txn = self.db.begin(TxnOptions { deadline, ..TxnOptions::default() });
         held_schema_locks(&mut txn).await
     }
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones
     /// (L6).
-    pub(crate) async fn give_back(&self, id: TableId, change: Level) {
+    pub(crate) async fn release_unused(&self, id: TableId, change: Level) {
         let Some(release) = self.withdraw(id, change) else { return };
         let removed = self.db.run(TxnOptions::default(), move |txn| Box::pin(release.write(txn)));
         if removed.await.is_ok() {

@@ -34,10 +34,10 @@
 //!
 //! The modules are listed in reading order.
 
-pub mod activity;
 pub mod codec;
 pub mod keys;
-mod share;
+pub mod share;
+pub mod table_lock;
 #[cfg(test)]
 mod testing;
 pub mod zone;
@@ -47,7 +47,6 @@ pub mod comments;
 pub mod credentials;
 pub mod databases;
 mod descriptor_cache;
-pub mod events;
 mod ids;
 pub mod level;
 pub mod links;
@@ -72,9 +71,7 @@ pub mod schedules;
 pub mod store;
 
 pub mod image;
-pub mod monitoring;
 pub mod temporary;
-pub mod view;
 
 use std::sync::Arc;
 

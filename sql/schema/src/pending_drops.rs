@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sql_exec::row::prefix_span;
+use sql_rows::row::prefix_span;
 use txn::Timestamp;
 use txn::db::{Txn, TxnError, TxnOptions};
 use txn::zone_config::MAX_ZONE_CONFIGS;
@@ -37,7 +37,7 @@ const ABANDONED: Duration = Duration::from_secs(30);
 const MAX_SWEPT: usize = 100;
 
 /// Records `prefix` for deletion, in the transaction that drops its object.
-pub(crate) fn leave(leases: &Leases, txn: &mut Txn, prefix: &[u8]) -> Result<(), TxnError> {
+pub(crate) fn record(leases: &Leases, txn: &mut Txn, prefix: &[u8]) -> Result<(), TxnError> {
     txn.put(keys::pending_drops(prefix), sign(leases))
 }
 

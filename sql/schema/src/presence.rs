@@ -1,4 +1,4 @@
-//! Presence records track which databases have sessions and tell those sessions to terminate.
+//! Presence records track which databases have sessions and make those sessions terminate.
 //!
 //! A node keeps one row per database in use, holding its sessions' commit deadline. The first
 //! database cannot be dropped and needs none.
@@ -20,12 +20,11 @@ use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 
-use crate::activity::Activities;
 use crate::codec::{self, invalid};
 use crate::descriptor_cache::DescriptorCache;
 use crate::lease::Leases;
@@ -39,7 +38,7 @@ const RENEW_BELOW: Duration = Duration::from_secs(7);
 const TICK: Duration = Duration::from_millis(100);
 const TICKS: u32 = 5;
 /// Timeout for polling the row.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum rows scanned per database: one per node, plus abandoned ones.
 const MAX_ROWS: usize = 10_000;
 
@@ -65,10 +64,16 @@ pub struct Presence {
     roles: Mutex<Option<[Arc<TableDescriptor>; 2]>>,
 }
 
+/// A node's sessions.
+pub trait LocalSessions: Send + Sync {
+    /// Terminates those in `database`.
+    fn terminate_in(&self, database: DatabaseId);
+}
+
 /// The presences of a node.
 pub struct Presences {
     leases: Arc<Leases>,
-    activities: Arc<Activities>,
+    sessions: Arc<dyn LocalSessions>,
     known: Mutex<BTreeMap<DatabaseId, Weak<Presence>>>,
 }
 
@@ -116,8 +121,8 @@ impl Presence {
 
 impl Presences {
     /// Creates an empty set.
-    pub fn new(leases: Arc<Leases>, activities: Arc<Activities>) -> Arc<Self> {
-        Arc::new(Presences { leases, activities, known: Mutex::default() })
+    pub fn new(leases: Arc<Leases>, sessions: Arc<dyn LocalSessions>) -> Arc<Self> {
+        Arc::new(Presences { leases, sessions, known: Mutex::default() })
     }
 
     /// Registers a new session. Fails with 3D000 if the database was dropped since its lookup.
@@ -151,16 +156,16 @@ impl Presences {
         while !self.rest(&presence).await {
             if presence.lost().is_some() {
                 // Repeat for sessions that had no connection yet last time.
-                self.activities.end_all_in(presence.database.id);
+                self.sessions.terminate_in(presence.database.id);
                 continue;
             }
-            let deadline = Some(clock.monotonic() + LOOK_TIMEOUT);
+            let deadline = Some(clock.monotonic() + POLL_TIMEOUT);
             // On failure, retry at the next poll.
             if self.look(&presence, TxnOptions { deadline, ..TxnOptions::default() }).await
                 == Ok(false)
             {
                 presence.is_over.store(true, Ordering::Relaxed);
-                self.activities.end_all_in(presence.database.id);
+                self.sessions.terminate_in(presence.database.id);
             }
         }
         let (key, relied_until) = (presence.key.clone(), self.leases.relied_until());
@@ -256,6 +261,12 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
+    struct NoSessions;
+
+    impl LocalSessions for NoSessions {
+        fn terminate_in(&self, _: DatabaseId) {}
+    }
+
     /// P2: the last session leaves after a commit that was pushed ahead of its node's clock.
     #[tokio::test(start_paused = true)]
     async fn a_database_is_not_deserted_below_its_last_commit() {
@@ -264,7 +275,7 @@ mod tests {
         let mut txn = world.db.begin(TxnOptions::default());
         databases::put(&mut txn, &database).unwrap();
         txn.commit().await.unwrap();
-        let presences = Presences::new(world.here.clone(), Arc::default());
+        let presences = Presences::new(world.here.clone(), Arc::new(NoSessions));
         let presence = presences.enter(database).await.unwrap();
         let committed = world.here.env().clock.now().saturating_add(TICK * 4);
         world.here.relied_on_at(committed);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
-use sql_exec::row;
+use sql_rows::row;
 use sql_values::error::SqlResult;
 
 use crate::codec::{self, NextId};

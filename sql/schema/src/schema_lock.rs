@@ -38,19 +38,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
-use sql_exec::{OrSql, from_txn};
+use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use crate::activity::TableLock;
+use crate::table_lock::TableLock;
 use crate::codec::{self, Fence, Heartbeat, invalid};
 use crate::deadlock::{Detector, Holder, Verdict, Waiter};
 use crate::keys;
 use crate::lease::{Leases, MAX_LEASES, Release};
 use crate::lease_state::{Lease, LeaseRecord};
 use crate::level::Level;
-use crate::schema_lock_state::{HeldLock, SchemaLock, closed_by, held_schema_locks};
+use crate::schema_lock_state::{HeldLock, SchemaLock, held_lock, held_schema_locks};
 
 /// Heartbeat lifetime, which bounds how long a crashed change blocks others.
 pub(crate) const ALIVE: Duration = Duration::from_secs(10);
@@ -68,9 +68,9 @@ const LAST_PAUSE: Duration = Duration::from_millis(50);
 const STANDOFF: Duration = Duration::from_secs(1);
 /// How long the victim of a deadlock goes without its schema locks, so that the other waiters go
 /// first.
-pub(crate) const GIVE_WAY: Duration = Duration::from_millis(250);
+pub(crate) const DEADLOCK_BACKOFF: Duration = Duration::from_millis(250);
 /// How long an optional change lets new users wait while the current ones finish.
-const BRIEFLY: Duration = Duration::from_millis(600);
+const OPTIONAL_WAIT: Duration = Duration::from_millis(600);
 
 /// Options for waiting for a schema lock.
 #[derive(Clone, Debug, Default)]
@@ -113,7 +113,7 @@ enum Seized {
 /// A wait for a schema lock.
 struct Wait<'l> {
     leases: &'l Arc<Leases>,
-    patience: WaitOptions,
+    options: WaitOptions,
     detector: Detector,
     since: Duration,
     pause: Duration,
@@ -130,13 +130,13 @@ impl Drop for Wait<'_> {
 }
 
 impl<'l> Wait<'l> {
-    fn new(leases: &'l Arc<Leases>, table: TableId, mut patience: WaitOptions) -> Self {
+    fn new(leases: &'l Arc<Leases>, table: TableId, mut options: WaitOptions) -> Self {
         let since = leases.env().clock.monotonic();
-        patience.waiter.table = table.0;
-        let detector = Detector::new(leases, patience.waiter.clone());
+        options.waiter.table = table.0;
+        let detector = Detector::new(leases, options.waiter.clone());
         Wait {
             leases,
-            patience,
+            options,
             detector,
             since,
             pause: FIRST_PAUSE,
@@ -146,22 +146,22 @@ impl<'l> Wait<'l> {
     }
 
     fn show(&self, lock: Option<TableLock>) {
-        if let Some(holder) = self.patience.holder.upgrade() {
-            *holder.awaited() = lock.map(|lock| (self.patience.waiter.table, lock));
+        if let Some(holder) = self.options.holder.upgrade() {
+            *holder.awaited() = lock.map(|lock| (self.options.waiter.table, lock));
         }
     }
 
     /// Begins to wait for the leases that a level affects or, without one, for the schema lock.
     fn begin(&mut self, drains: Option<Level>) {
-        self.patience.waiter.drains = drains.map(i32::from);
-        self.detector = Detector::new(self.leases, self.patience.waiter.clone());
+        self.options.waiter.drains = drains.map(i32::from);
+        self.detector = Detector::new(self.leases, self.options.waiter.clone());
         self.pause = FIRST_PAUSE;
     }
 
     /// Backs off, or fails with 55P03 or 40P01. Returns false if the caller must release its schema
     /// lock.
     async fn pause(&mut self) -> SqlResult<bool> {
-        let waiter = &self.patience.waiter;
+        let waiter = &self.options.waiter;
         self.show(Some(match (self.lease, waiter.drains.map(|_| waiter.drains())) {
             (Some(Level::Structure), _) => TableLock::WaitsToRead,
             (Some(_), _) => TableLock::WaitsToWrite,
@@ -175,7 +175,7 @@ impl<'l> Wait<'l> {
             Some(Verdict::Abort) => {
                 let detail = format!(
                     "The transaction waits for relation {}, whose holder in turn waits for it.",
-                    self.patience.waiter.table
+                    self.options.waiter.table
                 );
                 return Err(from_txn(TxnError::Deadlock { detail }));
             }
@@ -183,12 +183,12 @@ impl<'l> Wait<'l> {
         }
         let clock = &self.leases.env().clock;
         let mut pause = self.pause;
-        if let Some(limit) = self.patience.limit {
+        if let Some(limit) = self.options.limit {
             let left = (self.since + limit).saturating_sub(clock.monotonic());
             if left.is_zero() {
                 let text = "canceling statement due to lock timeout";
                 let detail =
-                    format!("Another transaction holds relation {}.", self.patience.waiter.table);
+                    format!("Another transaction holds relation {}.", self.options.waiter.table);
                 return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text).detail(detail));
             }
             pause = pause.min(left);
@@ -202,8 +202,8 @@ impl<'l> Wait<'l> {
     /// [`STANDOFF`].
     fn is_standoff(&mut self, schema_lock: HeldLock, level: Level) -> bool {
         let now = self.leases.env().clock.monotonic();
-        if self.patience.holds.is_empty()
-            || schema_lock.is_shut_for(level) && (self.patience.needs_lease || !schema_lock.wanted)
+        if self.options.holds.is_empty()
+            || schema_lock.is_shut_for(level) && (self.options.needs_lease || !schema_lock.wanted)
         {
             self.idle_since = None;
             return false;
@@ -217,17 +217,17 @@ pub(crate) async fn pass(
     leases: &Arc<Leases>,
     table: TableId,
     level: Level,
-    patience: WaitOptions,
+    options: WaitOptions,
 ) -> SqlResult<WaitOutcome> {
-    let found = look(leases, table, &patience).await.or_sql()?;
+    let found = read_lock(leases, table, &options).await.or_sql()?;
     let Some(mut schema_lock) = found.filter(|schema_lock| schema_lock.level <= level) else {
         return Ok(WaitOutcome::Open);
     };
-    let mut wait = Wait::new(leases, table, patience);
+    let mut wait = Wait::new(leases, table, options);
     wait.lease = Some(level);
     loop {
         if !schema_lock.is_shut_for(level)
-            && wait.patience.waiter.holdings.block(table, schema_lock.level)
+            && wait.options.waiter.holdings.block(table, schema_lock.level)
         {
             return Ok(WaitOutcome::Awaited);
         }
@@ -235,7 +235,7 @@ pub(crate) async fn pass(
             return Ok(WaitOutcome::Waited);
         }
         wait.pause().await?;
-        match look(leases, table, &wait.patience).await.or_sql()? {
+        match read_lock(leases, table, &wait.options).await.or_sql()? {
             Some(found) if found.owner == schema_lock.owner && found.level <= level => {
                 schema_lock = found;
             }
@@ -244,18 +244,18 @@ pub(crate) async fn pass(
     }
 }
 
-async fn look(
+async fn read_lock(
     leases: &Leases,
     table: TableId,
-    patience: &WaitOptions,
+    options: &WaitOptions,
 ) -> Result<Option<HeldLock>, TxnError> {
-    let (limit, holds) = (patience.limit, Arc::<[TableId]>::from(&patience.holds[..]));
+    let (limit, holds) = (options.limit, Arc::<[TableId]>::from(&options.holds[..]));
     let looked = leases.db().run(TxnOptions::default(), move |txn| {
         let holds = holds.clone();
         Box::pin(async move {
             // A change that is being committed has an intent on its schema lock row.
             txn.set_lock_timeout(limit);
-            let found = closed_by(txn, table).await?;
+            let found = held_lock(txn, table).await?;
             with_wanted(txn, found, &holds).await
         })
     });
@@ -309,16 +309,16 @@ impl SchemaLockGuard {
     /// raise it to `Structure`.
     pub(crate) async fn try_seize(leases: &Arc<Leases>, table: TableId) -> Option<Self> {
         let mut schema_lock = SchemaLockGuard::new(leases, table, Level::Structure);
-        let is_seized = schema_lock.seize(Some(BRIEFLY), None).await == Ok(Seized::Held);
+        let is_seized = schema_lock.seize(Some(OPTIONAL_WAIT), None).await == Ok(Seized::Held);
         schema_lock.level = Level::Privileges;
         is_seized.then_some(schema_lock)
     }
 
     /// Waits briefly until only the caller's `own` leases remain, and returns whether they do.
-    pub(crate) async fn others_leave(&self, own: usize) -> bool {
+    pub(crate) async fn await_other_users(&self, own: usize) -> bool {
         let clock = &self.leases.env().clock;
-        self.leases.give_back(self.table, Level::Structure).await;
-        let give_up = clock.monotonic() + BRIEFLY;
+        self.leases.release_unused(self.table, Level::Structure).await;
+        let give_up = clock.monotonic() + OPTIONAL_WAIT;
         while self.leases.has_other_users(self.table, own).await != Ok(false) {
             if clock.monotonic() >= give_up {
                 return false;
@@ -334,29 +334,29 @@ impl SchemaLockGuard {
         leases: &Arc<Leases>,
         table: TableId,
         level: Level,
-        patience: WaitOptions,
+        options: WaitOptions,
         mut own: Vec<Lease>,
     ) -> SqlResult<SchemaLockGuard> {
         let clock = &leases.env().clock;
-        let mut wait = Wait::new(leases, table, patience);
+        let mut wait = Wait::new(leases, table, options);
         loop {
             let schema_lock = SchemaLockGuard::new(leases, table, level);
             let mut release = if own.is_empty() { leases.withdraw(table, level) } else { None };
             loop {
-                match schema_lock.seize(wait.patience.limit, release.take()).await.or_sql()? {
+                match schema_lock.seize(wait.options.limit, release.take()).await.or_sql()? {
                     Seized::No => _ = wait.pause().await?,
                     Seized::Held => break,
                     Seized::Shut => return Ok(schema_lock),
                 }
             }
             own.clear();
-            wait.patience.waiter.holdings.leases.remove(&table.0);
+            wait.options.waiter.holdings.leases.remove(&table.0);
             if schema_lock.drain(level, &mut wait).await? {
                 return Ok(schema_lock);
             }
             drop(schema_lock);
             wait.begin(None);
-            clock.sleep(GIVE_WAY).await;
+            clock.sleep(DEADLOCK_BACKOFF).await;
         }
     }
 
@@ -373,7 +373,7 @@ impl SchemaLockGuard {
             Box::pin(async move {
                 txn.set_lock_timeout(lock_timeout);
                 // An earlier attempt may have committed without an acknowledgement.
-                if closed_by(txn, table).await?.is_some_and(|found| found.owner != owner) {
+                if held_lock(txn, table).await?.is_some_and(|found| found.owner != owner) {
                     return Ok::<_, TxnError>(Seized::No);
                 }
                 let mut is_shut = false;
@@ -411,7 +411,7 @@ impl SchemaLockGuard {
     async fn drain(&self, level: Level, wait: &mut Wait<'_>) -> SqlResult<bool> {
         wait.begin(Some(level));
         loop {
-            self.leases.give_back(self.table, level).await;
+            self.leases.release_unused(self.table, level).await;
             let is_shut = shut(&self.leases, self.table, self.owner, level).await.or_sql()?;
             if is_shut.ok_or_else(lost)?
                 || self.leases.env().mutation(Mutant::SchemaChangeDoesNotWait)
@@ -425,12 +425,12 @@ impl SchemaLockGuard {
     }
 
     /// Shuts the schema lock for a change at this level, unless it already is (B8).
-    pub(crate) async fn raise(&mut self, level: Level, mut patience: WaitOptions) -> SqlResult<()> {
+    pub(crate) async fn raise(&mut self, level: Level, mut options: WaitOptions) -> SqlResult<()> {
         if self.level <= level {
             return Ok(());
         }
-        patience.waiter.can_requeue = false;
-        self.drain(level, &mut Wait::new(&self.leases, self.table, patience)).await?;
+        options.waiter.can_requeue = false;
+        self.drain(level, &mut Wait::new(&self.leases, self.table, options)).await?;
         self.level = level;
         Ok(())
     }
@@ -454,7 +454,7 @@ impl SchemaLockGuard {
     }
 
     /// Reads the schema lock in the change's transaction, ordering its later reads after every
-    /// lease. Call [`open_with`] just before the commit: an earlier intent could block all readers
+    /// lease. Call [`release_in`] just before the commit: an earlier intent could block all readers
     /// of schema locks for the rest of the change.
     pub(crate) async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
         let bytes = txn.peek(keys::schema_lock(self.table)).await;
@@ -485,7 +485,7 @@ impl SchemaLockGuard {
             Box::pin(async move {
                 // Reading the schema lock orders the fence after it, as validity requires. An owner
                 // that lost the schema lock cannot commit.
-                if closed_by(txn, table)
+                if held_lock(txn, table)
                     .await?
                     .is_some_and(|schema_lock| schema_lock.owner == owner)
                 {
@@ -509,11 +509,11 @@ async fn fence_of(txn: &mut Txn, table: TableId) -> Result<Option<Fence>, TxnErr
 /// Returns whether the table has a valid fence at the read timestamp (B7).
 pub(crate) async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
     let Some(fence) = fence_of(txn, table).await? else { return Ok(false) };
-    Ok(closed_by(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
+    Ok(held_lock(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
 }
 
 /// Releases the schema lock atomically with the change, which must commit next.
-pub(crate) fn open_with(txn: &mut Txn, table: TableId) -> SqlResult<()> {
+pub(crate) fn release_in(txn: &mut Txn, table: TableId) -> SqlResult<()> {
     txn.delete(keys::schema_lock(table)).or_sql()
 }
 
@@ -568,7 +568,7 @@ async fn shut(
 ) -> Result<Option<bool>, TxnError> {
     let shut = leases.db().run_dated(TxnOptions::default(), move |txn| {
         Box::pin(async move {
-            let found = closed_by(txn, table).await?.filter(|found| found.owner == owner);
+            let found = held_lock(txn, table).await?.filter(|found| found.owner == owner);
             let Some(schema_lock) = found else { return Ok::<_, TxnError>(None) };
             let is_last = is_drained(txn, table, level).await?;
             if is_last || schema_lock.level != level {

@@ -55,7 +55,7 @@ impl HeldLock {
 }
 
 /// The table's schema lock, if it is held at the transaction's time (B1 of `schema_lock`).
-pub(crate) async fn closed_by(txn: &mut Txn, table: TableId) -> Result<Option<HeldLock>, TxnError> {
+pub(crate) async fn held_lock(txn: &mut Txn, table: TableId) -> Result<Option<HeldLock>, TxnError> {
     let Some(schema_lock) = txn.get(keys::schema_lock(table)).await? else { return Ok(None) };
     let heartbeat = txn.get(keys::heartbeat(table)).await?;
     read(&schema_lock, heartbeat.as_deref(), txn.read_ts())

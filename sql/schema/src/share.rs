@@ -7,7 +7,7 @@ const SHARES: usize = 10;
 
 /// Returns, for each entry, whether it is among the `capacity` that stay. `owners` lists the
 /// entries' owners, the most valuable entry first. Entries beyond their owner's share go first.
-pub(crate) fn kept<O: Ord>(owners: impl Iterator<Item = O>, capacity: usize) -> Vec<bool> {
+pub fn kept<O: Ord>(owners: impl Iterator<Item = O>, capacity: usize) -> Vec<bool> {
     let mut counts = BTreeMap::<O, usize>::new();
     let within_share = |owner| {
         let count = counts.entry(owner).or_default();

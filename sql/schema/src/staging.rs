@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexId, TableDescriptor};
-use sql_exec::{OrSql, bulk, row};
+use sql_rows::{OrSql, pages, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
@@ -219,7 +219,7 @@ async fn discard(leases: &Arc<Leases>, owner: u64, known: Option<Claim>) -> Resu
             let stored = txn.get(key.clone()).await?.map(|bytes| codec::decode::<Claim>(&bytes));
             let claim = stored.transpose().map_err(invalid)?.or(known).unwrap_or_default();
             for prefix in &claim.prefixes {
-                pending_drops::leave(&leases, txn, prefix)?;
+                pending_drops::record(&leases, txn, prefix)?;
             }
             txn.delete(key)?;
             txn.delete(keys::staging(StagingRow::Heartbeat, owner))?;
@@ -253,7 +253,7 @@ pub(crate) async fn was_loading(
     table: &TableDescriptor,
     ts: Timestamp,
 ) -> SqlResult<bool> {
-    let mut txn = bulk::snapshot(db, ts);
+    let mut txn = pages::snapshot(db, ts);
     for index in &table.indexes {
         let span = row::index_span(table.place(), index.id);
         if !txn.scan(span.start, span.end, 1).await.or_sql()?.is_empty() {

@@ -32,7 +32,7 @@ use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{IndexId, Object, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::system;
-use sql_exec::{OrSql, row};
+use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
@@ -152,7 +152,7 @@ pub struct SchemaLocks(BTreeMap<TableId, SchemaLockGuard>);
 
 impl SchemaLocks {
     /// How long the victim of a deadlock waits before it takes its schema locks again.
-    pub const GIVE_WAY: Duration = schema_lock::GIVE_WAY;
+    pub const DEADLOCK_BACKOFF: Duration = schema_lock::DEADLOCK_BACKOFF;
 
     /// True if the session holds no schema lock.
     pub fn is_empty(&self) -> bool {
@@ -228,7 +228,7 @@ pub struct TxnCatalog {
     /// Key prefixes to delete after the commit.
     pending_drops: Vec<Bytes>,
     /// The owner of new objects, and the roles descriptor with their default privileges.
-    maker: (u32, Option<Arc<TableDescriptor>>),
+    creator: (u32, Option<Arc<TableDescriptor>>),
 }
 
 impl TxnCatalog {
@@ -268,7 +268,7 @@ impl TxnCatalog {
             committing: false,
             lock_timeout: None,
             pending_drops: Vec::new(),
-            maker: (BOOTSTRAP_ROLE, None),
+            creator: (BOOTSTRAP_ROLE, None),
         }
     }
 
@@ -290,9 +290,9 @@ impl TxnCatalog {
     }
 
     /// Switches to historical reads. The transaction must not have read yet.
-    pub fn look_back(&mut self) {
+    pub fn set_historical(&mut self) {
         self.is_past = true;
-        self.give_back();
+        self.release_all_leases();
         self.forget_read();
     }
 
@@ -304,7 +304,7 @@ impl TxnCatalog {
     }
 
     /// Describes the running statement.
-    pub fn know_statement(&mut self, statement: Statement) {
+    pub fn set_statement(&mut self, statement: Statement) {
         (self.statement, self.change_level) = (statement, Level::Structure);
     }
 
@@ -337,7 +337,7 @@ impl TxnCatalog {
     }
 
     /// Records the session's temporary schema.
-    pub fn know_temporary(&mut self, schema: Option<(Arc<str>, u32)>) {
+    pub fn set_temporary_schema(&mut self, schema: Option<(Arc<str>, u32)>) {
         self.temporary = schema;
     }
 
@@ -392,7 +392,7 @@ impl TxnCatalog {
     }
 
     /// Returns false if `public` is known to be dropped.
-    pub(crate) fn has_public(&self) -> bool {
+    pub fn has_public(&self) -> bool {
         self.schemas.as_ref().and_then(|all| all.get(system::PUBLIC)) != Some(&DROPPED)
     }
 
@@ -420,7 +420,7 @@ impl TxnCatalog {
     }
 
     /// Returns the loaded user-defined schemas.
-    pub(crate) fn known_schemas(&self) -> impl Iterator<Item = (&str, u32)> {
+    pub fn known_schemas(&self) -> impl Iterator<Item = (&str, u32)> {
         let is_new = |(own, _): &&(Arc<str>, u32)| {
             self.schemas.as_ref().is_none_or(|known| !known.contains_key(&**own))
         };
@@ -465,7 +465,7 @@ impl TxnCatalog {
     }
 
     /// All databases, if they have been read.
-    pub(crate) fn known_databases(&self) -> Option<&[Database]> {
+    pub fn known_databases(&self) -> Option<&[Database]> {
         self.databases.as_deref()
     }
 
@@ -474,12 +474,12 @@ impl TxnCatalog {
     pub fn drop_database(&mut self, txn: &mut Txn, database: &Database) -> SqlResult<()> {
         databases::forget(txn, &database.name)?;
         comments::put(txn, comments::SHARED, (database.id.0, 0), None)?;
-        self.leave(txn, keys::catalog_of(database.id).to_vec())?;
-        self.leave(txn, row::database_prefix(database.id))
+        self.schedule_deletion(txn, keys::catalog_of(database.id).to_vec())?;
+        self.schedule_deletion(txn, row::database_prefix(database.id))
     }
 
     /// Returns the loaded comments.
-    pub(crate) fn known_comments(&self) -> impl Iterator<Item = (Place, &Comment)> {
+    pub fn known_comments(&self) -> impl Iterator<Item = (Place, &Comment)> {
         self.comments.iter().flatten().map(|(place, comment)| (*place, comment))
     }
 
@@ -519,13 +519,13 @@ impl TxnCatalog {
     }
 
     /// True iff all descriptors have been loaded. Tables may have been committed since.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub fn is_whole(&self) -> bool {
         self.loaded != Loaded::Partly
     }
 
     /// Returns whether a schema change must acquire this descriptor before using it. A query
     /// acquires its tables after binding instead, so a `regclass` alone waits for no change.
-    pub(crate) fn must_acquire(&self, id: TableId) -> bool {
+    pub fn must_acquire(&self, id: TableId) -> bool {
         self.statement.changes_schema && self.used.get(&id).is_some_and(|used| used.is_browsed)
     }
 
@@ -537,13 +537,13 @@ impl TxnCatalog {
     }
 
     /// Sets the owner of new objects.
-    pub fn make_for(&mut self, role: u32, roles: Option<Arc<TableDescriptor>>) {
-        self.maker = (role, roles);
+    pub fn set_creator(&mut self, role: u32, roles: Option<Arc<TableDescriptor>>) {
+        self.creator = (role, roles);
     }
 
     /// Returns the owner and default privileges of a new object.
     pub fn rights_of_new(&self, schema: &str, kind: Securable) -> Rights {
-        let (owner, roles) = &self.maker;
+        let (owner, roles) = &self.creator;
         let roles = roles.as_ref().and_then(|table| table.roles());
         let grants = roles.and_then(|roles| roles.defaults_of(*owner, schema, kind));
         Rights { owner: *owner, grants }
@@ -621,11 +621,11 @@ impl TxnCatalog {
         if table.building.iter().any(|building| building.id == index) {
             txn.delete(keys::build(table.id, index)).or_sql()?;
         }
-        self.leave(txn, row::index_prefix(table.place(), index))
+        self.schedule_deletion(txn, row::index_prefix(table.place(), index))
     }
 
-    fn leave(&mut self, txn: &mut Txn, prefix: Vec<u8>) -> SqlResult<()> {
-        pending_drops::leave(&self.leases, txn, &prefix).or_sql()?;
+    fn schedule_deletion(&mut self, txn: &mut Txn, prefix: Vec<u8>) -> SqlResult<()> {
+        pending_drops::record(&self.leases, txn, &prefix).or_sql()?;
         self.pending_drops.push(prefix.into());
         Ok(())
     }
@@ -649,7 +649,7 @@ impl TxnCatalog {
         match table.sequence() {
             Some(_) => txn.delete(keys::state(self.database, table.id)).or_sql()?,
             None if !table.is_relation() => {}
-            None => self.leave(txn, row::table_prefix(table.place()))?,
+            None => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
         }
         self.forget(table.id);
         Ok(())
@@ -722,14 +722,14 @@ impl TxnCatalog {
             let Some(lease) = lease.as_mut().filter(|lease| lease.end <= read_ts) else { continue };
             lease.end = lease.end.max(self.leases.extended(lease).await.unwrap_or_default());
             if lease.end <= read_ts && !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
-                return Err(sql_exec::from_txn(TxnError::DeadlineExceeded));
+                return Err(sql_rows::from_txn(TxnError::DeadlineExceeded));
             }
         }
         Ok(())
     }
 
     /// Releases the leases after a final rollback, unblocking schema changes.
-    pub fn give_back(&mut self) {
+    pub fn release_all_leases(&mut self) {
         self.holder.holdings().leases.clear();
         self.used.clear();
         self.names.clear();
@@ -759,7 +759,7 @@ impl TxnCatalog {
             txn.rely_on(&key);
         }
         for table in std::mem::take(&mut self.entered).into_keys() {
-            schema_lock::open_with(txn, table)?;
+            schema_lock::release_in(txn, table)?;
         }
         for table in std::mem::take(&mut self.fenced) {
             txn.delete(keys::fence(table)).or_sql()?;

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Object, ObjectKind, TableId};
 use sql_catalog::system::TEMPORARY_PREFIX;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};

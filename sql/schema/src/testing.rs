@@ -9,12 +9,12 @@ use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_testing::TestCatalog;
 use sql_values::error::SqlResult;
 use txn::db::{Config, Db, TxnOptions};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use crate::lease::Leases;
 use crate::lease_state::Lease;
 use crate::level::Level;
-use crate::schema_lock::{SchemaLockGuard, WaitOptions, open_with};
+use crate::schema_lock::{SchemaLockGuard, WaitOptions, release_in};
 use crate::store::TxnCatalog;
 
 /// Two nodes' lease sets over one database.
@@ -29,7 +29,7 @@ impl World {
     pub(crate) async fn new() -> World {
         let cluster = LocalCluster::new();
         let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
-        let leases = || Leases::new(db.clone(), cluster.env.clone(), crate::sweep);
+        let leases = || Leases::new(db.clone(), cluster.env.clone(), crate::sweep, sql_functions::registry());
         let (here, there) = (leases(), leases());
         let table = TestCatalog::new().table(None, "t").unwrap().unwrap();
         let mut txn = db.begin(TxnOptions::default());
@@ -77,9 +77,9 @@ impl World {
     pub(crate) async fn try_close(
         &self,
         leases: &Arc<Leases>,
-        patience: WaitOptions,
+        options: WaitOptions,
     ) -> SqlResult<SchemaLockGuard> {
-        SchemaLockGuard::close(leases, self.id(), Level::Structure, patience, Vec::new()).await
+        SchemaLockGuard::close(leases, self.id(), Level::Structure, options, Vec::new()).await
     }
 
     /// Commits a change under its schema lock, in a transaction that takes `pause`.
@@ -91,7 +91,7 @@ impl World {
         let mut txn = self.db.begin(TxnOptions::default());
         schema_lock.enter(&mut txn).await.map_err(|error| error.message)?;
         self.sleep(pause).await;
-        open_with(&mut txn, self.id()).map_err(|error| error.message)?;
+        release_in(&mut txn, self.id()).map_err(|error| error.message)?;
         txn.commit().await.map(|_| ()).map_err(|error| error.to_string())
     }
 }

@@ -235,7 +235,7 @@ mod tests {
         let parameter = PARAMETERS.iter().find(|known| known.name == name).expect("a parameter");
         let mut rule = ZoneConfig::default();
         (parameter.set)(&mut rule, Some(value)).map_err(|error| error.message)?;
-        Ok((parameter.show)(&rule).expect("it was said"))
+        Ok((parameter.show)(&rule).expect("the parameter was set"))
     }
 
     #[test]

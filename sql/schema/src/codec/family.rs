@@ -6,7 +6,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::family::{
     Bound, BoundValue, Child, Family, KeyPart, KeySource, Partitioning, Strategy,
 };
-use sql_exec::row::{decode_datum, encode_datum};
+use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 

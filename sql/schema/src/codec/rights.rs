@@ -34,7 +34,7 @@ struct Owned {
     owner: u32,
     /// The ACL is explicit, even if empty.
     #[prost(bool, tag = "2")]
-    is_said: bool,
+    has_grants: bool,
     #[prost(message, repeated, tag = "3")]
     grants: Vec<StoredGrant>,
 }
@@ -202,7 +202,7 @@ fn decode_grants(given: Vec<StoredGrant>) -> Vec<Grant> {
 fn encode_rights(rights: &Rights) -> Owned {
     Owned {
         owner: rights.owner,
-        is_said: rights.grants.is_some(),
+        has_grants: rights.grants.is_some(),
         grants: encode_grants(rights.grants.as_deref().unwrap_or_default()),
     }
 }
@@ -212,7 +212,7 @@ fn decode_rights(owned: Option<Owned>) -> Rights {
         None => Rights::default(),
         Some(owned) => Rights {
             owner: owned.owner,
-            grants: owned.is_said.then(|| decode_grants(owned.grants)),
+            grants: owned.has_grants.then(|| decode_grants(owned.grants)),
         },
     }
 }

@@ -34,12 +34,12 @@ async fn a_row_that_was_written_again_is_not_given_back() {
     world.lease(&world.here).await;
     world.sleep(Duration::from_secs(1)).await;
     let taken = world.here.take(world.table.place(), None).await.unwrap().unwrap();
-    world.here.give_back(world.id(), Level::Structure).await;
+    world.here.release_unused(world.id(), Level::Structure).await;
     let mut txn = world.db.begin(TxnOptions::default());
     let row = txn.get(keys::lease(world.id(), world.here.holder)).await.unwrap().unwrap();
     assert_eq!(codec::decode::<LeaseRecord>(&row).unwrap().end, taken.end.raw());
     world.here.install(&taken, Level::Structure);
-    world.here.give_back(world.id(), Level::Structure).await;
+    world.here.release_unused(world.id(), Level::Structure).await;
     let mut txn = world.db.begin(TxnOptions::default());
     assert_eq!(txn.get(keys::lease(world.id(), world.here.holder)).await.unwrap(), None);
 }
@@ -153,9 +153,9 @@ async fn a_lease_is_kept_while_it_is_used() {
     drop(used);
     world.sleep(DURATION * 2).await;
     assert!(world.here.state().held.uses.is_empty());
-    assert!(!world.here.state().is_kept);
+    assert!(!world.here.state().is_polling);
     world.lease(&world.here).await;
-    assert!(world.here.state().is_kept);
+    assert!(world.here.state().is_polling);
 }
 
 /// A large commit may take longer than what remains of the lease when it begins.

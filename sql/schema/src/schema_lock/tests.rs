@@ -10,7 +10,7 @@ use crate::store::{SchemaLocks, TxnCatalog};
 use crate::testing::World;
 
 /// Returns wait options with a lock timeout.
-fn impatient() -> WaitOptions {
+fn with_lock_timeout() -> WaitOptions {
     WaitOptions { limit: Some(Duration::from_secs(1)), ..WaitOptions::default() }
 }
 
@@ -29,7 +29,7 @@ async fn a_long_change_keeps_its_lock() {
         world.there.want(world.table.place());
         world.sleep(Duration::from_secs(1)).await;
         assert!(!world.has_lease(&world.there));
-        world.try_close(&world.there, impatient()).await.err()
+        world.try_close(&world.there, with_lock_timeout()).await.err()
     });
     changed.unwrap();
     assert_eq!(refused.unwrap().state, SqlState::LOCK_NOT_AVAILABLE);
@@ -49,7 +49,7 @@ async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
     let begin = world.time();
     let (schema_lock, refused) = futures::join!(world.close(&world.there), async {
         world.sleep(ALIVE + HEARTBEAT_INTERVAL).await;
-        open_with(&mut txn, world.id()).unwrap();
+        release_in(&mut txn, world.id()).unwrap();
         txn.commit().await
     });
     let taken = world.time() - begin;
@@ -67,7 +67,7 @@ async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
 
 /// This holds even without a competing change, because nodes may have acquired leases.
 #[tokio::test(start_paused = true)]
-async fn a_change_that_was_not_heard_of_does_not_commit() {
+async fn a_change_that_lost_its_heartbeat_does_not_commit() {
     let world = World::new().await;
     let mut dead = world.close(&world.here).await;
     die(&mut dead);
@@ -93,7 +93,7 @@ async fn locks_of_builds_without_heartbeats_are_kept() {
     world.there.want(world.table.place());
     world.sleep(Duration::from_secs(1)).await;
     assert!(!world.has_lease(&world.there));
-    let refused = world.try_close(&world.here, impatient()).await.err();
+    let refused = world.try_close(&world.here, with_lock_timeout()).await.err();
     assert_eq!(refused.unwrap().state, SqlState::LOCK_NOT_AVAILABLE);
     world.sleep(Duration::from_secs(298)).await;
     let ours = world.close(&world.here).await;
@@ -141,10 +141,10 @@ async fn leases_that_nobody_uses_are_given_back_at_once() {
 async fn a_change_waits_no_longer_than_its_lock_timeout() {
     let world = World::new().await;
     let used = world.used_here().await;
-    let refused = world.try_close(&world.there, impatient()).await.err().unwrap();
+    let refused = world.try_close(&world.there, with_lock_timeout()).await.err().unwrap();
     assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
     world.sleep(Duration::from_millis(10)).await;
-    assert_eq!(look(&world.here, world.id(), &impatient()).await, Ok(None));
+    assert_eq!(read_lock(&world.here, world.id(), &with_lock_timeout()).await, Ok(None));
     drop(used);
 }
 
@@ -164,12 +164,12 @@ async fn a_standoff_ends() {
         let waited = world.time() - begin;
         assert!(waited >= STANDOFF && waited < STANDOFF * 2, "{waited:?}");
         // A change that queues here is in no cycle, however long it waits.
-        let patient = WaitOptions { limit: Some(Duration::from_secs(30)), ..holds() };
-        let refused = world.try_close(&world.here, patient).await.err().unwrap();
+        let long_wait = WaitOptions { limit: Some(Duration::from_secs(30)), ..holds() };
+        let refused = world.try_close(&world.here, long_wait).await.err().unwrap();
         assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
         // A transaction that holds nothing waits until the change ends.
         assert_eq!(
-            pass(&world.here, world.id(), Level::Structure, impatient()).await.unwrap_err().state.0,
+            pass(&world.here, world.id(), Level::Structure, with_lock_timeout()).await.unwrap_err().state.0,
             "55P03"
         );
         drop(used);
@@ -244,13 +244,13 @@ async fn raising_a_lock_keeps_it_shut_for_writers() {
     let world = World::new().await;
     let reader = world.used_here().await;
     let closing =
-        SchemaLockGuard::close(&world.there, world.id(), Level::Writes, impatient(), Vec::new());
+        SchemaLockGuard::close(&world.there, world.id(), Level::Writes, with_lock_timeout(), Vec::new());
     let mut schema_lock = closing.await.unwrap();
     assert!(world.has_lease(&world.here), "new readers are admitted");
-    let refused = schema_lock.raise(Level::Structure, impatient()).await.unwrap_err();
+    let refused = schema_lock.raise(Level::Structure, with_lock_timeout()).await.unwrap_err();
     assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
     assert!(world.here.jump_queue(world.table.place(), Level::Writes).await.is_none());
     drop(reader);
-    schema_lock.raise(Level::Structure, impatient()).await.unwrap();
+    schema_lock.raise(Level::Structure, with_lock_timeout()).await.unwrap();
     world.change(&schema_lock, Duration::ZERO).await.unwrap();
 }

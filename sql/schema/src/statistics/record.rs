@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_catalog::statistics::{ColumnGroup, ColumnStatistics, RowChanges};
-use sql_exec::row::{decode_datum, encode_datum};
+use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
 

@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
 use sql_catalog::statistics::ColumnGroup;
-use sql_exec::{OrSql, Row, row, store};
+use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Memory, Pool, Reservation, heap_bytes, row_bytes};
@@ -179,7 +179,7 @@ impl Sample<'_> {
             }
         }
         if let Some(last) = page.last_key().filter(|_| page.len() == self.page_rows) {
-            self.unread = Some(store::after(last)..end);
+            self.unread = Some(row::after(last)..end);
             let fitting = page.len() * PAGE_BYTES / page.bytes().max(1);
             self.page_rows = fitting.min(2 * page.len()).clamp(1, MAX_PAGE_ROWS);
         }

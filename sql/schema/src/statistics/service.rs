@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::QualifiedTableId;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;

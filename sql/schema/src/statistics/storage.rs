@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::QualifiedTableId;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Db, LockStrength, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
 use txn::version::Gate;

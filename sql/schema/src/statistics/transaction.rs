@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::statistics::{RowChanges, StatisticsStamp, TableStatistics};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
 use txn::Timestamp;
@@ -67,7 +67,7 @@ impl TxnStatistics {
     }
 
     /// Returns a table's statistics for the planner, without waiting.
-    pub(crate) fn of(
+    pub fn of(
         &self,
         table: &TableDescriptor,
     ) -> (StatisticsStamp, Option<Arc<TableStatistics>>) {

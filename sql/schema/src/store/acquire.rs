@@ -12,22 +12,22 @@
 //!   so it advances or fails. The same holds for a further child and for a changed domain.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
 use txn::version::{Gate, NodeVersion};
 
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
-use crate::activity::ActivityEntry;
-use crate::deadlock::{SessionWaits, Waiter};
+use crate::table_lock::TableLocks;
+use crate::deadlock::{Holder, SessionWaits, Waiter};
 use crate::lease_state::Lease;
 use crate::level::{Level, differ_in_domains, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
-use crate::schema_lock_state::closed_by;
+use crate::schema_lock_state::held_lock;
 use crate::{codec, keys, staging};
 
 /// Maximum lookups of a name whose table changes concurrently.
@@ -246,7 +246,7 @@ impl TxnCatalog {
         // renew one lease per table.
         let keeps_snapshot = self.statement.is_read_only && !is_free;
         if keeps_snapshot && txn.peek(key.clone()).await.or_sql()?.is_some() {
-            schema_lock::pass(&self.leases, id, Level::Structure, self.patience(txn)).await?;
+            schema_lock::pass(&self.leases, id, Level::Structure, self.wait_options(txn)).await?;
             self.leases.want(self.place(id));
             return Ok(false);
         }
@@ -312,16 +312,12 @@ impl TxnCatalog {
         SessionWaits(self.holder.clone())
     }
 
-    /// Lets `pg_locks` list the transaction's table locks under a session.
-    pub fn show_locks(&self, session: &ActivityEntry) {
-        // Only sessions and waits refer to the holder weakly.
-        if Arc::weak_count(&self.holder) == 0 {
-            let locks = Arc::downgrade(&self.holder);
-            session.set_locks(locks);
-        }
+    /// Returns the handle through which `pg_locks` lists the transaction's table locks.
+    pub fn table_locks(&self) -> Weak<dyn TableLocks> {
+        Arc::<Holder>::downgrade(&self.holder)
     }
 
-    pub(super) fn patience(&self, txn: &Txn) -> WaitOptions {
+    pub(super) fn wait_options(&self, txn: &Txn) -> WaitOptions {
         let used = self.used.iter().filter(|(id, used)| **id != ROLES && !used.is_browsed);
         let holds = used.map(|(id, _)| id).chain(&self.changing).copied().collect();
         let is_scoped = txn.version().is_active(Gate::ScopedLocks);
@@ -341,7 +337,7 @@ impl TxnCatalog {
         }
     }
 
-    /// Takes a lease, and says whether it had to wait for a change. Without a lease the next change
+    /// Takes a lease, and returns whether it had to wait for a change. Without a lease the next change
     /// can abort the transaction, so READ COMMITTED tries harder (L8 of `sql_schema::lease`).
     pub(super) async fn wait_for_lease(
         &self,
@@ -349,25 +345,25 @@ impl TxnCatalog {
         id: TableId,
         level: Level,
     ) -> SqlResult<(Option<Lease>, bool)> {
-        let mut insists = txn.isolation() == Isolation::ReadCommitted;
+        let mut needs_lease = txn.isolation() == Isolation::ReadCommitted;
         let (mut lease, mut has_waited) = (self.cached_lease(id, level), false);
-        for _ in 0..if insists { LEASE_ATTEMPTS } else { 1 } {
+        for _ in 0..if needs_lease { LEASE_ATTEMPTS } else { 1 } {
             if lease.is_some() {
                 break;
             }
-            let patience = WaitOptions { needs_lease: insists, ..self.patience(txn) };
-            match schema_lock::pass(&self.leases, id, level, patience).await? {
+            let options = WaitOptions { needs_lease, ..self.wait_options(txn) };
+            match schema_lock::pass(&self.leases, id, level, options).await? {
                 WaitOutcome::Open => {}
                 WaitOutcome::Waited => has_waited = true,
                 WaitOutcome::Awaited => {
-                    insists = true;
+                    needs_lease = true;
                     break;
                 }
             }
             self.leases.acquire(self.place(id)).await;
             lease = self.cached_lease(id, level);
         }
-        if lease.is_none() && insists {
+        if lease.is_none() && needs_lease {
             lease = self.leases.jump_queue(self.place(id), level).await;
         }
         Ok((lease, has_waited))
@@ -514,7 +510,7 @@ impl TxnCatalog {
             beside.peek(keys::descriptor(self.database, id)).await,
             self.leases.db().version(),
         )?;
-        if table.is_some() && closed_by(&mut beside, id).await == Ok(None) {
+        if table.is_some() && held_lock(&mut beside, id).await == Ok(None) {
             self.leases.want(self.place(id));
         }
         Ok(table)

@@ -10,7 +10,7 @@ use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::ROLES;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, Txn};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_exec::OrSql;
-use sql_exec::row::FIRST_USER_TABLE;
+use sql_rows::OrSql;
+use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::SqlResult;
 use txn::db::{Isolation, RowLock, Txn};
 

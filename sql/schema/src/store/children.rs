@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Txn, TxnOptions};
 
@@ -80,7 +80,7 @@ impl TxnCatalog {
             // A write to one partition needs only its own bound, which a new sibling leaves alone.
             if table.family.children.iter().all(|child| used_by_plan.contains(&child.table)) {
                 let marker = keys::children(table.id);
-                txn.track_read((marker.clone(), sql_exec::store::after(&marker)));
+                txn.track_read((marker.clone(), sql_rows::row::after(&marker)));
             }
         }
         Ok(())

@@ -13,8 +13,8 @@ use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, t
 use sql_catalog::descriptor::text_search::search_objects_in;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::system::is_temporary_schema;
-use sql_exec::OrSql;
-use sql_exec::row::FIRST_USER_TABLE;
+use sql_rows::OrSql;
+use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{SqlType, UserType};
 use txn::db::Txn;

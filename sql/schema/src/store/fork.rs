@@ -46,7 +46,7 @@ impl TxnCatalog {
             committing: false,
             lock_timeout: self.lock_timeout,
             pending_drops: Vec::new(),
-            maker: self.maker.clone(),
+            creator: self.creator.clone(),
         }
     }
 
@@ -90,7 +90,7 @@ impl TxnCatalog {
     /// Continues with the state of a fork that has changed the schema.
     fn replace_with(&mut self, mut fork: TxnCatalog) {
         fork.pending_drops.append(&mut self.pending_drops);
-        swap(&mut fork.maker, &mut self.maker);
+        swap(&mut fork.creator, &mut self.creator);
         (fork.statement, fork.change_level) = (self.statement, self.change_level);
         fork.lock_timeout = self.lock_timeout;
         *self = fork;

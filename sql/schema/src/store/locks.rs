@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnOptions};
 
@@ -45,28 +45,28 @@ impl TxnCatalog {
         // A schema lock from an earlier attempt may have expired.
         schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
         self.set_schema_locks(schema_locks);
-        let mut patience = self.patience(txn);
+        let mut options = self.wait_options(txn);
         let before = self.used.get(&id).filter(|used| !used.is_browsed).map(|used| {
             (used.table.clone(), if used.is_stale { Level::Structure } else { Level::Privileges })
         });
         let since = self.first_use(id);
         let own = self.surrender_leases(id);
         self.used.remove(&id);
-        patience.waiter.can_requeue = own.is_empty();
+        options.waiter.can_requeue = own.is_empty();
         if own.is_empty() {
-            patience.waiter.holdings.leases.remove(&id.0);
+            options.waiter.holdings.leases.remove(&id.0);
         }
         let schema_lock = match schema_locks.0.entry(id) {
             Entry::Occupied(schema_lock) => {
                 // The drain would otherwise wait for this transaction's own leases.
                 drop(own);
-                patience.waiter.holdings.leases.remove(&id.0);
+                options.waiter.holdings.leases.remove(&id.0);
                 let schema_lock = schema_lock.into_mut();
-                schema_lock.raise(level, patience).await?;
+                schema_lock.raise(level, options).await?;
                 schema_lock
             }
             Entry::Vacant(place) => {
-                place.insert(SchemaLockGuard::close(&self.leases, id, level, patience, own).await?)
+                place.insert(SchemaLockGuard::close(&self.leases, id, level, options, own).await?)
             }
         };
         txn.observe_lock_waits(self.holder.clone());

@@ -5,22 +5,27 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::TxnCatalog;
-use crate::absent_overloads::{LIFETIME, overloads_built_in};
+use crate::absent_overloads::LIFETIME;
 
 impl TxnCatalog {
+    /// Returns whether a descriptor with this name could take the place of a built-in object.
+    pub fn overloads_built_in(&self, descriptor_name: &str) -> bool {
+        self.leases.absent_overloads.applies_to(descriptor_name)
+    }
+
     /// Returns whether the node knows that no function has this descriptor name (O1 of
     /// `absent_overloads`). The node's knowledge says nothing about the past or about the
     /// transaction's own changes, and DDL must conflict with a concurrent creation.
-    pub(crate) fn lacks_overloads(&self, schema: &str, name: &str) -> bool {
+    pub fn lacks_overloads(&self, schema: &str, name: &str) -> bool {
         let key = || (self.database, schema.to_owned(), name.to_owned());
-        overloads_built_in(name)
+        self.overloads_built_in(name)
             && !(self.is_past || self.has_written_names || self.statement.changes_schema)
             && self.leases.absent_overloads.contains(&key(), self.leases.env().clock.monotonic())
     }
 
     /// Records that a read of the committed catalog, which started at `started`, missed a name.
     pub(super) fn note_absent(&self, schema: &str, name: &str, started: Duration) {
-        if overloads_built_in(name) {
+        if self.overloads_built_in(name) {
             let key = (self.database, schema.to_owned(), name.to_owned());
             self.leases.absent_overloads.insert(key, started);
         }
@@ -29,7 +34,7 @@ impl TxnCatalog {
     /// Returns the wait that must follow the commit, if any (O2 of `absent_overloads`).
     pub fn overload_wait(&self) -> Option<BoxFuture<'static, ()>> {
         let mut changed = self.changing.iter().filter_map(|id| self.known_by_id(*id));
-        let must_wait = changed.any(|table| overloads_built_in(&table.name));
+        let must_wait = changed.any(|table| self.overloads_built_in(&table.name));
         must_wait.then(|| self.leases.env().clock.sleep(LIFETIME))
     }
 }

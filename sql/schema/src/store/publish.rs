@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_exec::{OrSql, row};
+use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::Txn;
@@ -43,7 +43,7 @@ impl TxnCatalog {
                 seized = SchemaLockGuard::try_seize(&self.leases, id).await;
             }
             let Some(guard) = seized.as_ref().or(schema_locks.0.get(&id)) else { return Ok(false) };
-            if !guard.others_leave(usize::from(own)).await {
+            if !guard.await_other_users(usize::from(own)).await {
                 return Ok(false);
             }
         }

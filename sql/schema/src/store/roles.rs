@@ -21,8 +21,8 @@ use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_exec::OrSql;
-use sql_exec::row::FIRST_USER_TABLE;
+use sql_rows::OrSql;
+use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{LockStrength, RowLock, Txn, WaitPolicy};
 use txn::version::Gate;
@@ -291,13 +291,13 @@ impl TxnCatalog {
             Some(entered) => entered.level,
             None => {
                 txn.write_through([]).await.or_sql()?;
-                let (patience, level) = (self.patience(txn), Level::Privileges);
-                let lock = SchemaLockGuard::close(&self.leases, ROLES, level, patience, Vec::new());
+                let (options, level) = (self.wait_options(txn), Level::Privileges);
+                let lock = SchemaLockGuard::close(&self.leases, ROLES, level, options, Vec::new());
                 let lock = lock.await?;
                 // The transaction keeps its snapshot, so it cannot order itself by reading the lock.
                 txn.commit_after(self.leases.env().clock.now());
                 txn.commit_before(lock.deadline());
-                schema_lock::open_with(txn, ROLES)?;
+                schema_lock::release_in(txn, ROLES)?;
                 self.roles_lock = Some(lock);
                 level
             }

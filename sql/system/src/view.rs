@@ -22,14 +22,12 @@ use sql_catalog::{CatalogView, system};
 use sql_functions as func;
 use sql_parse::{CurrentNames, Name};
 use sql_planner::bind::Environment;
+use sql_schema::comments::Comment;
+use sql_schema::store::{Missing, QualifiedName, TxnCatalog};
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, TextStyle, UserType};
-
-use crate::absent_overloads::overloads_built_in;
-use crate::comments::Comment;
-use crate::store::{Missing, QualifiedName, TxnCatalog};
 
 /// The session context for catalog lookups.
 #[derive(Clone, Debug)]
@@ -484,7 +482,7 @@ impl CatalogView for StatementCatalog<'_> {
     fn has_routines(&self, schema: Option<&str>, name: &str) -> bool {
         let name = group_name(name);
         match schema {
-            None if overloads_built_in(&name) => !self.overloads_on_path(&name).is_empty(),
+            None if self.catalog.overloads_built_in(&name) => !self.overloads_on_path(&name).is_empty(),
             _ => self.find(schema, &name, TableDescriptor::is_routine_group).is_some(),
         }
     }
@@ -499,7 +497,7 @@ impl CatalogView for StatementCatalog<'_> {
         if let Some(schema) = schema {
             return Ok(self.in_schema(schema, &name).into_iter().collect());
         }
-        if overloads_built_in(&name) {
+        if self.catalog.overloads_built_in(&name) {
             return Ok(self.overloads_on_path(&name));
         }
         let mut found = Vec::new();
@@ -566,14 +564,14 @@ impl CatalogView for StatementCatalog<'_> {
         });
         let found = by_part.get(&oid).map(|table| Arc::clone(table));
         // No stored key leads from such an OID to its descriptor.
-        if found.is_none() && oid >= sql_exec::row::FIRST_USER_TABLE.0 {
+        if found.is_none() && oid >= sql_rows::row::FIRST_USER_TABLE.0 {
             self.miss(Missing::Whole);
         }
         Ok(found)
     }
 
     fn statistics(&self, table: &TableDescriptor) -> Option<Arc<TableStatistics>> {
-        if !crate::statistics::has_rows(table) {
+        if !sql_schema::statistics::has_rows(table) {
             return None;
         }
         let mut used = self.statistics.lock().unwrap_or_else(PoisonError::into_inner);

@@ -33,11 +33,11 @@ impl RoleConflicts {
 }
 
 #[derive(Default)]
-pub(super) struct ConflictTable(pub(super) BTreeMap<String, RoleConflicts>);
+pub(crate) struct ConflictTable(pub(crate) BTreeMap<String, RoleConflicts>);
 
 impl ConflictTable {
     /// Counts a failure. Returns the role's entry if a log message is due.
-    pub(super) fn count(&mut self, role: &str, now: u64) -> Option<RoleConflicts> {
+    pub(crate) fn count(&mut self, role: &str, now: u64) -> Option<RoleConflicts> {
         if self.0.len() >= MAX_ROLES && !self.0.contains_key(role) {
             let oldest = self.0.values().min_by_key(|entry| entry.last)?.role.clone();
             self.0.remove(&oldest);

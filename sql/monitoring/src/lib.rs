@@ -2,16 +2,25 @@
 //!
 //! Each session's [`Recorder`] writes to the memory of its own node. A reader asks every node for
 //! a [`Snapshot`], so nothing is stored or sent while nobody looks. The caller checks privileges.
+//! Only the event log ([`events`]) is stored.
+//!
+//! The modules are listed in reading order.
+
+pub mod activity;
+pub mod events;
 
 mod conflicts;
 mod counters;
 mod locks;
 mod metrics;
-mod monitor;
 mod plan_outline;
-mod recorder;
-mod snapshot;
 mod statements;
+
+mod snapshot;
+
+mod monitor;
+
+mod recorder;
 
 pub use conflicts::RoleConflicts;
 pub use counters::{Counter, CounterKey, Counters};

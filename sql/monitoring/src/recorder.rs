@@ -11,11 +11,11 @@ use sql_parse::{IsolationLevel, Parsed, Statement};
 use sql_plan::Plan;
 use sql_values::error::{RetryReason, SqlError, SqlState};
 
-use super::counters::Counter;
-use super::lock;
-use super::metrics::{StatementKind, error_class};
-use super::monitor::{Monitor, Shard};
-use super::statements::{Entry, MAX_QUERY_BYTES, StatementInfo};
+use crate::counters::Counter;
+use crate::lock;
+use crate::metrics::{StatementKind, error_class};
+use crate::monitor::{Monitor, Shard};
+use crate::statements::{Entry, MAX_QUERY_BYTES, StatementInfo};
 
 /// The most statement entries that a session refers to.
 const MAX_CACHED: usize = 256;
@@ -246,7 +246,7 @@ impl Recorder {
 
     /// Notes that the client has its answer. Returns the duration of the statement that has just
     /// ended, if any.
-    pub fn rest(&mut self) -> Option<Duration> {
+    pub fn set_idle(&mut self) -> Option<Duration> {
         self.count_failure();
         self.last_duration.take()
     }

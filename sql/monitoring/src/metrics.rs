@@ -23,14 +23,14 @@ const ERROR_CLASSES: [(&str, &[&str]); 9] = [
 ];
 
 /// Returns the position of an error in [`SqlMetrics::errors`].
-pub(super) fn error_class(state: SqlState) -> usize {
+pub(crate) fn error_class(state: SqlState) -> usize {
     let matches = |prefixes: &[&str]| prefixes.iter().any(|prefix| state.0.starts_with(prefix));
     ERROR_CLASSES.iter().take_while(|(_, prefixes)| !matches(prefixes)).count()
 }
 
 /// The position of a statement in [`SqlMetrics::statements`].
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum StatementKind {
+pub(crate) enum StatementKind {
     Select,
     Insert,
     Update,
@@ -43,7 +43,7 @@ pub(super) enum StatementKind {
 impl StatementKind {
     const LABELS: [&str; 7] = ["select", "insert", "update", "delete", "copy", "ddl", "other"];
 
-    pub(super) fn of(statement: &Statement) -> Self {
+    pub(crate) fn of(statement: &Statement) -> Self {
         match statement {
             Statement::Query(query) => match query.kind {
                 QueryKind::Select => Self::Select,
@@ -76,7 +76,7 @@ impl Histogram {
         self.buckets.iter().sum()
     }
 
-    pub(super) fn record(&mut self, micros: u64) {
+    pub(crate) fn record(&mut self, micros: u64) {
         self.buckets[BUCKET_MICROS.iter().take_while(|bound| **bound < micros).count()] += 1;
         self.sum_micros += micros;
     }
@@ -137,7 +137,7 @@ impl Default for SqlMetrics {
 }
 
 impl SqlMetrics {
-    pub(super) fn merge(&mut self, other: &SqlMetrics) {
+    pub(crate) fn merge(&mut self, other: &SqlMetrics) {
         for (own, other) in self.statements.iter_mut().zip(&other.statements) {
             own.1.merge(&other.1);
         }

@@ -8,7 +8,7 @@ use sql_values::stack::grow_stack;
 /// No line is added beyond this size.
 const MAX_BYTES: usize = 1_024;
 
-pub(super) fn outline(plan: &Plan) -> String {
+pub(crate) fn outline(plan: &Plan) -> String {
     let mut text = String::new();
     add_node(&mut text, &plan.root, 0);
     plan.ctes.iter().for_each(|cte| add_node(&mut text, cte, 1));

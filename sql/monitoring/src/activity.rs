@@ -3,12 +3,16 @@
 //! Each session updates its own entry, independently of other sessions. Readers visit all entries.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_schema::presence::LocalSessions;
+use sql_schema::table_lock::{TableLock, TableLocks};
 
 pub use sql_catalog::function::Addresses;
+
+use crate::lock;
 
 /// Bytes that are kept of a statement's text: PostgreSQL's `track_activity_query_size`.
 const QUERY_BYTES: usize = 1_024;
@@ -18,55 +22,28 @@ pub const PID_BLOCK: u32 = 1 << 20;
 /// The number of blocks. Nodes whose IDs are equal modulo this number share a block.
 pub const PID_BLOCKS: u64 = 1 << 11;
 
-/// How a transaction holds a table, or waits for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
-#[repr(i32)]
-pub enum TableLock {
-    /// Holds a lease for reads.
-    Reads = 0,
-    /// Holds a lease for writes.
-    Writes = 1,
-    /// Holds the schema lock.
-    Changes = 2,
-    /// Waits for a lease for reads.
-    WaitsToRead = 3,
-    /// Waits for a lease for writes.
-    WaitsToWrite = 4,
-    /// Waits for the schema lock.
-    WaitsToChange = 5,
-    /// Holds the schema lock, and waits for all leases.
-    DrainsAll = 6,
-    /// Holds the schema lock, and waits for the leases of writers.
-    DrainsWriters = 7,
-}
-
-/// A transaction whose table locks other sessions can list.
-pub(crate) trait TableLocks: Send + Sync {
-    fn list(&self) -> Vec<(u32, TableLock)>;
-}
-
 /// A session's state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ActivityState {
     /// Running a statement.
-    Statement,
+    Active,
     /// Waiting for the client.
     #[default]
-    Nothing,
+    Idle,
     /// Idle in a transaction block.
-    Block,
+    InTransaction,
     /// Idle in a failed transaction block.
-    FailedBlock,
+    InFailedTransaction,
 }
 
 impl ActivityState {
     /// Returns PostgreSQL's name for the state.
     pub fn name(self) -> &'static str {
         match self {
-            ActivityState::Statement => "active",
-            ActivityState::Nothing => "idle",
-            ActivityState::Block => "idle in transaction",
-            ActivityState::FailedBlock => "idle in transaction (aborted)",
+            ActivityState::Active => "active",
+            ActivityState::Idle => "idle",
+            ActivityState::InTransaction => "idle in transaction",
+            ActivityState::InFailedTransaction => "idle in transaction (aborted)",
         }
     }
 }
@@ -119,7 +96,7 @@ pub struct Activity {
     /// When the session connected, in microseconds since 2000.
     pub connected: i64,
     /// The session's state.
-    pub doing: ActivityState,
+    pub state: ActivityState,
     /// Time of the last state change.
     pub since: i64,
     /// When its transaction began, if it has one.
@@ -146,10 +123,6 @@ pub struct ActivityEntry {
     own: Arc<Mutex<Activity>>,
 }
 
-fn open<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Activity {
     /// Lists the table locks of the open transaction, with the tables' IDs.
     pub(crate) fn table_locks(&self) -> Vec<(u32, TableLock)> {
@@ -164,7 +137,7 @@ impl Activity {
 
 impl Activities {
     /// Registers a new session.
-    pub fn enter(
+    pub fn register(
         self: &Arc<Self>,
         number: i32,
         user: &str,
@@ -177,7 +150,7 @@ impl Activities {
             database,
             application: "".into(),
             connected: now,
-            doing: ActivityState::Nothing,
+            state: ActivityState::Idle,
             since: now,
             transaction: None,
             statement: None,
@@ -186,67 +159,70 @@ impl Activities {
             locks: None,
             connection: None,
         }));
-        open(&self.0).insert(number, own.clone());
+        lock(&self.0).insert(number, own.clone());
         ActivityEntry { all: self.clone(), number, own }
     }
 
     /// Looks up a local session by connection ID.
     pub fn find(&self, number: i32) -> Option<Activity> {
-        let own = open(&self.0).get(&number)?.clone();
-        Some(open(&own).clone())
+        let own = lock(&self.0).get(&number)?.clone();
+        Some(lock(&own).clone())
     }
 
     /// Counts the local sessions that satisfy `condition`.
     pub fn count(&self, condition: impl Fn(&Activity) -> bool) -> usize {
-        open(&self.0).values().filter(|own| condition(&open(own))).count()
-    }
-
-    /// Terminates all local sessions in `database`.
-    pub(crate) fn end_all_in(&self, database: DatabaseId) {
-        let there = self.all().into_iter().filter(|(_, of_it)| of_it.database.0 == database);
-        there.filter_map(|(_, of_it)| of_it.connection).for_each(|connection| connection.end());
+        lock(&self.0).values().filter(|own| condition(&lock(own))).count()
     }
 
     /// Returns a snapshot of all sessions.
     pub fn all(&self) -> Vec<(i32, Activity)> {
-        let all = open(&self.0).clone();
-        all.into_iter().map(|(number, own)| (number, open(&own).clone())).collect()
+        let all = lock(&self.0).clone();
+        all.into_iter().map(|(number, own)| (number, lock(&own).clone())).collect()
+    }
+}
+
+impl LocalSessions for Activities {
+    fn terminate_in(&self, database: DatabaseId) {
+        let sessions = self.all().into_iter().map(|(_, session)| session);
+        let affected = sessions.filter(|session| session.database.0 == database);
+        affected.filter_map(|session| session.connection).for_each(|connection| connection.end());
     }
 }
 
 impl ActivityEntry {
     /// Records the session's login role.
     pub fn set_role(&self, role: u32) {
-        open(&self.own).role = role;
+        lock(&self.own).role = role;
     }
 
     /// Records the handle that cancels or terminates the session.
     pub fn set_connection(&self, connection: Arc<dyn Remote>) {
-        open(&self.own).connection = Some(connection);
+        lock(&self.own).connection = Some(connection);
     }
 
-    pub(crate) fn set_locks(&self, locks: Weak<dyn TableLocks>) {
-        open(&self.own).locks = Some(locks);
+    /// Lets `pg_locks` list the table locks of the session's transaction.
+    pub fn set_locks(&self, locks: Weak<dyn TableLocks>) {
+        lock(&self.own).locks = Some(locks);
     }
 
     /// Records the start of a statement.
     pub fn begin(&self, now: i64, text: &str, query_id: Option<i64>, application: &Arc<str>) {
-        let mut own = open(&self.own);
+        let mut own = lock(&self.own);
         own.query_id = query_id;
         own.query.clear();
         own.query.push_str(&text[..text.floor_char_boundary(QUERY_BYTES)]);
         if !Arc::ptr_eq(&own.application, application) {
             own.application = application.clone();
         }
-        (own.doing, own.since, own.statement) = (ActivityState::Statement, now, Some(now));
+        (own.state, own.since, own.statement) = (ActivityState::Active, now, Some(now));
         own.transaction.get_or_insert(now);
     }
 
     /// Marks the session idle after it has responded.
-    pub fn rest(&self, now: i64, doing: ActivityState) {
-        let mut own = open(&self.own);
-        (own.doing, own.since) = (doing, now);
-        if doing == ActivityState::Nothing {
+    pub fn set_idle(&self, now: i64, state: ActivityState) {
+        let mut own = lock(&self.own);
+        (own.state, own.since) = (state, now);
+        if state == ActivityState::Idle {
             own.transaction = None;
             // Frees the transaction's memory while it is still in this core's cache.
             own.locks.take_if(|locks| locks.strong_count() == 0);
@@ -256,7 +232,7 @@ impl ActivityEntry {
 
 impl Drop for ActivityEntry {
     fn drop(&mut self) {
-        let mut all = open(&self.all.0);
+        let mut all = lock(&self.all.0);
         // The connection ID may have been reused.
         if all.get(&self.number).is_some_and(|own| Arc::ptr_eq(own, &self.own)) {
             all.remove(&self.number);

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use prost::Message;
 pub use sql_auth::audit::AuditLog;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
+use sql_schema::{codec, keys, share};
 use sql_values::error::SqlResult;
 use txn::Env;
 use txn::db::{Db, TxnOptions};
 use txn::version::Gate;
 
-use crate::{codec, keys, share};
 
 /// The number of events that the cluster keeps, and that a node queues.
 pub const CAPACITY: usize = 1_000;

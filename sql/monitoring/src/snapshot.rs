@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use txn::report::ReportError;
 
-use super::counters::{CounterKey, Counters};
-use super::locks::{LockEntry, link_table_waits};
-use super::statements::{StatementFilter, StatementInfo};
+use crate::counters::{CounterKey, Counters};
+use crate::locks::{LockEntry, link_table_waits};
+use crate::statements::{StatementFilter, StatementInfo};
 use crate::activity::Activity;
 
 /// Selects the parts of a [`Snapshot`], and optionally carries a command.
@@ -120,7 +120,7 @@ pub struct SessionInfo {
 }
 
 impl SessionInfo {
-    pub(super) fn new(node: u64, pid: i32, activity: &Activity) -> Self {
+    pub(crate) fn new(node: u64, pid: i32, activity: &Activity) -> Self {
         let mut columns = Vec::new();
         if let Some(tls) = activity.connection.as_ref().and_then(|connection| connection.tls()) {
             columns.extend([
@@ -145,7 +145,7 @@ impl SessionInfo {
             database: activity.database.1.to_string(),
             application: activity.application.chars().take(256).collect(),
             client: activity.addresses().map(|ends| ends.client.to_string()).unwrap_or_default(),
-            state: activity.doing.name().into(),
+            state: activity.state.name().into(),
             connected: activity.connected,
             since: activity.since,
             transaction: activity.transaction,
@@ -160,34 +160,34 @@ impl SessionInfo {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct CounterRow {
+pub(crate) struct CounterRow {
     #[prost(uint32, tag = "1")]
-    pub(super) database: u32,
+    pub(crate) database: u32,
     #[prost(uint32, tag = "2")]
-    pub(super) table: u32,
+    pub(crate) table: u32,
     #[prost(uint32, tag = "3")]
-    pub(super) index: u32,
+    pub(crate) index: u32,
     #[prost(uint64, repeated, tag = "4")]
-    pub(super) values: Vec<u64>,
+    pub(crate) values: Vec<u64>,
 }
 
 /// One node's answer to a [`Request`].
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct NodeAnswer {
+pub(crate) struct NodeAnswer {
     #[prost(message, repeated, tag = "1")]
-    pub(super) sessions: Vec<SessionInfo>,
+    pub(crate) sessions: Vec<SessionInfo>,
     #[prost(message, repeated, tag = "2")]
-    pub(super) locks: Vec<LockEntry>,
+    pub(crate) locks: Vec<LockEntry>,
     #[prost(message, repeated, tag = "3")]
-    pub(super) statements: Vec<StatementInfo>,
+    pub(crate) statements: Vec<StatementInfo>,
     #[prost(message, repeated, tag = "4")]
-    pub(super) counters: Vec<CounterRow>,
+    pub(crate) counters: Vec<CounterRow>,
     #[prost(uint64, tag = "5")]
-    pub(super) evictions: u64,
+    pub(crate) evictions: u64,
     #[prost(int64, tag = "6")]
-    pub(super) statements_reset_at: i64,
+    pub(crate) statements_reset_at: i64,
     #[prost(bool, tag = "7")]
-    pub(super) has_signalled: bool,
+    pub(crate) has_signalled: bool,
 }
 
 /// The combined answers to a [`Request`]. Nodes answer at slightly different times.
@@ -225,7 +225,7 @@ impl Snapshot {
         total
     }
 
-    pub(super) fn add(&mut self, answer: NodeAnswer) {
+    pub(crate) fn add(&mut self, answer: NodeAnswer) {
         self.sessions.extend(answer.sessions);
         self.locks.extend(answer.locks);
         for new in answer.statements {
@@ -240,7 +240,7 @@ impl Snapshot {
     }
 
     /// Relates waits to sessions, after the last answer.
-    pub(super) fn link_waits(&mut self) {
+    pub(crate) fn link_waits(&mut self) {
         link_table_waits(&mut self.locks);
         self.sessions.sort_by_key(|session| session.pid);
         for wait in self.locks.iter().filter(|lock| !lock.granted && lock.pid != 0) {

@@ -10,15 +10,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use sql_plan::Plan;
+use sql_schema::share;
 
-use super::lock;
-use super::plan_outline::outline;
-use crate::share;
+use crate::lock;
+use crate::plan_outline::outline;
 
 /// The most entries on a node. With [`MAX_QUERY_BYTES`] and plans, they fit into one report.
 const MAX_ENTRIES: usize = 4_000;
 /// Bytes that are kept of a statement's text.
-pub(super) const MAX_QUERY_BYTES: usize = 2_048;
+pub(crate) const MAX_QUERY_BYTES: usize = 2_048;
 /// Seconds between two samples of a statement's plan.
 const PLAN_SECONDS: u64 = 10;
 
@@ -72,11 +72,11 @@ pub struct StatementInfo {
 type Key = (u32, u32, i64);
 
 impl StatementInfo {
-    pub(super) fn key(&self) -> Key {
+    pub(crate) fn key(&self) -> Key {
         (self.role, self.database_id, self.query_id)
     }
 
-    pub(super) fn merge(&mut self, other: &StatementInfo) {
+    pub(crate) fn merge(&mut self, other: &StatementInfo) {
         self.calls += other.calls;
         self.rows += other.rows;
         self.retries += other.retries;
@@ -103,7 +103,7 @@ pub struct StatementFilter {
 
 /// The live counters of a [`StatementInfo`].
 #[derive(Default)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     /// The fields that are not counters.
     description: Mutex<StatementInfo>,
     calls: AtomicU64,
@@ -121,12 +121,12 @@ pub(super) struct Entry {
 
 impl Entry {
     /// True after a reset or an eviction.
-    pub(super) fn is_removed(&self) -> bool {
+    pub(crate) fn is_removed(&self) -> bool {
         self.is_removed.load(Relaxed)
     }
 
     /// Records an execution. A portal that `resumes` adds only time and rows.
-    pub(super) fn record(&self, micros: u64, rows: u64, resumes: bool) {
+    pub(crate) fn record(&self, micros: u64, rows: u64, resumes: bool) {
         self.total.fetch_add(micros, Relaxed);
         self.rows.fetch_add(rows, Relaxed);
         if resumes {
@@ -144,18 +144,18 @@ impl Entry {
         self.calls.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn count_retry(&self) {
+    pub(crate) fn count_retry(&self) {
         self.retries.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn sample_plan(&self, plan: &Plan, now: Duration) {
+    pub(crate) fn sample_plan(&self, plan: &Plan, now: Duration) {
         if now.as_secs() >= self.plan_due.load(Relaxed) {
             self.plan_due.store(now.as_secs() + PLAN_SECONDS, Relaxed);
             lock(&self.description).plan = outline(plan);
         }
     }
 
-    pub(super) fn info(&self) -> StatementInfo {
+    pub(crate) fn info(&self) -> StatementInfo {
         StatementInfo {
             calls: self.calls.load(Relaxed),
             rows: self.rows.load(Relaxed),
@@ -170,17 +170,17 @@ impl Entry {
 }
 
 #[derive(Default)]
-pub(super) struct StatementTable {
-    pub(super) entries: BTreeMap<Key, Arc<Entry>>,
+pub(crate) struct StatementTable {
+    pub(crate) entries: BTreeMap<Key, Arc<Entry>>,
     /// How often the table was full since `reset_at`.
-    pub(super) evictions: u64,
+    pub(crate) evictions: u64,
     /// The last complete reset in microseconds since 2000, or zero.
-    pub(super) reset_at: i64,
+    pub(crate) reset_at: i64,
 }
 
 impl StatementTable {
     /// Finds or creates an entry.
-    pub(super) fn insert(&mut self, description: StatementInfo) -> Arc<Entry> {
+    pub(crate) fn insert(&mut self, description: StatementInfo) -> Arc<Entry> {
         if self.entries.len() >= MAX_ENTRIES {
             self.evict();
         }
@@ -206,7 +206,7 @@ impl StatementTable {
         self.evictions += 1;
     }
 
-    pub(super) fn reset(&mut self, filter: StatementFilter, now: i64) {
+    pub(crate) fn reset(&mut self, filter: StatementFilter, now: i64) {
         self.entries.retain(|&(role, database, query_id), entry| {
             let matches = [0, role].contains(&filter.role)
                 && [0, database].contains(&filter.database)

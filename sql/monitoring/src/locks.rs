@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::function::AdvisoryKey;
-use sql_exec::row;
+use sql_rows::row;
+use sql_schema::keys;
+use sql_schema::table_lock::TableLock;
 use txn::db::{ContendedLock, LockStrength};
 
-use crate::activity::TableLock;
-use crate::keys;
 
 /// A table lock, or a lock on a key that somebody waits for.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -46,7 +46,7 @@ pub struct LockEntry {
 }
 
 impl LockEntry {
-    pub(super) fn of_key(ContendedLock { lock, blockers }: ContendedLock) -> Self {
+    pub(crate) fn of_key(ContendedLock { lock, blockers }: ContendedLock) -> Self {
         // PostgreSQL's tuple lock modes.
         let mode = match lock.strength() {
             LockStrength::Update => "AccessExclusiveLock",
@@ -68,7 +68,7 @@ impl LockEntry {
         }
     }
 
-    pub(super) fn of_table(pid: i32, database: u32, table: u32, lock: TableLock) -> Self {
+    pub(crate) fn of_table(pid: i32, database: u32, table: u32, lock: TableLock) -> Self {
         let (mode, granted) = match lock {
             TableLock::Reads => ("AccessShareLock", true),
             TableLock::Writes => ("RowExclusiveLock", true),
@@ -101,7 +101,7 @@ fn subject(key: &Bytes) -> (&'static str, u32, u32) {
 }
 
 /// Fills in the databases and blockers of waits for tables, given the locks of all nodes.
-pub(super) fn link_table_waits(locks: &mut [LockEntry]) {
+pub(crate) fn link_table_waits(locks: &mut [LockEntry]) {
     use TableLock::{Changes, DrainsAll, DrainsWriters, Reads, Writes};
     let mut databases = BTreeMap::new();
     let mut sessions = BTreeMap::<_, Vec<i32>>::new();

@@ -46,15 +46,15 @@ impl Counters {
         self.0[counter as usize]
     }
 
-    pub(super) fn add(&mut self, counter: Counter, amount: u64) {
+    pub(crate) fn add(&mut self, counter: Counter, amount: u64) {
         self.0[counter as usize] += amount;
     }
 
-    pub(super) fn values(&self) -> &[u64] {
+    pub(crate) fn values(&self) -> &[u64] {
         &self.0
     }
 
-    pub(super) fn merge(&mut self, values: &[u64]) {
+    pub(crate) fn merge(&mut self, values: &[u64]) {
         for (at, (own, other)) in self.0.iter_mut().zip(values).enumerate() {
             let is_time = at == Counter::ResetAt as usize;
             *own = if is_time { (*own).max(*other) } else { own.saturating_add(*other) };
@@ -64,10 +64,10 @@ impl Counters {
 
 /// A bounded map of counters.
 #[derive(Default)]
-pub(super) struct CounterMap(pub(super) BTreeMap<CounterKey, Counters>);
+pub(crate) struct CounterMap(pub(crate) BTreeMap<CounterKey, Counters>);
 
 impl CounterMap {
-    pub(super) fn of(&mut self, key: CounterKey) -> &mut Counters {
+    pub(crate) fn of(&mut self, key: CounterKey) -> &mut Counters {
         if self.0.len() >= MAX_OBJECTS {
             self.evict();
         }

@@ -14,13 +14,13 @@ use txn::Env;
 use txn::db::Db;
 use txn::report::ReportError;
 
-use super::conflicts::{ConflictTable, RoleConflicts};
-use super::counters::{Counter, CounterMap, Counters};
-use super::lock;
-use super::locks::LockEntry;
-use super::metrics::SqlMetrics;
-use super::snapshot::{Command, CounterRow, NodeAnswer, Request, SessionInfo, Snapshot};
-use super::statements::{StatementInfo, StatementTable};
+use crate::conflicts::{ConflictTable, RoleConflicts};
+use crate::counters::{Counter, CounterMap, Counters};
+use crate::lock;
+use crate::locks::LockEntry;
+use crate::metrics::SqlMetrics;
+use crate::snapshot::{Command, CounterRow, NodeAnswer, Request, SessionInfo, Snapshot};
+use crate::statements::{StatementInfo, StatementTable};
 use crate::activity::{Activities, ActivityState, PID_BLOCK, PID_BLOCKS};
 
 const REPORT: &str = "sql.monitor";
@@ -35,9 +35,9 @@ const SHARDS: usize = 16;
 /// The counters of some sessions. The alignment gives each shard its own cache lines.
 #[derive(Default)]
 #[repr(align(128))]
-pub(super) struct Shard {
-    pub(super) metrics: SqlMetrics,
-    pub(super) counters: CounterMap,
+pub(crate) struct Shard {
+    pub(crate) metrics: SqlMetrics,
+    pub(crate) counters: CounterMap,
 }
 
 /// A list from all nodes that answered.
@@ -57,10 +57,10 @@ impl<T> Gathered<T> {
 /// A node's SQL counters, and its access to those of other nodes.
 pub struct Monitor {
     db: Db,
-    pub(super) env: Env,
+    pub(crate) env: Env,
     activities: Arc<Activities>,
     shards: [Mutex<Shard>; SHARDS],
-    pub(super) statements: Mutex<StatementTable>,
+    pub(crate) statements: Mutex<StatementTable>,
     conflicts: Mutex<ConflictTable>,
 }
 
@@ -80,7 +80,7 @@ impl Monitor {
         monitor
     }
 
-    pub(super) fn shard(&self, pid: i32) -> MutexGuard<'_, Shard> {
+    pub(crate) fn shard(&self, pid: i32) -> MutexGuard<'_, Shard> {
         lock(&self.shards[pid.unsigned_abs() as usize % SHARDS])
     }
 
@@ -97,7 +97,7 @@ impl Monitor {
     }
 
     /// Counts a serialization failure that reached a client and that READ COMMITTED would avoid.
-    pub(super) fn count_serialization_failure(&self, role: &str) {
+    pub(crate) fn count_serialization_failure(&self, role: &str) {
         let now = self.env.clock.now_us() / 1_000_000;
         let Some(due) = lock(&self.conflicts).count(role, now) else { return };
         tracing::warn!(
@@ -117,12 +117,12 @@ impl Monitor {
     /// Returns this node's metrics.
     pub fn metrics(&self) -> SqlMetrics {
         let states = [
-            ("active", ActivityState::Statement),
-            ("idle", ActivityState::Nothing),
-            ("idle_in_transaction", ActivityState::Block),
-            ("idle_in_failed_transaction", ActivityState::FailedBlock),
+            ("active", ActivityState::Active),
+            ("idle", ActivityState::Idle),
+            ("idle_in_transaction", ActivityState::InTransaction),
+            ("idle_in_failed_transaction", ActivityState::InFailedTransaction),
         ];
-        let count = |state| self.activities.count(|session| session.doing == state) as u64;
+        let count = |state| self.activities.count(|session| session.state == state) as u64;
         let sessions = states.map(|(label, state)| (label, count(state))).into();
         let mut metrics = SqlMetrics { sessions, ..SqlMetrics::default() };
         self.shards.iter().for_each(|shard| metrics.merge(&lock(shard).metrics));
