@@ -26,8 +26,8 @@ use sql_catalog::descriptor::foreign_key::{
 };
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceOwner, SequenceState};
 use sql_catalog::descriptor::{
-    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, DescriptorKind, Identity,
-    IndexDescriptor, Object, ObjectKind, OnCommit, Persistence, TableDescriptor, TableId,
+    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, Descriptor, Header, Identity,
+    IndexDescriptor, Object, ObjectDefinition, ObjectDescriptor, ObjectKind, OnCommit, Persistence, RelationKind, TableDescriptor, TableId,
 };
 use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -456,8 +456,11 @@ pub fn is_readable(bytes: &[u8]) -> bool {
 }
 
 /// Encodes a descriptor.
-pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
-    let version_byte = gates::gated_byte(table).unwrap_or(VERSION_17);
+pub(crate) fn encode_table(descriptor: &Descriptor) -> Bytes {
+    let version_byte = gates::gated_byte(descriptor).unwrap_or(VERSION_17);
+    // All kinds share one message, in which other objects have the fields of an empty table.
+    let empty = TableDescriptor::new(descriptor.id, "", "", RelationKind::Table);
+    let table = descriptor.relation().map_or(&empty, |table| &**table);
     let columns = table.columns.iter().map(|column| Column {
         id: column.id.0.into(),
         name: column.name.clone(),
@@ -486,25 +489,25 @@ pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
         inherited: check.inherited,
         no_inherit: check.no_inherit,
     });
-    let made = table.user_type().and_then(|ty| made_of(ty.ty()));
+    let made = descriptor.user_type().and_then(|ty| made_of(ty.ty()));
     let family = encode_family(&table.family);
-    let rights = encode_table_rights(&table.rights);
-    let roles = table.roles().map(encode_roles);
+    let rights = encode_table_rights(&descriptor.rights);
+    let roles = descriptor.roles().map(encode_roles);
     let layout = encode_layout(&table.layout);
     let table = Table {
-        id: table.id.0,
-        version: table.version,
-        schema: table.schema.clone(),
-        name: table.name.clone(),
+        id: descriptor.id.0,
+        version: descriptor.version,
+        schema: descriptor.schema.clone(),
+        name: descriptor.name.clone(),
         columns: columns.collect(),
         indexes: table.indexes.iter().map(encode_index).collect(),
         checks: checks.collect(),
         next_column: table.next_column.into(),
         next_index: table.next_index,
         building: table.building.iter().map(encode_index).collect(),
-        is_bound: !table.is_unbound,
+        is_bound: !descriptor.is_unbound,
         row_security: policy::encode(&table.row_security),
-        statistics: table.statistics_object().map(|(_, it)| statistics_object::encode(it)),
+        statistics: descriptor.statistics_object().map(|(_, it)| statistics_object::encode(it)),
         options: encode_options(&table.options),
         clustered_index: table.clustered_index,
         replica_identity: table.replica_identity.map(u32::from),
@@ -513,22 +516,22 @@ pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
         foreign_keys: table.foreign_keys.iter().map(encode_foreign_key).collect(),
         references: table.references.iter().map(encode_reference).collect(),
         view: table.view().map(|view| encode_view(view, table.is_stored())),
-        enumeration: table.user_type().and_then(|ty| enum_of(ty.ty())).map(encode_enum),
+        enumeration: descriptor.user_type().and_then(|ty| enum_of(ty.ty())).map(encode_enum),
         persistence: number_of(&PERSISTENCES, &table.persistence),
         made,
         family,
         layout,
-        routines: table.routines().iter().map(encode_routine).collect(),
+        routines: descriptor.routines().iter().map(encode_routine).collect(),
         triggers: table.triggers.iter().map(encode_trigger).collect(),
         disabled_foreign_keys: table.disabled_foreign_keys.clone(),
         rights,
         roles,
-        collation: table.collation().map(encode_collation),
-        cast: table.cast().map(cast::encode),
-        search_object: table.search_object().map(|(_, it)| text_search::encode(it)),
-        is_marker: table.kind == DescriptorKind::Marker,
-        extension: installed_by(table).map(|extension| extension.name().to_owned()),
-        database: Some(table.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
+        collation: descriptor.collation().map(encode_collation),
+        cast: descriptor.cast().map(cast::encode),
+        search_object: descriptor.search_object().map(|(_, it)| text_search::encode(it)),
+        is_marker: matches!(descriptor.definition(), Some(ObjectDefinition::Marker)),
+        extension: installed_by(descriptor).map(|extension| extension.name().to_owned()),
+        database: Some(descriptor.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
     };
     encode_as(version_byte, &table)
 }
@@ -689,19 +692,65 @@ fn column_id(id: u32) -> SqlResult<ColumnId> {
 }
 
 /// Decodes a descriptor, unless its version is too new for `node`.
-pub(crate) fn read_table(bytes: &[u8], node: &NodeVersion) -> SqlResult<TableDescriptor> {
+pub(crate) fn read_table(bytes: &[u8], node: &NodeVersion) -> SqlResult<Descriptor> {
     gates::check_readable(bytes, node)?;
     decode_table(bytes)
 }
 
 /// Decodes a descriptor of any version that this build knows.
-pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
-    let (table, types) = Held::collect(|| decode_fields(bytes));
-    Ok(TableDescriptor { types, ..table? })
+pub fn decode_table(bytes: &[u8]) -> SqlResult<Descriptor> {
+    let (descriptor, types) = Held::collect(|| decode_fields(bytes));
+    let mut descriptor = descriptor?;
+    descriptor.types = types;
+    Ok(descriptor)
 }
 
-fn decode_fields(bytes: &[u8]) -> SqlResult<TableDescriptor> {
-    let table: Table = decode_up_to(gates::NEWEST_BYTE, bytes)?;
+/// Takes the definition out of a stored object that is not a relation.
+fn take_definition(stored: &mut Table) -> SqlResult<Option<ObjectDefinition>> {
+    Ok(Some(if let Some(collation) = stored.collation.take() {
+        ObjectDefinition::Collation(decode_collation(collation)?)
+    } else if let Some(cast) = stored.cast.take() {
+        ObjectDefinition::Cast(cast::decode(cast)?)
+    } else if let Some(object) = stored.search_object.take() {
+        ObjectDefinition::TextSearch(text_search::decode(object))
+    } else if stored.is_marker {
+        ObjectDefinition::Marker
+    } else if let Some(name) = &stored.extension {
+        let extension = Extension::named(name);
+        ObjectDefinition::Extension(extension.ok_or_else(|| corrupted("an unknown extension"))?)
+    } else if let Some(object) = stored.statistics.take() {
+        ObjectDefinition::Statistics(statistics_object::decode(object))
+    } else if let Some(ty) = stored.made.take() {
+        ObjectDefinition::Type(decode_made(ty)?)
+    } else if let Some(ty) = stored.enumeration.take() {
+        ObjectDefinition::Type(UserType::Enum(decode_enum(ty)?))
+    } else if let Some(roles) = stored.roles.take() {
+        ObjectDefinition::Roles(Box::new(decode_roles(roles)?))
+    } else if !stored.routines.is_empty() {
+        // A routine descriptor is dropped with its last overload.
+        let routines = stored.routines.drain(..).map(decode_routine);
+        ObjectDefinition::Routines(routines.collect::<SqlResult<_>>()?)
+    } else {
+        return Ok(None);
+    }))
+}
+
+fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
+    let mut table: Table = decode_up_to(gates::NEWEST_BYTE, bytes)?;
+    let definition = take_definition(&mut table)?;
+    let header = Header {
+        id: TableId(table.id),
+        version: table.version,
+        database: table.database.map_or(DatabaseId::FIRST, DatabaseId),
+        schema: table.schema,
+        name: table.name,
+        rights: decode_table_rights(table.rights),
+        types: Held::default(),
+        is_unbound: !table.is_bound,
+    };
+    if let Some(definition) = definition {
+        return Ok(ObjectDescriptor { header, definition }.into());
+    }
     let columns = table.columns.into_iter().map(|column| {
         let ty = column.ty.unwrap_or_default();
         let ty = with_collation(
@@ -740,56 +789,21 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<TableDescriptor> {
             expr: check.expr,
         })
     });
-    let made = match (table.made, table.enumeration) {
-        (Some(made), _) => Some(decode_made(made)?),
-        (None, Some(ty)) => Some(UserType::Enum(decode_enum(ty)?)),
-        (None, None) => None,
+    let kind = match (table.sequence, table.view) {
+        (Some(sequence), _) => RelationKind::Sequence(decode_sequence(sequence)?),
+        (None, Some(view)) if view.materialized => RelationKind::MaterializedView(decode_view(view)?),
+        (None, Some(view)) => RelationKind::View(decode_view(view)?),
+        (None, None) => RelationKind::Table,
     };
-    let collation = table.collation.map(decode_collation).transpose()?;
-    Ok(TableDescriptor {
-        id: TableId(table.id),
-        version: table.version,
-        database: table.database.map_or(DatabaseId::FIRST, DatabaseId),
-        schema: table.schema,
-        name: table.name,
-        kind: if let Some(collation) = collation {
-            DescriptorKind::Collation(collation)
-        } else if let Some(stored) = table.cast {
-            DescriptorKind::Cast(cast::decode(stored)?)
-        } else if let Some(object) = table.search_object {
-            DescriptorKind::TextSearch(text_search::decode(object))
-        } else if table.is_marker {
-            DescriptorKind::Marker
-        } else if let Some(name) = table.extension {
-            let extension = Extension::named(&name);
-            DescriptorKind::Extension(extension.ok_or_else(|| corrupted("an unknown extension"))?)
-        } else if let Some(object) = table.statistics {
-            DescriptorKind::Statistics(statistics_object::decode(object))
-        } else if let Some(sequence) = table.sequence {
-            DescriptorKind::Sequence(decode_sequence(sequence)?)
-        } else if let Some(ty) = made {
-            DescriptorKind::Type(ty)
-        } else if let Some(view) = table.view {
-            match view.materialized {
-                true => DescriptorKind::MaterializedView(decode_view(view)?),
-                false => DescriptorKind::View(decode_view(view)?),
-            }
-        } else if let Some(roles) = table.roles {
-            DescriptorKind::Roles(Box::new(decode_roles(roles)?))
-        } else if !table.routines.is_empty() {
-            // A routine descriptor is dropped with its last overload.
-            let routines = table.routines.into_iter().map(decode_routine);
-            DescriptorKind::Routines(routines.collect::<SqlResult<_>>()?)
-        } else {
-            DescriptorKind::Table
-        },
+    Ok(Descriptor::from(TableDescriptor {
+        header,
+        kind,
         family: decode_family(table.family)?,
         row_security: policy::decode(table.row_security)?,
         layout: decode_layout(table.layout)?,
         triggers: table.triggers.into_iter().map(decode_trigger).collect::<SqlResult<_>>()?,
         disabled_foreign_keys: table.disabled_foreign_keys,
         persistence: numbered(&PERSISTENCES, table.persistence)?,
-        rights: decode_table_rights(table.rights),
         columns: columns.collect::<SqlResult<_>>()?,
         indexes: decoded(table.indexes)?,
         building: decoded(table.building)?,
@@ -800,15 +814,13 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<TableDescriptor> {
             .map(decode_foreign_key)
             .collect::<SqlResult<_>>()?,
         references: table.references.iter().map(decode_reference).collect::<SqlResult<_>>()?,
-        types: Held::default(),
         next_column: column_id(table.next_column)?.0,
-        is_unbound: !table.is_bound,
         options: decode_options(table.options),
         clustered_index: table.clustered_index,
         replica_identity: table.replica_identity.and_then(char::from_u32),
         replica_index: table.replica_index,
         next_index: table.next_index,
-    })
+    }))
 }
 
 /// Converts a decoding error to a transaction error.

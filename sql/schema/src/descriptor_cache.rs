@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_values::error::SqlResult;
 use txn::rows::Row;
 use txn::version::NodeVersion;
@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 32 << 20;
 struct Entry {
     key: Bytes,
     stored: Bytes,
-    table: Arc<TableDescriptor>,
+    table: Descriptor,
 }
 
 /// The result of the last full catalog read, in key order.
@@ -39,7 +39,7 @@ impl DescriptorCache {
         &self,
         rows: &[Row],
         node: &NodeVersion,
-    ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    ) -> SqlResult<Vec<Descriptor>> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut ahead = known.iter().peekable();
         let same = rows.iter().map(|row| {
@@ -56,7 +56,7 @@ impl DescriptorCache {
             None => Ok(Entry {
                 key: Bytes::copy_from_slice(&row.key),
                 stored: Bytes::copy_from_slice(&row.value),
-                table: Arc::new(codec::read_table(&row.value, node)?),
+                table: codec::read_table(&row.value, node)?,
             }),
         });
         let now = now.collect::<SqlResult<Vec<Entry>>>()?;

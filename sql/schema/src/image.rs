@@ -11,7 +11,7 @@ use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
-use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Object, ObjectKind, Descriptor, TableId};
 use sql_catalog::system::{PUBLIC, is_temporary_schema};
 use sql_rows::OrSql;
 use sql_rows::row::prefix_span;
@@ -135,7 +135,7 @@ impl Attachment {
 #[derive(Clone, Default)]
 pub struct Contents {
     /// Tables, views, sequences, types, routines and collations.
-    pub descriptors: BTreeMap<TableId, TableDescriptor>,
+    pub descriptors: BTreeMap<TableId, Descriptor>,
     /// The OIDs of user-defined schemas.
     pub schemas: BTreeMap<String, u32>,
     /// The schema `public` was dropped.

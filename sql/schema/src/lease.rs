@@ -347,7 +347,7 @@ impl Leases {
         let Some((table, level, shared, read_at)) = found.await? else { return Ok(None) };
         // The version is current from its read timestamp until `end` (L9).
         let start = self.env.clock.reach(read_at).await;
-        Ok(Some(Taken { table: Arc::new(table), level, start, end, shared }))
+        Ok(Some(Taken { table, level, start, end, shared }))
     }
 
     fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {

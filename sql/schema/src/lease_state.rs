@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Header, TableId};
 use txn::Timestamp;
 use txn::db::CommitDeadline;
 
@@ -52,7 +52,7 @@ impl LeaseRecord {
 /// A transaction's use of a lease. The node keeps the lease while a clone of this exists.
 #[derive(Clone)]
 pub(crate) struct Lease {
-    pub(crate) table: Arc<TableDescriptor>,
+    pub(crate) table: Descriptor,
     pub(crate) level: Level,
     pub(crate) start: Timestamp,
     pub(crate) end: Timestamp,
@@ -78,7 +78,7 @@ impl Lease {
 /// A lease that has been written to the catalog.
 #[derive(Clone)]
 pub(crate) struct Taken {
-    pub(crate) table: Arc<TableDescriptor>,
+    pub(crate) table: Descriptor,
     pub(crate) level: Level,
     pub(crate) start: Timestamp,
     pub(crate) end: Timestamp,
@@ -115,7 +115,7 @@ impl Uses {
 }
 
 /// The key of [`Uses`]: table, level and epoch.
-pub(crate) fn epoch_of(table: &TableDescriptor, level: Level) -> (TableId, Level, u64) {
+pub(crate) fn epoch_of(table: &Descriptor, level: Level) -> (TableId, Level, u64) {
     (table.id, level, level.epoch(table.version))
 }
 
@@ -151,7 +151,7 @@ impl Held {
             }
             _ => {}
         }
-        let TableDescriptor { id, database, schema, name, .. } = &*taken.table;
+        let Header { id, database, schema, name, .. } = &*taken.table;
         self.names.insert((*database, schema.clone(), name.clone()), *id);
         self.cached.insert(*id, taken);
     }

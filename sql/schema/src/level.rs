@@ -17,7 +17,7 @@
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, Header, RelationKind, TableDescriptor};
 use sql_values::types::{SqlType, UserType};
 
 /// See the module.
@@ -50,7 +50,7 @@ impl Level {
     }
 
     /// Whether two versions of a table are the same at this level.
-    pub(crate) fn agrees(self, one: &TableDescriptor, other: &TableDescriptor) -> bool {
+    pub(crate) fn agrees(self, one: &Header, other: &Header) -> bool {
         self.epoch(one.version) == self.epoch(other.version)
     }
 
@@ -70,13 +70,27 @@ impl Level {
     }
 
     /// Whether a change at this level may turn `old` into `new`.
-    pub(crate) fn permits(self, old: &TableDescriptor, new: &TableDescriptor) -> bool {
+    pub(crate) fn permits(self, old: &Descriptor, new: &Descriptor) -> bool {
         if self == Level::Structure {
             return true;
         }
+        // Two versions of a type are equal.
+        let may_redefine = old.is_type() && old.user_type() == new.user_type()
+            || old.is_routine_group() && keeps_interfaces(old.routines(), new.routines());
+        let mut expected = match (old.relation().zip(new.relation()), new.definition()) {
+            (Some((old, new)), _) => Descriptor::from(self.with_permitted_changes(old, new)),
+            (None, Some(definition)) if may_redefine => old.with_definition(definition.clone()),
+            (None, _) => old.clone(),
+        };
+        expected.version = new.version;
+        expected.rights.clone_from(&new.rights);
+        // Compares the stored form, because a NaN default is not equal to itself.
+        crate::codec::encode_table(&expected) == crate::codec::encode_table(new)
+    }
+
+    /// Returns `old` with the parts of `new` that this level may change.
+    fn with_permitted_changes(self, old: &TableDescriptor, new: &TableDescriptor) -> TableDescriptor {
         let mut expected = TableDescriptor {
-            version: new.version,
-            rights: new.rights.clone(),
             options: new.options.clone(),
             clustered_index: new.clustered_index,
             ..old.clone()
@@ -92,9 +106,6 @@ impl Level {
             key.validated = new.validated;
         }
         renew_types(&mut expected, new);
-        if keeps_interfaces(old.routines(), new.routines()) && old.is_routine_group() {
-            expected.kind = new.kind.clone();
-        }
         if self == Level::Writes {
             // Index expressions and predicates become hidden columns.
             let added = new.columns.iter().skip(old.columns.len());
@@ -120,13 +131,12 @@ impl Level {
             // REFRESH treats a materialized view as a table while it fills it, and never commits so.
             if matches!(
                 (&old.kind, &new.kind),
-                (DescriptorKind::MaterializedView(_), DescriptorKind::Table)
+                (RelationKind::MaterializedView(_), RelationKind::Table)
             ) {
-                expected.kind = DescriptorKind::Table;
+                expected.kind = RelationKind::Table;
             }
         }
-        // Compares the stored form, because a NaN default is not equal to itself.
-        crate::codec::encode_table(&expected) == crate::codec::encode_table(new)
+        expected
     }
 }
 
@@ -140,9 +150,6 @@ fn renew_types(table: &mut TableDescriptor, new: &TableDescriptor) {
     }
     if table.family.partitioning == new.family.partitioning {
         table.family.partitioning.clone_from(&new.family.partitioning);
-    }
-    if table.is_type() && table.user_type() == new.user_type() {
-        table.kind = new.kind.clone();
     }
 }
 
@@ -165,26 +172,31 @@ pub fn may_gain_children(table: &TableDescriptor) -> bool {
     table.has_family() && table.family.default_partition().is_none()
 }
 
+/// Returns the number of partitions or inheritance children.
+pub(crate) fn child_count(descriptor: &Descriptor) -> usize {
+    descriptor.relation().map_or(0, |table| table.family.children.len())
+}
+
 /// Returns the domains in the types of a table's columns.
-fn domains_in(table: &TableDescriptor) -> impl Iterator<Item = UserType> + '_ {
-    let types = table.columns.iter().map(|column| column.ty);
+fn domains_in(table: &Descriptor) -> impl Iterator<Item = UserType> + '_ {
+    let types = table.columns().iter().map(|column| column.ty);
     let own =
         types.filter(|ty| UserType::of(*ty).or_else(|| UserType::of(ty.element()?)).is_some());
     own.flat_map(SqlType::user_types).filter(|ty| matches!(ty, UserType::Domain(_)))
 }
 
 /// Whether two tables hold different versions of a domain.
-pub(crate) fn differ_in_domains(one: &TableDescriptor, other: &TableDescriptor) -> bool {
+pub(crate) fn differ_in_domains(one: &Descriptor, other: &Descriptor) -> bool {
     domains_in(one).any(|one| domains_in(other).any(|it| one.ty().is_other_version_of(it.ty())))
 }
 
 /// Whether a query may use either version of a table at any snapshot at which one of them is valid.
-pub(crate) fn reads_alike(one: &TableDescriptor, other: &TableDescriptor) -> bool {
+pub(crate) fn reads_alike(one: &Descriptor, other: &Descriptor) -> bool {
     // Without a change of the structure, indexes and children can only be added. Older rows may
     // violate a newer domain, and a copy between columns of one domain checks nothing.
     Level::Writes.agrees(one, other)
         || Level::Structure.agrees(one, other)
-            && one.indexes.len() == other.indexes.len()
-            && one.family.children.len() == other.family.children.len()
+            && one.indexes().len() == other.indexes().len()
+            && child_count(one) == child_count(other)
             && !differ_in_domains(one, other)
 }

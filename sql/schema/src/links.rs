@@ -9,7 +9,7 @@ use sql_catalog::descriptor::definition::{Site, references};
 use sql_catalog::descriptor::policy::Policy;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::relations_in;
-use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system::table_of_row_type;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -18,15 +18,16 @@ use txn::db::Txn;
 use crate::{MAX_TABLES, codec, keys};
 
 /// Returns the link keys implied by a descriptor.
-fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
+fn links_of(table: &Descriptor) -> BTreeSet<Bytes> {
     let owner = table.sequence().and_then(|sequence| sequence.owner);
     let owned = owner.map(|owner| keys::owned(table.database, owner.table, owner.column, table.id));
-    let used = table.columns.iter().flat_map(|column| {
+    let used = table.columns().iter().flat_map(|column| {
         let relations = column.default.as_deref().map(relations_in).unwrap_or_default();
         relations.into_iter().map(|id| keys::used(table.database, TableId(id), table.id, column.id))
     });
     let names = table.view().into_iter().flat_map(|view| &view.names);
-    let names = names.chain(table.row_security.policies.iter().flat_map(Policy::relations));
+    let policies = table.relation().into_iter().flat_map(|table| &table.row_security.policies);
+    let names = names.chain(policies.flat_map(Policy::relations));
     let mentioned = table.definitions().into_iter().flat_map(|(site, text)| {
         let types = references(text).into_iter().filter(|object| object.routine.is_none());
         // The relations in a default have links of their own.
@@ -39,7 +40,7 @@ fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
     let viewed = viewed.chain(table.cast().into_iter().flat_map(|cast| cast.relations()));
     let viewed = viewed.map(|id| keys::viewed(table.database, id, table.id));
     // A view's column types follow from its query.
-    let own = table.columns.iter().filter(|_| table.view().is_none()).map(|column| column.ty);
+    let own = table.columns().iter().filter(|_| table.view().is_none()).map(|column| column.ty);
     let types = table.routines().iter().flat_map(RoutineDescriptor::types).chain(own);
     let named = types.filter_map(|ty| {
         let (named, _) = table_of_row_type(ty.element().unwrap_or(ty).oid())?;
@@ -51,10 +52,10 @@ fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
 /// Updates the links when `new` replaces `old`.
 pub(crate) fn write(
     txn: &mut Txn,
-    old: Option<&TableDescriptor>,
-    new: Option<&TableDescriptor>,
+    old: Option<&Descriptor>,
+    new: Option<&Descriptor>,
 ) -> SqlResult<()> {
-    let links = |table: Option<&TableDescriptor>| table.map(links_of).unwrap_or_default();
+    let links = |table: Option<&Descriptor>| table.map(links_of).unwrap_or_default();
     let (gone, here) = (links(old), links(new));
     for link in gone.difference(&here) {
         txn.delete(link.clone()).or_sql()?;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition};
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -61,7 +61,7 @@ pub struct Presence {
     /// Cache of the database's decoded descriptors.
     pub(crate) decoded: DescriptorCache,
     /// The last requested roles descriptor and its projection onto this database.
-    roles: Mutex<Option<[Arc<TableDescriptor>; 2]>>,
+    roles: Mutex<Option<[Descriptor; 2]>>,
 }
 
 /// A node's sessions.
@@ -104,16 +104,16 @@ impl Presence {
     }
 
     /// Projects the roles descriptor onto this database.
-    pub fn seen(&self, table: Arc<TableDescriptor>) -> Arc<TableDescriptor> {
+    pub fn seen(&self, table: Descriptor) -> Descriptor {
         let Some(roles) = table.roles().filter(|roles| roles.here != self.database.id) else {
             return table;
         };
         let mut last = open(&self.roles);
-        if let Some([_, seen]) = last.as_ref().filter(|[of, _]| Arc::ptr_eq(of, &table)) {
+        if let Some([_, seen]) = last.as_ref().filter(|[of, _]| of.ptr_eq(&table)) {
             return seen.clone();
         }
         let roles = roles.seen_from(&self.database);
-        let seen = Arc::new((*table).clone().with_roles(roles));
+        let seen = table.with_definition(ObjectDefinition::Roles(Box::new(roles)));
         *last = Some([table, seen.clone()]);
         seen
     }

@@ -10,7 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, RelationKind};
 use sql_rows::row;
 use sql_values::error::SqlResult;
 
@@ -65,12 +65,12 @@ impl SalvagedCatalog {
         Ok(())
     }
 
-    fn add_descriptor(&mut self, id: QualifiedTableId, table: &TableDescriptor) {
-        match &table.kind {
-            DescriptorKind::Sequence(sequence) => {
+    fn add_descriptor(&mut self, id: QualifiedTableId, table: &Descriptor) {
+        match table.relation().map(|table| &table.kind) {
+            Some(RelationKind::Sequence(sequence)) => {
                 self.sequences.insert(keys::state(id.database, id.id), *sequence);
             }
-            DescriptorKind::Table | DescriptorKind::MaterializedView(_) => {
+            Some(RelationKind::Table | RelationKind::MaterializedView(_)) => {
                 let mut name =
                     format!("{}.{}", table.schema, table.name).escape_debug().to_string();
                 if id.database != DatabaseId::FIRST {

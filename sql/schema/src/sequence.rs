@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::SequenceState;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Header, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError};
@@ -14,7 +14,7 @@ use crate::{MAX_TABLES, codec, keys};
 /// A descriptor and, if it is a sequence, its state.
 pub struct Stored {
     /// The sequence's descriptor.
-    pub table: TableDescriptor,
+    pub table: Descriptor,
     /// Its stored state, if any.
     pub state: Option<SequenceState>,
 }
@@ -80,7 +80,7 @@ pub fn put(
 }
 
 /// Returns error 42809 for a relation that is not a sequence.
-pub fn not_a_sequence(table: &TableDescriptor) -> SqlError {
+pub fn not_a_sequence(table: &Header) -> SqlError {
     let text = format!("\"{}\" is not a sequence", table.name);
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
 }

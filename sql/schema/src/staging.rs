@@ -15,7 +15,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{IndexId, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor};
 use sql_rows::{OrSql, pages, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
@@ -250,11 +250,11 @@ pub async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
 /// at `ts` must not use such a table, because it would see a part of a load.
 pub(crate) async fn was_loading(
     db: &Db,
-    table: &TableDescriptor,
+    table: &Descriptor,
     ts: Timestamp,
 ) -> SqlResult<bool> {
     let mut txn = pages::snapshot(db, ts);
-    for index in &table.indexes {
+    for index in table.indexes() {
         let span = row::index_span(table.place(), index.id);
         if !txn.scan(span.start, span.end, 1).await.or_sql()?.is_empty() {
             return Ok(true);

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
-use sql_catalog::descriptor::{IndexId, Object, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Header, IndexId, Object, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::system;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -47,7 +47,7 @@ use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::statistics::TxnStatistics;
 use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops, staging};
-use acquire::decoded;
+use acquire::{FoundTable, decoded};
 use browse::Loaded;
 use dependents::Searches;
 pub use dependents::enums_in;
@@ -76,7 +76,7 @@ pub enum Missing {
 
 #[derive(Clone)]
 struct Used {
-    table: Arc<TableDescriptor>,
+    table: Descriptor,
     /// The lease at level `Structure`.
     lease: Option<Lease>,
     /// The lease at level `Writes`.
@@ -101,7 +101,7 @@ struct Used {
 
 impl Used {
     /// A descriptor that the transaction has read or written itself.
-    fn of(table: Arc<TableDescriptor>) -> Used {
+    fn of(table: Descriptor) -> Used {
         Used {
             table,
             lease: None,
@@ -209,7 +209,7 @@ pub struct TxnCatalog {
     change_level: Level,
     holder: Arc<Holder>,
     /// Descriptors that writes have obeyed and that no lease protects. The commit checks them.
-    unleased_writes: BTreeMap<TableId, Arc<TableDescriptor>>,
+    unleased_writes: BTreeMap<TableId, Descriptor>,
     /// A function has run DDL or LOCK TABLE with this state.
     has_nested_change: bool,
     /// The transaction may have intents on the keys of names.
@@ -228,7 +228,7 @@ pub struct TxnCatalog {
     /// Key prefixes to delete after the commit.
     pending_drops: Vec<Bytes>,
     /// The owner of new objects, and the roles descriptor with their default privileges.
-    creator: (u32, Option<Arc<TableDescriptor>>),
+    creator: (u32, Option<Descriptor>),
 }
 
 impl TxnCatalog {
@@ -348,7 +348,7 @@ impl TxnCatalog {
         txn: &mut Txn,
         schema: &str,
         name: &str,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    ) -> FoundTable {
         match self.object(txn, schema, name).await? {
             Some(Object { kind: ObjectKind::Index, table, .. }) => {
                 self.table_by_id(txn, table).await
@@ -362,7 +362,7 @@ impl TxnCatalog {
             used.table = presence.seen(used.table);
         }
         used.table.types.hold();
-        let TableDescriptor { id, schema, name, .. } = &*used.table;
+        let Header { id, schema, name, .. } = &*used.table;
         self.names.insert((schema.clone(), name.clone()), *id);
         self.used.insert(*id, used);
     }
@@ -396,13 +396,13 @@ impl TxnCatalog {
         self.schemas.as_ref().and_then(|all| all.get(system::PUBLIC)) != Some(&DROPPED)
     }
 
-    /// The relations of a schema.
+    /// Returns all objects of a schema that have descriptors.
     #[txn::boxed]
     pub async fn relations(
         &mut self,
         txn: &mut Txn,
         schema: &str,
-    ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    ) -> SqlResult<Vec<Descriptor>> {
         let mut found = Vec::new();
         for id in relations(txn, self.database, schema).await? {
             // Read rather than leased: the caller is about to change them.
@@ -414,7 +414,7 @@ impl TxnCatalog {
             {
                 self.enter(Used::of(table));
             }
-            found.extend(self.table_by_id(txn, id).await?);
+            found.extend(self.descriptor_by_id(txn, id).await?);
         }
         Ok(found)
     }
@@ -494,12 +494,12 @@ impl TxnCatalog {
     }
 
     /// Returns all loaded descriptors.
-    pub fn known(&self) -> impl Iterator<Item = &Arc<TableDescriptor>> {
+    pub fn known(&self) -> impl Iterator<Item = &Descriptor> {
         self.used.values().map(|used| &used.table)
     }
 
-    /// The table with this id, if the transaction knows it.
-    pub fn known_by_id(&self, id: TableId) -> Option<&Arc<TableDescriptor>> {
+    /// The descriptor with this ID, if the transaction knows it.
+    pub fn known_by_id(&self, id: TableId) -> Option<&Descriptor> {
         self.used.get(&id).map(|used| &used.table)
     }
 
@@ -537,7 +537,7 @@ impl TxnCatalog {
     }
 
     /// Sets the owner of new objects.
-    pub fn set_creator(&mut self, role: u32, roles: Option<Arc<TableDescriptor>>) {
+    pub fn set_creator(&mut self, role: u32, roles: Option<Descriptor>) {
         self.creator = (role, roles);
     }
 
@@ -550,7 +550,11 @@ impl TxnCatalog {
     }
 
     /// Writes a new table, owned by the creating role.
-    pub fn create(&mut self, txn: &mut Txn, mut table: TableDescriptor) -> SqlResult<()> {
+    pub fn create(&mut self, txn: &mut Txn, new: impl Into<Descriptor>) -> SqlResult<()> {
+        self.create_descriptor(txn, new.into())
+    }
+
+    fn create_descriptor(&mut self, txn: &mut Txn, mut table: Descriptor) -> SqlResult<()> {
         if !table.is_routine_group() {
             table.rights.own = self.rights_of_new(&table.schema, table.securable());
             if !table.is_relation() && !table.is_type() {
@@ -566,8 +570,17 @@ impl TxnCatalog {
     pub fn update(
         &mut self,
         txn: &mut Txn,
-        old: &TableDescriptor,
-        mut table: TableDescriptor,
+        old: impl Into<Descriptor>,
+        new: impl Into<Descriptor>,
+    ) -> SqlResult<()> {
+        self.update_descriptor(txn, &old.into(), new.into())
+    }
+
+    fn update_descriptor(
+        &mut self,
+        txn: &mut Txn,
+        old: &Descriptor,
+        mut table: Descriptor,
     ) -> SqlResult<()> {
         let level = self.entered.get(&old.id).map_or(Level::Structure, |entered| entered.level);
         // Other transactions still use the committed version.
@@ -582,8 +595,8 @@ impl TxnCatalog {
     fn write(
         &mut self,
         txn: &mut Txn,
-        old: Option<&TableDescriptor>,
-        mut table: TableDescriptor,
+        old: Option<&Descriptor>,
+        mut table: Descriptor,
     ) -> SqlResult<()> {
         table.database = self.database;
         let named = old.map(roles::roles_in).unwrap_or_default();
@@ -607,7 +620,7 @@ impl TxnCatalog {
         links::write(txn, old, Some(&table))?;
         txn.put(keys::descriptor(self.database, table.id), codec::encode_table(&table)).or_sql()?;
         self.names.retain(|_, id| *id != table.id);
-        self.enter(Used::of(Arc::new(table)));
+        self.enter(Used::of(table));
         Ok(())
     }
 
@@ -631,7 +644,11 @@ impl TxnCatalog {
     }
 
     /// Removes a table from the catalog and schedules its rows for deletion after the commit.
-    pub fn drop_table(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+    pub fn drop_table(&mut self, txn: &mut Txn, old: impl Into<Descriptor>) -> SqlResult<()> {
+        self.drop_descriptor(txn, &old.into())
+    }
+
+    fn drop_descriptor(&mut self, txn: &mut Txn, table: &Descriptor) -> SqlResult<()> {
         if self.entered.get(&table.id).is_some_and(|entered| entered.level != Level::Structure) {
             return Err(SqlError::internal("a table is dropped without waiting for its readers"));
         }
@@ -639,12 +656,14 @@ impl TxnCatalog {
         for name in names_of(table).keys() {
             txn.delete(keys::name(self.database, &name.0, &name.1)).or_sql()?;
         }
-        for index in &table.building {
+        for index in table.relation().into_iter().flat_map(|table| &table.building) {
             txn.delete(keys::build(table.id, index.id)).or_sql()?;
         }
         links::write(txn, Some(table), None)?;
         self.statistics.drop_table(txn, table)?;
-        crate::schedules::delete_ttl(txn, table)?;
+        if let Some(table) = table.relation() {
+            crate::schedules::delete_ttl(txn, table)?;
+        }
         txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
         match table.sequence() {
             Some(_) => txn.delete(keys::state(self.database, table.id)).or_sql()?,
@@ -814,13 +833,14 @@ pub fn concurrent_change() -> SqlError {
 }
 
 /// Returns the name records of a table and its indexes. An implicit primary key has none.
-pub(crate) fn names_of(table: &TableDescriptor) -> BTreeMap<QualifiedName, Object> {
+pub(crate) fn names_of(table: &Descriptor) -> BTreeMap<QualifiedName, Object> {
     let named = |kind, name: &str, oid| {
         ((table.schema.clone(), name.to_owned()), Object { kind, oid, table: table.id })
     };
     // A transition's indexes are named when it completes.
-    let building = table.building.iter().filter(|_| table.layout.transition.is_none());
-    let indexes = table.indexes.iter().chain(building).filter(|index| !index.name.is_empty());
+    let settled = table.relation().filter(|table| table.layout.transition.is_none());
+    let building = settled.into_iter().flat_map(|table| &table.building);
+    let indexes = table.indexes().iter().chain(building).filter(|index| !index.name.is_empty());
     let indexes = indexes.map(|index| named(ObjectKind::Index, &index.name, index.oid));
     indexes.chain([named(table.object_kind(), &table.name, table.id.0)]).collect()
 }
@@ -865,7 +885,7 @@ pub async fn schema_exists(db: &Db, database: DatabaseId, name: &str) -> SqlResu
 pub async fn descriptors_of(
     txn: &mut Txn,
     database: DatabaseId,
-) -> SqlResult<Vec<TableDescriptor>> {
+) -> SqlResult<Vec<Descriptor>> {
     let (start, end) = keys::descriptors(database);
     let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
     rows.iter().map(|row| codec::read_table(&row.value, txn.version())).collect()

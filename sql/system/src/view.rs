@@ -16,7 +16,7 @@ use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::text_search;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::view::ViewDescriptor;
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId, collation_name};
+use sql_catalog::descriptor::{Descriptor, Header, ObjectDefinition, RelationKind, TableDescriptor, TableId, collation_name};
 use sql_catalog::statistics::{StatisticsStamp, TableStatistics};
 use sql_catalog::{CatalogView, system};
 use sql_functions as func;
@@ -53,7 +53,7 @@ pub struct Identity<'a> {
 }
 
 /// Tables by schema and name.
-type ByName<'a> = BTreeMap<(&'a str, &'a str), &'a Arc<TableDescriptor>>;
+type ByName<'a> = BTreeMap<(&'a str, &'a str), &'a Descriptor>;
 
 /// The statistics given to the planner, which must not change while it plans a statement.
 type UsedStatistics = BTreeMap<TableId, (StatisticsStamp, Option<Arc<TableStatistics>>)>;
@@ -89,7 +89,7 @@ pub struct StatementCatalog<'a> {
     /// Tables by the names of their indexes, made on first use.
     by_index: OnceLock<ByName<'a>>,
     /// Descriptors by the OIDs of their indexes and constraints, made on first use.
-    by_part: OnceLock<BTreeMap<u32, &'a Arc<TableDescriptor>>>,
+    by_part: OnceLock<BTreeMap<u32, &'a Descriptor>>,
     /// Known not to exist.
     absent: &'a BTreeSet<Missing>,
     missing: Mutex<BTreeSet<Missing>>,
@@ -155,7 +155,7 @@ impl<'a> StatementCatalog<'a> {
 
     /// Looks up the user-defined overloads of a built-in function along the search path. Unlike
     /// other lookups that miss, this one does not make the plan depend on every absent name.
-    fn overloads_on_path(&self, name: &str) -> Vec<Arc<TableDescriptor>> {
+    fn overloads_on_path(&self, name: &str) -> Vec<Descriptor> {
         let mut found = Vec::new();
         for schema in self.identity.search_path.iter().filter(|it| holds_visible_functions(it)) {
             let is_known = self.by_name().contains_key(&(schema.as_str(), name));
@@ -181,8 +181,8 @@ impl<'a> StatementCatalog<'a> {
         &self,
         schema: &str,
         name: &str,
-        is_wanted: impl Fn(&TableDescriptor) -> bool,
-    ) -> Option<Arc<TableDescriptor>> {
+        is_wanted: impl Fn(&Descriptor) -> bool,
+    ) -> Option<Descriptor> {
         let found = Some(self.in_schema(schema, name)?).filter(|found| is_wanted(found));
         self.has_passed_over.fetch_or(found.is_none(), Ordering::Relaxed);
         found
@@ -230,8 +230,8 @@ impl<'a> StatementCatalog<'a> {
         &self,
         schema: Option<&str>,
         name: &str,
-        is_wanted: impl Fn(&TableDescriptor) -> bool,
-    ) -> Option<Arc<TableDescriptor>> {
+        is_wanted: impl Fn(&Descriptor) -> bool,
+    ) -> Option<Descriptor> {
         let found = |schema: &str| self.wanted_in(schema, name, &is_wanted);
         match schema {
             Some(schema) => found(schema),
@@ -239,7 +239,7 @@ impl<'a> StatementCatalog<'a> {
         }
     }
 
-    fn in_schema(&self, schema: &str, name: &str) -> Option<Arc<TableDescriptor>> {
+    fn in_schema(&self, schema: &str, name: &str) -> Option<Descriptor> {
         if let Some(object) = ObjectRef::parse(schema) {
             return self.referenced(object);
         }
@@ -247,13 +247,13 @@ impl<'a> StatementCatalog<'a> {
             return None;
         }
         if system::is_virtual_schema(schema) {
-            return self.identity.version.table(schema, name);
+            return self.identity.version.table(schema, name).map(Descriptor::from);
         }
         let schema = match self.identity.temporary {
             Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => own,
             _ => schema,
         };
-        let found = self.by_name().get(&(schema, name)).map(|table| Arc::clone(table));
+        let found = self.by_name().get(&(schema, name)).map(|table| Descriptor::clone(table));
         if found.as_ref().is_none_or(|table| self.catalog.must_acquire(table.id)) {
             self.miss(Missing::Name((schema.to_owned(), name.to_owned())));
         }
@@ -290,7 +290,7 @@ impl StatementCatalog<'_> {
     }
 
     /// Returns a relation's name, schema-qualified if necessary.
-    fn relation_called(&self, table: &TableDescriptor) -> String {
+    fn relation_called(&self, table: &Header) -> String {
         let own = quoted_identifier(&table.name);
         match self.table(None, &table.name) {
             Ok(Some(found)) if found.id == table.id => own,
@@ -299,10 +299,10 @@ impl StatementCatalog<'_> {
     }
 
     /// Resolves a reference in bound SQL. A function's descriptor is narrowed to that overload.
-    fn referenced(&self, object: ObjectRef) -> Option<Arc<TableDescriptor>> {
-        let mut found = self.table_by_id(object.descriptor).ok()??;
+    fn referenced(&self, object: ObjectRef) -> Option<Descriptor> {
+        let mut found = self.descriptor_by_id(object.descriptor).ok()??;
         if found.routines().iter().any(|routine| Some(routine.oid) != object.routine) {
-            Arc::make_mut(&mut found)
+            found
                 .overloads_mut()
                 .ok()?
                 .retain(|routine| Some(routine.oid) == object.routine);
@@ -313,8 +313,8 @@ impl StatementCatalog<'_> {
     /// Returns an object's name, with its schema unless the bare name finds it.
     fn object_called(&self, object: ObjectRef) -> Option<String> {
         let found = self.referenced(object)?;
-        let (name, first) = match found.kind {
-            DescriptorKind::Routines(_) => {
+        let (name, first) = match found.definition() {
+            Some(ObjectDefinition::Routines(_)) => {
                 let name = found.routine_name();
                 let inputs = |routine: &RoutineDescriptor| {
                     routine.inputs().map(|input| input.ty).collect::<Vec<_>>()
@@ -328,14 +328,14 @@ impl StatementCatalog<'_> {
                 (name, first.filter(|_| is_free || sql_values::types::geometry::has_name(name)))
             }
             // A user's type hides a geometric one.
-            DescriptorKind::Type(_) if sql_values::types::geometry::has_name(&found.name) => {
+            Some(ObjectDefinition::Type(_)) if sql_values::types::geometry::has_name(&found.name) => {
                 (found.name.as_str(), self.type_descriptor(None, &found.name).ok()?)
             }
-            DescriptorKind::Collation(collation) => {
+            Some(ObjectDefinition::Collation(collation)) => {
                 let name = collation.def.name.as_str();
                 (name, self.collation(None, name).ok()?.and_then(|(_, first)| first))
             }
-            DescriptorKind::Type(ty) => {
+            Some(ObjectDefinition::Type(ty)) => {
                 let first = self.type_descriptor(None, &ty.name()).ok()?;
                 (found.name.as_str(), first.filter(|_| SqlType::from_name(&ty.name()).is_none()))
             }
@@ -387,13 +387,8 @@ fn holds_visible_functions(schema: &str) -> bool {
 }
 
 impl CatalogView for StatementCatalog<'_> {
-    fn version(&self) -> u64 {
-        // Plans record their descriptor versions (`Plan::tables`); no other change affects them.
-        0
-    }
-
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        let relation = |schema: &str| self.wanted_in(schema, name, TableDescriptor::is_relation);
+        let relation = |schema: &str| self.wanted_in(schema, name, Descriptor::is_relation)?.into_relation();
         Ok(match schema {
             Some(schema) => relation(schema),
             None => {
@@ -418,11 +413,11 @@ impl CatalogView for StatementCatalog<'_> {
         &self,
         schema: Option<&str>,
         name: &str,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        Ok(self.find(schema, name, TableDescriptor::is_type))
+    ) -> SqlResult<Option<Descriptor>> {
+        Ok(self.find(schema, name, Descriptor::is_type))
     }
 
-    fn unscoped(&self, name: &str) -> Option<Arc<TableDescriptor>> {
+    fn unscoped(&self, name: &str) -> Option<Descriptor> {
         let is_known = self.by_name().contains_key(&(NO_SCHEMA, name));
         let may_exist = is_known || !self.catalog.lacks_overloads(NO_SCHEMA, name);
         let found = may_exist.then(|| self.in_schema(NO_SCHEMA, name)).flatten();
@@ -438,7 +433,7 @@ impl CatalogView for StatementCatalog<'_> {
         ty: SqlType,
         schema: Option<&str>,
         name: &str,
-    ) -> Option<Arc<TableDescriptor>> {
+    ) -> Option<Descriptor> {
         let name = text_search::descriptor_name(ty, name);
         let found = |schema: &str| self.in_schema(schema, &name).filter(|it| it.name == name);
         if let Some(schema) = schema {
@@ -456,7 +451,7 @@ impl CatalogView for StatementCatalog<'_> {
         &self,
         schema: Option<&str>,
         name: &str,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    ) -> SqlResult<Option<Descriptor>> {
         Ok(self.find(schema, &collation_name(name), |found| found.collation().is_some()))
     }
 
@@ -464,11 +459,11 @@ impl CatalogView for StatementCatalog<'_> {
         &self,
         schema: Option<&str>,
         extension: Extension,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    ) -> SqlResult<Option<Descriptor>> {
         Ok(self.find(schema, &descriptor_name(extension), |found| installed_by(found).is_some()))
     }
 
-    fn installed(&self, extension: Extension) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    fn installed(&self, extension: Extension) -> SqlResult<Option<Descriptor>> {
         let known = self.catalog.known().find(|known| installed_by(known) == Some(extension));
         let found = self.extension(known.map(|known| known.schema.as_str()), extension)?;
         // Try the search path before loading everything.
@@ -483,7 +478,7 @@ impl CatalogView for StatementCatalog<'_> {
         let name = group_name(name);
         match schema {
             None if self.catalog.overloads_built_in(&name) => !self.overloads_on_path(&name).is_empty(),
-            _ => self.find(schema, &name, TableDescriptor::is_routine_group).is_some(),
+            _ => self.find(schema, &name, Descriptor::is_routine_group).is_some(),
         }
     }
 
@@ -492,7 +487,7 @@ impl CatalogView for StatementCatalog<'_> {
         path.take_while(|it| *it != "pg_catalog").filter(|it| holds_visible_functions(it)).collect()
     }
 
-    fn routines(&self, schema: Option<&str>, name: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    fn routines(&self, schema: Option<&str>, name: &str) -> SqlResult<Vec<Descriptor>> {
         let name = group_name(name);
         if let Some(schema) = schema {
             return Ok(self.in_schema(schema, &name).into_iter().collect());
@@ -511,9 +506,9 @@ impl CatalogView for StatementCatalog<'_> {
         Ok(found)
     }
 
-    fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    fn descriptor_by_id(&self, id: TableId) -> SqlResult<Option<Descriptor>> {
         if let Some(table) = self.identity.version.table_by_id(id) {
-            return Ok(Some(table));
+            return Ok(Some(table.into()));
         }
         let found = self.catalog.known_by_id(id).cloned();
         if found.is_none() || self.catalog.must_acquire(id) {
@@ -522,37 +517,37 @@ impl CatalogView for StatementCatalog<'_> {
         Ok(found.inspect(|table| table.types.hold()))
     }
 
-    fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
         if system::is_virtual_schema(schema) {
-            return Ok(self.identity.version.tables(schema));
+            return Ok(self.identity.version.tables(schema).into_iter().map(Descriptor::from).collect());
         }
         self.miss(Missing::Whole);
         let tables = self.by_name().values().filter(|table| table.schema == schema);
-        Ok(tables.map(|table| Arc::clone(table)).collect())
+        Ok(tables.map(|table| Descriptor::clone(table)).collect())
     }
 
-    fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Descriptor>> {
         if system::is_virtual_schema(schema) {
-            return Ok(self.identity.version.table(schema, name));
+            return Ok(self.identity.version.table(schema, name).map(Descriptor::from));
         }
         let by_index = self.by_index.get_or_init(|| {
             let mut all = BTreeMap::new();
             for table in self.catalog.known() {
-                for index in &table.indexes {
+                for index in table.indexes() {
                     all.insert((table.schema.as_str(), index.name.as_str()), table);
                 }
             }
             all
         });
         let key = (schema, name);
-        let found = self.by_name().get(&key).or(by_index.get(&key)).map(|table| Arc::clone(table));
+        let found = self.by_name().get(&key).or(by_index.get(&key)).map(|table| Descriptor::clone(table));
         if found.is_none() {
             self.miss(Missing::Owner((schema.to_owned(), name.to_owned())));
         }
         Ok(found)
     }
 
-    fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Descriptor>> {
         let by_part = self.by_part.get_or_init(|| {
             let mut all = BTreeMap::new();
             for table in self.catalog.known() {
@@ -562,7 +557,7 @@ impl CatalogView for StatementCatalog<'_> {
             }
             all
         });
-        let found = by_part.get(&oid).map(|table| Arc::clone(table));
+        let found = by_part.get(&oid).map(|table| Descriptor::clone(table));
         // No stored key leads from such an OID to its descriptor.
         if found.is_none() && oid >= sql_rows::row::FIRST_USER_TABLE.0 {
             self.miss(Missing::Whole);
@@ -712,7 +707,7 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn shown_expression(&self, text: &str) -> SqlResult<String> {
-        let no_columns = TableDescriptor::new(TableId(0), "", "", DescriptorKind::Table);
+        let no_columns = TableDescriptor::new(TableId(0), "", "", RelationKind::Table);
         Ok(self.printed(&no_columns, text, false).unwrap_or_else(|| self.with_names(text)))
     }
 

@@ -3,7 +3,7 @@
 //! A descriptor is stored with the lowest version that can express it. During an upgrade, the
 //! previous binary can therefore read the result of every schema change that succeeds.
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::{Descriptor, IndexDescriptor};
 use sql_catalog::descriptor::definition::providers;
 use sql_catalog::descriptor::extension::{installed_by, is_recent, types_in};
 use sql_catalog::descriptor::logins::Logins;
@@ -19,7 +19,7 @@ mod newer_expressions;
 struct GatedVersion {
     byte: u8,
     gate: Gate,
-    is_needed: fn(&TableDescriptor) -> bool,
+    is_needed: fn(&Descriptor) -> bool,
 }
 
 /// Newest first.
@@ -41,18 +41,18 @@ const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion {
         byte: 22,
         gate: Gate::NewerSql,
-        is_needed: |table| table.columns.iter().any(|column| column.is_virtual),
+        is_needed: |table| table.columns().iter().any(|column| column.is_virtual),
     },
     GatedVersion {
         byte: 21,
         gate: Gate::PredicateBuckets,
-        is_needed: |table| table.maintained().any(|index| index.predicate_buckets),
+        is_needed: |table| maintained(table).any(|index| index.predicate_buckets),
     },
     GatedVersion {
         byte: 20,
         gate: Gate::SearchIndexes,
         is_needed: |table| {
-            table.maintained().any(|it| !it.is_ordered() || it.method == IndexMethod::Brin)
+            maintained(table).any(|it| !it.is_ordered() || it.method == IndexMethod::Brin)
         },
     },
     GatedVersion { byte: 19, gate: Gate::Extensions, is_needed: uses_extensions },
@@ -64,42 +64,47 @@ const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion {
         byte: 18,
         gate: Gate::RowSecurity,
-        is_needed: |table| table.row_security != RowSecurity::default(),
+        is_needed: |table| table.relation().is_some_and(|it| it.row_security != RowSecurity::default()),
     },
 ];
 
 /// The highest version byte that this build reads.
 pub(super) const NEWEST_BYTE: u8 = GATED_VERSIONS[0].byte;
 
-fn uses_extensions(table: &TableDescriptor) -> bool {
+fn maintained(table: &Descriptor) -> impl Iterator<Item = &IndexDescriptor> {
+    table.relation().into_iter().flat_map(|table| table.maintained())
+}
+
+fn uses_extensions(table: &Descriptor) -> bool {
     installed_by(table).is_some()
         || types_in(table).any(is_recent)
         || table.definitions().iter().any(|(_, text)| !providers(text).is_empty())
 }
 
 /// An earlier binary would take the column numbers for those of PostgreSQL 15's system tables.
-fn reads_newer_catalog(table: &TableDescriptor) -> bool {
+fn reads_newer_catalog(table: &Descriptor) -> bool {
     let of_view = table.view().into_iter().flat_map(|view| &view.names);
-    let of_policies = table.row_security.policies.iter().flat_map(|policy| policy.relations());
+    let policies = table.relation().into_iter().flat_map(|it| &it.row_security.policies);
+    let of_policies = policies.flat_map(|policy| policy.relations());
     of_view
         .chain(of_policies)
         .any(|name| PostgresVersion::of_reference(name) > PostgresVersion::V15)
 }
 
-fn needed_by(table: &TableDescriptor) -> Option<&'static GatedVersion> {
+fn needed_by(table: &Descriptor) -> Option<&'static GatedVersion> {
     GATED_VERSIONS.iter().find(|version| (version.is_needed)(table))
 }
 
 /// The version byte of a descriptor that uses a gated feature.
-pub(super) fn gated_byte(table: &TableDescriptor) -> Option<u8> {
+pub(super) fn gated_byte(table: &Descriptor) -> Option<u8> {
     needed_by(table).map(|version| version.byte)
 }
 
 /// Fails if replacing `old` by `new` needs a closed gate. A stored descriptor proves that its own
 /// gate is open, even if this node has not learned that yet.
 pub(crate) fn check_writable(
-    old: Option<&TableDescriptor>,
-    new: &TableDescriptor,
+    old: Option<&Descriptor>,
+    new: &Descriptor,
     node: &NodeVersion,
 ) -> SqlResult<()> {
     let needed = needed_by(new).filter(|needed| old.and_then(gated_byte) < Some(needed.byte));
@@ -119,7 +124,7 @@ fn refusal(error: GateError) -> SqlError {
 #[cfg(test)]
 mod tests {
     use sql_catalog::descriptor::roles::Roles;
-    use sql_catalog::descriptor::{DescriptorKind, TableId};
+    use sql_catalog::descriptor::{ObjectDefinition, TableId};
     use txn::version::{ClusterVersion, VersionRange};
 
     use super::super::{encode_table, read_table};
@@ -129,7 +134,7 @@ mod tests {
     fn only_descriptors_with_login_settings_need_the_new_version() {
         let [plain, gated] = [None, Some("host all all all reject".to_owned())].map(|rules| {
             let roles = Roles { logins: Logins { rules, ..Logins::default() }, ..Roles::default() };
-            TableDescriptor::new(TableId(1260), "", "roles", DescriptorKind::Roles(Box::new(roles)))
+            Descriptor::object(TableId(1260), "", "roles", ObjectDefinition::Roles(Box::new(roles)))
         });
         let base = ClusterVersion::BASE;
         let previous = NodeVersion::new(VersionRange::new(base, base));

@@ -135,7 +135,7 @@ fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {
 #[cfg(test)]
 mod tests {
     use sql_catalog::descriptor::{
-        ColumnId, DescriptorKind, IndexDescriptor, IndexId, TableDescriptor, TableId,
+        ColumnId, Descriptor, IndexDescriptor, IndexId, RelationKind, TableDescriptor, TableId,
     };
 
     use super::super::{Table, VERSION_17, decode_table, decode_up_to, encode_table};
@@ -144,7 +144,7 @@ mod tests {
     /// Older builds would misread or miss rows, and omit data that the new schema needs.
     #[test]
     fn a_layout_comes_back_and_earlier_builds_refuse_it() {
-        let plain = TableDescriptor::new(TableId(16_384), "public", "t", DescriptorKind::Table);
+        let plain = TableDescriptor::new(TableId(16_384), "public", "t", RelationKind::Table);
         let with = |layout| TableDescriptor { layout, ..plain.clone() };
         let transition = Transition {
             shadow_columns: vec![ShadowColumn { column: ColumnId(4), shown: "c".into() }],
@@ -164,6 +164,7 @@ mod tests {
             with(Layout { transition: Some(Box::new(transition)), ..Layout::default() }),
             TableDescriptor { indexes, ..plain.clone() },
         ] {
+            let table = Descriptor::from(table);
             let stored = encode_table(&table);
             assert_eq!(decode_table(&stored).unwrap(), table);
             assert!(decode_up_to::<Table>(VERSION_17 - 1, &stored).is_err(), "{table:?}");

@@ -2,11 +2,11 @@
 
 use sql_catalog::descriptor::definition::map_provided;
 use sql_catalog::descriptor::extension::{Provider, types_in};
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition};
 use sql_values::types::geometry;
 
 /// A definition can use a cast or a text search object only after that has passed the gate.
-pub(super) fn are_needed(table: &TableDescriptor) -> bool {
+pub(super) fn are_needed(table: &Descriptor) -> bool {
     let mut is_named = false;
     for (_, text) in table.definitions() {
         map_provided(text, |provider, label| {
@@ -18,7 +18,7 @@ pub(super) fn are_needed(table: &TableDescriptor) -> bool {
     is_named
         || types_in(table).any(|ty| geometry::TYPES.iter().any(|shape| ty.holds(shape.oid())))
         || matches!(
-            table.kind,
-            DescriptorKind::Cast(_) | DescriptorKind::TextSearch(_) | DescriptorKind::Marker
+            table.definition(),
+            Some(ObjectDefinition::Cast(_) | ObjectDefinition::TextSearch(_) | ObjectDefinition::Marker)
         )
 }

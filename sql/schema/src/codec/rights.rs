@@ -1,7 +1,7 @@
 //! How owners, privileges and roles are stored.
 
 use prost::Message;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_catalog::descriptor::rights::{Grant, Privileges, Rights, Securable, TableRights};
 use sql_catalog::descriptor::roles::{
@@ -237,10 +237,11 @@ pub(super) fn decode_table_rights(owned: Option<OwnedTable>) -> TableRights {
 
 /// True if a descriptor has privileges on types or languages, members of the roles for all data, or
 /// the creator of a trigger.
-pub(super) fn has_object_grants(table: &TableDescriptor) -> bool {
+pub(super) fn has_object_grants(table: &Descriptor) -> bool {
     let Some(roles) = table.roles() else {
+        let mut triggers = table.relation().into_iter().flat_map(|table| &table.triggers);
         return table.is_type() && table.rights.own.grants.is_some()
-            || table.triggers.iter().any(|trigger| trigger.creator.is_some());
+            || triggers.any(|trigger| trigger.creator.is_some());
     };
     let is_new = |role: u32| [READ_ALL_DATA, WRITE_ALL_DATA].contains(&role);
     let elsewhere = || roles.elsewhere.values();

@@ -1,11 +1,11 @@
 //! Finds the uses of `xml` in a descriptor, which need cluster version 3.
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::definition::map_provided;
 use sql_catalog::descriptor::extension::types_in;
 use sql_values::types::{SqlType, xml};
 
-pub(super) fn is_used(table: &TableDescriptor) -> bool {
+pub(super) fn is_used(table: &Descriptor) -> bool {
     let mut is_used = types_in(table).any(|ty| ty.holds(SqlType::Xml.oid()));
     for (_, text) in table.definitions() {
         map_provided(text, |_, name| {

@@ -122,12 +122,13 @@ async fn leases_that_ended_are_forgotten() {
     let mut state = world.here.state();
     for number in 0..MAX_KEPT as u32 * 3 {
         let mut table = (*world.table).clone();
-        (table.id, table.name) = (TableId(100_000 + number), format!("t{number}"));
+        table.id = TableId(100_000 + number);
+        table.name = format!("t{number}");
         let start = now.saturating_add(Duration::from_millis(number.into()));
         let end = start.saturating_add(Duration::from_millis(500));
         let level = Level::Structure;
         state.held.install(Taken {
-            table: Arc::new(table),
+            table: table.into(),
             level,
             start,
             end,
@@ -136,7 +137,7 @@ async fn leases_that_ended_are_forgotten() {
         assert!(state.held.cached.len() <= MAX_KEPT && state.held.names.len() <= MAX_KEPT);
         assert!(state.held.uses.len() <= MAX_KEPT + Level::ALL.len());
     }
-    let key = epoch_of(&world.table, Level::Structure);
+    let key = epoch_of(&(&world.table).into(), Level::Structure);
     assert!(state.held.uses.contains_key(&key), "a transaction may yet extend its lease");
     drop(state);
     drop(used);

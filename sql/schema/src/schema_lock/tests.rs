@@ -191,7 +191,7 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
         let clock = &world.here.env().clock;
         let table = clock.timeout(ALIVE, found).await.expect("it waits").unwrap().unwrap();
         let old = catalog.begin_change(&mut txn, &mut schema_locks, table.id).await.unwrap();
-        let mut new = (*old).clone();
+        let mut new = old.clone();
         new.name = format!("t{attempt}");
         catalog.update(&mut txn, &old, new).unwrap();
         if attempt == 3 {

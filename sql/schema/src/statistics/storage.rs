@@ -1,5 +1,7 @@
 //! Reads and writes statistics in the system range.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::QualifiedTableId;
@@ -52,9 +54,10 @@ pub(super) async fn complete(
 pub(super) async fn descriptor(
     txn: &mut Txn,
     table: QualifiedTableId,
-) -> SqlResult<Option<TableDescriptor>> {
+) -> SqlResult<Option<Arc<TableDescriptor>>> {
     let stored = txn.get(keys::descriptor(table.database, table.id)).await.or_sql()?;
-    Ok(stored.map(|bytes| codec::decode_table(&bytes)).transpose()?.filter(has_rows))
+    let descriptor = stored.map(|bytes| codec::decode_table(&bytes)).transpose()?;
+    Ok(descriptor.and_then(|it| it.into_relation()).filter(|table| has_rows(table)))
 }
 
 /// Writes the parts of `record` that differ from `stored`, if the cluster version allows it.

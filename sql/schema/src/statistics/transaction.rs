@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::statistics::{RowChanges, StatisticsStamp, TableStatistics};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
@@ -140,10 +140,10 @@ impl TxnStatistics {
     }
 
     /// Deletes the statistics of a table that the transaction drops.
-    pub(crate) fn drop_table(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+    pub(crate) fn drop_table(&mut self, txn: &mut Txn, table: &Descriptor) -> SqlResult<()> {
         self.tables.insert(table.id, Uncommitted { is_dropped: true, ..Uncommitted::default() });
         // Another node may learn of the new cluster version first, so ask what may be read.
-        if has_rows(table) && txn.version().check_readable(Gate::Statistics).is_ok() {
+        if table.relation().is_some_and(|table| has_rows(table)) && txn.version().check_readable(Gate::Statistics).is_ok() {
             txn.delete(keys::table_statistics(table.place())).or_sql()?;
             txn.delete(keys::column_statistics(table.place())).or_sql()?;
         }

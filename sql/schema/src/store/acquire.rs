@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use sql_catalog::descriptor::roles::ROLES;
-use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Object, TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
@@ -35,17 +35,36 @@ const MAX_NAMESAKES: usize = 10;
 /// How often a transaction at READ COMMITTED asks for a lease.
 const LEASE_ATTEMPTS: u32 = 5;
 
-pub(super) type Found = SqlResult<Option<Arc<TableDescriptor>>>;
+pub(super) type Found = SqlResult<Option<Descriptor>>;
+pub(super) type FoundTable = SqlResult<Option<Arc<TableDescriptor>>>;
 
 /// Decodes the result of reading a descriptor's key.
 pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>, node: &NodeVersion) -> Found {
-    read.or_sql()?.map(|bytes| codec::read_table(&bytes, node).map(Arc::new)).transpose()
+    read.or_sql()?.map(|bytes| codec::read_table(&bytes, node)).transpose()
 }
 
 impl TxnCatalog {
-    /// The table of this name, leased or read.
+    /// Returns the relation of this name, leased or read.
     #[txn::boxed]
-    pub async fn table(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
+    pub async fn table(&mut self, txn: &mut Txn, schema: &str, name: &str) -> FoundTable {
+        Ok(self.descriptor(txn, schema, name).await?.and_then(Descriptor::into_relation))
+    }
+
+    /// Returns the relation with this ID, leased or read.
+    #[txn::boxed]
+    pub async fn table_by_id(&mut self, txn: &mut Txn, id: TableId) -> FoundTable {
+        Ok(self.descriptor_by_id(txn, id).await?.and_then(Descriptor::into_relation))
+    }
+
+    /// As [`TxnCatalog::table_by_id`], for a statement that writes.
+    #[txn::boxed]
+    pub async fn table_for_writes(&mut self, txn: &mut Txn, id: TableId) -> FoundTable {
+        Ok(self.descriptor_for_writes(txn, id).await?.and_then(Descriptor::into_relation))
+    }
+
+    /// Returns the descriptor of this name, leased or read.
+    #[txn::boxed]
+    pub async fn descriptor(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
         let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
         if known.is_none() && !self.is_past {
             known = self.leases.id_of(self.database, schema, name, txn.read_ts());
@@ -61,7 +80,7 @@ impl TxnCatalog {
                     _ => return Ok(None),
                 },
             };
-            let table = self.table_by_id(txn, id).await?;
+            let table = self.descriptor_by_id(txn, id).await?;
             // The awaited change may have dropped the table or reassigned its name.
             if table.as_ref().is_some_and(|table| table.schema == schema && table.name == name) {
                 return Ok(table);
@@ -154,9 +173,9 @@ impl TxnCatalog {
         Ok(found.filter(|object| !self.changing.contains(&object.table)))
     }
 
-    /// The table with this id, leased or read.
+    /// Returns the descriptor with this ID, leased or read.
     #[txn::boxed]
-    pub async fn table_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
+    pub async fn descriptor_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
         if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
         }
@@ -176,10 +195,10 @@ impl TxnCatalog {
         Ok(self.known_by_id(id).cloned())
     }
 
-    /// As [`TxnCatalog::table_by_id`], for a statement that writes.
+    /// As [`TxnCatalog::descriptor_by_id`], for a statement that writes.
     #[txn::boxed]
-    pub async fn table_for_writes(&mut self, txn: &mut Txn, id: TableId) -> Found {
-        self.table_by_id(txn, id).await?;
+    pub async fn descriptor_for_writes(&mut self, txn: &mut Txn, id: TableId) -> Found {
+        self.descriptor_by_id(txn, id).await?;
         self.prepare_writes(txn, id).await?;
         Ok(self.known_by_id(id).cloned())
     }
@@ -187,8 +206,8 @@ impl TxnCatalog {
     /// The table that defines a constraint which a write must obey. The written table may be newer
     /// than the snapshot, so the commit depends on the result even if it lacks the constraint.
     #[txn::boxed]
-    pub async fn table_of_constraint(&mut self, txn: &mut Txn, id: TableId) -> Found {
-        let table = self.table_for_writes(txn, id).await?;
+    pub async fn table_of_constraint(&mut self, txn: &mut Txn, id: TableId) -> FoundTable {
+        let table = self.descriptor_for_writes(txn, id).await?.and_then(Descriptor::into_relation);
         if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
             txn.rely_on(&keys::descriptor(self.database, id));
         }
@@ -471,11 +490,11 @@ impl TxnCatalog {
             }
             // A grant on the new definition must not reveal what the old one showed.
             Some(current) if !Level::Structure.agrees(&used.table, &current) => {
-                Arc::make_mut(&mut used.table)
+                used.table
                     .rights
                     .intersect(&current.rights, current.securable());
             }
-            Some(current) => Arc::make_mut(&mut used.table).rights.clone_from(&current.rights),
+            Some(current) => used.table.rights.clone_from(&current.rights),
             None => {}
         }
         Ok(())
@@ -556,8 +575,8 @@ impl TxnCatalog {
                 |used: &Used| used.is_browsed || is_written && used.lacks_write_protection();
             if self.used.get(&id).is_some_and(is_exposed) {
                 let (table, level) = match is_written {
-                    true => (self.table_for_writes(txn, id).await?, Level::Writes),
-                    false => (Box::pin(self.table_by_id(txn, id)).await?, Level::Structure),
+                    true => (self.descriptor_for_writes(txn, id).await?, Level::Writes),
+                    false => (Box::pin(self.descriptor_by_id(txn, id)).await?, Level::Structure),
                 };
                 if table.is_none_or(|table| level.epoch(table.version) != level.epoch(version)) {
                     return Err(concurrent_change());

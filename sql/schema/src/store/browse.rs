@@ -4,10 +4,8 @@
 //! commit does not depend on what it saw, as in PostgreSQL. A browsed descriptor is acquired like
 //! any other before a statement reads or writes its table (C1 of `sql_schema::store`).
 
-use std::sync::Arc;
-
 use sql_catalog::CatalogPreload;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_rows::OrSql;
@@ -98,7 +96,7 @@ impl TxnCatalog {
     pub(super) async fn peek_descriptors(
         &mut self,
         txn: &mut Txn,
-    ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    ) -> SqlResult<Vec<Descriptor>> {
         // The timestamp advances only within the uncertainty interval, so this loop ends.
         let rows = loop {
             let read_ts = txn.read_ts();

@@ -1,10 +1,9 @@
 //! Browses single descriptors, by name or ID, for queries that do not need the whole catalog.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::ROLES;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_rows::OrSql;
 use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::SqlResult;
@@ -27,7 +26,7 @@ impl TxnCatalog {
     }
 
     /// Records a descriptor that was read at the snapshot, unless a better one is known.
-    pub(super) fn enter_read(&mut self, table: Arc<TableDescriptor>, is_browsed: bool) {
+    pub(super) fn enter_read(&mut self, table: Descriptor, is_browsed: bool) {
         match self.used.get(&table.id) {
             None => self.enter(Used { is_browsed, ..Used::of(table) }),
             Some(used)
@@ -90,7 +89,7 @@ impl TxnCatalog {
             ids.into_iter().map(|id| keys::descriptor(self.database, id)).collect();
         let found = txn.look_at_many(&stored, RowLock::UPDATE).await.or_sql()?;
         for bytes in found.iter().flatten() {
-            self.enter_read(Arc::new(codec::read_table(bytes, txn.version())?), true);
+            self.enter_read(codec::read_table(bytes, txn.version())?, true);
         }
         self.browsed_keys.extend(wanted.iter().cloned());
         Ok(found.iter().any(Option::is_some))

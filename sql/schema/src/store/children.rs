@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Txn, TxnOptions};
@@ -18,20 +18,20 @@ use txn::db::{Txn, TxnOptions};
 use super::acquire::decoded;
 use super::{TxnCatalog, Used, concurrent_change};
 use crate::keys;
-use crate::level::{Level, may_gain_children};
+use crate::level::{Level, child_count, may_gain_children};
 
 /// Whether the table may have gained a child since the transaction acquired it.
 fn is_exposed(used: &Used) -> bool {
-    used.lease.is_some() && used.write_lease.is_none() && may_gain_children(&used.table)
+    used.lease.is_some() && used.write_lease.is_none() && used.table.relation().is_some_and(|table| may_gain_children(table))
 }
 
 /// Writes the marker if a change has extended the list of children (G2).
 pub(super) fn mark_growth(
     txn: &mut Txn,
-    old: &TableDescriptor,
-    new: &TableDescriptor,
+    old: &Descriptor,
+    new: &Descriptor,
 ) -> SqlResult<()> {
-    match new.family.children.len() > old.family.children.len() {
+    match child_count(new) > child_count(old) {
         true => txn.delete(keys::children(old.id)).or_sql(),
         false => Ok(()),
     }
@@ -56,12 +56,10 @@ impl TxnCatalog {
     pub async fn check_children(&self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
         let used_by_plan: BTreeSet<TableId> = tables.iter().map(|(id, _)| *id).collect();
         for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
-            if !is_exposed(used) {
-                continue;
-            }
-            let (table, read_ts) = (&used.table, txn.read_ts());
-            let is_known = |other: &TableDescriptor| {
-                other.family.children.len() <= table.family.children.len()
+            let Some(table) = used.table.relation().filter(|_| is_exposed(used)) else { continue };
+            let read_ts = txn.read_ts();
+            let is_known = |other: &Descriptor| {
+                child_count(other) <= table.family.children.len()
             };
             // No change can commit at or below `read_ts` once the lease's release has to follow it.
             let cached = self.leases.by_id(table.place(), Level::Privileges);

@@ -11,7 +11,7 @@ use sql_catalog::descriptor::cast::UserCast;
 use sql_catalog::descriptor::definition::{providers, references};
 use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};
 use sql_catalog::descriptor::text_search::search_objects_in;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::system::is_temporary_schema;
 use sql_rows::OrSql;
 use sql_rows::row::FIRST_USER_TABLE;
@@ -25,7 +25,7 @@ use crate::keys;
 use crate::level::Level;
 
 /// Whether `user` mentions `object` as a type, a collation, a function or an extension.
-fn depends_on(user: &TableDescriptor, object: &TableDescriptor) -> bool {
+fn depends_on(user: &Descriptor, object: &Descriptor) -> bool {
     let calls_object = |cast: &UserCast| cast.function().is_some_and(|it| it.group == object.id.0);
     if user.cast().is_some_and(|cast| cast.converts(object) || calls_object(cast))
         || user.search_object().is_some_and(|(_, own)| own.uses(object))
@@ -50,7 +50,8 @@ fn depends_on(user: &TableDescriptor, object: &TableDescriptor) -> bool {
     let oid = oid.or(object.collation().map(|collation| collation.def.oid));
     let aggregates = user.routines().iter().filter_map(|routine| routine.aggregate.as_ref());
     let steps = aggregates.flat_map(|aggregate| aggregate.end.into_iter().chain([aggregate.step]));
-    let mut called = user.triggers.iter().map(|trigger| trigger.function).chain(steps);
+    let triggers = user.relation().into_iter().flat_map(|table| &table.triggers);
+    let mut called = triggers.map(|trigger| trigger.function).chain(steps);
     let mut named = user.definitions().into_iter().flat_map(|(_, text)| references(text));
     user.id != object.id
         && (oid.is_some_and(|oid| types.any(|ty| ty.holds(oid)))
@@ -59,7 +60,7 @@ fn depends_on(user: &TableDescriptor, object: &TableDescriptor) -> bool {
 }
 
 /// Returns the copies of enums that a descriptor holds.
-pub fn enums_in(table: &TableDescriptor) -> impl Iterator<Item = UserType> + '_ {
+pub fn enums_in(table: &Descriptor) -> impl Iterator<Item = UserType> + '_ {
     types_in(table).flat_map(SqlType::user_types).filter(|ty| matches!(ty, UserType::Enum(_)))
 }
 
@@ -67,15 +68,15 @@ pub fn enums_in(table: &TableDescriptor) -> impl Iterator<Item = UserType> + '_ 
 #[derive(Clone, Default)]
 pub(super) struct Searches {
     /// The descriptors as the first search saw them.
-    seen: Option<Arc<BTreeMap<TableId, Arc<TableDescriptor>>>>,
+    seen: Option<Arc<BTreeMap<TableId, Descriptor>>>,
     /// The committed versions of the descriptors that the transaction changes, and whether each was
     /// taken over after the first search.
-    changed: BTreeMap<TableId, (Arc<TableDescriptor>, bool)>,
+    changed: BTreeMap<TableId, (Descriptor, bool)>,
 }
 
 impl Searches {
     /// The transaction has shut the schema lock of a descriptor.
-    pub(super) fn note_change(&mut self, table: &Arc<TableDescriptor>) {
+    pub(super) fn note_change(&mut self, table: &Descriptor) {
         self.changed.entry(table.id).or_insert_with(|| (table.clone(), self.seen.is_some()));
     }
 
@@ -85,14 +86,14 @@ impl Searches {
     }
 
     /// Returns the committed version of a descriptor that the transaction changes.
-    pub(super) fn committed(&self, id: TableId) -> Option<&TableDescriptor> {
-        self.changed.get(&id).map(|(table, _)| &**table)
+    pub(super) fn committed(&self, id: TableId) -> Option<&Descriptor> {
+        self.changed.get(&id).map(|(table, _)| table)
     }
 
     /// Whether a committed descriptor invalidates the searches.
-    fn conflict_with(&self, current: &TableDescriptor) -> bool {
+    fn conflict_with(&self, current: &Descriptor) -> bool {
         let seen = self.seen.as_ref().and_then(|seen| seen.get(&current.id));
-        let concerns = |user: &TableDescriptor| {
+        let concerns = |user: &Descriptor| {
             user.is_unbound || self.changed.values().any(|(object, _)| depends_on(user, object))
         };
         match seen {
@@ -127,8 +128,8 @@ impl TxnCatalog {
     /// Records the enums of which a descriptor's next version has a new copy.
     pub(super) fn note_copied_enums(
         &mut self,
-        old: Option<&TableDescriptor>,
-        new: &TableDescriptor,
+        old: Option<&Descriptor>,
+        new: &Descriptor,
     ) {
         let had: Vec<UserType> = old.into_iter().flat_map(enums_in).collect();
         let is_new = |ty: &UserType| {
@@ -166,7 +167,7 @@ impl TxnCatalog {
     }
 
     /// Refuses a permanent object that would dangle when the session's temporary schema is removed.
-    pub(super) fn check_outlives_nothing(&self, user: &TableDescriptor) -> SqlResult<()> {
+    pub(super) fn check_outlives_nothing(&self, user: &Descriptor) -> SqlResult<()> {
         if self.temporary.is_none() || is_temporary_schema(&user.schema) {
             return Ok(());
         }

@@ -2,10 +2,9 @@
 //! (`sql_statement::context::table_locks`).
 
 use std::collections::btree_map::Entry;
-use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::ROLES;
-use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Header, Object, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnOptions};
@@ -25,7 +24,7 @@ impl TxnCatalog {
         txn: &mut Txn,
         schema_locks: &mut SchemaLocks,
         id: TableId,
-    ) -> SqlResult<Arc<TableDescriptor>> {
+    ) -> SqlResult<Descriptor> {
         self.begin_change_at(txn, schema_locks, id, self.change_level).await
     }
 
@@ -37,10 +36,10 @@ impl TxnCatalog {
         schema_locks: &mut SchemaLocks,
         id: TableId,
         level: Level,
-    ) -> SqlResult<Arc<TableDescriptor>> {
+    ) -> SqlResult<Descriptor> {
         let gone = || SqlError::new(SqlState::UNDEFINED_TABLE, "the table does not exist any more");
         if self.excludes(id, level) {
-            return self.table_by_id(txn, id).await?.ok_or_else(gone);
+            return self.descriptor_by_id(txn, id).await?.ok_or_else(gone);
         }
         // A schema lock from an earlier attempt may have expired.
         schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
@@ -75,7 +74,7 @@ impl TxnCatalog {
         self.entered.insert(id, Entered { level: schema_lock.level(), since });
         self.changing.insert(id);
         self.set_schema_locks(schema_locks);
-        let table = self.table_by_id(txn, id).await?.ok_or_else(gone)?;
+        let table = self.descriptor_by_id(txn, id).await?.ok_or_else(gone)?;
         self.searches.note_change(&table);
         self.unleased_writes.retain(|of, then| *of != id || !Level::Writes.agrees(then, &table));
         if before.is_some_and(|(before, known)| !known.agrees(&before, &table)) {
@@ -91,11 +90,11 @@ impl TxnCatalog {
         &mut self,
         txn: &mut Txn,
         schema_locks: &mut SchemaLocks,
-        before: &TableDescriptor,
+        before: &Header,
     ) -> SqlResult<()> {
         let id = before.id;
         let (Some(now), Some(schema_lock)) =
-            (self.table_by_id(txn, id).await?, schema_locks.0.get_mut(&id))
+            (self.descriptor_by_id(txn, id).await?, schema_locks.0.get_mut(&id))
         else {
             return Ok(());
         };
@@ -103,8 +102,9 @@ impl TxnCatalog {
             return Ok(());
         }
         // The readers' leases must stay valid after the commit.
-        let version = Level::Writes.next_version(before.version);
-        self.write(txn, Some(&now), TableDescriptor { version, ..(*now).clone() })?;
+        let mut next = now.clone();
+        next.version = Level::Writes.next_version(before.version);
+        self.write(txn, Some(&now), next)?;
         self.entered.entry(id).and_modify(|entered| entered.level = Level::Writes);
         schema_lock.lower().await
     }
@@ -169,10 +169,10 @@ impl TxnCatalog {
         &self,
         txn: &mut Txn,
         id: TableId,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    ) -> SqlResult<Option<Descriptor>> {
         let key = keys::descriptor(self.database, id);
         let bytes = self.beside().as_mut().unwrap_or(txn).get(key).await.or_sql()?;
-        bytes.map(|bytes| codec::read_table(&bytes, txn.version()).map(Arc::new)).transpose()
+        bytes.map(|bytes| codec::read_table(&bytes, txn.version())).transpose()
     }
 
     /// Releases any lease on a table. If writes used it, the commit checks the descriptor (C1).
@@ -194,7 +194,7 @@ impl TxnCatalog {
         schema_locks: &mut SchemaLocks,
         id: TableId,
         level: Level,
-    ) -> SqlResult<Arc<TableDescriptor>> {
+    ) -> SqlResult<Descriptor> {
         let is_kept = self.has_exclusive_use(id) || self.fenced.contains(&id);
         let table = self.begin_change_at(txn, schema_locks, id, level).await?;
         if !is_kept && let Some(schema_lock) = schema_locks.0.get_mut(&id) {

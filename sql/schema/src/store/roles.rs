@@ -15,12 +15,11 @@
 //!   for. Scope locks are taken either way, so the gate may open during a transaction.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_rows::OrSql;
 use sql_rows::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -52,19 +51,19 @@ pub struct RoleChanges {
 #[derive(Clone)]
 struct Edit {
     /// A committed version, or `None` if there was none.
-    base: Option<Arc<TableDescriptor>>,
+    base: Option<Descriptor>,
     /// That version with the transaction's changes.
-    own: Arc<TableDescriptor>,
+    own: Descriptor,
 }
 
 /// Returns the roles that own, or have privileges on, an object or one of its parts.
-pub(super) fn roles_in(table: &TableDescriptor) -> BTreeSet<u32> {
+pub(super) fn roles_in(table: &Descriptor) -> BTreeSet<u32> {
     let of_rights = |rights: &Rights| {
         let grants = rights.grants.iter().flatten();
         Vec::from_iter(grants.flat_map(|it| [it.grantee, it.grantor]).chain([rights.owner]))
     };
     let all = table.rights.parts.values().chain([&table.rights.own]).flat_map(of_rights);
-    let policies = table.row_security.policies.iter();
+    let policies = table.relation().into_iter().flat_map(|table| &table.row_security.policies);
     all.chain(policies.flat_map(|policy| policy.roles.iter().copied())).collect()
 }
 
@@ -83,7 +82,7 @@ impl TxnCatalog {
     /// Returns the roles descriptor, or `None` if only the bootstrap role exists.
     #[txn::boxed]
     pub async fn roles(&mut self, txn: &mut Txn) -> Found {
-        self.table_by_id(txn, ROLES).await
+        self.descriptor_by_id(txn, ROLES).await
     }
 
     /// Returns the roles as the current statement sees them (R2).
@@ -116,8 +115,8 @@ impl TxnCatalog {
     }
 
     /// Returns the contents of a version, seen from the session's database.
-    pub fn roles_of(&self, table: Option<&TableDescriptor>) -> Roles {
-        let roles = table.and_then(TableDescriptor::roles).cloned().unwrap_or_default();
+    pub fn roles_of(&self, table: Option<&Descriptor>) -> Roles {
+        let roles = table.and_then(Descriptor::roles).cloned().unwrap_or_default();
         match &self.presence {
             Some(presence) if roles.here != self.database => roles.seen_from(&presence.database),
             _ => roles,
@@ -125,12 +124,12 @@ impl TxnCatalog {
     }
 
     /// Moves changes onto a later committed version (R1).
-    fn rebased(&self, edit: &Edit, committed: Option<Arc<TableDescriptor>>) -> SqlResult<Edit> {
-        let version = |table: &Option<Arc<TableDescriptor>>| table.as_ref().map(|it| it.version);
+    fn rebased(&self, edit: &Edit, committed: Option<Descriptor>) -> SqlResult<Edit> {
+        let version = |table: &Option<Descriptor>| table.as_ref().map(|it| it.version);
         if version(&edit.base) == version(&committed) {
             return Ok(edit.clone());
         }
-        let [base, own, theirs] = [edit.base.as_deref(), Some(&*edit.own), committed.as_deref()]
+        let [base, own, theirs] = [edit.base.as_ref(), Some(&edit.own), committed.as_ref()]
             .map(|table| self.roles_of(table));
         let scopes = role_scope::changed(&base, &own);
         if !scopes.is_disjoint(&role_scope::changed(&base, &theirs)) {
@@ -141,7 +140,7 @@ impl TxnCatalog {
         if has_cycle(&merged, &scopes) || merged.roles.len() > MAX_ROLES {
             return Err(concurrent_change());
         }
-        Ok(Edit { own: successor(committed.as_deref(), merged), base: committed })
+        Ok(Edit { own: successor(committed.as_ref(), merged), base: committed })
     }
 
     /// Replaces the roles that the current statement has read with `new`, and locks what differs.
@@ -153,7 +152,7 @@ impl TxnCatalog {
         new: Roles,
     ) -> SqlResult<()> {
         let seen = self.current_roles(txn).await?;
-        let scopes = role_scope::changed(&self.roles_of(seen.as_deref()), &new);
+        let scopes = role_scope::changed(&self.roles_of(seen.as_ref()), &new);
         if scopes.is_empty() {
             return Ok(());
         }
@@ -165,7 +164,7 @@ impl TxnCatalog {
         self.lock_scopes(txn, role_scope::locks(&scopes, &new)).await?;
         let created = new.roles.iter().filter(|role| scopes.contains(&Scope::Role(role.oid)));
         let created: Vec<u32> = created.map(|role| role.oid).collect();
-        let edit = Edit { own: successor(base.as_deref(), new), base };
+        let edit = Edit { own: successor(base.as_ref(), new), base };
         // The result is discarded: the rest of the statement may depend on the version that it read.
         self.rebased(&edit, self.committed_descriptor(ROLES).await?)?;
         self.role_changes.kept.extend(created);
@@ -210,7 +209,7 @@ impl TxnCatalog {
             let locks = named.iter().map(|role| (Scope::Role(*role), LockStrength::KeyShare));
             self.lock_scopes(txn, locks.collect()).await?;
             let committed = self.committed_descriptor(ROLES).await?;
-            let roles = committed.as_deref().and_then(TableDescriptor::roles);
+            let roles = committed.as_ref().and_then(Descriptor::roles);
             if let Some(role) =
                 named.iter().find(|it| roles.and_then(|all| all.role(**it)).is_none())
             {
@@ -236,7 +235,7 @@ impl TxnCatalog {
         if !is_scoped && self.committed_descriptor(ROLES).await?.is_some() {
             self.begin_change_at(txn, schema_locks, ROLES, Level::Structure).await?;
         }
-        let entry = |table: Option<Arc<TableDescriptor>>| table?.roles()?.role(role).cloned();
+        let entry = |table: Option<Descriptor>| table?.roles()?.role(role).cloned();
         let before = entry(self.current_roles(txn).await?);
         self.lock_scopes(txn, vec![(Scope::Role(role), LockStrength::Update)]).await?;
         self.role_changes.kept.insert(role);
@@ -256,7 +255,7 @@ impl TxnCatalog {
     pub async fn search_databases(
         &self,
         txn: &mut Txn,
-        mut visit: impl FnMut(Database, Vec<TableDescriptor>),
+        mut visit: impl FnMut(Database, Vec<Descriptor>),
     ) -> SqlResult<()> {
         // With R3 in force on all nodes, the commit need not depend on what the search has read.
         let is_scoped = is_scoped(txn);
@@ -303,30 +302,30 @@ impl TxnCatalog {
             }
         };
         let committed = self.read_committed_descriptor(ROLES).await?;
-        let mut table = (*self.rebased(&edit, committed.clone())?.own).clone();
+        let mut table = self.rebased(&edit, committed.clone())?.own;
         match &committed {
             Some(old) => table.version = level.next_version(old.version),
             // An earlier release creates the descriptor without its schema lock.
             None => txn.rely_on(&keys::roles()),
         }
-        codec::check_writable(committed.as_deref(), &table, txn.version())?;
+        codec::check_writable(committed.as_ref(), &table, txn.version())?;
         txn.put(keys::roles(), codec::encode_table(&table)).or_sql()
     }
 }
 
 /// Returns the version that follows `base`, with these contents.
-fn successor(base: Option<&TableDescriptor>, roles: Roles) -> Arc<TableDescriptor> {
+fn successor(base: Option<&Descriptor>, roles: Roles) -> Descriptor {
     let mut table = Roles::first().with_roles(roles);
     if let Some(base) = base {
         table.version = Level::Privileges.next_version(base.version);
     }
-    Arc::new(table)
+    table
 }
 
 async fn peek_descriptors_of(
     txn: &mut Txn,
     database: DatabaseId,
-) -> SqlResult<Vec<TableDescriptor>> {
+) -> SqlResult<Vec<Descriptor>> {
     let rows = txn.peek_span(keys::descriptors(database), MAX_TABLES).await.or_sql()?;
     rows.iter().map(|(_, value)| codec::read_table(value, txn.version())).collect()
 }

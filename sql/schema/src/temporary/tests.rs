@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_catalog::descriptor::{RelationKind, TableDescriptor};
 
 use super::*;
 use crate::testing::World;
@@ -14,7 +14,7 @@ impl World {
         let mut txn = self.db.begin(TxnOptions::default());
         schema.enter(&mut txn).await.unwrap();
         let table =
-            TableDescriptor::new(TableId(20_001), schema.name(), "x", DescriptorKind::Table);
+            TableDescriptor::new(TableId(20_001), schema.name(), "x", RelationKind::Table);
         TxnCatalog::new(self.here.clone(), DatabaseId::FIRST).create(&mut txn, table).unwrap();
         txn.commit().await.unwrap();
         schema

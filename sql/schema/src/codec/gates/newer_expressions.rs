@@ -1,12 +1,12 @@
 //! Finds the functions and expression syntax of PostgreSQL 16 to 18 in a descriptor.
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::definition::map_provided;
 use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::function::newer;
 use sql_parse::sql_json::has_newer_syntax;
 
-pub(super) fn are_in(table: &TableDescriptor) -> bool {
+pub(super) fn are_in(table: &Descriptor) -> bool {
     table.definitions().iter().any(|(_, text)| calls_newer_function(text) || has_newer_syntax(text))
 }
 
