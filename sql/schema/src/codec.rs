@@ -37,7 +37,7 @@ use txn::db::TxnError;
 use txn::version::NodeVersion;
 
 use family::{Relatives, decode_family, encode_family};
-pub(crate) use gates::check_writable;
+pub use gates::check_writable;
 use index::{Index, StorageOption, decode_index, decode_options, encode_index, encode_options};
 use layout::{StoredLayout, decode_layout, encode_layout};
 use rights::{
@@ -456,7 +456,7 @@ pub fn is_readable(bytes: &[u8]) -> bool {
 }
 
 /// Encodes a descriptor.
-pub(crate) fn encode_table(descriptor: &Descriptor) -> Bytes {
+pub fn encode_table(descriptor: &Descriptor) -> Bytes {
     let version_byte = gates::gated_byte(descriptor).unwrap_or(VERSION_17);
     // All kinds share one message, in which other objects have the fields of an empty table.
     let empty = TableDescriptor::new(descriptor.id, "", "", RelationKind::Table);
@@ -692,7 +692,7 @@ fn column_id(id: u32) -> SqlResult<ColumnId> {
 }
 
 /// Decodes a descriptor, unless its version is too new for `node`.
-pub(crate) fn read_table(bytes: &[u8], node: &NodeVersion) -> SqlResult<Descriptor> {
+pub fn read_table(bytes: &[u8], node: &NodeVersion) -> SqlResult<Descriptor> {
     gates::check_readable(bytes, node)?;
     decode_table(bytes)
 }

@@ -179,7 +179,7 @@ pub fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
 }
 
 /// Returns the key of the fence that LOCK TABLE writes (B7 of `schema_lock`).
-pub(crate) fn fence(id: TableId) -> Bytes {
+pub fn fence(id: TableId) -> Bytes {
     key(b'm', &[&id.0.to_be_bytes()])
 }
 
@@ -244,12 +244,12 @@ pub(crate) fn descriptors(database: DatabaseId) -> (Bytes, Bytes) {
 }
 
 /// Returns a name's key. Names, like all text, contain no zero byte.
-pub(crate) fn name(database: DatabaseId, schema: &str, name: &str) -> Bytes {
+pub fn name(database: DatabaseId, schema: &str, name: &str) -> Bytes {
     own(database, b'n', &[schema.as_bytes(), &[0], name.as_bytes()])
 }
 
 /// Returns a schema's key.
-pub(crate) fn schema(database: DatabaseId, schema: &str) -> Bytes {
+pub fn schema(database: DatabaseId, schema: &str) -> Bytes {
     name(database, "", schema)
 }
 
@@ -259,7 +259,7 @@ pub(crate) fn schemas(database: DatabaseId) -> (Bytes, Bytes) {
 }
 
 /// Returns the span of a schema's names.
-pub(crate) fn names_in(database: DatabaseId, schema: &str) -> (Bytes, Bytes) {
+pub fn names_in(database: DatabaseId, schema: &str) -> (Bytes, Bytes) {
     all_own(database, b'n', &[schema.as_bytes(), &[0]])
 }
 
@@ -290,7 +290,7 @@ pub(crate) fn next_id() -> Bytes {
 }
 
 /// A table's schema lock.
-pub(crate) fn schema_lock(id: TableId) -> Bytes {
+pub fn schema_lock(id: TableId) -> Bytes {
     key(b'g', &[&id.0.to_be_bytes()])
 }
 
@@ -326,7 +326,7 @@ pub(crate) fn table_of(key: &[u8]) -> Option<TableId> {
 }
 
 /// Returns a schema lock's heartbeat key.
-pub(crate) fn heartbeat(id: TableId) -> Bytes {
+pub fn heartbeat(id: TableId) -> Bytes {
     key(b'h', &[&id.0.to_be_bytes()])
 }
 
@@ -543,7 +543,7 @@ pub(crate) fn lease(id: TableId, holder: u64) -> Bytes {
 }
 
 /// All leases on a table.
-pub(crate) fn leases(id: TableId) -> (Bytes, Bytes) {
+pub fn leases(id: TableId) -> (Bytes, Bytes) {
     of_table(b'l', id)
 }
 

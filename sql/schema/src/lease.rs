@@ -36,9 +36,6 @@
 //!   relied on it. The local clock does not ensure this: a commit may have been pushed ahead of it,
 //!   and the change's scan would then miss that commit's rows.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -58,7 +55,8 @@ use crate::codec::{self, invalid};
 use crate::descriptor_cache::DescriptorCache;
 use crate::ids::Ids;
 use crate::keys;
-use crate::lease_state::{Held, Lease, LeaseRecord, Taken, epoch_of};
+use crate::lease_state::{Held, LeaseRecord, epoch_of};
+pub use crate::lease_state::{Lease, Taken};
 use crate::level::Level;
 use crate::schema_lock_state::{HeldLock, held_lock, held_schema_locks};
 use crate::statistics::Statistics;
@@ -80,7 +78,7 @@ pub(crate) const MAX_LEASES: usize = 10_000;
 
 /// A lease that may be taken behind a schema lock that is held but not shut.
 #[derive(Clone, Copy)]
-struct Claim {
+pub struct Request {
     level: Level,
     /// The epoch that a renewal must find.
     epoch: Option<u64>,
@@ -210,7 +208,7 @@ impl Leases {
     }
 
     /// Begins to use the cached lease on a table, if there is one at this level.
-    pub(crate) fn by_id(self: &Arc<Self>, table: QualifiedTableId, level: Level) -> Option<Lease> {
+    pub fn by_id(self: &Arc<Self>, table: QualifiedTableId, level: Level) -> Option<Lease> {
         let lease = {
             let held = &self.state().held;
             let cached =
@@ -231,16 +229,16 @@ impl Leases {
 
     /// Returns the commit deadline for this version, renewing a nearly expired lease. A lapse is
     /// harmless: versions only increase, so one that is current twice was current in between.
-    pub(crate) async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
+    pub async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
         let end = self.end_of(lease);
         let enough = self.env.clock.now().saturating_add(RENEW_BELOW / 4);
         if end.is_some_and(|end| end > enough) {
             return end;
         }
         let (_, level, epoch) = epoch_of(&lease.table, lease.level);
-        let claim = Claim { level, epoch: Some(epoch) };
+        let request = Request { level, epoch: Some(epoch) };
         // If renewal fails, the commit keeps its original deadline.
-        Box::pin(self.take_or_renew(lease.table.place(), Some(claim))).await;
+        Box::pin(self.take_or_renew(lease.table.place(), Some(request))).await;
         self.end_of(lease)
     }
 
@@ -250,7 +248,7 @@ impl Leases {
     }
 
     /// Takes or renews a lease in the background, unless that is under way.
-    pub(crate) fn want(self: &Arc<Self>, table: QualifiedTableId) {
+    pub fn want(self: &Arc<Self>, table: QualifiedTableId) {
         self.in_background(table, None);
     }
 
@@ -271,16 +269,16 @@ impl Leases {
     }
 
     /// Acquires a private lease despite a held schema lock (L8).
-    pub(crate) async fn jump_queue(
+    pub async fn jump_queue(
         self: &Arc<Self>,
         table: QualifiedTableId,
         level: Level,
     ) -> Option<Lease> {
-        let taken = self.take(table, Some(Claim { level, epoch: None })).await.ok()??;
+        let taken = self.take(table, Some(Request { level, epoch: None })).await.ok()??;
         self.install(&taken, level)
     }
 
-    fn in_background(self: &Arc<Self>, table: QualifiedTableId, claim: Option<Claim>) {
+    fn in_background(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
         if !self.state().busy.insert(table.id) {
             return;
         }
@@ -288,17 +286,17 @@ impl Leases {
         self.statistics.prefetch(table);
         let leases = self.clone();
         let task = async move {
-            leases.take_or_renew(table, claim).await;
+            leases.take_or_renew(table, request).await;
             leases.state().busy.remove(&table.id);
             leases.settled.notify_waiters();
         };
         self.env.tasks.spawn("schema lease", Box::pin(task));
     }
 
-    async fn take_or_renew(self: &Arc<Self>, table: QualifiedTableId, claim: Option<Claim>) {
-        match self.take(table, claim).await {
+    async fn take_or_renew(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
+        match self.take(table, request).await {
             Ok(Some(taken)) => drop(self.install(&taken, taken.level)),
-            Ok(None) if claim.is_none() => self.state().held.withdraw(table.id, Level::Structure),
+            Ok(None) if request.is_none() => self.state().held.withdraw(table.id, Level::Structure),
             // Failure is harmless: a lease only saves a read.
             Ok(None) | Err(_) => {}
         }
@@ -306,10 +304,10 @@ impl Leases {
 
     /// Reads the schema lock and the descriptor, and writes the widest lease that the schema lock
     /// allows, in one transaction.
-    async fn take(
+    pub async fn take(
         &self,
         QualifiedTableId { database, id }: QualifiedTableId,
-        claim: Option<Claim>,
+        request: Option<Request>,
     ) -> Result<Option<Taken>, TxnError> {
         let end = self.env.clock.now().saturating_add(DURATION);
         let own = keys::lease(id, self.holder);
@@ -319,7 +317,7 @@ impl Leases {
                 let schema_lock = held_lock(txn, id).await?;
                 let shared = schema_lock
                     .map_or(Some(Level::Privileges), |schema_lock| schema_lock.level.unaffected());
-                let level = shared.max(claim.map(|claim| claim.level));
+                let level = shared.max(request.map(|request| request.level));
                 let is_allowed = |level: &Level| {
                     schema_lock.is_none_or(|schema_lock| !schema_lock.is_shut_for(*level))
                 };
@@ -328,7 +326,7 @@ impl Leases {
                     return Ok(None);
                 };
                 let table = codec::read_table(&bytes, txn.version()).map_err(invalid)?;
-                if let Some(Claim { level, epoch: Some(epoch) }) = claim
+                if let Some(Request { level, epoch: Some(epoch) }) = request
                     && level.epoch(table.version) != epoch
                 {
                     return Ok(None);
@@ -350,7 +348,8 @@ impl Leases {
         Ok(Some(Taken { table, level, start, end, shared }))
     }
 
-    fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
+    /// Makes a written lease available to the node's transactions, and begins to use it.
+    pub fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
         let (lease, begin) = {
             let mut state = self.state();
             state.held.install(taken.clone());
@@ -387,7 +386,7 @@ impl Leases {
             let ending =
                 self.state().held.in_use_and_ending(since, now.saturating_add(RENEW_BELOW));
             for (table, level, epoch) in ending {
-                self.in_background(table, Some(Claim { level, epoch: Some(epoch) }));
+                self.in_background(table, Some(Request { level, epoch: Some(epoch) }));
             }
             let time = self.env.clock.monotonic();
             if time.saturating_sub(swept) >= SWEEP && Arc::strong_count(&sweeping) == 1 {
@@ -403,7 +402,7 @@ impl Leases {
         }
     }
 
-    /// Claims the deletion of `prefix`. Returns false if it is already running on this node.
+    /// Requests the deletion of `prefix`. Returns false if it is already running on this node.
     pub(crate) fn begin_clearing(&self, prefix: &Bytes) -> bool {
         self.state().clearing.insert(prefix.clone())
     }
@@ -434,7 +433,7 @@ impl Leases {
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones
     /// (L6).
-    pub(crate) async fn release_unused(&self, id: TableId, change: Level) {
+    pub async fn release_unused(&self, id: TableId, change: Level) {
         let Some(release) = self.withdraw(id, change) else { return };
         let removed = self.db.run(TxnOptions::default(), move |txn| Box::pin(release.write(txn)));
         if removed.await.is_ok() {
@@ -463,7 +462,7 @@ impl Leases {
 
     /// Records that a transaction relied on its leases at `at`, usually its commit timestamp. Call
     /// this before dropping the leases.
-    pub(crate) fn relied_on_at(&self, at: Timestamp) {
+    pub fn relied_on_at(&self, at: Timestamp) {
         let mut state = self.state();
         state.relied_until = state.relied_until.max(at);
     }
@@ -474,7 +473,7 @@ impl Leases {
     }
 
     /// Records that an ambiguous commit may still apply until `lease` expires.
-    pub(crate) fn doubt(&self, lease: &Lease) {
+    pub fn doubt(&self, lease: &Lease) {
         let mut state = self.state();
         let uses = state.held.uses.entry(epoch_of(&lease.table, lease.level)).or_default();
         uses.in_doubt = uses.in_doubt.max(lease.end).max(uses.end);

@@ -51,13 +51,14 @@ impl LeaseRecord {
 
 /// A transaction's use of a lease. The node keeps the lease while a clone of this exists.
 #[derive(Clone)]
-pub(crate) struct Lease {
+pub struct Lease {
     pub(crate) table: Descriptor,
     pub(crate) level: Level,
     pub(crate) start: Timestamp,
-    pub(crate) end: Timestamp,
+    /// The end of the lease when the use began.
+    pub end: Timestamp,
     /// Follows the renewals of the lease.
-    pub(crate) deadline: CommitDeadline,
+    pub deadline: CommitDeadline,
     /// The reference that counts as one user. Clones share it.
     usage: Arc<Mutex<Option<Arc<CommitDeadline>>>>,
 }
@@ -77,11 +78,12 @@ impl Lease {
 
 /// A lease that has been written to the catalog.
 #[derive(Clone)]
-pub(crate) struct Taken {
+pub struct Taken {
     pub(crate) table: Descriptor,
     pub(crate) level: Level,
     pub(crate) start: Timestamp,
-    pub(crate) end: Timestamp,
+    /// The end that was written.
+    pub end: Timestamp,
     /// The widest level at which further transactions may begin to use it.
     pub(crate) shared: Option<Level>,
 }
@@ -214,5 +216,36 @@ impl Held {
             self.cached.remove(&id);
             self.names.retain(|_, named| *named != id);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use sql_catalog::descriptor::ObjectDefinition;
+
+    use super::*;
+
+    /// The cache stays bounded as other nodes create and drop tables, and retains leases in use.
+    #[test]
+    fn leases_that_ended_are_forgotten() {
+        let (mut held, level) = (Held::default(), Level::Structure);
+        let taken = |number: u32| {
+            let (id, name) = (TableId(100_000 + number), format!("t{number}"));
+            let table = Descriptor::object(id, "public", &name, ObjectDefinition::Marker);
+            let start = Timestamp::ZERO.saturating_add(Duration::from_millis(number.into()));
+            let end = start.saturating_add(Duration::from_millis(500));
+            Taken { table, level, start, end, shared: Some(level) }
+        };
+        held.install(taken(0));
+        let used = held.begin_use(&taken(0), level).unwrap();
+        for number in 1..MAX_KEPT as u32 * 3 {
+            held.install(taken(number));
+            assert!(held.cached.len() <= MAX_KEPT && held.names.len() <= MAX_KEPT);
+            assert!(held.uses.len() <= MAX_KEPT + Level::ALL.len());
+        }
+        let key = epoch_of(&used.table, level);
+        assert!(held.uses.contains_key(&key), "a transaction may yet extend its lease");
     }
 }

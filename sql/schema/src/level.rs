@@ -55,7 +55,7 @@ impl Level {
     }
 
     /// The version after a change at this level.
-    pub(crate) fn next_version(self, version: u64) -> u64 {
+    pub fn next_version(self, version: u64) -> u64 {
         (self.epoch(version) + 1) << self.shift()
     }
 

@@ -38,8 +38,6 @@ pub mod codec;
 pub mod keys;
 pub mod share;
 pub mod table_lock;
-#[cfg(test)]
-mod testing;
 pub mod zone;
 
 mod absent_overloads;
@@ -63,7 +61,7 @@ mod deadlock;
 mod pending_drops;
 pub mod presence;
 
-mod schema_lock;
+pub mod schema_lock;
 pub mod staging;
 
 pub mod jobs;

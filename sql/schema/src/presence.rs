@@ -255,35 +255,3 @@ pub async fn is_deserted_now(db: &Db, database: DatabaseId, evicts: bool) -> Sql
         db.run(TxnOptions::default(), move |txn| Box::pin(is_deserted(txn, database, evicts)));
     asked.await.or_sql()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::World;
-
-    struct NoSessions;
-
-    impl LocalSessions for NoSessions {
-        fn terminate_in(&self, _: DatabaseId) {}
-    }
-
-    /// P2: the last session leaves after a commit that was pushed ahead of its node's clock.
-    #[tokio::test(start_paused = true)]
-    async fn a_database_is_not_deserted_below_its_last_commit() {
-        let (world, id) = (World::new().await, DatabaseId(7));
-        let database = Database::new(id, "other");
-        let mut txn = world.db.begin(TxnOptions::default());
-        databases::put(&mut txn, &database).unwrap();
-        txn.commit().await.unwrap();
-        let presences = Presences::new(world.here.clone(), Arc::new(NoSessions));
-        let presence = presences.enter(database).await.unwrap();
-        let committed = world.here.env().clock.now().saturating_add(TICK * 4);
-        world.here.relied_on_at(committed);
-        drop(presence);
-        world.sleep(TICK * 10).await;
-        assert!(is_deserted_now(&world.db, id, false).await.unwrap());
-        let mut before = world.db.begin(TxnOptions::default());
-        before.look_back(committed.prev().unwrap()).unwrap();
-        assert_eq!(is_deserted(&mut before, id, false).await, Ok(false));
-    }
-}

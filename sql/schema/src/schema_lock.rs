@@ -30,9 +30,6 @@
 //!   it, or lower it to `Writes`, which rewrites the row. The owner's transaction therefore neither
 //!   locks the row nor depends on it; the commit deadline (B4) alone proves ownership.
 
-#[cfg(test)]
-mod tests;
-
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -74,11 +71,11 @@ const OPTIONAL_WAIT: Duration = Duration::from_millis(600);
 
 /// Options for waiting for a schema lock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct WaitOptions {
+pub struct WaitOptions {
     /// `lock_timeout`.
-    pub(crate) limit: Option<Duration>,
+    pub limit: Option<Duration>,
     /// Tables that the transaction uses, or changes: others may wait for it.
-    pub(crate) holds: Vec<TableId>,
+    pub holds: Vec<TableId>,
     /// The transaction, as the deadlock detector sees it.
     pub(crate) waiter: Waiter,
     /// The transaction cannot go on without a lease, so it waits for a shut schema lock even in a
@@ -90,7 +87,7 @@ pub(crate) struct WaitOptions {
 
 /// How a wait for a schema lock has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WaitOutcome {
+pub enum WaitOutcome {
     /// The schema lock was free.
     Open,
     /// The change has ended, or there was a standoff.
@@ -213,7 +210,7 @@ impl<'l> Wait<'l> {
 }
 
 /// Waits for the current change (B6) if it affects leases at `level`. Cancellation-safe.
-pub(crate) async fn pass(
+pub async fn pass(
     leases: &Arc<Leases>,
     table: TableId,
     level: Level,
@@ -279,7 +276,7 @@ async fn with_wanted(
 
 /// A schema lock held by a schema change. Dropping it releases the schema lock in the background if
 /// necessary.
-pub(crate) struct SchemaLockGuard {
+pub struct SchemaLockGuard {
     leases: Arc<Leases>,
     table: TableId,
     owner: u64,
@@ -330,7 +327,7 @@ impl SchemaLockGuard {
 
     /// Takes the schema lock, drains the affected leases and shuts it. Drops the caller's own
     /// leases once no other change can go first. Cancellation leaves the schema lock free.
-    pub(crate) async fn close(
+    pub async fn close(
         leases: &Arc<Leases>,
         table: TableId,
         level: Level,
@@ -425,7 +422,7 @@ impl SchemaLockGuard {
     }
 
     /// Shuts the schema lock for a change at this level, unless it already is (B8).
-    pub(crate) async fn raise(&mut self, level: Level, mut options: WaitOptions) -> SqlResult<()> {
+    pub async fn raise(&mut self, level: Level, mut options: WaitOptions) -> SqlResult<()> {
         if self.level <= level {
             return Ok(());
         }
@@ -449,14 +446,14 @@ impl SchemaLockGuard {
     }
 
     /// Returns false if the heartbeat expired. The change may then take the schema lock again.
-    pub(crate) fn is_alive(&self) -> bool {
+    pub fn is_alive(&self) -> bool {
         self.leases.env().clock.now() < self.deadline.get()
     }
 
     /// Reads the schema lock in the change's transaction, ordering its later reads after every
     /// lease. Call [`release_in`] just before the commit: an earlier intent could block all readers
     /// of schema locks for the rest of the change.
-    pub(crate) async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
         let bytes = txn.peek(keys::schema_lock(self.table)).await;
         let schema_lock: SchemaLock = codec::decode(&bytes.or_sql()?.ok_or_else(lost)?)?;
         if schema_lock.owner != self.owner {
@@ -478,7 +475,7 @@ impl SchemaLockGuard {
     }
 
     /// Writes the fence against unleased writers (B7) and waits for the local clock to pass it.
-    pub(crate) async fn fence(&mut self) -> Result<(), TxnError> {
+    pub async fn fence(&mut self) -> Result<(), TxnError> {
         self.is_fenced = true;
         let (table, owner) = (self.table, self.owner);
         let fenced = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
@@ -507,13 +504,13 @@ async fn fence_of(txn: &mut Txn, table: TableId) -> Result<Option<Fence>, TxnErr
 }
 
 /// Returns whether the table has a valid fence at the read timestamp (B7).
-pub(crate) async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
+pub async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
     let Some(fence) = fence_of(txn, table).await? else { return Ok(false) };
     Ok(held_lock(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
 }
 
 /// Releases the schema lock atomically with the change, which must commit next.
-pub(crate) fn release_in(txn: &mut Txn, table: TableId) -> SqlResult<()> {
+pub fn release_in(txn: &mut Txn, table: TableId) -> SqlResult<()> {
     txn.delete(keys::schema_lock(table)).or_sql()
 }
 

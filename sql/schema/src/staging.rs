@@ -42,7 +42,7 @@ pub fn change_log_of(job: u32) -> IndexId {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Claim {
+struct StagedSpans {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     prefixes: Vec<Bytes>,
 }
@@ -95,9 +95,9 @@ impl Staging {
         Ok(staging)
     }
 
-    fn claim(&self) -> Claim {
+    fn claim(&self) -> StagedSpans {
         let prefix = |id: &IndexId| row::index_prefix(self.table.place(), *id).into();
-        Claim { prefixes: self.staged.iter().map(prefix).collect() }
+        StagedSpans { prefixes: self.staged.iter().map(prefix).collect() }
     }
 
     /// Fails with 40001 if the spans have been discarded at the transaction's timestamp.
@@ -211,12 +211,12 @@ async fn heartbeat(leases: Arc<Leases>, owner: u64, staging: Weak<Staging>) {
 }
 
 /// Deletes an owner's rows, and schedules the spans that it still claims for deletion.
-async fn discard(leases: &Arc<Leases>, owner: u64, known: Option<Claim>) -> Result<(), TxnError> {
+async fn discard(leases: &Arc<Leases>, owner: u64, known: Option<StagedSpans>) -> Result<(), TxnError> {
     let discarded = leases.db().run(TxnOptions::default(), |txn| {
         let (leases, known) = (leases.clone(), known.clone());
         Box::pin(async move {
             let key = keys::staging(StagingRow::Claim, owner);
-            let stored = txn.get(key.clone()).await?.map(|bytes| codec::decode::<Claim>(&bytes));
+            let stored = txn.get(key.clone()).await?.map(|bytes| codec::decode::<StagedSpans>(&bytes));
             let claim = stored.transpose().map_err(invalid)?.or(known).unwrap_or_default();
             for prefix in &claim.prefixes {
                 pending_drops::record(&leases, txn, prefix)?;

@@ -10,9 +10,6 @@
 //!   heartbeat expires, so no object appears in a removed schema. If its snapshot predates the
 //!   schema, it reads the fence key instead, which only the removal writes.
 
-#[cfg(test)]
-mod tests;
-
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 

@@ -102,7 +102,7 @@ pub(super) fn gated_byte(table: &Descriptor) -> Option<u8> {
 
 /// Fails if replacing `old` by `new` needs a closed gate. A stored descriptor proves that its own
 /// gate is open, even if this node has not learned that yet.
-pub(crate) fn check_writable(
+pub fn check_writable(
     old: Option<&Descriptor>,
     new: &Descriptor,
     node: &NodeVersion,
@@ -119,34 +119,4 @@ pub(super) fn check_readable(stored: &[u8], node: &NodeVersion) -> SqlResult<()>
 
 fn refusal(error: GateError) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, error.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use sql_catalog::descriptor::roles::Roles;
-    use sql_catalog::descriptor::{ObjectDefinition, TableId};
-    use txn::version::{ClusterVersion, VersionRange};
-
-    use super::super::{encode_table, read_table};
-    use super::*;
-
-    #[test]
-    fn only_descriptors_with_login_settings_need_the_new_version() {
-        let [plain, gated] = [None, Some("host all all all reject".to_owned())].map(|rules| {
-            let roles = Roles { logins: Logins { rules, ..Logins::default() }, ..Roles::default() };
-            Descriptor::object(TableId(1260), "", "roles", ObjectDefinition::Roles(Box::new(roles)))
-        });
-        let base = ClusterVersion::BASE;
-        let previous = NodeVersion::new(VersionRange::new(base, base));
-        assert!(read_table(&encode_table(&plain), &previous).is_ok());
-        assert!(read_table(&encode_table(&gated), &previous).is_err());
-
-        let current = NodeVersion::new(VersionRange::BUILD);
-        assert!(read_table(&encode_table(&gated), &current).is_ok());
-        assert!(check_writable(None, &plain, &current).is_ok());
-        assert!(check_writable(Some(&gated), &gated, &current).is_ok());
-        assert!(check_writable(Some(&plain), &gated, &current).is_err());
-        current.activate(ClusterVersion::NEWEST);
-        assert!(check_writable(Some(&plain), &gated, &current).is_ok());
-    }
 }

@@ -134,45 +134,10 @@ fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {
 
 #[cfg(test)]
 mod tests {
-    use sql_catalog::descriptor::{
-        ColumnId, Descriptor, IndexDescriptor, IndexId, RelationKind, TableDescriptor, TableId,
-    };
-
-    use super::super::{Table, VERSION_17, decode_table, decode_up_to, encode_table};
     use super::*;
 
-    /// Older builds would misread or miss rows, and omit data that the new schema needs.
     #[test]
-    fn a_layout_comes_back_and_earlier_builds_refuse_it() {
-        let plain = TableDescriptor::new(TableId(16_384), "public", "t", RelationKind::Table);
-        let with = |layout| TableDescriptor { layout, ..plain.clone() };
-        let transition = Transition {
-            shadow_columns: vec![ShadowColumn { column: ColumnId(4), shown: "c".into() }],
-            mark: Some(7),
-            moves_rows: true,
-            not_null: vec![ColumnId(4)],
-            checks: vec![("positive".into(), "a > 0".into())],
-            foreign_keys: vec![16_400],
-            time_zone: "Asia/Tokyo".into(),
-            next_column: 4,
-        };
-        let indexes = vec![IndexDescriptor::new(IndexId(3), 16_385, "t_pkey", Vec::new())];
-        for table in [
-            with(Layout { moved: vec![(ColumnId(2), ColumnId(3))], ..Layout::default() }),
-            with(Layout { is_widened: true, ..Layout::default() }),
-            with(Layout { change_logs: vec![IndexId(1 << 31)], ..Layout::default() }),
-            with(Layout { transition: Some(Box::new(transition)), ..Layout::default() }),
-            TableDescriptor { indexes, ..plain.clone() },
-        ] {
-            let table = Descriptor::from(table);
-            let stored = encode_table(&table);
-            assert_eq!(decode_table(&stored).unwrap(), table);
-            assert!(decode_up_to::<Table>(VERSION_17 - 1, &stored).is_err(), "{table:?}");
-        }
-    }
-
-    #[test]
-    fn a_column_that_an_earlier_build_fills_is_a_carrier() {
+    fn a_column_that_an_earlier_build_fills_is_a_shadow_column() {
         let stored = StoredLayout { filled: Some(4), ..StoredLayout::default() };
         assert!(decode_layout(Some(stored)).unwrap().shadow_column(ColumnId(4)).is_some());
     }

@@ -2,23 +2,43 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::FutureExt;
-use txn::db::TxnOptions;
+use sql_schema::level::Level;
+use sql_schema::store::TxnCatalog;
+use sql_schema::{codec, keys};
 
-use super::*;
-use crate::lease_state::MAX_KEPT;
-use crate::store::TxnCatalog;
-use crate::testing::World;
+use crate::world::World;
+
+/// The lifetime of a lease.
+const DURATION: Duration = Duration::from_secs(10);
+
+/// The stored form of a lease, without the ends of the narrower levels.
+#[derive(Clone, PartialEq, prost::Message)]
+struct LeaseRow {
+    #[prost(uint64, tag = "1")]
+    version: u64,
+    #[prost(fixed64, tag = "2")]
+    end: u64,
+}
+
+/// Returns the key and the end of the table's only lease row.
+async fn stored_lease(world: &World) -> Option<(Bytes, u64)> {
+    let (start, end) = keys::leases(world.id());
+    let mut rows = world.begin().scan(start, end, 2).await.unwrap();
+    assert!(rows.len() < 2);
+    rows.pop().map(|row| (row.key, codec::decode::<LeaseRow>(&row.value).unwrap().end))
+}
 
 /// A local change revokes a lease before its acquisition returns. The change waits for the row to
 /// expire, and the late response has no effect.
 #[tokio::test(start_paused = true)]
-async fn a_lease_whose_answer_comes_late_is_waited_for() {
+async fn a_lease_whose_response_is_late_is_waited_for() {
     let world = World::new().await;
     let taken = world.here.take(world.table.place(), None).await.unwrap().unwrap();
     let end = taken.end;
     let schema_lock = world.close(&world.here).await;
-    assert!(world.here.env().clock.now() >= end);
+    assert!(world.env.clock.now() >= end);
     world.here.install(&taken, Level::Structure);
     assert!(!world.has_lease(&world.here));
     world.change(&schema_lock, Duration::ZERO).await.unwrap();
@@ -29,40 +49,36 @@ async fn a_lease_whose_answer_comes_late_is_waited_for() {
 
 /// Releasing a lease keeps a row that was rewritten concurrently.
 #[tokio::test(start_paused = true)]
-async fn a_row_that_was_written_again_is_not_given_back() {
+async fn a_row_that_was_written_again_is_not_released() {
     let world = World::new().await;
     world.lease(&world.here).await;
     world.sleep(Duration::from_secs(1)).await;
     let taken = world.here.take(world.table.place(), None).await.unwrap().unwrap();
     world.here.release_unused(world.id(), Level::Structure).await;
-    let mut txn = world.db.begin(TxnOptions::default());
-    let row = txn.get(keys::lease(world.id(), world.here.holder)).await.unwrap().unwrap();
-    assert_eq!(codec::decode::<LeaseRecord>(&row).unwrap().end, taken.end.raw());
+    assert_eq!(stored_lease(&world).await.unwrap().1, taken.end.raw());
     world.here.install(&taken, Level::Structure);
     world.here.release_unused(world.id(), Level::Structure).await;
-    let mut txn = world.db.begin(TxnOptions::default());
-    assert_eq!(txn.get(keys::lease(world.id(), world.here.holder)).await.unwrap(), None);
+    assert_eq!(stored_lease(&world).await, None);
 }
 
 /// If a node's requests are reordered, the row keeps the later expiration.
 #[tokio::test(start_paused = true)]
 async fn a_lease_row_never_goes_back() {
     let world = World::new().await;
-    let row = keys::lease(world.id(), world.here.holder);
-    let later = world.here.env().clock.now().saturating_add(DURATION * 6).raw();
-    let mut txn = world.db.begin(TxnOptions::default());
-    let record = LeaseRecord { version: world.table.version, end: later, ..LeaseRecord::default() };
+    world.here.take(world.table.place(), None).await.unwrap().unwrap();
+    let (row, _) = stored_lease(&world).await.unwrap();
+    let later = world.env.clock.now().saturating_add(DURATION * 6).raw();
+    let mut txn = world.begin();
+    let record = LeaseRow { version: world.table.version, end: later };
     txn.put(row.clone(), codec::encode(&record)).unwrap();
     txn.commit().await.unwrap();
     world.lease(&world.here).await;
-    let mut txn = world.db.begin(TxnOptions::default());
-    let found: LeaseRecord = codec::decode(&txn.get(row).await.unwrap().unwrap()).unwrap();
-    assert_eq!(found.end, later);
+    assert_eq!(stored_lease(&world).await, Some((row, later)));
 }
 
 /// A change also waits for a lease that an earlier, abandoned change revoked.
 #[tokio::test(start_paused = true)]
-async fn a_change_waits_for_transactions_whose_lease_another_one_asked_for() {
+async fn a_change_waits_for_transactions_whose_lease_another_change_revoked() {
     let world = World::new().await;
     let used = world.used_here().await;
     assert!(Box::pin(world.close(&world.here)).now_or_never().is_none());
@@ -81,7 +97,7 @@ async fn a_change_waits_for_transactions_whose_lease_another_one_asked_for() {
 async fn a_change_waits_for_a_commit_that_ends_in_doubt_meanwhile() {
     let world = World::new().await;
     let used = world.used_here().await;
-    let clock = world.here.env().clock.clone();
+    let clock = world.env.clock.clone();
     let end = used.end;
     let (_schema_lock, ()) = futures::join!(world.close(&world.here), async {
         world.sleep(Duration::from_secs(1)).await;
@@ -96,51 +112,17 @@ async fn a_change_waits_for_a_commit_that_ends_in_doubt_meanwhile() {
 async fn a_change_waits_for_a_transaction_that_extended_its_lease() {
     let world = World::new().await;
     let used = world.used_here().await;
-    let clock = world.here.env().clock.clone();
+    let clock = world.env.clock.clone();
     world.sleep(DURATION * 2).await;
-    // Evict expired entries.
-    world.here.state().held.forget(clock.now());
     let end = world.here.extended(&used).await.unwrap();
     assert!(end > clock.now());
     let (_schema_lock, ()) = futures::join!(world.close(&world.here), async {
         world.sleep(DURATION * 2).await;
-        assert!(
-            world.here.state().held.unused(world.id(), Level::Structure, clock.now()).is_none()
-        );
+        world.here.release_unused(world.id(), Level::Structure).await;
+        assert!(stored_lease(&world).await.unwrap().1 > clock.now().raw());
         drop(used);
     });
     assert!(world.time() > DURATION * 4);
-}
-
-/// The cache stays bounded as other nodes create and drop tables, and retains leases in use.
-#[tokio::test(start_paused = true)]
-async fn leases_that_ended_are_forgotten() {
-    let world = World::new().await;
-    let used = world.used_here().await;
-    world.sleep(DURATION * 2).await;
-    let now = world.here.env().clock.now();
-    let mut state = world.here.state();
-    for number in 0..MAX_KEPT as u32 * 3 {
-        let mut table = (*world.table).clone();
-        table.id = TableId(100_000 + number);
-        table.name = format!("t{number}");
-        let start = now.saturating_add(Duration::from_millis(number.into()));
-        let end = start.saturating_add(Duration::from_millis(500));
-        let level = Level::Structure;
-        state.held.install(Taken {
-            table: table.into(),
-            level,
-            start,
-            end,
-            shared: Some(level),
-        });
-        assert!(state.held.cached.len() <= MAX_KEPT && state.held.names.len() <= MAX_KEPT);
-        assert!(state.held.uses.len() <= MAX_KEPT + Level::ALL.len());
-    }
-    let key = epoch_of(&(&world.table).into(), Level::Structure);
-    assert!(state.held.uses.contains_key(&key), "a transaction may yet extend its lease");
-    drop(state);
-    drop(used);
 }
 
 /// Only leases in use are renewed. Polling stops when none remain.
@@ -149,14 +131,13 @@ async fn a_lease_is_kept_while_it_is_used() {
     let world = World::new().await;
     let used = world.used_here().await;
     world.sleep(DURATION * 5).await;
-    let now = world.here.env().clock.now();
-    assert!(world.here.end_of(&used).is_some_and(|end| now < end));
+    let now = world.env.clock.now();
+    assert!(now < used.deadline.get());
     drop(used);
     world.sleep(DURATION * 2).await;
-    assert!(world.here.state().held.uses.is_empty());
-    assert!(!world.here.state().is_polling);
+    assert_eq!(world.tasks.count(), 0);
     world.lease(&world.here).await;
-    assert!(world.here.state().is_polling);
+    assert_eq!(world.tasks.count(), 1);
 }
 
 /// A large commit may take longer than what remains of the lease when it begins.
@@ -164,12 +145,12 @@ async fn a_lease_is_kept_while_it_is_used() {
 async fn renewals_extend_the_deadline_of_a_slow_commit() {
     let world = World::new().await;
     world.lease(&world.here).await;
-    let mut catalog = TxnCatalog::new(world.here.clone(), DatabaseId::FIRST);
-    let mut txn = world.db.begin(TxnOptions::default());
+    let mut catalog = TxnCatalog::of_session(world.here.clone(), None);
+    let mut txn = world.begin();
     catalog.table_for_writes(&mut txn, world.id()).await.unwrap().unwrap();
     txn.put(Bytes::from_static(b"\x03row"), Bytes::new()).unwrap();
     catalog.bind_commit(&mut txn).await.unwrap();
     world.sleep(DURATION * 2).await;
-    txn.commit_after(world.here.env().clock.now());
+    txn.commit_after(world.env.clock.now());
     txn.commit().await.unwrap();
 }

@@ -2,21 +2,44 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
-use txn::db::TxnOptions;
+use sql_schema::level::Level;
+use sql_schema::schema_lock::{SchemaLockGuard, WaitOptions, WaitOutcome, is_fenced, pass, release_in};
+use sql_schema::store::{SchemaLocks, TxnCatalog};
+use sql_schema::{codec, keys};
+use sql_values::error::SqlState;
 
-use super::*;
-use crate::store::{SchemaLocks, TxnCatalog};
-use crate::testing::World;
+use crate::world::World;
 
-/// Returns wait options with a lock timeout.
-fn with_lock_timeout() -> WaitOptions {
-    WaitOptions { limit: Some(Duration::from_secs(1)), ..WaitOptions::default() }
+const ALIVE: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+const STANDOFF: Duration = Duration::from_secs(1);
+
+/// A schema lock as builds without heartbeats store it.
+#[derive(Clone, PartialEq, prost::Message)]
+struct LockRow {
+    #[prost(fixed64, tag = "1")]
+    until: u64,
+    #[prost(fixed64, tag = "2")]
+    owner: u64,
 }
 
-/// Simulates a crash by stopping the heartbeats.
-fn die(schema_lock: &mut SchemaLockGuard) {
-    schema_lock.life = Arc::default();
+#[derive(Clone, PartialEq, prost::Message)]
+struct HeartbeatRow {
+    #[prost(fixed64, tag = "1")]
+    owner: u64,
+}
+
+fn wait_options(limit: Option<Duration>, holds: &[TableId]) -> WaitOptions {
+    let mut options = WaitOptions::default();
+    (options.limit, options.holds) = (limit, holds.to_vec());
+    options
+}
+
+fn with_lock_timeout() -> WaitOptions {
+    wait_options(Some(Duration::from_secs(1)), &[])
 }
 
 /// A slow change on a live node blocks new leases and other changes throughout.
@@ -40,10 +63,10 @@ async fn a_long_change_keeps_its_lock() {
 #[tokio::test(start_paused = true)]
 async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
     let world = World::new().await;
-    let mut dead = world.close(&world.here).await;
-    let mut txn = world.db.begin(TxnOptions::default());
+    let dead = world.close(&world.here).await;
+    let mut txn = world.begin();
     txn.put(keys::name(DatabaseId::FIRST, "public", "mark"), Bytes::from_static(b"1")).unwrap();
-    die(&mut dead);
+    world.tasks.set_frozen(true);
     dead.enter(&mut txn).await.unwrap();
     // Its intent on the schema lock row eventually expires.
     let begin = world.time();
@@ -69,25 +92,30 @@ async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
 #[tokio::test(start_paused = true)]
 async fn a_change_that_lost_its_heartbeat_does_not_commit() {
     let world = World::new().await;
-    let mut dead = world.close(&world.here).await;
-    die(&mut dead);
+    let dead = world.close(&world.here).await;
+    // The renewal task has started its first pause.
+    world.sleep(Duration::from_millis(10)).await;
+    world.tasks.set_frozen(true);
     let (late, ()) = futures::join!(world.change(&dead, ALIVE * 2), async {
         world.sleep(ALIVE + HEARTBEAT_INTERVAL).await;
         world.lease(&world.there).await;
     });
     late.unwrap_err();
     // A late heartbeat cannot revive it.
-    let heartbeat = Heartbeat { owner: dead.owner, until: u64::MAX };
-    assert_eq!(renew(&world.here, &keys::heartbeat(world.id()), heartbeat).await, Ok(false));
+    let stored = world.begin().get(keys::heartbeat(world.id())).await.unwrap();
+    world.tasks.set_frozen(false);
+    world.sleep(HEARTBEAT_INTERVAL).await;
+    assert!(!dead.is_alive());
+    assert_eq!(world.begin().get(keys::heartbeat(world.id())).await.unwrap(), stored);
 }
 
 /// B5: schema locks are compatible in both directions with builds that lack heartbeats.
 #[tokio::test(start_paused = true)]
 async fn locks_of_builds_without_heartbeats_are_kept() {
     let world = World::new().await;
-    let mut txn = world.db.begin(TxnOptions::default());
+    let mut txn = world.begin();
     let until = txn.read_ts().saturating_add(Duration::from_secs(300));
-    let schema_lock = SchemaLock { until: until.raw(), owner: 7, ..SchemaLock::default() };
+    let schema_lock = LockRow { until: until.raw(), owner: 7 };
     txn.put(keys::schema_lock(world.id()), codec::encode(&schema_lock)).unwrap();
     txn.commit().await.unwrap();
     world.there.want(world.table.place());
@@ -97,24 +125,26 @@ async fn locks_of_builds_without_heartbeats_are_kept() {
     assert_eq!(refused.unwrap().state, SqlState::LOCK_NOT_AVAILABLE);
     world.sleep(Duration::from_secs(298)).await;
     let ours = world.close(&world.here).await;
-    let mut txn = world.db.begin(TxnOptions::default());
-    let found: SchemaLock =
+    let mut txn = world.begin();
+    let found: LockRow =
         codec::decode(&txn.get(keys::schema_lock(world.id())).await.unwrap().unwrap()).unwrap();
-    assert_eq!((found.until, found.owner), (u64::MAX, ours.owner));
+    let heartbeat = txn.get(keys::heartbeat(world.id())).await.unwrap().unwrap();
+    let HeartbeatRow { owner } = codec::decode(&heartbeat).unwrap();
+    assert_eq!((found.until, found.owner), (u64::MAX, owner));
     drop(txn);
     world.change(&ours, Duration::ZERO).await.unwrap();
 }
 
 /// A change waits indefinitely for a lease in use on any node, and admits no new users.
 #[tokio::test(start_paused = true)]
-async fn a_change_waits_for_who_uses_a_lease() {
+async fn a_change_waits_for_a_lease_in_use() {
     let world = World::new().await;
     let used = world.used_here().await;
     let free = world.time() + Duration::from_secs(100);
     let (schema_lock, ()) = futures::join!(world.close(&world.there), async {
         world.sleep(Duration::from_secs(50)).await;
         assert!(!world.has_lease(&world.here));
-        assert!(world.here.extended(&used).await > Some(world.here.env().clock.now()));
+        assert!(world.here.extended(&used).await > Some(world.env.clock.now()));
         world.sleep(Duration::from_secs(50)).await;
         drop(used);
     });
@@ -124,7 +154,7 @@ async fn a_change_waits_for_who_uses_a_lease() {
 
 /// Nodes release idle leases on request.
 #[tokio::test(start_paused = true)]
-async fn leases_that_nobody_uses_are_given_back_at_once() {
+async fn idle_leases_are_released_at_once() {
     let world = World::new().await;
     world.lease(&world.here).await;
     world.lease(&world.there).await;
@@ -144,7 +174,8 @@ async fn a_change_waits_no_longer_than_its_lock_timeout() {
     let refused = world.try_close(&world.there, with_lock_timeout()).await.err().unwrap();
     assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
     world.sleep(Duration::from_millis(10)).await;
-    assert_eq!(read_lock(&world.here, world.id(), &with_lock_timeout()).await, Ok(None));
+    let passed = pass(&world.here, world.id(), Level::Privileges, with_lock_timeout()).await;
+    assert_eq!(passed, Ok(WaitOutcome::Open));
     drop(used);
 }
 
@@ -153,7 +184,7 @@ async fn a_change_waits_no_longer_than_its_lock_timeout() {
 async fn a_standoff_ends() {
     let world = World::new().await;
     let used = world.used_here().await;
-    let holds = || WaitOptions { holds: vec![TableId(7)], ..WaitOptions::default() };
+    let holds = || wait_options(None, &[TableId(7)]);
     let (_schema_lock, ()) = futures::join!(world.close(&world.there), async {
         world.sleep(Duration::from_millis(500)).await;
         let begin = world.time();
@@ -164,7 +195,7 @@ async fn a_standoff_ends() {
         let waited = world.time() - begin;
         assert!(waited >= STANDOFF && waited < STANDOFF * 2, "{waited:?}");
         // A change that queues here is in no cycle, however long it waits.
-        let long_wait = WaitOptions { limit: Some(Duration::from_secs(30)), ..holds() };
+        let long_wait = wait_options(Some(Duration::from_secs(30)), &[TableId(7)]);
         let refused = world.try_close(&world.here, long_wait).await.err().unwrap();
         assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
         // A transaction that holds nothing waits until the change ends.
@@ -184,11 +215,11 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     let mut schema_locks = SchemaLocks::default();
     let begin = world.time();
     for attempt in 1..=3 {
-        let mut txn = world.db.begin(TxnOptions::default());
-        let mut catalog = TxnCatalog::new(world.here.clone(), DatabaseId::FIRST);
+        let mut txn = world.begin();
+        let mut catalog = TxnCatalog::of_session(world.here.clone(), None);
         catalog.set_schema_locks(&schema_locks);
         let found = catalog.table(&mut txn, &world.table.schema, &world.table.name);
-        let clock = &world.here.env().clock;
+        let clock = &world.env.clock;
         let table = clock.timeout(ALIVE, found).await.expect("it waits").unwrap().unwrap();
         let old = catalog.begin_change(&mut txn, &mut schema_locks, table.id).await.unwrap();
         let mut new = old.clone();
@@ -204,8 +235,8 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     schema_locks.clear();
     world.sleep(Duration::from_millis(50)).await;
     // Other nodes immediately see the last attempt's result.
-    let mut txn = world.db.begin(TxnOptions::default());
-    let mut catalog = TxnCatalog::new(world.there.clone(), DatabaseId::FIRST);
+    let mut txn = world.begin();
+    let mut catalog = TxnCatalog::of_session(world.there.clone(), None);
     let table = catalog.table(&mut txn, &world.table.schema, "t3").await.unwrap().unwrap();
     assert_eq!(table.version, Level::Structure.next_version(world.table.version));
 }
@@ -214,11 +245,11 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
 #[tokio::test(start_paused = true)]
 async fn a_fence_counts_while_its_owner_has_the_lock() {
     let world = World::new().await;
-    let counts = async || is_fenced(&mut world.db.begin(TxnOptions::default()), world.id()).await;
+    let counts = async || is_fenced(&mut world.begin(), world.id()).await;
     let mut dead = world.close(&world.here).await;
     dead.fence().await.unwrap();
     assert_eq!(counts().await, Ok(true));
-    die(&mut dead);
+    world.tasks.set_frozen(true);
     let mut next = world.close(&world.there).await;
     assert_eq!(counts().await, Ok(false));
     next.fence().await.unwrap();
@@ -227,13 +258,13 @@ async fn a_fence_counts_while_its_owner_has_the_lock() {
     assert_eq!(counts().await, Ok(true), "each removes only its own");
     drop(next);
     world.sleep(Duration::from_millis(10)).await;
-    assert_eq!(fence_of(&mut world.db.begin(TxnOptions::default()), world.id()).await, Ok(None));
+    assert_eq!(world.begin().get(keys::fence(world.id())).await, Ok(None));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_fence_of_an_unknown_version_is_not_taken_for_none() {
     let world = World::new().await;
-    let mut txn = world.db.begin(TxnOptions::default());
+    let mut txn = world.begin();
     txn.put(keys::fence(world.id()), Bytes::from_static(&[0xff])).unwrap();
     is_fenced(&mut txn, world.id()).await.unwrap_err();
 }
