@@ -9,7 +9,7 @@ use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
 /// The workspace crates to check.
-const CRATES: [&str; 20] = [
+const CRATES: [&str; 21] = [
     "kv",
     "txn",
     "node",
@@ -25,6 +25,7 @@ const CRATES: [&str; 20] = [
     "sql/exec",
     "sql/testing",
     "sql/schema",
+    "sql/monitoring",
     "sql/system",
     "sql/statement",
     "sql/ddl",

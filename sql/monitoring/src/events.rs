@@ -17,7 +17,6 @@ use txn::Env;
 use txn::db::{Db, TxnOptions};
 use txn::version::Gate;
 
-
 /// The number of events that the cluster keeps, and that a node queues.
 pub const CAPACITY: usize = 1_000;
 /// Longer messages are truncated.

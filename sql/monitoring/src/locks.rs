@@ -13,7 +13,6 @@ use sql_schema::keys;
 use sql_schema::table_lock::TableLock;
 use txn::db::{ContendedLock, LockStrength};
 
-
 /// A table lock, or a lock on a key that somebody waits for.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct LockEntry {

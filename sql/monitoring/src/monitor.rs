@@ -14,6 +14,7 @@ use txn::Env;
 use txn::db::Db;
 use txn::report::ReportError;
 
+use crate::activity::{Activities, ActivityState, PID_BLOCK, PID_BLOCKS};
 use crate::conflicts::{ConflictTable, RoleConflicts};
 use crate::counters::{Counter, CounterMap, Counters};
 use crate::lock;
@@ -21,7 +22,6 @@ use crate::locks::LockEntry;
 use crate::metrics::SqlMetrics;
 use crate::snapshot::{Command, CounterRow, NodeAnswer, Request, SessionInfo, Snapshot};
 use crate::statements::{StatementInfo, StatementTable};
-use crate::activity::{Activities, ActivityState, PID_BLOCK, PID_BLOCKS};
 
 const REPORT: &str = "sql.monitor";
 /// How long a view waits for a node.

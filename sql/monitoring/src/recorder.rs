@@ -280,7 +280,9 @@ impl Recorder {
     }
 
     fn log(&self, running: &Running, micros: u64, error: Option<SqlState>) {
+        // Operators filter the log by this target.
         tracing::warn!(
+            target: "sql_schema::monitoring::recorder",
             duration_ms = micros as f64 / 1_000.0,
             pid = self.pid,
             user = self.identity.user.as_str(),

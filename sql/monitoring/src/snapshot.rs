@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use txn::report::ReportError;
 
+use crate::activity::Activity;
 use crate::counters::{CounterKey, Counters};
 use crate::locks::{LockEntry, link_table_waits};
 use crate::statements::{StatementFilter, StatementInfo};
-use crate::activity::Activity;
 
 /// Selects the parts of a [`Snapshot`], and optionally carries a command.
 #[derive(Clone, Copy, PartialEq, prost::Message)]

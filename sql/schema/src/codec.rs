@@ -27,7 +27,8 @@ use sql_catalog::descriptor::foreign_key::{
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceOwner, SequenceState};
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, Descriptor, Header, Identity,
-    IndexDescriptor, Object, ObjectDefinition, ObjectDescriptor, ObjectKind, OnCommit, Persistence, RelationKind, TableDescriptor, TableId,
+    IndexDescriptor, Object, ObjectDefinition, ObjectDescriptor, ObjectKind, OnCommit, Persistence,
+    RelationKind, TableDescriptor, TableId,
 };
 use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -791,7 +792,9 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
     });
     let kind = match (table.sequence, table.view) {
         (Some(sequence), _) => RelationKind::Sequence(decode_sequence(sequence)?),
-        (None, Some(view)) if view.materialized => RelationKind::MaterializedView(decode_view(view)?),
+        (None, Some(view)) if view.materialized => {
+            RelationKind::MaterializedView(decode_view(view)?)
+        }
         (None, Some(view)) => RelationKind::View(decode_view(view)?),
         (None, None) => RelationKind::Table,
     };

@@ -19,11 +19,11 @@ use sql_catalog::descriptor::TableId;
 use txn::db::{LockWaitObserver, SessionLocks, TxnError, TxnMeta, TxnOptions};
 use txn::version::Gate;
 
-use crate::table_lock::{TableLock, TableLocks};
 use crate::codec::{self, invalid};
 use crate::keys;
 use crate::lease::Leases;
 use crate::level::Level;
+use crate::table_lock::{TableLock, TableLocks};
 
 /// Delay before the first check. Most waits end sooner, when idle nodes release their leases.
 const FIRST_CHECK: Duration = Duration::from_millis(400);

@@ -14,7 +14,7 @@ use txn::version::NodeVersion;
 use crate::codec;
 
 /// Cache limit in encoded bytes. Decoded descriptors are several times larger.
-const BYTES_MAX: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 
 /// A descriptor in encoded and decoded form.
 #[derive(Clone)]
@@ -35,11 +35,7 @@ impl DescriptorCache {
     }
 
     /// Decodes `rows`, which must be all of the catalog's descriptors in key order.
-    pub(crate) fn tables(
-        &self,
-        rows: &[Row],
-        node: &NodeVersion,
-    ) -> SqlResult<Vec<Descriptor>> {
+    pub(crate) fn tables(&self, rows: &[Row], node: &NodeVersion) -> SqlResult<Vec<Descriptor>> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut ahead = known.iter().peekable();
         let same = rows.iter().map(|row| {
@@ -62,7 +58,7 @@ impl DescriptorCache {
         let now = now.collect::<SqlResult<Vec<Entry>>>()?;
         let tables = now.iter().map(|known| known.table.clone()).collect();
         let size: usize = rows.iter().map(|row| row.key.len() + row.value.len()).sum();
-        let kept = if size <= BYTES_MAX { now } else { Vec::new() };
+        let kept = if size <= MAX_BYTES { now } else { Vec::new() };
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(kept);
         Ok(tables)
     }

@@ -8,6 +8,7 @@
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Db, TxnError, TxnOptions};
@@ -15,8 +16,6 @@ use txn::db::{Db, TxnError, TxnOptions};
 use crate::codec::{self, NextId, invalid};
 use crate::keys;
 
-/// The first id of a user's object, as in PostgreSQL.
-const FIRST_ID: u32 = 16_384;
 /// IDs per block, enough for all but the largest schema changes.
 const BLOCK: u32 = 100;
 
@@ -34,7 +33,7 @@ impl Ids {
             Box::pin(async move {
                 let next = match txn.get_for_update(keys::next_id()).await? {
                     Some(bytes) => codec::decode::<NextId>(&bytes).map_err(invalid)?.id,
-                    None => FIRST_ID,
+                    None => FIRST_USER_OID,
                 };
                 let end = next.checked_add(count.max(BLOCK)).or_else(|| next.checked_add(count));
                 let Some(id) = end else { return Ok::<_, TxnError>(None) };

@@ -11,7 +11,7 @@ use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
-use sql_catalog::descriptor::{Object, ObjectKind, Descriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Object, ObjectKind, TableId};
 use sql_catalog::system::{PUBLIC, is_temporary_schema};
 use sql_rows::OrSql;
 use sql_rows::row::prefix_span;

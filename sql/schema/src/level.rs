@@ -89,7 +89,11 @@ impl Level {
     }
 
     /// Returns `old` with the parts of `new` that this level may change.
-    fn with_permitted_changes(self, old: &TableDescriptor, new: &TableDescriptor) -> TableDescriptor {
+    fn with_permitted_changes(
+        self,
+        old: &TableDescriptor,
+        new: &TableDescriptor,
+    ) -> TableDescriptor {
         let mut expected = TableDescriptor {
             options: new.options.clone(),
             clustered_index: new.clustered_index,

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog::descriptor::{Descriptor, ObjectDefinition};
 use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;

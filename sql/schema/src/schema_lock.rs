@@ -40,7 +40,6 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use crate::table_lock::TableLock;
 use crate::codec::{self, Fence, Heartbeat, invalid};
 use crate::deadlock::{Detector, Holder, Verdict, Waiter};
 use crate::keys;
@@ -48,6 +47,7 @@ use crate::lease::{Leases, MAX_LEASES, Release};
 use crate::lease_state::{Lease, LeaseRecord};
 use crate::level::Level;
 use crate::schema_lock_state::{HeldLock, SchemaLock, held_lock, held_schema_locks};
+use crate::table_lock::TableLock;
 
 /// Heartbeat lifetime, which bounds how long a crashed change blocks others.
 pub(crate) const ALIVE: Duration = Duration::from_secs(10);
@@ -131,15 +131,7 @@ impl<'l> Wait<'l> {
         let since = leases.env().clock.monotonic();
         options.waiter.table = table.0;
         let detector = Detector::new(leases, options.waiter.clone());
-        Wait {
-            leases,
-            options,
-            detector,
-            since,
-            pause: FIRST_PAUSE,
-            idle_since: None,
-            lease: None,
-        }
+        Wait { leases, options, detector, since, pause: FIRST_PAUSE, idle_since: None, lease: None }
     }
 
     fn show(&self, lock: Option<TableLock>) {

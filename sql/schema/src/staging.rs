@@ -211,12 +211,17 @@ async fn heartbeat(leases: Arc<Leases>, owner: u64, staging: Weak<Staging>) {
 }
 
 /// Deletes an owner's rows, and schedules the spans that it still claims for deletion.
-async fn discard(leases: &Arc<Leases>, owner: u64, known: Option<StagedSpans>) -> Result<(), TxnError> {
+async fn discard(
+    leases: &Arc<Leases>,
+    owner: u64,
+    known: Option<StagedSpans>,
+) -> Result<(), TxnError> {
     let discarded = leases.db().run(TxnOptions::default(), |txn| {
         let (leases, known) = (leases.clone(), known.clone());
         Box::pin(async move {
             let key = keys::staging(StagingRow::Claim, owner);
-            let stored = txn.get(key.clone()).await?.map(|bytes| codec::decode::<StagedSpans>(&bytes));
+            let stored =
+                txn.get(key.clone()).await?.map(|bytes| codec::decode::<StagedSpans>(&bytes));
             let claim = stored.transpose().map_err(invalid)?.or(known).unwrap_or_default();
             for prefix in &claim.prefixes {
                 pending_drops::record(&leases, txn, prefix)?;
@@ -248,11 +253,7 @@ pub async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
 
 /// Returns whether a table that did not exist at `ts` already had ingested entries then. A reader
 /// at `ts` must not use such a table, because it would see a part of a load.
-pub(crate) async fn was_loading(
-    db: &Db,
-    table: &Descriptor,
-    ts: Timestamp,
-) -> SqlResult<bool> {
+pub(crate) async fn was_loading(db: &Db, table: &Descriptor, ts: Timestamp) -> SqlResult<bool> {
     let mut txn = pages::snapshot(db, ts);
     for index in table.indexes() {
         let span = row::index_span(table.place(), index.id);

@@ -30,7 +30,9 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
-use sql_catalog::descriptor::{Descriptor, Header, IndexId, Object, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    Descriptor, Header, IndexId, Object, ObjectKind, TableDescriptor, TableId,
+};
 use sql_catalog::system;
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -343,12 +345,7 @@ impl TxnCatalog {
 
     /// The table that an index of this name belongs to.
     #[txn::boxed]
-    pub async fn table_of_index(
-        &mut self,
-        txn: &mut Txn,
-        schema: &str,
-        name: &str,
-    ) -> FoundTable {
+    pub async fn table_of_index(&mut self, txn: &mut Txn, schema: &str, name: &str) -> FoundTable {
         match self.object(txn, schema, name).await? {
             Some(Object { kind: ObjectKind::Index, table, .. }) => {
                 self.table_by_id(txn, table).await
@@ -398,11 +395,7 @@ impl TxnCatalog {
 
     /// Returns all objects of a schema that have descriptors.
     #[txn::boxed]
-    pub async fn relations(
-        &mut self,
-        txn: &mut Txn,
-        schema: &str,
-    ) -> SqlResult<Vec<Descriptor>> {
+    pub async fn relations(&mut self, txn: &mut Txn, schema: &str) -> SqlResult<Vec<Descriptor>> {
         let mut found = Vec::new();
         for id in relations(txn, self.database, schema).await? {
             // Read rather than leased: the caller is about to change them.
@@ -882,10 +875,7 @@ pub async fn schema_exists(db: &Db, database: DatabaseId, name: &str) -> SqlResu
 
 /// The descriptors of a database, as they are stored.
 #[txn::boxed]
-pub async fn descriptors_of(
-    txn: &mut Txn,
-    database: DatabaseId,
-) -> SqlResult<Vec<Descriptor>> {
+pub async fn descriptors_of(txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
     let (start, end) = keys::descriptors(database);
     let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
     rows.iter().map(|row| codec::read_table(&row.value, txn.version())).collect()

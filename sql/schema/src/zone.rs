@@ -14,7 +14,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::zone_config::{Constraint, ConstraintGroup, ConstraintGroups, ZoneConfig};
 
 /// Maximum bytes per value, since every node keeps all zone configurations in memory.
-const VALUE_MAX: usize = 2_000;
+const MAX_VALUE: usize = 2_000;
 /// Allowed range sizes. Smaller ranges are unnecessary, and larger ones are slow to copy.
 const RANGE_BYTES: std::ops::RangeInclusive<u64> = 64 << 10..=4 << 30;
 /// Allowed GC TTLs. The minimum leaves time to notice protected timestamps; ten years is ample.
@@ -105,8 +105,8 @@ struct Scanner<'t> {
 
 impl<'t> Scanner<'t> {
     fn of(all: &'t str) -> SqlResult<Scanner<'t>> {
-        if all.len() > VALUE_MAX {
-            let text = format!("more than {VALUE_MAX} bytes in a zone configuration's parameter");
+        if all.len() > MAX_VALUE {
+            let text = format!("more than {MAX_VALUE} bytes in a zone configuration's parameter");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         Ok(Scanner { all, rest: all.trim() })

@@ -5,3 +5,4 @@
 pub mod settings;
 
 pub mod tables;
+pub mod view;

@@ -16,7 +16,9 @@ use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::text_search;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::view::ViewDescriptor;
-use sql_catalog::descriptor::{Descriptor, Header, ObjectDefinition, RelationKind, TableDescriptor, TableId, collation_name};
+use sql_catalog::descriptor::{
+    Descriptor, Header, ObjectDefinition, RelationKind, TableDescriptor, TableId, collation_name,
+};
 use sql_catalog::statistics::{StatisticsStamp, TableStatistics};
 use sql_catalog::{CatalogView, system};
 use sql_functions as func;
@@ -302,10 +304,7 @@ impl StatementCatalog<'_> {
     fn referenced(&self, object: ObjectRef) -> Option<Descriptor> {
         let mut found = self.descriptor_by_id(object.descriptor).ok()??;
         if found.routines().iter().any(|routine| Some(routine.oid) != object.routine) {
-            found
-                .overloads_mut()
-                .ok()?
-                .retain(|routine| Some(routine.oid) == object.routine);
+            found.overloads_mut().ok()?.retain(|routine| Some(routine.oid) == object.routine);
         }
         Some(found)
     }
@@ -328,7 +327,9 @@ impl StatementCatalog<'_> {
                 (name, first.filter(|_| is_free || sql_values::types::geometry::has_name(name)))
             }
             // A user's type hides a geometric one.
-            Some(ObjectDefinition::Type(_)) if sql_values::types::geometry::has_name(&found.name) => {
+            Some(ObjectDefinition::Type(_))
+                if sql_values::types::geometry::has_name(&found.name) =>
+            {
                 (found.name.as_str(), self.type_descriptor(None, &found.name).ok()?)
             }
             Some(ObjectDefinition::Collation(collation)) => {
@@ -388,7 +389,8 @@ fn holds_visible_functions(schema: &str) -> bool {
 
 impl CatalogView for StatementCatalog<'_> {
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        let relation = |schema: &str| self.wanted_in(schema, name, Descriptor::is_relation)?.into_relation();
+        let relation =
+            |schema: &str| self.wanted_in(schema, name, Descriptor::is_relation)?.into_relation();
         Ok(match schema {
             Some(schema) => relation(schema),
             None => {
@@ -409,11 +411,7 @@ impl CatalogView for StatementCatalog<'_> {
         })
     }
 
-    fn type_descriptor(
-        &self,
-        schema: Option<&str>,
-        name: &str,
-    ) -> SqlResult<Option<Descriptor>> {
+    fn type_descriptor(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Descriptor>> {
         Ok(self.find(schema, name, Descriptor::is_type))
     }
 
@@ -428,12 +426,7 @@ impl CatalogView for StatementCatalog<'_> {
         found
     }
 
-    fn search_object(
-        &self,
-        ty: SqlType,
-        schema: Option<&str>,
-        name: &str,
-    ) -> Option<Descriptor> {
+    fn search_object(&self, ty: SqlType, schema: Option<&str>, name: &str) -> Option<Descriptor> {
         let name = text_search::descriptor_name(ty, name);
         let found = |schema: &str| self.in_schema(schema, &name).filter(|it| it.name == name);
         if let Some(schema) = schema {
@@ -477,7 +470,9 @@ impl CatalogView for StatementCatalog<'_> {
     fn has_routines(&self, schema: Option<&str>, name: &str) -> bool {
         let name = group_name(name);
         match schema {
-            None if self.catalog.overloads_built_in(&name) => !self.overloads_on_path(&name).is_empty(),
+            None if self.catalog.overloads_built_in(&name) => {
+                !self.overloads_on_path(&name).is_empty()
+            }
             _ => self.find(schema, &name, Descriptor::is_routine_group).is_some(),
         }
     }
@@ -519,7 +514,13 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
         if system::is_virtual_schema(schema) {
-            return Ok(self.identity.version.tables(schema).into_iter().map(Descriptor::from).collect());
+            return Ok(self
+                .identity
+                .version
+                .tables(schema)
+                .into_iter()
+                .map(Descriptor::from)
+                .collect());
         }
         self.miss(Missing::Whole);
         let tables = self.by_name().values().filter(|table| table.schema == schema);
@@ -540,7 +541,8 @@ impl CatalogView for StatementCatalog<'_> {
             all
         });
         let key = (schema, name);
-        let found = self.by_name().get(&key).or(by_index.get(&key)).map(|table| Descriptor::clone(table));
+        let found =
+            self.by_name().get(&key).or(by_index.get(&key)).map(|table| Descriptor::clone(table));
         if found.is_none() {
             self.miss(Missing::Owner((schema.to_owned(), name.to_owned())));
         }
@@ -708,14 +710,16 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn shown_expression(&self, text: &str) -> SqlResult<String> {
         let no_columns = TableDescriptor::new(TableId(0), "", "", RelationKind::Table);
-        Ok(self.printed(&no_columns, text, false).unwrap_or_else(|| self.with_names(text)))
+        Ok(self.printed(&no_columns.into(), text, false).unwrap_or_else(|| self.with_names(text)))
     }
 
-    fn printed(&self, table: &TableDescriptor, text: &str, pretty: bool) -> Option<String> {
-        if let Some(condition) = table.row_security.condition_of(text) {
+    fn printed(&self, owner: &Descriptor, text: &str, pretty: bool) -> Option<String> {
+        if let Some(condition) =
+            owner.relation().and_then(|table| table.row_security.condition_of(text))
+        {
             return Some(self.with_names(&self.printed_policy(condition, pretty)?));
         }
-        let shown = sql_planner::deparse_expression(table, text, pretty, &self.for_printing());
+        let shown = sql_planner::deparse_expression(owner, text, pretty, &self.for_printing());
         Some(self.with_names(&shown.ok()?))
     }
 

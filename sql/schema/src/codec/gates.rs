@@ -3,12 +3,12 @@
 //! A descriptor is stored with the lowest version that can express it. During an upgrade, the
 //! previous binary can therefore read the result of every schema change that succeeds.
 
-use sql_catalog::descriptor::{Descriptor, IndexDescriptor};
 use sql_catalog::descriptor::definition::providers;
 use sql_catalog::descriptor::extension::{installed_by, is_recent, types_in};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::RowSecurity;
+use sql_catalog::descriptor::{Descriptor, IndexDescriptor};
 use sql_catalog::system::PostgresVersion;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::version::{Gate, GateError, NodeVersion};
@@ -64,7 +64,9 @@ const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion {
         byte: 18,
         gate: Gate::RowSecurity,
-        is_needed: |table| table.relation().is_some_and(|it| it.row_security != RowSecurity::default()),
+        is_needed: |table| {
+            table.relation().is_some_and(|it| it.row_security != RowSecurity::default())
+        },
     },
 ];
 

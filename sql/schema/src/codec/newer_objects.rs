@@ -19,6 +19,10 @@ pub(super) fn are_needed(table: &Descriptor) -> bool {
         || types_in(table).any(|ty| geometry::TYPES.iter().any(|shape| ty.holds(shape.oid())))
         || matches!(
             table.definition(),
-            Some(ObjectDefinition::Cast(_) | ObjectDefinition::TextSearch(_) | ObjectDefinition::Marker)
+            Some(
+                ObjectDefinition::Cast(_)
+                    | ObjectDefinition::TextSearch(_)
+                    | ObjectDefinition::Marker
+            )
         )
 }

@@ -67,10 +67,7 @@ impl TxnStatistics {
     }
 
     /// Returns a table's statistics for the planner, without waiting.
-    pub fn of(
-        &self,
-        table: &TableDescriptor,
-    ) -> (StatisticsStamp, Option<Arc<TableStatistics>>) {
+    pub fn of(&self, table: &TableDescriptor) -> (StatisticsStamp, Option<Arc<TableStatistics>>) {
         self.node.use_entry(table.place(), |entry| {
             entry.is_wanted = true;
             let stamp = self.stamp(table.id, entry.summary());
@@ -143,7 +140,9 @@ impl TxnStatistics {
     pub(crate) fn drop_table(&mut self, txn: &mut Txn, table: &Descriptor) -> SqlResult<()> {
         self.tables.insert(table.id, Uncommitted { is_dropped: true, ..Uncommitted::default() });
         // Another node may learn of the new cluster version first, so ask what may be read.
-        if table.relation().is_some_and(|table| has_rows(table)) && txn.version().check_readable(Gate::Statistics).is_ok() {
+        if table.relation().is_some_and(|table| has_rows(table))
+            && txn.version().check_readable(Gate::Statistics).is_ok()
+        {
             txn.delete(keys::table_statistics(table.place())).or_sql()?;
             txn.delete(keys::column_statistics(table.place())).or_sql()?;
         }

@@ -22,12 +22,12 @@ use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
 use txn::version::{Gate, NodeVersion};
 
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
-use crate::table_lock::TableLocks;
 use crate::deadlock::{Holder, SessionWaits, Waiter};
 use crate::lease_state::Lease;
 use crate::level::{Level, differ_in_domains, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
+use crate::table_lock::TableLocks;
 use crate::{codec, keys, staging};
 
 /// Maximum lookups of a name whose table changes concurrently.
@@ -490,9 +490,7 @@ impl TxnCatalog {
             }
             // A grant on the new definition must not reveal what the old one showed.
             Some(current) if !Level::Structure.agrees(&used.table, &current) => {
-                used.table
-                    .rights
-                    .intersect(&current.rights, current.securable());
+                used.table.rights.intersect(&current.rights, current.securable());
             }
             Some(current) => used.table.rights.clone_from(&current.rights),
             None => {}

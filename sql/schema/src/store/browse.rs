@@ -93,10 +93,7 @@ impl TxnCatalog {
     }
 
     /// Reads all descriptors and schemas at one timestamp: the read timestamp on return.
-    pub(super) async fn peek_descriptors(
-        &mut self,
-        txn: &mut Txn,
-    ) -> SqlResult<Vec<Descriptor>> {
+    pub(super) async fn peek_descriptors(&mut self, txn: &mut Txn) -> SqlResult<Vec<Descriptor>> {
         // The timestamp advances only within the uncertainty interval, so this loop ends.
         let rows = loop {
             let read_ts = txn.read_ts();

@@ -22,15 +22,13 @@ use crate::level::{Level, child_count, may_gain_children};
 
 /// Whether the table may have gained a child since the transaction acquired it.
 fn is_exposed(used: &Used) -> bool {
-    used.lease.is_some() && used.write_lease.is_none() && used.table.relation().is_some_and(|table| may_gain_children(table))
+    used.lease.is_some()
+        && used.write_lease.is_none()
+        && used.table.relation().is_some_and(|table| may_gain_children(table))
 }
 
 /// Writes the marker if a change has extended the list of children (G2).
-pub(super) fn mark_growth(
-    txn: &mut Txn,
-    old: &Descriptor,
-    new: &Descriptor,
-) -> SqlResult<()> {
+pub(super) fn mark_growth(txn: &mut Txn, old: &Descriptor, new: &Descriptor) -> SqlResult<()> {
     match child_count(new) > child_count(old) {
         true => txn.delete(keys::children(old.id)).or_sql(),
         false => Ok(()),
@@ -58,9 +56,7 @@ impl TxnCatalog {
         for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
             let Some(table) = used.table.relation().filter(|_| is_exposed(used)) else { continue };
             let read_ts = txn.read_ts();
-            let is_known = |other: &Descriptor| {
-                child_count(other) <= table.family.children.len()
-            };
+            let is_known = |other: &Descriptor| child_count(other) <= table.family.children.len();
             // No change can commit at or below `read_ts` once the lease's release has to follow it.
             let cached = self.leases.by_id(table.place(), Level::Privileges);
             if cached.as_ref().is_some_and(|it| read_ts < it.end && is_known(&it.table)) {

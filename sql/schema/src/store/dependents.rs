@@ -126,11 +126,7 @@ impl TxnCatalog {
     }
 
     /// Records the enums of which a descriptor's next version has a new copy.
-    pub(super) fn note_copied_enums(
-        &mut self,
-        old: Option<&Descriptor>,
-        new: &Descriptor,
-    ) {
+    pub(super) fn note_copied_enums(&mut self, old: Option<&Descriptor>, new: &Descriptor) {
         let had: Vec<UserType> = old.into_iter().flat_map(enums_in).collect();
         let is_new = |ty: &UserType| {
             had.iter().all(|old| old != ty || old.ty().is_other_version_of(ty.ty()))

@@ -165,11 +165,7 @@ impl TxnCatalog {
 
     /// Reads the current descriptor without waiting for the schema lock or acquiring a lease.
     #[txn::boxed]
-    pub async fn read_current(
-        &self,
-        txn: &mut Txn,
-        id: TableId,
-    ) -> SqlResult<Option<Descriptor>> {
+    pub async fn read_current(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Descriptor>> {
         let key = keys::descriptor(self.database, id);
         let bytes = self.beside().as_mut().unwrap_or(txn).get(key).await.or_sql()?;
         bytes.map(|bytes| codec::read_table(&bytes, txn.version())).transpose()

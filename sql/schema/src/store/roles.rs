@@ -322,10 +322,7 @@ fn successor(base: Option<&Descriptor>, roles: Roles) -> Descriptor {
     table
 }
 
-async fn peek_descriptors_of(
-    txn: &mut Txn,
-    database: DatabaseId,
-) -> SqlResult<Vec<Descriptor>> {
+async fn peek_descriptors_of(txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
     let rows = txn.peek_span(keys::descriptors(database), MAX_TABLES).await.or_sql()?;
     rows.iter().map(|(_, value)| codec::read_table(value, txn.version())).collect()
 }

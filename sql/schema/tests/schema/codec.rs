@@ -3,7 +3,10 @@
 use sql_catalog::descriptor::layout::{Layout, ShadowColumn, Transition};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::Roles;
-use sql_catalog::descriptor::{ColumnId, Descriptor, IndexDescriptor, IndexId, ObjectDefinition, RelationKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnId, Descriptor, IndexDescriptor, IndexId, ObjectDefinition, RelationKind,
+    TableDescriptor, TableId,
+};
 use sql_schema::codec::{check_writable, decode_table, encode_table, read_table};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 

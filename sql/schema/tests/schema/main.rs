@@ -1,5 +1,7 @@
 //! Tests of schema storage over an in-memory cluster, in paused time.
 
+#![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
 mod world;
 
 mod codec;

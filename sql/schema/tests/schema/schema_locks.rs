@@ -6,7 +6,9 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_schema::level::Level;
-use sql_schema::schema_lock::{SchemaLockGuard, WaitOptions, WaitOutcome, is_fenced, pass, release_in};
+use sql_schema::schema_lock::{
+    SchemaLockGuard, WaitOptions, WaitOutcome, is_fenced, pass, release_in,
+};
 use sql_schema::store::{SchemaLocks, TxnCatalog};
 use sql_schema::{codec, keys};
 use sql_values::error::SqlState;
@@ -200,7 +202,11 @@ async fn a_standoff_ends() {
         assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
         // A transaction that holds nothing waits until the change ends.
         assert_eq!(
-            pass(&world.here, world.id(), Level::Structure, with_lock_timeout()).await.unwrap_err().state.0,
+            pass(&world.here, world.id(), Level::Structure, with_lock_timeout())
+                .await
+                .unwrap_err()
+                .state
+                .0,
             "55P03"
         );
         drop(used);
@@ -274,8 +280,13 @@ async fn a_fence_of_an_unknown_version_is_not_taken_for_none() {
 async fn raising_a_lock_keeps_it_shut_for_writers() {
     let world = World::new().await;
     let reader = world.used_here().await;
-    let closing =
-        SchemaLockGuard::close(&world.there, world.id(), Level::Writes, with_lock_timeout(), Vec::new());
+    let closing = SchemaLockGuard::close(
+        &world.there,
+        world.id(),
+        Level::Writes,
+        with_lock_timeout(),
+        Vec::new(),
+    );
     let mut schema_lock = closing.await.unwrap();
     assert!(world.has_lease(&world.here), "new readers are admitted");
     let refused = schema_lock.raise(Level::Structure, with_lock_timeout()).await.unwrap_err();

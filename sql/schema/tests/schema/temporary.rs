@@ -22,8 +22,7 @@ impl World {
         let schema = TemporarySchema::create(&self.here, DatabaseId::FIRST, 20_000).await.unwrap();
         let mut txn = self.begin();
         schema.enter(&mut txn).await.unwrap();
-        let table =
-            TableDescriptor::new(TableId(20_001), schema.name(), "x", RelationKind::Table);
+        let table = TableDescriptor::new(TableId(20_001), schema.name(), "x", RelationKind::Table);
         TxnCatalog::of_session(self.here.clone(), None).create(&mut txn, table).unwrap();
         txn.commit().await.unwrap();
         schema

@@ -39,7 +39,11 @@ impl TaskScope for Tasks {
         self.spawned.lock().unwrap().push(Arc::downgrade(&task));
         let guarded = poll_fn(move |cx| {
             task.waker.register(cx.waker());
-            if task.is_frozen.load(Ordering::Relaxed) { Poll::Pending } else { work.as_mut().poll(cx) }
+            if task.is_frozen.load(Ordering::Relaxed) {
+                Poll::Pending
+            } else {
+                work.as_mut().poll(cx)
+            }
         });
         self.scope.spawn(name, Box::pin(guarded));
     }
@@ -80,8 +84,10 @@ impl World {
         let env = cluster.env.clone();
         let db = Db::new(env.clone(), cluster.clone(), Config::default());
         let tasks = Arc::new(Tasks { scope: env.tasks.clone(), spawned: Mutex::default() });
-        let leases = |env| Leases::new(db.clone(), env, sql_schema::sweep, sql_functions::registry());
-        let (here, there) = (leases(Env { tasks: tasks.clone(), ..env.clone() }), leases(env.clone()));
+        let leases =
+            |env| Leases::new(db.clone(), env, sql_schema::sweep, sql_functions::registry());
+        let (here, there) =
+            (leases(Env { tasks: tasks.clone(), ..env.clone() }), leases(env.clone()));
         let table = TestCatalog::new().table(None, "t").unwrap().unwrap();
         let mut txn = db.begin(TxnOptions::default());
         TxnCatalog::of_session(here.clone(), None).create(&mut txn, &table).unwrap();

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use sql_schema::activity::ActivityState;
-use sql_schema::monitoring::Snapshot;
+use sql_monitoring::Snapshot;
+use sql_monitoring::activity::ActivityState;
 use sql_values::types::{Datum, Network};
 
 use super::{Builder, HIDDEN, SystemTables, text};
@@ -24,7 +24,7 @@ pub(super) fn rows(tables: &SystemTables<'_>, cluster: &Snapshot, rows: &mut Bui
             rows.add(&[&public[..], &[("query", text(HIDDEN))]].concat());
             continue;
         }
-        let wait = match session.state == ActivityState::Statement.name() {
+        let wait = match session.state == ActivityState::Active.name() {
             true => session.awaited_lock.as_deref().map(|kind| ("Lock", kind)),
             false => Some(("Client", "ClientRead")),
         };

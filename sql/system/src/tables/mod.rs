@@ -34,7 +34,7 @@ use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, Table
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{PostgresVersion, is_virtual_schema};
 use sql_exec::{Row, ScanHints, VirtualTables};
-use sql_schema::monitoring::Snapshot;
+use sql_monitoring::Snapshot;
 use sql_schema::statistics::{Record, Summary};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, Numeric, UserType};

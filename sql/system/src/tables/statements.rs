@@ -1,6 +1,6 @@
 //! `pg_stat_statements` and `pg_stat_statements_info`.
 
-use sql_schema::monitoring::Snapshot;
+use sql_monitoring::Snapshot;
 use sql_values::types::Datum;
 
 use super::{Builder, HIDDEN, SystemTables, reset_time, text};

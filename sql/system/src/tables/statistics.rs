@@ -5,7 +5,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_view, is_virtual_schema};
-use sql_schema::monitoring::{Counter, Counters, Snapshot};
+use sql_monitoring::{Counter, Counters, Snapshot};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
