@@ -6,7 +6,7 @@
 //! 2. [`nemesis`] plans when faults start and end.
 //! 3. [`worker`]s execute the operations through a client such as [`sql_client`], which works with
 //!    any PostgreSQL-compatible server. A runner starts them and injects the faults. Only the
-//!    runner knows the cluster: [`sim`] simulates one, and [`live`] uses real servers.
+//!    runner knows the cluster: [`sim`] simulates one in a [`world`], and [`live`] uses real servers.
 //! 4. [`history`] records the results in Jepsen's model, as JSONL and EDN for other checkers.
 //! 5. A [`checker`], selected by [`judge`], checks the history, and [`report`] formats the verdict.
 //!
@@ -42,6 +42,7 @@
 
 pub mod rng;
 pub mod value;
+pub mod world;
 
 pub mod history;
 

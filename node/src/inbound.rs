@@ -59,7 +59,7 @@ impl InboundSlot {
     }
 
     /// Calls `use_store` with the registered node's store, if there is one.
-    pub(crate) fn with_store<T>(&self, use_store: impl FnOnce(&StoreHandle) -> T) -> Option<T> {
+    pub fn with_store<T>(&self, use_store: impl FnOnce(&StoreHandle) -> T) -> Option<T> {
         self.get()?.store().map(use_store)
     }
 
@@ -87,7 +87,7 @@ impl ClockGate {
     }
 
     /// Creates a gate that checks timestamps without advancing the clock.
-    pub(crate) fn without_forwarding(clock: Clock) -> Self {
+    pub fn without_forwarding(clock: Clock) -> Self {
         ClockGate { forwards: false, ..ClockGate::new(clock) }
     }
 

@@ -1,12 +1,12 @@
-//! node: a cluster node and its production and simulated environments.
+//! node: a cluster node and its production environment.
 //!
-//! This crate supplies all nondeterminism. [`real`] uses the operating system's clock, randomness,
-//! tasks and sockets. [`sim`] runs a whole cluster on one thread from one seed. Lower crates see
-//! only the traits of [`kv::env`].
+//! Only [`real`] uses the operating system's clock, randomness, tasks and sockets. The other modules
+//! and the lower crates see only the traits of [`kv::env`], so the test harness can run them in its
+//! simulated world.
 //!
 //! The modules are listed in reading order: each uses only those above it.
 
-mod rng;
+pub mod rng;
 pub mod scope;
 
 pub mod auth;
@@ -21,7 +21,6 @@ pub mod node;
 pub mod sessions;
 
 pub mod real;
-pub mod sim;
 
 pub use sql::auth::audit;
 pub use sql::session::spans;

@@ -7,11 +7,11 @@ use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 
 /// One stream of random numbers.
-pub(crate) struct Stream(Mutex<ChaCha20Rng>);
+pub struct Stream(Mutex<ChaCha20Rng>);
 
 impl Stream {
     /// The stream `number` of the generator with this seed.
-    pub(crate) fn new(seed: [u8; 32], number: u64) -> Self {
+    pub fn new(seed: [u8; 32], number: u64) -> Self {
         let mut generator = ChaCha20Rng::from_seed(seed);
         generator.set_stream(number);
         Stream(Mutex::new(generator))

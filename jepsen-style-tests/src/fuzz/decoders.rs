@@ -1,7 +1,7 @@
 //! Feeds mutated stored data to the storage and network decoders.
 //!
 //! Checksums catch most corruption, but not bad data from a faulty peer or another build. Each
-//! crate tests its private decoders itself (`kv::sim::damage`).
+//! crate tests its private decoders itself (`kv_sim::damage`).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

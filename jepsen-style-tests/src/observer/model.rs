@@ -15,7 +15,7 @@ use kv::range::lease::Lease;
 use kv::range::merge::Merging;
 use kv::range::state::RangeState;
 use kv::rpc::SupportAnswer;
-use node::sim::SimTime;
+use crate::world::SimTime;
 use tokio::sync::oneshot;
 use txn::api::{LockStrength, SequenceRange, TxnMeta, TxnRecord};
 use txn::mvcc::Intent;

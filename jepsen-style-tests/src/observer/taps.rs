@@ -14,7 +14,7 @@ use kv::log::{GroupState, LogBatch, LogError, RaftLog};
 use kv::range::state::RangeState;
 use kv::rpc::{RaftMessage, ResponseBody, RpcRequest, RpcResponse};
 use kv::store::StoreHandle;
-use node::sim::SimTime;
+use crate::world::SimTime;
 use raft::eraftpb::Entry;
 
 use super::model::Model;

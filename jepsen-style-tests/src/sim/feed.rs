@@ -161,7 +161,7 @@ impl Follower {
         history.resolved = resolved;
     }
 
-    fn any_node(&self, rng: &SeedRng) -> Option<(node::node::Node, node::sim::SimScope)> {
+    fn any_node(&self, rng: &SeedRng) -> Option<(node::node::Node, crate::world::SimScope)> {
         self.cluster.node(NODES[rng.below(NODES.len() as u64) as usize])
     }
 

@@ -12,7 +12,7 @@ use kv::ids::NodeId;
 use kv::keys::successor;
 use kv::range::bootstrap::{DATA_PREFIX, KEYSPACE_END};
 use node::node::Node;
-use node::sim::SimScope;
+use crate::world::SimScope;
 use tokio::sync::oneshot;
 use txn::api::{MAX_VALUE_BYTES, Row};
 use txn::coordinator::{Txn, TxnError};

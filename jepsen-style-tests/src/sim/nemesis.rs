@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kv::ids::NodeId;
-use kv::sim::disk::Stall;
-use node::sim::{LinkProfile, RATE_TRUE_PPM};
+use kv_sim::disk::Stall;
+use crate::world::{LinkProfile, RATE_TRUE_PPM};
 use tokio::time::Instant;
 
 use crate::nemesis::{Action, Fault, FaultPlan};

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use kv::ids::NodeId;
-use kv::sim::disk::DiskImage;
+use kv_sim::disk::DiskImage;
 use tokio::time::Instant;
 
 use crate::nemesis::{Action, Fault};

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::env::Rng;
 use kv::mutant::Mutant;
-use kv::sim::disk::SimDisk;
-use node::sim::{LinkProfile, TraceSink};
+use kv_sim::disk::SimDisk;
+use crate::world::{LinkProfile, TraceSink};
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 

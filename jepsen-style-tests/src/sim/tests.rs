@@ -21,7 +21,7 @@ use kv::ids::NodeId;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE, SYSTEM_PREFIX};
 use kv::range::descriptor::ReplicaKind;
-use kv::sim::disk::Stall;
+use kv_sim::disk::Stall;
 use kv::store::{ENDED_AFTER, QueuedBytes};
 use tokio::task::LocalSet;
 use tokio::time::Instant;

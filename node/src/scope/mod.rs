@@ -76,7 +76,7 @@ struct State {
 
 impl ScopeHandle {
     /// An empty scope on a runtime, or on that of each spawning caller.
-    pub(crate) fn new(runtime: Option<Handle>) -> Self {
+    pub fn new(runtime: Option<Handle>) -> Self {
         let cores = match runtime {
             Some(_) => std::thread::available_parallelism().map_or(1, usize::from),
             None => SIMULATED_CORES,
@@ -99,7 +99,7 @@ impl ScopeHandle {
     }
 
     /// Ends the scope (I1). The tasks are dropped by the runtime, soon: see [`ScopeHandle::gone`].
-    pub(crate) fn abort(&self) {
+    pub fn abort(&self) {
         let (handles, calls) = {
             let mut state = self.inner.state();
             state.aborted = true;
@@ -149,12 +149,12 @@ impl ScopeHandle {
     }
 
     /// From now until [`ScopeHandle::resume`] no task of the scope is polled.
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         self.inner.paused.store(true, Ordering::SeqCst);
     }
 
     /// Resumes the scope and wakes held tasks in start order.
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         self.inner.paused.store(false, Ordering::SeqCst);
         let held = std::mem::take(&mut self.inner.state().held);
         for waker in held.into_values() {

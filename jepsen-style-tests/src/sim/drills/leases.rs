@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kv::range::members::ReplicaTarget;
 use kv::rpc::RaftMessage;
-use kv::sim::disk::Stall;
+use kv_sim::disk::Stall;
 use node::node::Node;
 use raft::eraftpb::MessageType;
 use tokio::time::timeout;

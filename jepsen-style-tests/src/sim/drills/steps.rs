@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv::api::Ranges;
 use kv::ids::NodeId;
 use kv::range::members::ReplicaTarget;
-use kv::sim::disk::Stall;
+use kv_sim::disk::Stall;
 use node::node::Node;
 use tokio::sync::oneshot;
 use tokio::time::timeout;

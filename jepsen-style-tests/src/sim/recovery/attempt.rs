@@ -12,14 +12,14 @@ use kv::ids::NodeId;
 use kv::log::{LogError, RaftLog};
 use kv::mutant::Mutant;
 use kv::range::bootstrap::StoreIdent;
-use kv::sim::disk::SimDisk;
-use kv::sim::engine::SimEngine;
-use kv::sim::log::SimLog;
+use kv_sim::disk::SimDisk;
+use kv_sim::engine::SimEngine;
+use kv_sim::log::SimLog;
 use kv::store::StoreConfig;
 use kv::store::salvage::{NewStore, Survey, Survivor};
 use kv::version::{NodeVersion, VersionRange};
 use node::node::{Node, NodeConfig};
-use node::sim::{SimNetwork, SimScope, SimTime, SimTransport};
+use crate::world::{SimNetwork, SimScope, SimTime, SimTransport};
 use txn::db::{TxnError, TxnOptions};
 use txn::salvage::{Cut, Mode};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use kv::range::bootstrap::FIRST_DATA_RANGE;
-use kv::sim::disk::Stall;
-use node::sim::LinkProfile;
+use kv_sim::disk::Stall;
+use crate::world::LinkProfile;
 use tokio::time::Instant;
 use txn::db::TxnOptions;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use kv::ids::NodeId;
 use kv::range::bootstrap::FIRST_DATA_RANGE;
-use node::sim::LinkProfile;
+use crate::world::LinkProfile;
 use tokio::time::{Instant, sleep};
 use txn::db::TxnOptions;
 

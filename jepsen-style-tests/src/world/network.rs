@@ -29,8 +29,8 @@ use tokio::time::Instant;
 
 use super::link::{Delivery, Lane, Link, LinkProfile, chance};
 use super::packet::{Body, CallResult, Packet};
-use crate::inbound::{ClockGate, InboundSlot};
-use crate::liveness::{KEEPALIVE, RETRY_MAX};
+use node::inbound::{ClockGate, InboundSlot};
+use node::liveness::{KEEPALIVE, RETRY_MAX};
 
 /// In-flight limit per directed link, matching the production transport's call limit.
 const IN_FLIGHT_MAX: usize = 4_096;

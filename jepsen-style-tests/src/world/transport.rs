@@ -12,8 +12,8 @@ use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
 use tokio::sync::oneshot;
 
 use super::network::{Endpoint, SimNetwork, StartedCall};
-use crate::inbound::Inbound;
-use crate::liveness::SILENCE_MAX;
+use node::inbound::Inbound;
+use node::liveness::SILENCE_MAX;
 
 /// Latency of a refused connection. Nonzero, so that a tight retry loop cannot stall simulated
 /// time.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kv::env::Rng;
 
-use crate::rng::Stream;
+use node::rng::Stream;
 
 /// The generator of one purpose: independent of that of every other purpose, the same in every run.
 pub fn sim_rng(root: u64, purpose: &str) -> Arc<dyn Rng> {

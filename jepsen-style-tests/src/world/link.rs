@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv::env::Rng;
 use tokio::time::Instant;
 
-use crate::liveness::RETRY_MAX;
+use node::liveness::RETRY_MAX;
 
 /// Latency and fault settings of a directed link. Probabilities are per mille.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,7 +158,7 @@ pub(super) fn chance(rng: &dyn Rng, per_mille: u16) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::sim_rng;
+    use crate::world::sim_rng;
 
     #[test]
     fn delays_have_roughly_the_mean_they_promise() {

@@ -13,7 +13,7 @@ use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, ResponseBody, RpcRequest, RpcResponse};
 
 use super::*;
-use crate::inbound::Inbound;
+use node::inbound::Inbound;
 
 const BASE: u64 = 1_800_000_000_000;
 

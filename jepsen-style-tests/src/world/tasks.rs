@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use kv::env::{Pacer, Rng, TaskScope};
 
 use super::link::chance;
-use crate::scope::ScopeHandle;
+use node::scope::ScopeHandle;
 
 /// Per-mille probability and maximum duration of long preemptions: a page fault on a busy disk, and
 /// a scheduler time slice. Other preemptions only yield.
