@@ -13,7 +13,7 @@
     reason = "it measures real time, on real disks and sockets"
 )]
 
-#[path = "../tests/common/mod.rs"]
+#[path = "../tests/node/cluster.rs"]
 mod common;
 
 use std::fs::File;

@@ -60,7 +60,7 @@ type Check = Result<(), String>;
 
 /// The observer of one cluster. Clones share its state.
 #[derive(Clone)]
-pub(crate) struct Observer {
+pub struct Observer {
     model: Arc<Mutex<Model>>,
     violated: Arc<Notify>,
     start: Instant,
@@ -68,7 +68,7 @@ pub(crate) struct Observer {
 
 impl Observer {
     /// Creates the observer of a cluster that runs with `mutant` and this maximum clock offset.
-    pub(crate) fn new(mutant: Option<Mutant>, max_offset: Duration) -> Self {
+    pub fn new(mutant: Option<Mutant>, max_offset: Duration) -> Self {
         let model = Arc::new(Mutex::new(Model { mutant, max_offset, ..Model::default() }));
         Observer { model, violated: Arc::default(), start: Instant::now() }
     }
@@ -92,7 +92,7 @@ impl Observer {
     }
 
     /// Runs `work` until it ends or a rule is broken.
-    pub(crate) async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
+    pub async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
         let result = tokio::select! {
             biased;
             () = self.violated.notified() => None,

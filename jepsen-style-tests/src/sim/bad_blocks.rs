@@ -52,14 +52,14 @@ pub(super) fn inflict(cluster: &Cluster, id: NodeId) {
 }
 
 /// Reads the node's damaged blocks, as a compaction would.
-pub(super) fn reveal(cluster: &Cluster, id: NodeId) {
+pub fn reveal(cluster: &Cluster, id: NodeId) {
     if let Some(engine) = cluster.engine(id).filter(|_| cluster.disk(id).has_bad_blocks()) {
         engine.snapshot().scan(Bytes::new()..Bytes::from_static(&[u8::MAX])).next();
     }
 }
 
 /// Returns true if the node is known to have damage, discovered or not.
-pub(super) fn is_damaged(cluster: &Cluster, id: NodeId) -> bool {
+pub fn is_damaged(cluster: &Cluster, id: NodeId) -> bool {
     cluster.disk(id).has_bad_blocks()
         || cluster.node(id).is_some_and(|(node, _)| damaged_replicas(node.store()) > 0)
 }

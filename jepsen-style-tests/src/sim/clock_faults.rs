@@ -16,7 +16,7 @@ const PUSHED_ROWS: usize = 100;
 const PUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Restarts all nodes with their clocks moved by `step_ms`.
-pub(super) async fn step_across_restart(cluster: &Cluster, step_ms: i64) {
+pub async fn step_across_restart(cluster: &Cluster, step_ms: i64) {
     for node in ALL {
         cluster.crash(node).await;
     }

@@ -38,7 +38,7 @@ use crate::sim::settings::{self, ALL, Distances, Growth, NODES, PREVIOUS_BINARY}
 use crate::sql_client::{Pipe, Servers};
 
 /// Largest difference between two clocks.
-pub(super) const MAX_OFFSET: Duration = Duration::from_millis(500);
+pub const MAX_OFFSET: Duration = Duration::from_millis(500);
 /// When the simulated world begins, in Unix milliseconds: 2026-01-01.
 pub(super) const EPOCH_MS: u64 = 1_767_225_600_000;
 /// Bytes buffered in each direction of a client connection, as in a socket.
@@ -76,7 +76,8 @@ struct Incarnation {
 
 /// A cluster of [`NODES`], and some spare ones.
 pub struct Cluster {
-    pub(super) seed: u64,
+    /// The root of all randomness.
+    pub seed: u64,
     mutant: Option<Mutant>,
     /// Checks the protocol rules in every process that starts while it is set.
     pub(super) observer: RefCell<Option<Observer>>,
@@ -92,7 +93,7 @@ pub struct Cluster {
     /// The cluster places its replicas itself.
     pub(super) growth: Option<Growth>,
     /// Each start of a founding node chooses between this binary and the previous one.
-    pub(super) mixes_binaries: Cell<bool>,
+    pub mixes_binaries: Cell<bool>,
     binaries: SeedRng,
     start: Instant,
     sink: Option<TraceSink>,
@@ -120,7 +121,7 @@ impl Cluster {
     }
 
     /// As [`Cluster::start`]; a cluster that grows places its replicas itself.
-    pub(super) async fn start_with(
+    pub async fn start_with(
         seed: u64,
         mutant: Option<Mutant>,
         sink: Option<TraceSink>,
@@ -130,7 +131,7 @@ impl Cluster {
     }
 
     /// As [`Cluster::start_with`], under an observer and at a chosen cluster version.
-    pub(super) async fn start_observed(
+    pub async fn start_observed(
         seed: u64,
         mutant: Option<Mutant>,
         sink: Option<TraceSink>,
@@ -246,7 +247,7 @@ impl Cluster {
     }
 
     /// Applies `profile` to every link, adding the latency between its nodes.
-    pub(super) fn shape_links(&self, profile: LinkProfile) {
+    pub fn shape_links(&self, profile: LinkProfile) {
         self.network.set_profile_all(profile);
         let distances = self.distances.get();
         if distances == Distances::default() {
@@ -419,12 +420,12 @@ impl Cluster {
     }
 
     /// Returns the elapsed simulated time.
-    pub(super) fn age(&self) -> Duration {
+    pub fn age(&self) -> Duration {
         self.start.elapsed()
     }
 
     /// Marks a node as permanently lost. Returns false if it already was.
-    pub(super) fn lose(&self, id: NodeId) -> bool {
+    pub fn lose(&self, id: NodeId) -> bool {
         let mut hosts = self.hosts.borrow_mut();
         let host = hosts.iter_mut().find(|host| host.id == id).expect("one of ALL");
         !std::mem::replace(&mut host.is_lost, true)

@@ -26,9 +26,11 @@ use crate::sql_client::Servers;
 use crate::worker::{ATTEMPTS_MAX, DbClient, Failure, OP_TIMEOUT, retry_pause};
 
 /// A client that runs its operations within the nodes.
-pub(super) struct KvClient {
-    pub(super) cluster: Rc<Cluster>,
-    pub(super) rng: SeedRng,
+pub struct KvClient {
+    /// The nodes.
+    pub cluster: Rc<Cluster>,
+    /// Chooses gateways and equivalent forms of an operation.
+    pub rng: SeedRng,
 }
 
 impl DbClient for KvClient {
@@ -437,7 +439,7 @@ async fn execute(
 }
 
 /// Writes the first rows.
-pub(super) async fn load(node: &Node, rows: &[(Key, i64)]) -> Result<(), TxnError> {
+pub async fn load(node: &Node, rows: &[(Key, i64)]) -> Result<(), TxnError> {
     loop {
         let mut txn = node.db().begin(TxnOptions::default());
         for (key, value) in rows {

@@ -26,40 +26,38 @@
 )]
 
 mod backup;
-mod bad_blocks;
+pub mod bad_blocks;
 mod bulk_delete;
 mod bulk_load;
 mod changer;
-mod clock_faults;
-pub(crate) mod cluster;
+pub mod clock_faults;
+pub mod cluster;
 mod current_reads;
-mod drills;
+pub mod drills;
 mod feed;
 mod growth;
 mod historical_reads;
 mod ingestion;
-mod kv_client;
+pub mod kv_client;
 mod library;
 mod log;
 mod long_txns;
 mod moves;
 mod mutant_bias;
 mod mutants;
-mod nemesis;
+pub mod nemesis;
 mod night;
 mod recovery;
 mod replicas;
-mod restore;
+pub mod restore;
 mod schedules;
-mod schema;
+pub mod schema;
 mod seed;
-mod settings;
+pub mod settings;
 mod table_rewrite;
-#[cfg(test)]
-mod tests;
 mod upgrade;
 mod wire_atomicity;
-mod wire_client;
+pub mod wire_client;
 
 pub use cluster::Cluster;
 pub use mutants::SearchQueue;

@@ -43,7 +43,7 @@ const AIM_MAX: Duration = Duration::from_secs(1);
 struct ActiveFaults(Vec<Fault>);
 
 /// Carries out the whole plan. `note` hears of every step, and when it is done.
-pub(super) async fn run(
+pub async fn run(
     cluster: Rc<Cluster>,
     plan: FaultPlan,
     start: Instant,

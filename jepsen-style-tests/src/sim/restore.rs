@@ -19,7 +19,9 @@ const REFUSAL_MAX: Duration = Duration::from_secs(1);
 
 /// The state of the fault. At most one node is restored at a time.
 #[derive(Default)]
-pub(super) enum Restore {
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Restore {
+    /// No node is affected.
     #[default]
     Idle,
     /// The node still runs on its real disk. The image has made at most `progress`.
@@ -30,7 +32,7 @@ pub(super) enum Restore {
 
 impl Restore {
     /// Begins or ends the fault, if `action` says so.
-    pub(super) async fn follow(&mut self, cluster: &Cluster, action: &Action) {
+    pub async fn follow(&mut self, cluster: &Cluster, action: &Action) {
         match action {
             Action::Inflict(Fault::RestoreStore(node)) => self.copy(cluster, *node),
             Action::Heal(Fault::RestoreStore(_)) => self.heal(cluster).await,
@@ -50,7 +52,7 @@ impl Restore {
     }
 
     /// Restarts the node from the image, once that is outdated. Called periodically.
-    pub(super) async fn advance(&mut self, cluster: &Cluster) {
+    pub async fn advance(&mut self, cluster: &Cluster) {
         *self = match std::mem::take(self) {
             Restore::Copied { node, image, progress } if is_outdated(cluster, node, progress) => {
                 cluster.note(&|| format!("{node} restarts from an old image of its disk"));

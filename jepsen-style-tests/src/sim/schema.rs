@@ -25,7 +25,7 @@ const ALWAYS: [Workload; 4] =
     [Workload::Register, Workload::Bank, Workload::Pairs, Workload::ListAppend];
 
 /// Creates the tables and writes the first rows. Returns where ranges may be cut.
-pub(super) async fn load(
+pub async fn load(
     cluster: &Rc<Cluster>,
     rng: SeedRng,
     workloads: &[Workload],

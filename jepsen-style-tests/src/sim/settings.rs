@@ -17,7 +17,7 @@ use crate::rng::SeedRng;
 /// The nodes that suffer faults and serve most clients. Each starts with a replica of every range.
 pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// With the spare ones: replicas go there, and come back.
-pub(super) const ALL: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
+pub const ALL: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
 
 /// Row count from which an eligible delete uses a range tombstone in every seed ([`txn_config`]).
 pub(super) const MUCH: u64 = 5;
@@ -26,7 +26,7 @@ pub(super) const MUCH: u64 = 5;
 const LONG_AMONG: u64 = 32;
 
 /// True iff a seed has a [night](super::night), and the bounds and times of production.
-pub(super) fn is_long(seed: u64) -> bool {
+pub fn is_long(seed: u64) -> bool {
     seed % LONG_AMONG >= LONG_AMONG - 2
 }
 
@@ -84,7 +84,7 @@ pub(super) fn keeps_clocks_apart(seed: u64) -> bool {
 }
 
 /// Returns the per-mille chance of yielding at a preemption point; zero in half of the seeds.
-pub(super) fn preemptions_per_mille(seed: u64) -> u16 {
+pub fn preemptions_per_mille(seed: u64) -> u16 {
     *SeedRng::stream(seed, "preemptions", 0).pick(&[0, 0, 0, 5, 30, 100])
 }
 
@@ -161,7 +161,7 @@ pub(super) fn txn_config(seed: u64) -> Config {
 
 /// Returns the store settings. Some seeds close timestamps of running transactions. Half have short
 /// logs, so a returning node needs slow, multi-part snapshots.
-pub(super) fn store_config(seed: u64) -> StoreConfig {
+pub fn store_config(seed: u64) -> StoreConfig {
     let rng = SeedRng::stream(seed, "store settings", 0);
     let mut config = StoreConfig::recommended();
     if is_long(seed) {
@@ -226,7 +226,7 @@ pub(super) fn garbage_config(seed: u64) -> GarbageConfig {
 }
 
 /// Ranges are as large as by default, and old versions outlast the seed.
-pub(super) fn keeps_range_tombstones(seed: u64) -> bool {
+pub fn keeps_range_tombstones(seed: u64) -> bool {
     !is_long(seed)
         && store_config(seed).range_bytes_max == StoreConfig::recommended().range_bytes_max
         && garbage_config(seed).age == GarbageConfig::default().age
@@ -238,7 +238,7 @@ pub(super) fn has_tiny_batches(seed: u64) -> bool {
 }
 
 /// The versions of a node that acts as the previous binary.
-pub(super) const PREVIOUS_BINARY: VersionRange =
+pub const PREVIOUS_BINARY: VersionRange =
     VersionRange::new(ClusterVersion::BASE, ClusterVersion(ClusterVersion::NEWEST.0 - 1));
 
 /// The version at which a cluster begins. Below the newest, its nodes run mixed binaries.
@@ -251,21 +251,21 @@ pub(super) fn first_version(seed: u64, is_drills: bool) -> ClusterVersion {
 
 /// How a seed's cluster grows.
 #[derive(Clone, Debug)]
-pub(super) struct Growth {
+pub struct Growth {
     /// How replicas are placed.
-    pub(super) policy: Policy,
+    pub policy: Policy,
     /// The nodes are in three zones, and have as many replicas in each as that allows.
     has_zones: bool,
     /// The nodes that found the cluster.
-    pub(super) founders: &'static [NodeId],
+    pub founders: &'static [NodeId],
     /// When a node is lost for good, from the beginning on.
     pub(super) lost_at: Option<Duration>,
     /// Snapshots are sent at a thousand bytes a second.
-    pub(super) has_slow_snapshots: bool,
+    pub has_slow_snapshots: bool,
 }
 
 /// How the cluster of this seed grows.
-pub(super) fn growth_of(seed: u64) -> Growth {
+pub fn growth_of(seed: u64) -> Growth {
     let rng = SeedRng::stream(seed, "growth", 0);
     let policy = Policy {
         replicas: NODES.len(),

@@ -15,24 +15,24 @@ const PROTOCOL: u32 = 196_608;
 
 /// The responses since the client's last read.
 #[derive(Debug, Default)]
-pub(super) struct Responses {
+pub struct Responses {
     /// The tags of the commands that were done.
-    pub(super) done: Vec<String>,
+    pub done: Vec<String>,
     /// The first error: SQLSTATE and message.
-    pub(super) error: Option<(String, String)>,
+    pub error: Option<(String, String)>,
     /// Rows, as texts.
-    pub(super) rows: Vec<Vec<Option<String>>>,
+    pub rows: Vec<Vec<Option<String>>>,
     /// Notification payloads.
-    pub(super) notifications: Vec<String>,
+    pub notifications: Vec<String>,
     /// A COPY waits for its data.
-    pub(super) awaits_data: bool,
+    pub awaits_data: bool,
     /// The node waits for the next query.
-    pub(super) is_ready: bool,
+    pub is_ready: bool,
 }
 
 impl Responses {
     /// Returns true if the server is waiting for the client.
-    pub(super) fn is_over(&self) -> bool {
+    pub fn is_over(&self) -> bool {
         self.is_ready || self.awaits_data
     }
 
@@ -79,7 +79,7 @@ fn text(body: &mut Bytes) -> String {
 }
 
 /// A connection. It breaks off when it is dropped.
-pub(super) struct WireClient {
+pub struct WireClient {
     pipe: Box<dyn Pipe>,
     out: Vec<u8>,
     input: BytesMut,
@@ -87,7 +87,7 @@ pub(super) struct WireClient {
 
 impl WireClient {
     /// Opens a session; `None` if the node is down, or ends meanwhile.
-    pub(super) async fn open(cluster: &Cluster, at: NodeId) -> Option<WireClient> {
+    pub async fn open(cluster: &Cluster, at: NodeId) -> Option<WireClient> {
         let pipe = cluster.dial(at).await?;
         let mut talk = WireClient { pipe, out: Vec::new(), input: BytesMut::new() };
         let body = b"user\0root\0database\0defaultdb\0\0";
@@ -100,27 +100,27 @@ impl WireClient {
     }
 
     /// Buffers a message.
-    pub(super) fn say(&mut self, tag: u8, body: &[u8]) {
+    pub fn say(&mut self, tag: u8, body: &[u8]) {
         self.out.push(tag);
         self.out.extend((body.len() as u32 + 4).to_be_bytes());
         self.out.extend(body);
     }
 
     /// Adds a statement to a pipeline: parsed, bound and executed.
-    pub(super) fn add(&mut self, statement: &str) {
+    pub fn add(&mut self, statement: &str) {
         self.say(b'P', &[&b"\0"[..], statement.as_bytes(), b"\0\0\0"].concat());
         self.say(b'B', &[0; 8]);
         self.say(b'E', &[0; 5]);
     }
 
     /// Sends the buffered messages.
-    pub(super) async fn send(&mut self) -> io::Result<()> {
+    pub async fn send(&mut self) -> io::Result<()> {
         let out = std::mem::take(&mut self.out);
         self.pipe.write_all(&out).await
     }
 
     /// Reads responses until `is_enough` holds.
-    pub(super) async fn hear(
+    pub async fn hear(
         &mut self,
         is_enough: impl Fn(&Responses) -> bool,
     ) -> io::Result<Responses> {
@@ -133,7 +133,7 @@ impl WireClient {
     }
 
     /// Runs a text by the simple protocol.
-    pub(super) async fn query(&mut self, text: &str) -> io::Result<Responses> {
+    pub async fn query(&mut self, text: &str) -> io::Result<Responses> {
         self.say(b'Q', &[text.as_bytes(), b"\0"].concat());
         self.send().await?;
         self.hear(Responses::is_over).await

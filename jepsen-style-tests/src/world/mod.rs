@@ -43,6 +43,3 @@ pub use rng::sim_rng;
 pub use tasks::SimScope;
 pub use time::{RATE_TRUE_PPM, SimTime};
 pub use transport::SimTransport;
-
-#[cfg(test)]
-mod tests;

@@ -53,4 +53,4 @@ pub use time::RealTime;
 
 /// Version of the protocol between nodes. A node refuses links of any other version. Raising it
 /// forces all nodes to stop, so new messages and commands use a gate of `kv::version` instead.
-const PROTOCOL: u32 = 14;
+pub const PROTOCOL: u32 = 14;

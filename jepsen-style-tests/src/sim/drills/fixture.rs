@@ -28,9 +28,12 @@ pub(super) const EXTRA: &str = "x";
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
-pub(super) struct Fixture {
-    pub(super) cluster: Rc<Cluster>,
-    pub(super) observer: Observer,
+/// A nearly idle cluster with two ranges, under an observer.
+pub struct Fixture {
+    /// The nodes.
+    pub cluster: Rc<Cluster>,
+    /// Checks the protocol rules and reports the steps.
+    pub observer: Observer,
     pub(super) rng: SeedRng,
 }
 
@@ -49,7 +52,8 @@ pub(super) async fn update(node: Node, keys: Vec<Bytes>) -> Result<(), TxnError>
 }
 
 impl Fixture {
-    pub(super) fn new(cluster: Rc<Cluster>, observer: Observer) -> Self {
+    /// Wraps a running cluster.
+    pub fn new(cluster: Rc<Cluster>, observer: Observer) -> Self {
         Fixture { rng: SeedRng::stream(cluster.seed, "drills", 0), cluster, observer }
     }
 
@@ -82,7 +86,8 @@ impl Fixture {
         [others[0], others[1]]
     }
 
-    pub(super) async fn pause(&self, min_ms: u64, max_ms: u64) {
+    /// Sleeps for a random time between the bounds.
+    pub async fn pause(&self, min_ms: u64, max_ms: u64) {
         sleep(Duration::from_millis(self.rng.between(min_ms, max_ms))).await;
     }
 
@@ -113,7 +118,7 @@ impl Fixture {
     }
 
     /// Heals every fault and restores the two ranges on the founding nodes.
-    pub(super) async fn recover(&self) -> Result<(), String> {
+    pub async fn recover(&self) -> Result<(), String> {
         self.cluster.network.heal_all();
         self.observer.delay_engine_syncs(Duration::ZERO);
         for id in ALL {

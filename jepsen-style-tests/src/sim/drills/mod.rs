@@ -5,12 +5,12 @@
 //! observer judges safety. After each drill the faults are healed and the cluster must recover.
 
 mod fault_free;
-mod fixture;
+pub mod fixture;
 mod leases;
 mod scans;
 mod stalled_write;
 mod steps;
-mod upgrade;
+pub mod upgrade;
 
 use std::rc::Rc;
 

@@ -21,7 +21,8 @@ const ATTEMPTS: usize = 5;
 
 /// What happens while the stores record the new version.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Race {
+pub enum Race {
+    /// No fault.
     Nothing,
     /// A node with the previous binary joins.
     Join,
@@ -30,13 +31,14 @@ pub(super) enum Race {
 }
 
 impl Race {
-    pub(super) fn of_seed(seed: u64) -> Race {
+    /// Returns the race that a seed runs.
+    pub fn of_seed(seed: u64) -> Race {
         [Race::Nothing, Race::Join, Race::Rollback][(seed % 3) as usize]
     }
 }
 
 /// Takes a cluster from the previous version to the newest.
-pub(super) async fn run(fixture: &Fixture, race: Race) -> Result<(), String> {
+pub async fn run(fixture: &Fixture, race: Race) -> Result<(), String> {
     fixture.cluster.mixes_binaries.set(false);
     // Without placement, nodes do not register themselves.
     for id in ALL {
@@ -127,7 +129,7 @@ async fn finish(fixture: &Fixture) -> Result<(), String> {
 }
 
 /// Attempts a finalization, and runs `fault` on the first node that reaches `step`.
-async fn finalize_with(fixture: &Fixture, step: Path, fault: impl AsyncFnOnce(NodeId)) {
+pub async fn finalize_with(fixture: &Fixture, step: Path, fault: impl AsyncFnOnce(NodeId)) {
     let reached = fixture.observer.trap(&[step], &ALL);
     let mut finalization = Box::pin(request(fixture, FINALIZE));
     tokio::select! {
@@ -140,7 +142,7 @@ async fn finalize_with(fixture: &Fixture, step: Path, fault: impl AsyncFnOnce(No
 }
 
 /// Restarts a node with the previous binary. Returns false if its store refuses that binary.
-async fn roll_back(fixture: &Fixture, id: NodeId) -> bool {
+pub async fn roll_back(fixture: &Fixture, id: NodeId) -> bool {
     fixture.cluster.crash(id).await;
     fixture.cluster.restart_with(id, PREVIOUS_BINARY).is_ok()
 }
@@ -183,86 +185,4 @@ async fn retry(fixture: &Fixture, operation: NodeOperation) -> Result<NodesAnswe
         fixture.pause(100, 300).await;
     }
     request(fixture, operation).await
-}
-
-#[cfg(test)]
-mod tests {
-    use std::rc::Rc;
-
-    use kv::lineage::Mismatch;
-    use kv::mutant::Mutant;
-
-    use super::*;
-    use crate::observer::Observer;
-    use crate::sim::cluster::{Cluster, MAX_OFFSET};
-    use crate::sim::settings::{Growth, growth_of};
-
-    async fn start(seed: u64, mutant: Option<Mutant>, growth: Option<Growth>) -> Fixture {
-        let observer = Observer::new(mutant, MAX_OFFSET);
-        let (attached, version) = (Some(observer.clone()), PREVIOUS_BINARY.newest());
-        let cluster = Cluster::start_observed(seed, mutant, None, growth, attached, version).await;
-        Fixture::new(Rc::new(cluster), observer)
-    }
-
-    async fn drill(seed: u64, mutant: Option<Mutant>, race: Race) -> Result<(), String> {
-        let fixture = start(seed, mutant, None).await;
-        let drill = async {
-            run(&fixture, race).await?;
-            fixture.recover().await
-        };
-        let result = fixture.observer.guard(Box::pin(drill)).await.flatten();
-        fixture.cluster.stop().await;
-        assert_eq!(fixture.cluster.faults.take(), Vec::<String>::new());
-        result
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_upgrade_survives_rollbacks_joins_and_crashes() {
-        for seed in 1..=3 {
-            assert_eq!(drill(seed, None, Race::of_seed(seed)).await, Ok(()), "seed {seed}");
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_observer_finds_unsafe_upgrades() {
-        for (mutant, race, rule) in [
-            (Mutant::FinalizeSkipsUnreachable, Race::Nothing, "V1 of kv::version"),
-            (Mutant::FinalizeIgnoresJoin, Race::Join, "V1 of kv::version"),
-            (Mutant::RequiredVersionUnsynced, Race::Nothing, "V1 of kv::version"),
-            (Mutant::OldBinaryOpensStore, Race::Nothing, "V2 of kv::version"),
-            (Mutant::ActiveVersionUnsaved, Race::Nothing, "V3 of kv::version"),
-        ] {
-            let violation = drill(1, Some(mutant), race).await.err().unwrap_or_default();
-            assert!(violation.starts_with(rule), "{mutant:?}: {violation:?}");
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_node_that_misses_the_activation_learns_it_and_refuses_the_previous_binary() {
-        let mut growth = growth_of(1);
-        growth.founders = &NODES;
-        let fixture = start(1, None, Some(growth)).await;
-        let (cluster, [first, .., late]) = (&fixture.cluster, ALL);
-        let store = |id| cluster.node(id).expect("the node runs").0.store().clone();
-        assert!(roll_back(&fixture, first).await);
-        let previous = store(first);
-        cluster.mixes_binaries.set(false);
-        for id in ALL {
-            cluster.crash(id).await;
-            cluster.restart(id);
-        }
-        fixture.pause(6_000, 7_000).await;
-        finalize_with(&fixture, Path::VersionCommitted, async |_| cluster.crash(late).await).await;
-        cluster.restart(late);
-        assert_eq!(store(late).versions().active, PREVIOUS_BINARY.newest().0);
-        fixture.pause(4_000, 5_000).await;
-        assert_eq!(store(late).versions().active, ClusterVersion::NEWEST.0);
-        for result in [
-            store(late).admit_peer(first, &previous.handshake(late)),
-            previous.admit_peer(late, &store(late).handshake(first)),
-        ] {
-            assert!(matches!(result, Err(Mismatch::Version(id, _)) if id == first), "{result:?}");
-        }
-        cluster.stop().await;
-    }
 }

@@ -533,6 +533,3 @@ where
 fn violation(what: &str) -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, what)
 }
-
-#[cfg(test)]
-mod tests;

@@ -62,7 +62,7 @@ impl Address {
     }
 
     /// Resolves the address and connects to the first IP address that answers.
-    pub(in crate::real) async fn connect(self) -> io::Result<TcpStream> {
+    pub async fn connect(self) -> io::Result<TcpStream> {
         let mut failure = io::Error::other(format!("no IP address found for {self}"));
         for address in self.resolve().await? {
             match timeout(HANDSHAKE_MAX, TcpStream::connect(address)).await {

@@ -9,4 +9,4 @@ mod stream;
 pub use address::{Address, AddressError};
 pub(super) use connection::{Caller, Connection};
 pub(super) use driver::Driver;
-pub(super) use stream::{Stream, channel, connect};
+pub use stream::{Stream, channel, connect};

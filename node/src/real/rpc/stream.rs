@@ -15,18 +15,18 @@ use crate::liveness::HANDSHAKE_MAX;
 use crate::real::pki::{Connector, Peer, Serial};
 
 /// A TCP or TLS stream.
-pub(in crate::real) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// What a node's certificate says.
-pub(in crate::real) struct Certified {
+pub struct Certified {
     pub(in crate::real) peer: Peer,
     pub(in crate::real) serial: Option<Serial>,
 }
 
 /// Connects to a node, with a timeout on each step. With TLS, also returns the node's identity.
-pub(in crate::real) async fn connect(
+pub async fn connect(
     address: Address,
     tls: Option<&Connector>,
 ) -> io::Result<(Box<dyn Stream>, Option<Certified>)> {
@@ -40,7 +40,7 @@ pub(in crate::real) async fn connect(
 }
 
 /// Opens a channel for unary calls, each limited to `timeout`.
-pub(in crate::real) async fn channel(
+pub async fn channel(
     address: Address,
     timeout: Duration,
     tls: Option<&Connector>,

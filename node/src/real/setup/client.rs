@@ -86,7 +86,7 @@ pub(super) async fn nodes(
 }
 
 /// Asks a node to create the cluster.
-pub(super) async fn ask_init(
+pub async fn ask_init(
     address: Address,
     forwarded: bool,
     tls: Option<&Connector>,

@@ -119,7 +119,7 @@ impl Dialer {
 }
 
 /// Connects, checks the peer's certificate and calls [`open_link`].
-pub(super) async fn dial(
+pub async fn dial(
     shared: &Shared,
     peer: NodeId,
     address: Address,
@@ -137,7 +137,7 @@ pub(super) async fn dial(
 }
 
 /// Opens a gRPC stream, sends this node's handshake and returns the peer's, unchecked.
-pub(super) async fn open_link(
+pub async fn open_link(
     shared: &Shared,
     peer: NodeId,
     io: Box<dyn rpc::Stream>,

@@ -130,7 +130,7 @@ fn invalid(why: impl std::fmt::Display) -> LinkError {
 
 /// Why a link closed or failed to open.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum LinkError {
+pub enum LinkError {
     /// The nodes are incompatible or misconfigured.
     #[error("{0}")]
     Refused(String),

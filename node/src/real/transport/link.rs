@@ -28,7 +28,7 @@ use crate::scope::ScopeHandle;
 const REMOVAL_GRACE: Duration = Duration::from_millis(250);
 
 /// A bidirectional gRPC stream on a connection of its own. Closed on drop.
-pub(super) struct Link {
+pub struct Link {
     pub(super) connection: Connection,
     pub(super) reader: FrameReader,
     pub(super) writer: Arc<FrameWriter>,

@@ -34,11 +34,11 @@
 //! - I7. A removed node cannot open a link, and its open links are closed.
 
 mod calls;
-mod dialer;
+pub mod dialer;
 mod frame;
 mod link;
 mod loopback;
-mod proto;
+pub mod proto;
 mod raft;
 mod routes;
 mod server;
@@ -61,6 +61,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 
+pub use self::frame::LinkError;
 use self::loopback::{Loopback, loopback};
 use self::proto::Purpose;
 use crate::inbound::{ClockGate, Inbound, InboundSlot};
@@ -129,14 +130,15 @@ pub struct TransportStats {
 
 /// One node's end of the network.
 pub struct RealTransport {
-    shared: Arc<Shared>,
+    /// The state that [`dialer::dial`] needs to open a link.
+    pub shared: Arc<Shared>,
     peers: RwLock<BTreeMap<NodeId, Peer>>,
     /// Raft messages to this node.
     loopback: Loopback,
 }
 
 /// State shared by the transport's tasks.
-struct Shared {
+pub struct Shared {
     cluster_id: ClusterId,
     node_id: NodeId,
     gate: ClockGate,
@@ -144,7 +146,8 @@ struct Shared {
     scope: ScopeHandle,
     /// The same scope on the runtime that serves requests.
     work: ScopeHandle,
-    slot: InboundSlot,
+    /// The handler of incoming messages.
+    pub slot: InboundSlot,
     side_connections: usize,
     address: Option<Address>,
     tls: Option<Arc<NodeTls>>,
@@ -393,6 +396,3 @@ impl Shared {
         })
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,5 +1,5 @@
 //! The generated protocol between nodes.
 
-#![allow(missing_docs, unreachable_pub, unused_qualifications, clippy::all, reason = "generated")]
+#![allow(missing_docs, unused_qualifications, clippy::all, reason = "generated")]
 
 tonic::include_proto!("meridian.node.v1");

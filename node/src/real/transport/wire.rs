@@ -155,7 +155,7 @@ impl Shared {
 
     /// Builds a handshake rejection. An identified peer also gets a clock reading, which may be its
     /// only way to learn that its clock is wrong.
-    pub(super) fn refusal(&self, peer: Option<NodeId>, why: &LinkError) -> Opened {
+    pub fn refusal(&self, peer: Option<NodeId>, why: &LinkError) -> Opened {
         let is_final = matches!(why, LinkError::Refused(_));
         let header = peer.and_then(|peer| self.header(peer));
         let hello = peer.and_then(|peer| self.hello(peer));
@@ -164,7 +164,7 @@ impl Shared {
     }
 
     /// Validates the handshake response of `peer`. Records its clock reading even on rejection.
-    pub(super) fn check_opened(&self, peer: NodeId, opened: Opened) -> Result<(), LinkError> {
+    pub fn check_opened(&self, peer: NodeId, opened: Opened) -> Result<(), LinkError> {
         let Opened { header, hello, refusal, is_final, is_removed } = opened;
         let said = self.identify(header, hello).and_then(|(from, header, hello)| {
             if from != peer {

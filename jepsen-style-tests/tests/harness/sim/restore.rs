@@ -7,10 +7,10 @@ use kv::ids::NodeId;
 use tokio::time::sleep;
 
 use super::{holder, in_the_world};
-use crate::nemesis::{Action, Fault};
-use crate::sim::cluster::Cluster;
-use crate::sim::restore::Restore;
-use crate::sim::settings::ALL;
+use jepsen_style_tests::nemesis::{Action, Fault};
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::restore::Restore;
+use jepsen_style_tests::sim::settings::ALL;
 
 #[tokio::test(start_paused = true)]
 async fn a_restored_store_is_refused_and_the_real_one_is_accepted_again() {

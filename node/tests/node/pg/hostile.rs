@@ -1,5 +1,6 @@
 //! Misbehaving clients get an error or are disconnected, without affecting other clients.
 
+use node::pg::CancelTable;
 use tokio::io::AsyncWriteExt;
 
 use super::*;
@@ -78,7 +79,9 @@ async fn a_text_that_cannot_be_read_fails_its_block() {
 
 #[tokio::test(start_paused = true)]
 async fn termination_closes_a_client_that_does_not_read() {
-    let server = server(Limits::recommended());
+    let cancels = CancelTable::new(os_rng().unwrap());
+    let server = Arc::into_inner(server(Limits::recommended())).unwrap();
+    let server = Arc::new(server.with_cancels(cancels.clone()));
     let mut client = dial(&server);
     client.send_startup(b"\0\x03\0\0user\0root\0\0").await;
     let greeting = client.answers().await;
@@ -86,12 +89,12 @@ async fn termination_closes_a_client_that_does_not_read() {
     let (number, secret) = key.split_at(4);
     // More than the pipe holds.
     client.query("rows 100000").send().await;
-    server.clock.sleep(Duration::from_secs(60)).await;
+    server.factory().clock.sleep(Duration::from_secs(60)).await;
     assert_eq!(server.sessions(), 1);
     // As pg_terminate_backend does.
-    server.cancels.end();
-    server.cancels.request(u32::from_be_bytes(number.try_into().unwrap()), secret);
-    server.clock.sleep(Duration::from_secs(5)).await;
+    cancels.end();
+    cancels.request(u32::from_be_bytes(number.try_into().unwrap()), secret);
+    server.factory().clock.sleep(Duration::from_secs(5)).await;
     assert_eq!(server.sessions(), 0);
 }
 

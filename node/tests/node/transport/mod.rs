@@ -1,22 +1,27 @@
 //! Transport tests over loopback sockets. They wait for conditions, so machine speed does not
 //! matter.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 mod admission;
 
-use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use kv::clock::{Clock, TimeSource};
-use kv::rpc::{RangeRequest, RequestBody, ResponseBody};
-
-use super::frame::LinkError;
-use super::proto::{Opened, Purpose};
-use super::*;
-use crate::liveness::{HANDSHAKE_MAX, SILENCE_MAX};
-use crate::real::{PROTOCOL, RealScope, RealTime, os_rng};
+use kv::env::{RpcError, Transport};
+use kv::ids::NodeId;
+use kv::rpc::{RaftMessage, RangeRequest, RequestBody, ResponseBody, RpcRequest, RpcResponse};
+use node::inbound::Inbound;
+use node::liveness::{HANDSHAKE_MAX, SILENCE_MAX};
+use node::real::rpc::Address;
+use node::real::setup::Access;
+use node::real::transport::proto::{self, Opened, Purpose};
+use node::real::transport::{ClusterId, LinkError, RealTransport, TransportConfig, dialer};
+use node::real::{PROTOCOL, RealScope, RealTime, os_rng};
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 const CLUSTER: ClusterId = ClusterId(7);
 const MAX_OFFSET: Duration = Duration::from_millis(500);
@@ -82,6 +87,7 @@ struct Node {
     id: NodeId,
     address: Address,
     source: Arc<Skewed>,
+    clock: Clock,
     scope: RealScope,
     transport: Arc<RealTransport>,
     ear: Arc<RecordingInbound>,
@@ -106,12 +112,12 @@ async fn start_with(options: Options, config: TransportConfig) -> Node {
     let clock = Clock::new(source.clone(), options.max_offset);
     let scope = RealScope::new(Handle::current());
     let id = config.node_id;
-    let transport = RealTransport::new(config, clock, os_rng().unwrap(), scope.handle());
+    let transport = RealTransport::new(config, clock.clone(), os_rng().unwrap(), scope.handle());
     let ear = Arc::new(RecordingInbound::default());
     transport.register(ear.clone());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = transport.listen(listener, Access::default()).unwrap().into();
-    Node { id, address, source, scope, transport, ear }
+    Node { id, address, source, clock, scope, transport, ear }
 }
 
 fn introduce(nodes: &[&Node]) {
@@ -383,7 +389,7 @@ async fn an_empty_slot_refuses_calls_and_drops_raft_messages() {
 async fn a_clock_that_runs_ahead_on_an_open_stream_is_refused_and_its_node_finds_out() {
     let [n1, n2, n3] = cluster().await;
     for node in [&n1, &n2, &n3] {
-        node.transport.shared.clock().set_members(3);
+        node.clock.set_members(3);
     }
     n2.source.gain(60_000);
     // Peers reject n2's requests, responses and Raft messages.
@@ -394,19 +400,19 @@ async fn a_clock_that_runs_ahead_on_an_open_stream_is_refused_and_its_node_finds
     until("refused", || n3.transport.stats().clock_refused >= 1).await;
     assert_eq!(n3.heard(), 0);
     // Peers still send n2 their clock readings.
-    until("it finds out", || n2.transport.shared.clock().complaint().is_some()).await;
-    let said = n2.transport.shared.clock().complaint().unwrap();
+    until("it finds out", || n2.clock.complaint().is_some()).await;
+    let said = n2.clock.complaint().unwrap();
     assert!(said.contains("ahead of n1's and") && said.contains("ahead of n3's"), "{said}");
     // The peers neither follow n2's clock nor suspect their own.
     assert_eq!(n1.echo(&n3, "fine".into()).await, Ok("fine".into()));
-    assert_eq!(n1.transport.shared.clock().complaint(), None);
+    assert_eq!(n1.clock.complaint(), None);
 }
 
 #[tokio::test]
 async fn a_clock_that_jumps_is_not_followed_and_its_node_goes_on() {
     let [n1, n2, n3] = cluster().await;
     for node in [&n1, &n2, &n3] {
-        node.transport.shared.clock().set_members(3);
+        node.clock.set_members(3);
     }
     n2.source.1.store(45_000, Ordering::SeqCst);
     for peer in [&n1, &n3] {
@@ -414,10 +420,10 @@ async fn a_clock_that_jumps_is_not_followed_and_its_node_goes_on() {
         assert_eq!(peer.echo(&n2, "there".into()).await, Ok("there".into()));
         assert_eq!(peer.transport.stats().clock_refused, 0);
     }
-    until("the others confirm it", || n2.transport.shared.clock().distrust().is_none()).await;
+    until("the others confirm it", || n2.clock.distrust().is_none()).await;
     n2.source.1.store(0, Ordering::SeqCst);
     assert_eq!(n2.echo(&n1, "back".into()).await, Ok("back".into()));
-    assert_eq!(n2.transport.shared.clock().complaint(), None);
+    assert_eq!(n2.clock.complaint(), None);
 }
 
 /// Sends a raw handshake from `from` to `to` and returns the rejection.
@@ -430,19 +436,19 @@ async fn refusal(to: &Node, from: &Node, purpose: Purpose) -> Opened {
 
 impl Node {
     fn complaint(&self) -> Option<String> {
-        self.transport.shared.clock().complaint()
+        self.clock.complaint()
     }
 
     /// Returns this clock's lead over the peer's in milliseconds, if measured.
     fn ahead_of(&self, peer: &Node) -> Option<i64> {
-        let said = self.transport.shared.clock().reading_for(peer.id);
+        let said = self.clock.reading_for(peer.id);
         (said.lead_course != 0).then_some(-said.lead_ms)
     }
 }
 
 fn know_of_three(nodes: &[&Node]) {
     for node in nodes {
-        node.transport.shared.clock().set_members(3);
+        node.clock.set_members(3);
     }
 }
 
@@ -464,9 +470,9 @@ async fn rejected_node_detects_its_clock_offset_without_inbound_links() {
     for node in [&n1, &n2] {
         assert!(node.ahead_of(&n3).is_some_and(|ahead_ms| ahead_ms < -50_000));
         assert_eq!(node.complaint(), None);
-        assert!(node.transport.shared.clock().now() < n3.transport.shared.clock().now());
-        let ahead = n3.transport.shared.clock().now();
-        assert!(node.transport.shared.clock().update(ahead).is_err());
+        assert!(node.clock.now() < n3.clock.now());
+        let ahead = n3.clock.now();
+        assert!(node.clock.update(ahead).is_err());
     }
 }
 
@@ -534,27 +540,4 @@ async fn older_peer_is_rejected_in_its_own_protocol() {
     let why = client.unary(request, path, codec).await.map(drop).unwrap_err();
     assert_eq!(why.code(), tonic::Code::FailedPrecondition);
     assert!(why.message().starts_with(&format!("protocol version {PROTOCOL}")), "{why}");
-}
-
-#[tokio::test]
-async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
-    let (frame_writer, chunks) = writer::FrameWriter::new(Default::default(), 200);
-    let hello = |n: u64| frame::encode(&proto::Hello { to: n + 1, ..Default::default() });
-    let sent = (0..).take_while(|n| frame_writer.send(hello(*n)).is_ok()).count() as u64;
-    assert!((50..150).contains(&sent), "{sent}");
-    // A waiting sender eventually gets space.
-    let last = frame_writer.send_when_there_is_room(hello(sent));
-    let read = async {
-        let mut frame_reader = frame::FrameReader::new(futures::StreamExt::map(chunks, Ok));
-        for n in 0..=sent {
-            assert_eq!(frame_reader.next::<proto::Hello>(1_000).await.unwrap().to, n + 1);
-        }
-    };
-    futures::future::join(last, read).await;
-    assert_eq!(frame_writer.queued(), sent + 1);
-    // Frames that were queued but never written are reported as unsent.
-    let before = frame_writer.queued();
-    (0..100).for_each(|n| frame_writer.queue(hello(n)).map(drop).unwrap_or_default());
-    assert_eq!(frame_writer.end(), before);
-    assert_eq!(frame_writer.queue(hello(0)), Err(writer::NotQueued::Ended));
 }

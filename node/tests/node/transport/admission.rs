@@ -4,14 +4,21 @@ use tempfile::{TempDir, tempdir};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::real::pki::{CertsDir, Connector};
-use crate::real::rpc;
+use node::real::pki::{CertsDir, Connector, Credential, NodeTls, TlsOptions};
+use node::real::rpc;
 
 const HANDSHAKES_MAX: usize = 8;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 fn certificate(ca: &TempDir, cluster_id: u64, id: u64) -> Arc<NodeTls> {
-    NodeTls::for_test(ca.path(), cluster_id, NodeId(id))
+    let (directory, lifetime) = (CertsDir(ca.path().to_owned()), Duration::from_secs(365 * 86_400));
+    let hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
+    let tls = NodeTls::open(TlsOptions { directory, hosts, lifetime, token: None }).unwrap();
+    tls.bind(cluster_id, NodeId(id)).unwrap();
+    if !tls.has_certificate() {
+        tls.install_ca(&Credential::new_ca(lifetime).unwrap()).unwrap();
+    }
+    tls
 }
 
 async fn start_as(id: u64, tls: Arc<NodeTls>) -> Node {

@@ -1,14 +1,5 @@
 //! Three nodes in one process, with real sockets and disks.
 
-#![expect(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "real nodes listen on real sockets, and take real time"
-)]
-#![expect(clippy::unwrap_used, reason = "a test that fails says where")]
-
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -25,7 +16,7 @@ use kv::store::StoreConfig;
 use node::real::RealTime;
 use txn::db::TxnOptions;
 
-use crate::common::{Cluster, NODES};
+use crate::cluster::{Cluster, NODES};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_acknowledged_put_outlives_its_leader_and_every_restart() {

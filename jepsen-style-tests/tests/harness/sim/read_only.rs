@@ -6,15 +6,15 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use kv::ids::NodeId;
 use kv::range::bootstrap::FIRST_DATA_RANGE;
-use crate::world::LinkProfile;
+use jepsen_style_tests::world::LinkProfile;
 use tokio::time::{Instant, sleep};
 use txn::db::TxnOptions;
 
 use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
-use crate::sim::cluster::{Cluster, MAX_OFFSET};
-use crate::sim::settings::NODES;
-use crate::sim::wire_client::{Responses, WireClient};
+use jepsen_style_tests::sim::cluster::{Cluster, MAX_OFFSET};
+use jepsen_style_tests::sim::settings::NODES;
+use jepsen_style_tests::sim::wire_client::{Responses, WireClient};
 
 const ROWS: usize = 36;
 const WRITERS: usize = 6;

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::costs::plain_seed;
 use super::{holder, in_the_world};
-use crate::sim::cluster::Cluster;
-use crate::sim::wire_client::WireClient;
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::wire_client::WireClient;
 
 const MS: Duration = Duration::from_millis(1);
 const LONG: &str = "SELECT count(*) FROM generate_series(1, 10000)";

@@ -63,7 +63,7 @@ async fn idle_in_transaction_timeout_disconnects_the_client() {
     assert_eq!(tags(&client.answers().await), "C:BEGIN Z:T");
     // The idle timeout does not apply within a batch.
     client.parse("rows 1").put('H', b"").send().await;
-    server.clock.sleep(2 * fake::IDLE_LIMIT).await;
+    server.factory().clock.sleep(2 * fake::IDLE_LIMIT).await;
     client.sync().send().await;
     assert_eq!(tags(&client.answers().await), "1 Z:T");
     let answers = client.answers().await;
@@ -288,7 +288,7 @@ async fn pipeline_is_retried_until_output_is_sent() {
     say(&mut client, "conflict 2");
     assert_eq!(client.sync().talk().await, "1 2 D C:SELECT 1 1 2 C:CONFLICT Z:I");
     let times = |what: &str| {
-        server.factory.done.lock().unwrap().iter().filter(|done| *done == what).count()
+        server.factory().done.lock().unwrap().iter().filter(|done| *done == what).count()
     };
     assert_eq!((times("rows 1"), times("conflict 2")), (3, 1));
     // An unknown outcome is reported without a retry.

@@ -9,8 +9,8 @@ use txn::db::TxnOptions;
 
 use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
-use crate::sim::cluster::Cluster;
-use crate::sim::settings::ALL;
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::ALL;
 
 const RANGE_BYTES: u64 = 256 << 10;
 const BATCH_BYTES: u64 = 64 << 10;

@@ -12,9 +12,9 @@ use std::time::Duration;
 use kv::clock::Clock;
 use kv::env::TaskScope;
 
-use super::{Limits, Server};
-use crate::real::{RealTime, os_rng};
-use crate::scope::ScopeHandle;
+use node::pg::{Limits, Server};
+use node::real::{RealTime, os_rng};
+use node::scope::ScopeHandle;
 use client::{Client, tags};
 use fake::Fake;
 

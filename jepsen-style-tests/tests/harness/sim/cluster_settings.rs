@@ -10,9 +10,9 @@ use txn::db::TxnOptions;
 
 use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
-use crate::sim::cluster::Cluster;
-use crate::sim::settings::{NODES, growth_of};
-use crate::sim::wire_client::WireClient;
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::{NODES, growth_of};
+use jepsen_style_tests::sim::wire_client::WireClient;
 
 /// Returns a statement's rows, one on each line.
 async fn rows(client: &mut WireClient, text: &str) -> String {

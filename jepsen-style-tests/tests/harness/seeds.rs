@@ -1,6 +1,5 @@
 //! Runs a few full seeds and mutants. The command line runs many more.
 
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use std::num::NonZero;
 use std::sync::Mutex;

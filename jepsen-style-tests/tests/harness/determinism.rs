@@ -1,7 +1,5 @@
 //! Running a seed twice must give identical traces.
 
-#![expect(clippy::disallowed_methods, reason = "each seed runs on a thread of its own")]
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use std::time::Duration;
 

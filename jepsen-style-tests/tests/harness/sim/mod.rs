@@ -1,6 +1,5 @@
-//! Simulator scenarios, including that every seed terminates (I3).
+//! Simulator scenarios, including that every seed terminates (I3 of `jepsen_style_tests::sim`).
 
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod admission;
 mod bad_blocks;
@@ -11,6 +10,7 @@ mod costs;
 mod moves;
 mod read_only;
 mod restore;
+mod upgrade;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -28,18 +28,18 @@ use tokio::time::Instant;
 use txn::api::TXN_EXPIRY;
 use txn::db::TxnOptions;
 
-use crate::client::Workload;
-use crate::generator::{Generator, GeneratorConfig};
-use crate::history::{Call, Recorder};
-use crate::nemesis::{Action, Fault, FaultPlan, Step};
-use crate::rng::SeedRng;
-use crate::sim::cluster::Cluster;
-use crate::sim::kv_client::KvClient;
-use crate::sim::nemesis;
-use crate::sim::schema;
-use crate::sim::settings::{self, ALL, NODES};
-use crate::sql_client::SqlClient;
-use crate::worker::{DbClient, Loads, OP_TIMEOUT, Pace, Worker, drain};
+use jepsen_style_tests::client::Workload;
+use jepsen_style_tests::generator::{Generator, GeneratorConfig};
+use jepsen_style_tests::history::{Call, Recorder};
+use jepsen_style_tests::nemesis::{Action, Fault, FaultPlan, Step};
+use jepsen_style_tests::rng::SeedRng;
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::kv_client::KvClient;
+use jepsen_style_tests::sim::nemesis;
+use jepsen_style_tests::sim::schema;
+use jepsen_style_tests::sim::settings::{self, ALL, NODES};
+use jepsen_style_tests::sql_client::SqlClient;
+use jepsen_style_tests::worker::{DbClient, Loads, OP_TIMEOUT, Pace, Worker, drain};
 
 fn in_the_world<'t, T: 't>(test: impl Future<Output = T> + 't) -> LocalBoxFuture<'t, T> {
     Box::pin(async move { LocalSet::new().run_until(test).await })

@@ -8,9 +8,9 @@ use txn::db::TxnOptions;
 
 use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
-use crate::sim::clock_faults::step_across_restart;
-use crate::sim::cluster::Cluster;
-use crate::sim::settings::{self, ALL, NODES};
+use jepsen_style_tests::sim::clock_faults::step_across_restart;
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::{self, ALL, NODES};
 
 /// Enough writes for the lease to outlive its expiration in the log.
 const WRITES: u8 = 80;

@@ -12,8 +12,8 @@ use sql::plan::OutputColumn;
 use sql::session::{ResultSink, TxnStatus};
 use sql::types::{Datum, SqlType};
 
-use crate::pg::codec::frontend::{Bind, Format};
-use crate::pg::session::{Description, PgSession, SessionFactory, Startup, Step};
+use node::pg::codec::frontend::{Bind, Format};
+use node::pg::session::{Description, PgSession, SessionFactory, Startup, Step};
 
 /// How long a client may be silent in a block.
 pub(super) const IDLE_LIMIT: Duration = Duration::from_millis(100);

@@ -15,9 +15,9 @@ use txn::db::{TxnError, TxnOptions};
 
 use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
-use crate::sim::bad_blocks::{is_damaged, reveal};
-use crate::sim::cluster::Cluster;
-use crate::sim::settings::{self, NODES};
+use jepsen_style_tests::sim::bad_blocks::{is_damaged, reveal};
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::{self, NODES};
 
 const OTHER: &[u8] = &[DATA_PREFIX, b'z'];
 

@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
-use crate::pg::codec::backend::message;
+use node::pg::codec::backend::message;
 
 /// A message of the server: its tag and its body.
 pub(super) type Answer = (char, Vec<u8>);

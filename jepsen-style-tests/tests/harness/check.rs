@@ -1,7 +1,5 @@
 //! The reports and exit codes of `check` and `run`.
 
-#![expect(clippy::disallowed_methods, reason = "a command line reads files")]
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use std::path::Path;
 use std::process::Command;

@@ -9,11 +9,11 @@ use super::*;
 async fn done(server: &Arc<Server<Fake>>) -> Vec<String> {
     let ended = async {
         while server.sessions() > 0 {
-            server.clock.sleep(Duration::from_millis(10)).await;
+            server.factory().clock.sleep(Duration::from_millis(10)).await;
         }
     };
-    server.clock.timeout(10 * fake::WAIT, ended).await.expect("the sessions end");
-    std::mem::take(&mut server.factory.done.lock().unwrap())
+    server.factory().clock.timeout(10 * fake::WAIT, ended).await.expect("the sessions end");
+    std::mem::take(&mut server.factory().done.lock().unwrap())
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,8 +11,8 @@ use kv::store::StoreConfig;
 use tokio::time::{Instant, sleep};
 
 use super::{holder, in_the_world};
-use crate::sim::cluster::Cluster;
-use crate::sim::settings::NODES;
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::NODES;
 
 const KEY: Bytes = Bytes::from_static(&[DATA_PREFIX, b'm']);
 /// Time for the range directory to be updated.

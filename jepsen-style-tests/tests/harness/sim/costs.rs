@@ -6,15 +6,15 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use kv::range::bootstrap::FIRST_DATA_RANGE;
 use kv_sim::disk::Stall;
-use crate::world::LinkProfile;
+use jepsen_style_tests::world::LinkProfile;
 use tokio::time::Instant;
 use txn::db::TxnOptions;
 
 use super::{KEY, holder, in_the_world, lists_without_pauses};
-use crate::sim::cluster::Cluster;
-use crate::sim::settings::{self, NODES};
-use crate::sim::wire_client::WireClient;
-use crate::worker::drain;
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::{self, NODES};
+use jepsen_style_tests::sim::wire_client::WireClient;
+use jepsen_style_tests::worker::drain;
 
 /// From a leader to its followers and back: far longer than all else takes.
 const ROUND: Duration = Duration::from_millis(200);

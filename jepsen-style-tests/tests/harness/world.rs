@@ -1,6 +1,5 @@
 //! Tests of simulated faults and determinism.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,7 +11,7 @@ use kv::env::{RpcError, TaskScope, Transport};
 use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, ResponseBody, RpcRequest, RpcResponse};
 
-use super::*;
+use jepsen_style_tests::world::*;
 use node::inbound::Inbound;
 
 const BASE: u64 = 1_800_000_000_000;
