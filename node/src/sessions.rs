@@ -3,23 +3,21 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use futures::future::{self, BoxFuture};
+use futures::future::BoxFuture;
 use kv::mutant::Mutant;
 use sql::error::{SqlError, SqlResult};
-use sql::interrupt::Interrupt;
 pub use sql::memory::{CACHE_PART, DEFAULT_NODE_BYTES, Memory};
 use sql::object_store::ObjectStores;
-use sql::plan::OutputColumn;
 use sql::session::spans::{self, Work, traced};
 use sql::session::{
-    CopyFormat, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, TxnStatus, Value,
+    Description, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, Step, TxnStatus, Value,
     login,
 };
 use tokio::sync::{Notify, watch};
 
 use crate::node::Node;
-use crate::pg::codec::frontend::{Bind, Format};
-use crate::pg::session::{Description, PgSession, SessionFactory, Startup, Step};
+use crate::pg::codec::frontend::{Bind, Format, Kind};
+use crate::pg::session::{PgSession, SessionFactory, SessionHandles, Startup};
 
 /// The initial database, and the default for clients.
 pub const DATABASE: &str = sql::catalog::descriptor::database::FIRST_NAME;
@@ -102,9 +100,9 @@ impl Sessions {
             Some(login) => {
                 let _counting = self.admission.lock().unwrap_or_else(PoisonError::into_inner);
                 login.check_limits(&engine, user, database)?;
-                session.with_number(*number).of_role(login)
+                session.with_connection_id(*number).of_role(login)
             }
-            None => session.with_number(*number),
+            None => session.with_connection_id(*number),
         };
         let session = session.with_stored_defaults().await;
         let keepalive = watch::Sender::new(session.keepalive());
@@ -114,19 +112,6 @@ impl Sessions {
 
 /// A client's session.
 pub struct NodeSession(Session, watch::Sender<Keepalive>);
-
-fn step(step: sql::session::Step) -> Step {
-    match step {
-        sql::session::Step::Done => Step::Done,
-        sql::session::Step::CopyIn { format, columns } => {
-            let format = match format {
-                CopyFormat::Text => Format::Text,
-                CopyFormat::Binary => Format::Binary,
-            };
-            Step::CopyIn { format, columns }
-        }
-    }
-}
 
 /// The values of a Bind, each with its format.
 fn values(bind: &Bind) -> Vec<Value> {
@@ -149,16 +134,13 @@ impl PgSession for NodeSession {
         self.0.parameters()
     }
 
-    fn row_aliases(&self) -> sql::types::tid::aliases::RowAliases {
-        self.0.row_aliases()
-    }
-
-    fn interrupt(&self) -> Option<Interrupt> {
-        Some(self.0.interrupt())
-    }
-
-    fn reached_by(&mut self, connection: Arc<dyn Remote>) {
-        self.0.reached_by(connection);
+    fn attach(&mut self, remote: Arc<dyn Remote>) -> SessionHandles {
+        self.0.set_remote(remote);
+        SessionHandles {
+            interrupt: Some(self.0.interrupt()),
+            row_aliases: self.0.row_aliases(),
+            keepalive: Some(self.1.subscribe()),
+        }
     }
 
     fn mutation(&self, mutant: Mutant) -> bool {
@@ -173,30 +155,26 @@ impl PgSession for NodeSession {
         self.0.encoding()
     }
 
-    fn must_end(&self) -> Option<SqlError> {
-        self.0.must_end()
+    fn fatal_error(&self) -> Option<SqlError> {
+        self.0.fatal_error()
     }
 
     fn idle_limit(&self) -> Option<std::time::Duration> {
         self.0.idle_limit()
     }
 
-    fn told(&self) -> Option<Arc<Notify>> {
-        self.0.told()
+    fn notification_signal(&self) -> Option<Arc<Notify>> {
+        self.0.notification_signal()
     }
 
-    fn rest(&mut self) {
-        self.0.note_rest();
+    fn set_idle(&mut self) {
+        self.0.set_idle();
         let now = self.0.keepalive();
         self.1.send_if_modified(|before| std::mem::replace(before, now) != now);
     }
 
-    fn keepalive(&self) -> Option<watch::Receiver<Keepalive>> {
-        Some(self.1.subscribe())
-    }
-
-    fn hear_itself(&mut self) -> BoxFuture<'_, ()> {
-        Box::pin(self.0.hear_itself())
+    fn wait_for_own_notifications(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(self.0.wait_for_own_notifications())
     }
 
     fn next_notification(&mut self) -> Option<Notification> {
@@ -209,7 +187,7 @@ impl PgSession for NodeSession {
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, SqlResult<Step>> {
         let span = spans::statement(&self.0, Work::Text(text));
-        traced(span, Box::pin(async move { self.0.simple_query(text, sink).await.map(step) }))
+        traced(span, Box::pin(self.0.simple_query(text, sink)))
     }
 
     fn parse<'a>(
@@ -228,23 +206,13 @@ impl PgSession for NodeSession {
         })
     }
 
-    fn describe_statement<'a>(
-        &'a mut self,
-        name: &'a str,
-    ) -> BoxFuture<'a, SqlResult<Description>> {
-        let described = self.0.describe_statement(name);
-        let described = described.map(|description| Description {
-            parameters: description.parameters,
-            columns: description.columns,
-        });
-        Box::pin(future::ready(described))
-    }
-
-    fn describe_portal<'a>(
-        &'a mut self,
-        name: &'a str,
-    ) -> BoxFuture<'a, SqlResult<Option<Vec<OutputColumn>>>> {
-        Box::pin(future::ready(self.0.describe_portal(name)))
+    fn describe(&mut self, kind: Kind, name: &str) -> SqlResult<Description> {
+        match kind {
+            Kind::Statement => self.0.describe_statement(name),
+            Kind::Portal => {
+                Ok(Description { parameters: Vec::new(), columns: self.0.describe_portal(name)? })
+            }
+        }
     }
 
     fn execute<'a>(
@@ -257,16 +225,15 @@ impl PgSession for NodeSession {
         let span = spans::statement(&self.0, Work::Portal(portal));
         traced(
             span,
-            Box::pin(async move { self.0.execute(portal, max_rows, last, sink).await.map(step) }),
+            Box::pin(self.0.execute(portal, max_rows, last, sink)),
         )
     }
 
-    fn close_statement(&mut self, name: &str) {
-        self.0.close_statement(name);
-    }
-
-    fn close_portal(&mut self, name: &str) {
-        self.0.close_portal(name);
+    fn close(&mut self, kind: Kind, name: &str) {
+        match kind {
+            Kind::Statement => self.0.close_statement(name),
+            Kind::Portal => self.0.close_portal(name),
+        }
     }
 
     fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>> {
@@ -300,19 +267,18 @@ impl PgSession for NodeSession {
 
     fn copy_done<'a>(&'a mut self, sink: &'a mut dyn ResultSink) -> BoxFuture<'a, SqlResult<Step>> {
         let span = spans::statement(&self.0, Work::Text("COPY"));
-        traced(span, Box::pin(async move { self.0.copy_done(sink).await.map(step) }))
+        traced(span, Box::pin(self.0.copy_done(sink)))
     }
 
-    fn copy_fail(&mut self, why: SqlError) -> BoxFuture<'_, SqlError> {
-        Box::pin(future::ready(self.0.copy_fail(why)))
+    fn copy_fail(&mut self, why: SqlError) -> SqlError {
+        self.0.copy_fail(why)
     }
 
-    fn cancelled(&mut self) -> BoxFuture<'_, SqlError> {
-        Box::pin(future::ready(self.0.cancelled()))
+    fn cancelled(&mut self) -> SqlError {
+        self.0.cancelled()
     }
 
-    fn close(&mut self) -> BoxFuture<'_, ()> {
+    fn disconnect(&mut self) {
         self.0.close();
-        Box::pin(future::ready(()))
     }
 }

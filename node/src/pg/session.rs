@@ -9,12 +9,11 @@ use kv::mutant::Mutant;
 use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
-use sql::plan::OutputColumn;
-use sql::session::{Keepalive, Notification, Remote, ResultSink, TxnStatus};
-use sql::types::SqlType;
+use sql::session::{Description, Keepalive, Notification, Remote, ResultSink, Step, TxnStatus};
+use sql::types::tid::aliases::RowAliases;
 use tokio::sync::{Notify, watch};
 
-use super::codec::frontend::{Bind, Format};
+use super::codec::frontend::{Bind, Kind};
 
 /// A client's startup parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,27 +43,15 @@ impl Startup {
     }
 }
 
-/// A prepared statement's parameters and result columns.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Description {
-    /// Types of its parameters.
-    pub parameters: Vec<SqlType>,
-    /// Its result columns; none if it gives no rows.
-    pub columns: Option<Vec<OutputColumn>>,
-}
-
-/// Execution state of a query.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// All statements have completed.
-    Done,
-    /// It is a COPY that waits for data.
-    CopyIn {
-        /// How the data is written.
-        format: Format,
-        /// How many columns it has.
-        columns: usize,
-    },
+/// The parts of a session that its connection holds.
+#[derive(Default)]
+pub struct SessionHandles {
+    /// Interrupts CPU-bound statements.
+    pub interrupt: Option<Interrupt>,
+    /// The aliases under which the client receives long `ctid` values in binary.
+    pub row_aliases: RowAliases,
+    /// The TCP keepalive settings, updated by [`PgSession::set_idle`].
+    pub keepalive: Option<watch::Receiver<Keepalive>>,
 }
 
 /// Makes sessions.
@@ -77,21 +64,13 @@ pub trait SessionFactory: Send + Sync + 'static {
 
 /// A session as seen by the protocol.
 ///
-/// Returned futures are dropped early only on disconnect (followed at most by [`PgSession::close`])
+/// Returned futures are dropped early only on disconnect (followed at most by [`PgSession::disconnect`])
 /// or on cancellation (followed immediately by [`PgSession::cancelled`]).
 pub trait PgSession: Send + 'static {
-    /// The settings that clients are told at the start.
+    /// Returns the settings that the client receives at startup.
     fn parameters(&self) -> Vec<(String, String)>;
-    /// Returns the aliases under which the client receives long `ctid` values in binary.
-    fn row_aliases(&self) -> sql::types::tid::aliases::RowAliases {
-        Default::default()
-    }
-    /// Returns a handle that interrupts CPU-bound statements, if the session needs one.
-    fn interrupt(&self) -> Option<Interrupt> {
-        None
-    }
-    /// Sets the handle through which other sessions cancel or terminate this one.
-    fn reached_by(&mut self, _connection: Arc<dyn Remote>) {}
+    /// Connects the session to its client. Other sessions cancel or terminate it through `remote`.
+    fn attach(&mut self, remote: Arc<dyn Remote>) -> SessionHandles;
     /// True iff a deliberate bug is selected, which it never is in the real world.
     fn mutation(&self, _mutant: Mutant) -> bool {
         false
@@ -99,7 +78,7 @@ pub trait PgSession: Send + 'static {
     /// Returns the transaction status for ReadyForQuery.
     fn status(&self) -> TxnStatus;
     /// Why the connection has to end before its next message, if it has.
-    fn must_end(&self) -> Option<SqlError> {
+    fn fatal_error(&self) -> Option<SqlError> {
         None
     }
     /// Returns the current idle timeout after ReadyForQuery. Expiry closes the connection with
@@ -109,18 +88,14 @@ pub trait PgSession: Send + 'static {
     fn encoding(&self) -> Encoding {
         Encoding::UTF8
     }
-    /// The session's TCP keepalive settings, updated by [`PgSession::rest`].
-    fn keepalive(&self) -> Option<watch::Receiver<Keepalive>> {
-        None
-    }
     /// Returns the wake-up signal for notifications and termination, or `None` if not listening.
-    fn told(&self) -> Option<Arc<Notify>> {
+    fn notification_signal(&self) -> Option<Arc<Notify>> {
         None
     }
     /// Marks the session idle, just before ReadyForQuery.
-    fn rest(&mut self) {}
+    fn set_idle(&mut self) {}
     /// Waits briefly for the session's own notifications to arrive, before ReadyForQuery.
-    fn hear_itself(&mut self) -> BoxFuture<'_, ()> {
+    fn wait_for_own_notifications(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
     /// The next notification for the client; none within a transaction.
@@ -142,14 +117,8 @@ pub trait PgSession: Send + 'static {
     ) -> BoxFuture<'a, SqlResult<()>>;
     /// Makes a portal.
     fn bind<'a>(&'a mut self, bind: &'a Bind) -> BoxFuture<'a, SqlResult<()>>;
-    /// Describes a prepared statement.
-    fn describe_statement<'a>(&'a mut self, name: &'a str)
-    -> BoxFuture<'a, SqlResult<Description>>;
-    /// Describes a portal's columns.
-    fn describe_portal<'a>(
-        &'a mut self,
-        name: &'a str,
-    ) -> BoxFuture<'a, SqlResult<Option<Vec<OutputColumn>>>>;
+    /// Describes a prepared statement, or a portal, which has no parameters.
+    fn describe(&mut self, kind: Kind, name: &str) -> SqlResult<Description>;
     /// Runs a portal for up to `max_rows` rows (zero: all). `last` means that Sync follows, so an
     /// implicit transaction may commit immediately.
     fn execute<'a>(
@@ -159,10 +128,8 @@ pub trait PgSession: Send + 'static {
         last: bool,
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, SqlResult<Step>>;
-    /// Forgets a statement, if there is one of this name.
-    fn close_statement(&mut self, name: &str);
-    /// Forgets a portal, if there is one of this name.
-    fn close_portal(&mut self, name: &str);
+    /// Closes a statement or portal, if there is one of this name.
+    fn close(&mut self, kind: Kind, name: &str);
     /// The end of a batch: commits the implicit transaction, or rolls it back after an error.
     fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>>;
     /// Begins a retry scope. Returns false if an open transaction prevents that.
@@ -188,10 +155,10 @@ pub trait PgSession: Send + 'static {
     /// Finishes the COPY and runs the query's remaining statements.
     fn copy_done<'a>(&'a mut self, sink: &'a mut dyn ResultSink) -> BoxFuture<'a, SqlResult<Step>>;
     /// Aborts the COPY and returns the error to report.
-    fn copy_fail(&mut self, why: SqlError) -> BoxFuture<'_, SqlError>;
+    fn copy_fail(&mut self, why: SqlError) -> SqlError;
     /// Handles a call dropped by a cancel request. Returns 57014, or 40003 if the outcome is
     /// unknown.
-    fn cancelled(&mut self) -> BoxFuture<'_, SqlError>;
+    fn cancelled(&mut self) -> SqlError;
     /// Rolls back and releases resources after a disconnect.
-    fn close(&mut self) -> BoxFuture<'_, ()>;
+    fn disconnect(&mut self) {}
 }

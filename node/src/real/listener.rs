@@ -19,7 +19,7 @@ use super::sql_tls::{self, ClientStream};
 use crate::auth::Authenticator;
 use crate::node::Node;
 use crate::pg::connection::Established;
-use crate::pg::{Arrival, Limits, PgSession, Server, SessionFactory};
+use crate::pg::{Arrival, Limits, Server, SessionFactory};
 use crate::scope::ScopeHandle;
 
 /// After a failure to accept (no file descriptors left, mostly) the next attempt waits this long.
@@ -153,7 +153,7 @@ impl<F: SessionFactory> Acceptor<F> {
                 greeted = Box::pin(handshake(&server, io, tls.as_deref(), db)) => greeted,
                 () = evicted, if tls.is_some() => None,
             };
-            let Some((greeted, certificate)) = greeted else { return };
+            let Some((mut greeted, certificate)) = greeted else { return };
             let terminate = greeted.terminator();
             let watch_certificate = async move {
                 if let Some((tls, serial)) = tls.zip(certificate) {
@@ -163,7 +163,7 @@ impl<F: SessionFactory> Acceptor<F> {
                 std::future::pending::<()>().await;
             };
             let serve = async move {
-                let keepalive = greeted.session().keepalive();
+                let keepalive = greeted.take_keepalive();
                 let moved = greeted.map_io(|mut stream| {
                     sql_tls::socket_of(&mut stream).begin_session(keepalive)?;
                     Ok(stream)

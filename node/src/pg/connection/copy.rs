@@ -1,13 +1,14 @@
 //! COPY FROM STDIN: receives data until CopyDone.
 
 use sql::error::{SqlError, SqlResult, SqlState};
+use sql::session::{CopyFormat, Step};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, End, until_gone};
 use crate::pg::codec::Frame;
 use crate::pg::codec::backend;
 use crate::pg::codec::frontend::{Format, Message};
-use crate::pg::session::{PgSession, Step};
+use crate::pg::session::PgSession;
 use crate::pg::sink::WireSink;
 
 impl<T, S> Connection<T, S>
@@ -19,10 +20,14 @@ where
     /// the COPY runs in a portal.
     pub(super) async fn copy_in(
         &mut self,
-        format: Format,
+        format: CopyFormat,
         columns: usize,
         formats: Option<&[Format]>,
     ) -> Result<Option<SqlResult<Step>>, End> {
+        let format = match format {
+            CopyFormat::Text => Format::Text,
+            CopyFormat::Binary => Format::Binary,
+        };
         backend::copy_in_response(&mut self.wire.writer.out, format, columns);
         self.flush().await;
         // Cancel requests now apply to the COPY, even while the client is idle.
@@ -36,7 +41,7 @@ where
             };
             let Some(frame) = frame else {
                 // Roll back: the client did not send CopyDone.
-                self.session.copy_fail(unexpected("the end of the connection")).await;
+                self.session.copy_fail(unexpected("the end of the connection"));
                 return Err(End::Gone);
             };
             let call = match take(frame) {
@@ -55,7 +60,7 @@ where
                     let call = self.session.copy_done(&mut sink);
                     return until_gone(&cancel, &mut self.wire.reader, &self.clock, call).await;
                 }
-                Err(error) => return Ok(Some(Err(self.session.copy_fail(error).await))),
+                Err(error) => return Ok(Some(Err(self.session.copy_fail(error)))),
             };
             match call {
                 Some(Ok(())) => {}

@@ -2,12 +2,13 @@
 
 use kv::mutant::Mutant;
 use sql::error::{SqlError, SqlResult};
+use sql::session::Step;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, End, unless_cancelled, unless_gone};
 use crate::pg::codec::backend;
 use crate::pg::codec::frontend::{Bind, Kind, Message};
-use crate::pg::session::{PgSession, Step};
+use crate::pg::session::PgSession;
 use crate::pg::sink::{WireSink, row_description};
 
 impl<T, S> Connection<T, S>
@@ -43,8 +44,7 @@ where
         Ok(match message {
             Message::Parse { name, text, types } => self.parse(name, text, types).await,
             Message::Bind(bind) => self.bind(bind).await,
-            Message::Describe(Kind::Statement, name) => self.describe_statement(name).await,
-            Message::Describe(Kind::Portal, name) => self.describe_portal(name).await,
+            Message::Describe(kind, name) => self.describe(*kind, name),
             Message::Execute { portal, max_rows } => {
                 self.execute(portal, *max_rows, is_newest).await?
             }
@@ -71,7 +71,7 @@ where
         let call = self.session.parse(name, text, types);
         match unless_cancelled(&self.registration.signals.cancel, call).await {
             Some(result) => result?,
-            None => return Err(self.cancelled().await),
+            None => return Err(self.cancelled()),
         }
         backend::parse_complete(&mut self.wire.writer.out);
         Ok(())
@@ -81,43 +81,28 @@ where
         let call = self.session.bind(bind);
         match unless_cancelled(&self.registration.signals.cancel, call).await {
             Some(result) => result?,
-            None => return Err(self.cancelled().await),
+            None => return Err(self.cancelled()),
         }
         self.formats.set(&bind.portal, &bind.result_formats);
         backend::bind_complete(&mut self.wire.writer.out);
         Ok(())
     }
 
-    async fn describe_statement(&mut self, name: &str) -> SqlResult<()> {
-        let call = self.session.describe_statement(name);
-        let description = match unless_cancelled(&self.registration.signals.cancel, call).await {
-            Some(result) => result?,
-            None => return Err(self.cancelled().await),
-        };
+    fn describe(&mut self, kind: Kind, name: &str) -> SqlResult<()> {
+        // Ignore cancel requests that arrived while idle.
+        self.registration.signals.cancel.clear();
+        let description = self.session.describe(kind, name)?;
         let out = &mut self.wire.writer.out;
-        let oids = description.parameters.iter().map(|ty| ty.oid());
-        backend::parameter_description(out, oids);
+        let formats = match kind {
+            Kind::Statement => {
+                let oids = description.parameters.iter().map(|ty| ty.oid());
+                backend::parameter_description(out, oids);
+                &[][..]
+            }
+            Kind::Portal => self.formats.get(name),
+        };
         match description.columns {
-            Some(columns) => row_description(out, &columns, &[], self.values.encoding),
-            None => {
-                backend::no_data(out);
-                Ok(())
-            }
-        }
-    }
-
-    async fn describe_portal(&mut self, name: &str) -> SqlResult<()> {
-        let call = self.session.describe_portal(name);
-        let columns = match unless_cancelled(&self.registration.signals.cancel, call).await {
-            Some(result) => result?,
-            None => return Err(self.cancelled().await),
-        };
-        let out = &mut self.wire.writer.out;
-        match columns {
-            Some(columns) => {
-                let formats = self.formats.get(name);
-                row_description(out, &columns, formats, self.values.encoding)
-            }
+            Some(columns) => row_description(out, &columns, formats, self.values.encoding),
             None => {
                 backend::no_data(out);
                 Ok(())
@@ -143,7 +128,7 @@ where
         };
         loop {
             match step {
-                None => return Ok(Err(self.cancelled().await)),
+                None => return Ok(Err(self.cancelled())),
                 Some(Ok(Step::Done)) => return Ok(Ok(())),
                 Some(Err(error)) => return Ok(Err(error)),
                 Some(Ok(Step::CopyIn { format, columns })) => {
@@ -154,12 +139,9 @@ where
     }
 
     fn close(&mut self, kind: Kind, name: &str) {
-        match kind {
-            Kind::Statement => self.session.close_statement(name),
-            Kind::Portal => {
-                self.session.close_portal(name);
-                self.formats.set(name, &[]);
-            }
+        self.session.close(kind, name);
+        if kind == Kind::Portal {
+            self.formats.set(name, &[]);
         }
         backend::close_complete(&mut self.wire.writer.out);
     }

@@ -5,7 +5,7 @@ use sql::session::fast_path_query;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, End, unless_gone};
-use crate::pg::codec::frontend::Bind;
+use crate::pg::codec::frontend::{Bind, Kind};
 use crate::pg::session::PgSession;
 use crate::pg::sink::WireSink;
 
@@ -37,10 +37,10 @@ where
         };
         let result: SqlResult<()> = match result {
             Some(result) => result.map(drop),
-            None => Err(self.cancelled().await),
+            None => Err(self.cancelled()),
         };
-        self.session.close_portal(NAME);
-        self.session.close_statement(NAME);
+        self.session.close(Kind::Portal, NAME);
+        self.session.close(Kind::Statement, NAME);
         let synced = self.session.sync().await;
         self.finish_simple(result.and(synced)).await
     }

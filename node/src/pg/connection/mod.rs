@@ -27,8 +27,9 @@ use kv::env::Rng;
 use kv::mutant::Mutant;
 use sql::auth::audit::AuditLog;
 use sql::error::{SqlError, SqlResult, SqlState};
+use sql::session::Keepalive;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use self::formats::PortalFormats;
 pub use self::login::Arrival;
@@ -38,7 +39,7 @@ use self::pipeline::Pipeline;
 use super::cancel::{CancelHandle, CancelTable, Registration, Signal};
 use super::codec::backend::{self, Severity};
 use super::codec::frontend::Message;
-use super::session::{PgSession, SessionFactory};
+use super::session::{PgSession, SessionFactory, SessionHandles};
 use super::values::ValueFormat;
 use super::wire::{Reader, Wire, WireError};
 use crate::auth::Authenticator;
@@ -168,20 +169,20 @@ impl<F: SessionFactory> Server<F> {
         let end = match welcomed {
             Some(Ok(Some((mut session, registration, permit)))) => {
                 self.audit.record(attempt, &arrival, Ok(registration.pid), &self.clock);
-                if let Some(interrupt) = session.interrupt() {
-                    registration.signals.cancel.attach(interrupt);
-                }
-                session.reached_by(Arc::new(CancelHandle {
+                let mut handles = session.attach(Arc::new(CancelHandle {
                     signals: registration.signals.clone(),
                     addresses: arrival.addresses,
                     tls: arrival.tls,
                 }));
+                if let Some(interrupt) = handles.interrupt.take() {
+                    registration.signals.cancel.attach(interrupt);
+                }
                 // The connection may have registered after shutdown was signalled.
                 if self.stop.is_raised() {
                     registration.signals.end.raise();
                 }
                 let clock = self.clock.clone();
-                return Some(Established { wire, session, registration, permit, clock });
+                return Some(Established { wire, session, handles, registration, permit, clock });
             }
             Some(Ok(None)) => {
                 // After a cancel request, TLS clients expect an orderly close.
@@ -212,6 +213,7 @@ impl<F: SessionFactory> Server<F> {
 pub struct Established<T, S> {
     wire: Wire<T>,
     session: S,
+    handles: SessionHandles,
     registration: Registration,
     permit: OwnedSemaphorePermit,
     clock: Clock,
@@ -222,9 +224,9 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
-    /// The connection's session.
-    pub fn session(&self) -> &S {
-        &self.session
+    /// Takes the receiver of the session's TCP keepalive settings.
+    pub fn take_keepalive(&mut self) -> Option<watch::Receiver<Keepalive>> {
+        self.handles.keepalive.take()
     }
 
     /// Returns a function that ends the session, as `pg_terminate_backend` does.
@@ -238,14 +240,14 @@ where
         self,
         change: impl FnOnce(T) -> std::io::Result<U>,
     ) -> std::io::Result<Established<U, S>> {
-        let Established { wire, session, registration, permit, clock } = self;
-        Ok(Established { wire: wire.map_io(change)?, session, registration, permit, clock })
+        let Established { wire, session, handles, registration, permit, clock } = self;
+        Ok(Established { wire: wire.map_io(change)?, session, handles, registration, permit, clock })
     }
 
     /// Serves the connection until it closes.
     pub async fn serve(self) {
-        let Established { wire, session, registration, permit: _permit, clock } = self;
-        let mut values = ValueFormat::new(session.row_aliases());
+        let Established { wire, session, handles, registration, permit: _permit, clock } = self;
+        let mut values = ValueFormat::new(handles.row_aliases);
         for (name, value) in session.parameters() {
             values.setting(&name, &value);
         }
@@ -265,7 +267,7 @@ where
             // No client is left to receive an error.
             let _ = connection.session.sync().await;
         }
-        connection.session.close().await;
+        connection.session.disconnect();
         let clock = connection.clock.clone();
         // A client that does not read must not hold the session slot.
         let _ = clock.timeout(LAST_WORDS, part(&mut connection.wire, end)).await;
@@ -356,7 +358,7 @@ where
             frame = self.read_or_tell().await?;
         }
         let Some(frame) = frame else { return Ok(false) };
-        if let Some(error) = self.session.must_end() {
+        if let Some(error) = self.session.fatal_error() {
             return Err(End::Fatal(error));
         }
         let tag = frame.tag;
@@ -420,7 +422,7 @@ where
         };
         let frame = clock.timeout(limit, self.read()).await;
         // The limit may have been the rest of `transaction_timeout`.
-        let cause = || self.session.must_end().unwrap_or_else(|| SqlError::new(state, text));
+        let cause = || self.session.fatal_error().unwrap_or_else(|| SqlError::new(state, text));
         frame.unwrap_or_else(|| Err(End::Fatal(cause())))
     }
 
@@ -460,9 +462,9 @@ where
     }
 
     /// The error of a statement that a cancel request has ended.
-    async fn cancelled(&mut self) -> SqlError {
+    fn cancelled(&mut self) -> SqlError {
         self.registration.signals.cancel.clear();
-        self.session.cancelled().await
+        self.session.cancelled()
     }
 }
 

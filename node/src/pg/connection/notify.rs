@@ -16,11 +16,11 @@ where
 {
     /// Sends pending notifications and ReadyForQuery.
     pub(super) async fn ready_for_query(&mut self) {
-        if self.session.told().is_some() {
-            self.session.hear_itself().await;
+        if self.session.notification_signal().is_some() {
+            self.session.wait_for_own_notifications().await;
             self.tell().await;
         }
-        self.session.rest();
+        self.session.set_idle();
         // The rollback after an error may have restored an earlier encoding.
         let encoding = self.session.encoding();
         if std::mem::replace(&mut self.values.encoding, encoding) != encoding {
@@ -51,14 +51,14 @@ where
     pub(super) async fn read_or_tell(&mut self) -> Result<Option<Frame>, End> {
         while self.ready
             && self.session.status() == TxnStatus::Idle
-            && let Some(told) = self.session.told()
+            && let Some(told) = self.session.notification_signal()
         {
             tokio::select! {
                 biased;
                 frame = self.read_in_time() => return frame,
                 () = told.notified() => {}
             }
-            if let Some(error) = self.session.must_end() {
+            if let Some(error) = self.session.fatal_error() {
                 return Err(End::Fatal(error));
             }
             self.tell().await;

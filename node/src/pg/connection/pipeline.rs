@@ -138,7 +138,7 @@ where
         let messages = std::mem::take(&mut self.pipeline.messages);
         for message in &messages {
             if let Message::Parse { name, .. } = message {
-                self.session.close_statement(name);
+                self.session.close(Kind::Statement, name);
             }
         }
         let mut sink = WireSink::simple(&mut self.wire.writer, &mut self.values);

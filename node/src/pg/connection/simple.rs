@@ -1,12 +1,13 @@
 //! The simple protocol: a text, its results, ReadyForQuery.
 
 use sql::error::{SqlError, SqlResult, SqlState};
+use sql::session::Step;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, End, unless_gone};
 use crate::pg::codec::backend::{self, Severity};
 use crate::pg::codec::recode::recoded;
-use crate::pg::session::{PgSession, Step};
+use crate::pg::session::PgSession;
 use crate::pg::sink::WireSink;
 
 impl<T, S> Connection<T, S>
@@ -25,7 +26,7 @@ where
         // A text may hold several COPY statements.
         let result = loop {
             match step {
-                None => break Err(self.cancelled().await),
+                None => break Err(self.cancelled()),
                 Some(Ok(Step::Done)) => break Ok(()),
                 Some(Err(error)) => break Err(error),
                 Some(Ok(Step::CopyIn { format, columns })) => {

@@ -263,7 +263,8 @@ async fn a_query_that_arrives_after_termination_does_not_run() {
     assert_eq!(tags(&client.answers().await), "E:57P01");
 }
 
-/// I5: shutdown waits for Sync. Otherwise a driver reports only 57P01 for a committed statement.
+/// Shutdown waits for Sync (I5 of `node::pg`).
+/// Otherwise a driver reports only 57P01 for a committed statement.
 #[tokio::test]
 async fn a_stop_waits_for_the_sync_with_which_a_statement_was_committed() {
     let server = server(Limits::recommended());

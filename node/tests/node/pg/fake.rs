@@ -9,11 +9,11 @@ use kv::clock::Clock;
 use sql::error::{SqlError, SqlResult, SqlState};
 use sql::interrupt::Interrupt;
 use sql::plan::OutputColumn;
-use sql::session::{ResultSink, TxnStatus};
+use sql::session::{CopyFormat, Description, Remote, ResultSink, Step, TxnStatus};
 use sql::types::{Datum, SqlType};
 
-use node::pg::codec::frontend::{Bind, Format};
-use node::pg::session::{Description, PgSession, SessionFactory, Startup, Step};
+use node::pg::codec::frontend::{Bind, Kind};
+use node::pg::session::{PgSession, SessionFactory, SessionHandles, Startup};
 
 /// How long a client may be silent in a block.
 pub(super) const IDLE_LIMIT: Duration = Duration::from_millis(100);
@@ -166,7 +166,7 @@ async fn run(
             session.clock.sleep(WAIT).await;
             sink.complete("COMMIT")?;
         }
-        "copy" => return Ok(Step::CopyIn { format: Format::Text, columns: 2 }),
+        "copy" => return Ok(Step::CopyIn { format: CopyFormat::Text, columns: 2 }),
         other => sink.complete(&other.to_uppercase())?,
     }
     session.done.lock().unwrap().push(text.to_owned());
@@ -190,8 +190,8 @@ impl PgSession for FakeSession {
         vec![("server_version".to_owned(), "15.0".to_owned())]
     }
 
-    fn interrupt(&self) -> Option<Interrupt> {
-        Some(self.interrupt.clone())
+    fn attach(&mut self, _: Arc<dyn Remote>) -> SessionHandles {
+        SessionHandles { interrupt: Some(self.interrupt.clone()), ..SessionHandles::default() }
     }
 
     fn status(&self) -> TxnStatus {
@@ -242,16 +242,12 @@ impl PgSession for FakeSession {
         done(Ok(()))
     }
 
-    fn describe_statement<'a>(&'a mut self, _: &'a str) -> BoxFuture<'a, SqlResult<Description>> {
-        let parameters = vec![SqlType::Text];
-        done(Ok(Description { parameters, columns: columns(&self.statement) }))
-    }
-
-    fn describe_portal<'a>(
-        &'a mut self,
-        _: &'a str,
-    ) -> BoxFuture<'a, SqlResult<Option<Vec<OutputColumn>>>> {
-        done(Ok(columns(&self.portal)))
+    fn describe(&mut self, kind: Kind, _: &str) -> SqlResult<Description> {
+        let (parameters, text) = match kind {
+            Kind::Statement => (vec![SqlType::Text], &self.statement),
+            Kind::Portal => (Vec::new(), &self.portal),
+        };
+        Ok(Description { parameters, columns: columns(text) })
     }
 
     fn execute<'a>(
@@ -265,9 +261,7 @@ impl PgSession for FakeSession {
         Box::pin(async move { run(self, &text, max_rows, sink).await })
     }
 
-    fn close_statement(&mut self, _: &str) {}
-
-    fn close_portal(&mut self, _: &str) {}
+    fn close(&mut self, _: Kind, _: &str) {}
 
     fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>> {
         done(Ok(()))
@@ -309,17 +303,13 @@ impl PgSession for FakeSession {
         done(sink.complete(&format!("COPY {lines}")).map(|()| Step::Done))
     }
 
-    fn copy_fail(&mut self, why: SqlError) -> BoxFuture<'_, SqlError> {
+    fn copy_fail(&mut self, why: SqlError) -> SqlError {
         self.copied.clear();
-        done(why)
+        why
     }
 
-    fn cancelled(&mut self) -> BoxFuture<'_, SqlError> {
+    fn cancelled(&mut self) -> SqlError {
         let what = "canceling statement due to user request";
-        done(SqlError::new(SqlState::QUERY_CANCELED, what))
-    }
-
-    fn close(&mut self) -> BoxFuture<'_, ()> {
-        done(())
+        SqlError::new(SqlState::QUERY_CANCELED, what)
     }
 }
