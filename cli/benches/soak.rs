@@ -28,7 +28,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 const CLIENTS: u32 = 8;
 const VALUE_BYTES: usize = 4 << 10;
 /// A third of the time after which the disk watch stops a node.
-const WRITE_MAX: Duration = Duration::from_secs(5);
+const MAX_WRITE: Duration = Duration::from_secs(5);
 /// The default sizes depend on the machine.
 const CACHES: &str = r#"set -- "$@" --block-cache 192MiB --row-cache 64MiB"#;
 /// The bound of each figure that [`measure`] returns.
@@ -97,8 +97,8 @@ async fn write(node: &Node, args: &Args, progress: &Progress) {
         let value: Vec<u8> =
             (0..VALUE_BYTES / 8).flat_map(|_| rng.next_u64().to_le_bytes()).collect();
         let began = Instant::now();
-        let written = timeout(WRITE_MAX, client.execute(&insert, &[&&value[..16], &value])).await;
-        written.unwrap_or_else(|_| panic!("a write took more than {WRITE_MAX:?}")).unwrap();
+        let written = timeout(MAX_WRITE, client.execute(&insert, &[&&value[..16], &value])).await;
+        written.unwrap_or_else(|_| panic!("a write took more than {MAX_WRITE:?}")).unwrap();
         progress.longest.update(|longest| longest.max(began.elapsed()));
         progress.rows.update(|rows| rows + 1);
     }

@@ -25,7 +25,7 @@ use clap::Parser;
 use harness::{Node, free};
 
 const GC_AGE: Duration = Duration::from_secs(10);
-const RECLAIM_MAX: Duration = Duration::from_secs(120);
+const MAX_RECLAIM: Duration = Duration::from_secs(120);
 /// Time for compactions to end and for the Raft log to shrink.
 const REST: Duration = Duration::from_secs(25);
 
@@ -68,7 +68,7 @@ fn check(statement: &str, rows: u64) {
         let (now, waited) = (megabytes(store), began.elapsed());
         let percent = 100.0 * (full - now) / (full - empty);
         let report = format!("{statement}: {percent:.0}% is back {waited:.0?} after the GC age");
-        assert!(waited <= RECLAIM_MAX, "{report}");
+        assert!(waited <= MAX_RECLAIM, "{report}");
         if percent >= 90.0 {
             return println!("{report}");
         }

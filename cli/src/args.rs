@@ -521,21 +521,21 @@ pub(crate) struct Sql {
 }
 
 /// Least memory that a node can work with.
-const SIZE_MIN: usize = 16 << 20;
+const MIN_SIZE: usize = 16 << 20;
 
 /// Smallest allowed range size limit. Every range has the overhead of its own Raft log.
-const RANGE_SIZE_MIN: usize = 64 << 10;
+const MIN_RANGE_SIZE: usize = 64 << 10;
 /// A shorter age leaves no time to notice the readers that hold back garbage collection.
-const AGE_MIN: Duration = Duration::from_secs(2);
+const MIN_AGE: Duration = Duration::from_secs(2);
 
 /// An amount of memory in bytes.
 fn parse_size(text: &str) -> Result<usize, String> {
-    parse_bytes(text, SIZE_MIN)
+    parse_bytes(text, MIN_SIZE)
 }
 
 /// The size of a range in bytes.
 fn parse_range_size(text: &str) -> Result<u64, String> {
-    parse_bytes(text, RANGE_SIZE_MIN).map(|bytes| bytes as u64)
+    parse_bytes(text, MIN_RANGE_SIZE).map(|bytes| bytes as u64)
 }
 
 /// Splits off a leading number and its unit, and returns their product and the remaining text.
@@ -602,10 +602,10 @@ fn parse_duration(mut text: &str) -> Result<Duration, String> {
     }
 }
 
-/// A duration of at least [`AGE_MIN`].
+/// A duration of at least [`MIN_AGE`].
 fn parse_age(text: &str) -> Result<Duration, String> {
     let age = parse_duration(text)?;
-    if age < AGE_MIN { Err(format!("at least {} seconds", AGE_MIN.as_secs())) } else { Ok(age) }
+    if age < MIN_AGE { Err(format!("at least {} seconds", MIN_AGE.as_secs())) } else { Ok(age) }
 }
 
 #[cfg(test)]

@@ -25,11 +25,11 @@ use tokio_postgres::{Client, NoTls};
 use crate::harness::{Node, connect, free};
 
 /// Timeout for expected events. A statement that fails to stop would run for hours.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a statement runs before it is cancelled.
 const WATCH: Duration = Duration::from_millis(200);
 /// Limit for the process's peak resident memory.
-const RESIDENT_KIB_MAX: u64 = 1 << 20;
+const MAX_RESIDENT_KIB: u64 = 1 << 20;
 
 /// Each would take hours: the first [`MANY_ROWS`] through row counts, the rest in function calls.
 const ENDLESS: [&str; 10] = [
@@ -76,14 +76,14 @@ fn session(query: &str) -> Vec<u8> {
 }
 
 async fn client(node: &Node) -> Client {
-    let connected = tokio::time::timeout(PATIENCE, connect(&node.sql)).await;
+    let connected = tokio::time::timeout(TIMEOUT, connect(&node.sql)).await;
     connected.expect("a connection is accepted").unwrap()
 }
 
 /// Asserts that another client can connect and query.
 async fn others_are_served(node: &Node, during: &str) {
     let other = client(node).await;
-    let answer = tokio::time::timeout(PATIENCE, other.query_one("SELECT a FROM t", &[])).await;
+    let answer = tokio::time::timeout(TIMEOUT, other.query_one("SELECT a FROM t", &[])).await;
     assert_eq!(answer.expect(during).unwrap().get::<_, i32>(0), 1);
 }
 
@@ -114,12 +114,12 @@ fn unbounded_statements_do_not_harm_other_sessions() {
             assert!(early.is_err(), "{text}: {early:?}");
             others_are_served(&node, text).await;
             cancel(&node, &hostile).await;
-            let ended = tokio::time::timeout(PATIENCE, running).await.expect(text);
+            let ended = tokio::time::timeout(TIMEOUT, running).await.expect(text);
             assert_eq!(ended.unwrap_err().code(), Some(&SqlState::QUERY_CANCELED), "{text}");
 
             hostile.batch_execute("SET statement_timeout = 100").await.unwrap();
             let running = hostile.query(text, &[]);
-            let error = tokio::time::timeout(PATIENCE, running).await.expect(text).unwrap_err();
+            let error = tokio::time::timeout(TIMEOUT, running).await.expect(text).unwrap_err();
             assert_eq!(error.code(), Some(&SqlState::QUERY_CANCELED), "{text}");
             assert!(error.as_db_error().unwrap().message().contains("timeout"), "{text}");
             hostile.batch_execute("SELECT 1").await.unwrap();
@@ -133,7 +133,7 @@ fn unbounded_statements_do_not_harm_other_sessions() {
         }
         // One value may use a third of the limit. Its earlier buffers must not stay resident.
         let resident = resident_kib(&node);
-        assert!(resident < RESIDENT_KIB_MAX * 2 / 3, "{resident} KiB");
+        assert!(resident < MAX_RESIDENT_KIB * 2 / 3, "{resident} KiB");
 
         // All of them at once, several of each.
         let mut running = Vec::new();
@@ -147,7 +147,7 @@ fn unbounded_statements_do_not_harm_other_sessions() {
         for (token, running) in running {
             let stream = TcpStream::connect(&node.sql).await.unwrap();
             token.cancel_query_raw(stream, NoTls).await.unwrap();
-            let ended = tokio::time::timeout(PATIENCE, running).await.expect("it ends").unwrap();
+            let ended = tokio::time::timeout(TIMEOUT, running).await.expect("it ends").unwrap();
             assert!(ended.is_err(), "{ended:?}");
         }
 
@@ -160,12 +160,12 @@ fn unbounded_statements_do_not_harm_other_sessions() {
             drop(hostile);
             let other = client(&node).await;
             let update = other.execute("UPDATE t SET n = n + 10", &[]);
-            tokio::time::timeout(PATIENCE, update).await.expect(text).unwrap();
+            tokio::time::timeout(TIMEOUT, update).await.expect(text).unwrap();
         }
         let n: i32 = client(&node).await.query_one("SELECT n FROM t", &[]).await.unwrap().get(0);
         assert_eq!(n, 10 * MANY_ROWS as i32);
     });
     let resident = resident_kib(&node);
-    assert!(resident < RESIDENT_KIB_MAX, "{resident} KiB");
+    assert!(resident < MAX_RESIDENT_KIB, "{resident} KiB");
     assert_eq!(node.terminate(), Some(0));
 }

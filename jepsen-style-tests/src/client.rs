@@ -590,7 +590,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operations_are_written_as_the_table_says() {
+    fn operations_are_written_in_the_documented_form() {
         let second = Duration::from_secs(1);
         let cas = ClientOp::Cas { key: 3, old: 1, new: 2 };
         assert_eq!((cas.f(), cas.ok_value(&Answer::Done).edn().as_str()), ("cas", "[3 [1 2]]"));

@@ -55,7 +55,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let said = match Cli::parse().command {
+    let status = match Cli::parse().command {
         Command::Run(run) => command::run::run(&run),
         Command::Check(check) => command::check::run(&check),
         Command::Sim(sim) => command::sim::run(&sim).map(ExitStatus::from),
@@ -66,7 +66,7 @@ fn main() -> ExitCode {
         Command::Migrations(args) => command::migrations::run(&args).map(ExitStatus::from),
         Command::Fuzz(fuzz) => command::fuzz::run(&fuzz).map(ExitStatus::from),
     };
-    match said {
+    match status {
         Ok(ExitStatus::Good) => ExitCode::SUCCESS,
         Ok(ExitStatus::Bad) => ExitCode::FAILURE,
         Ok(ExitStatus::Unknown) => ExitCode::from(2),

@@ -65,8 +65,8 @@ const AT_ONCE: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(
 const AGES_PERCENT: u64 = 55;
 const AGES: [Duration; 2] = [Duration::from_secs(11), Duration::from_secs(14)];
 /// Exceeds the time after which a disk stall stops a node ([`kv::store::ENDED_AFTER`]).
-const STALL_MAX: Duration = Duration::from_secs(20);
-/// Percentage of stalls that may last up to `STALL_MAX`.
+const MAX_STALL: Duration = Duration::from_secs(20);
+/// Percentage of stalls that may last up to `MAX_STALL`.
 const STALLS_PERCENT: u64 = 30;
 /// Maximum duration of a clock drifting beyond the offset. It can do harm only after about seven
 /// seconds, when its node's leases have expired in true time but not by that clock.
@@ -222,7 +222,7 @@ fn lasting(rng: &SeedRng, kind: FaultKind) -> Duration {
         {
             return rng.duration_between(AGES[0], AGES[1]);
         }
-        FaultKind::EngineStall | FaultKind::DiskStall if rng.percent(STALLS_PERCENT) => STALL_MAX,
+        FaultKind::EngineStall | FaultKind::DiskStall if rng.percent(STALLS_PERCENT) => MAX_STALL,
         _ => LONGEST,
     };
     rng.duration_between(shortest(kind), longest)

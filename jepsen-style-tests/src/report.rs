@@ -18,7 +18,7 @@ use crate::history::Counts;
 pub use page::{Page, Part};
 
 /// Minimum operations with a known outcome per seed.
-pub(crate) const OPERATIONS_MIN: u64 = 2_000;
+pub(crate) const MIN_OPERATIONS: u64 = 2_000;
 
 /// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl SeedReport {
             simulated >= Duration::from_secs(60),
             format!("only {} simulated", Tenths(simulated)),
         );
-        require(known >= OPERATIONS_MIN, format!("only {} operations completed", Grouped(known)));
+        require(known >= MIN_OPERATIONS, format!("only {} operations completed", Grouped(known)));
         require(self.faults >= 5, format!("only {} faults", self.faults));
         require(self.kinds >= 3, format!("only {} kinds of faults", self.kinds));
         require(ok * 2 >= all, format!("only {} ok", Share(ok, all)));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thin_seed_says_why() {
+    fn a_seed_with_low_coverage_reports_the_cause() {
         assert_eq!(report(Verdict::Valid).shortfalls(), [""; 0]);
         let thin = SeedReport {
             simulated: Duration::from_millis(59_900),

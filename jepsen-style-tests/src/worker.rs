@@ -30,15 +30,15 @@ pub const OP_TIMEOUT: Duration = Duration::from_secs(15);
 const REACH_TIMEOUT: Duration = Duration::from_secs(15);
 /// Percentage of register reads with a short timeout. Otherwise a node that serves only some keys
 /// would block all clients, and its wrong answers would go unobserved.
-const IMPATIENT_PERCENT: u64 = 60;
-const IMPATIENT_TIMEOUT: Duration = Duration::from_millis(700);
+const SHORT_TIMEOUT_PERCENT: u64 = 60;
+const SHORT_TIMEOUT: Duration = Duration::from_millis(700);
 /// Attempts of one operation after serialization failures.
-pub const ATTEMPTS_MAX: u32 = 8;
+pub const MAX_ATTEMPTS: u32 = 8;
 /// Percentage of register writes read back at once through another gateway, which tests the
 /// uncertainty interval.
 const READ_BACK_PERCENT: u64 = 60;
 /// After the load, each final read must succeed within this.
-const SETTLE_MAX: Duration = Duration::from_secs(30);
+const MAX_SETTLE: Duration = Duration::from_secs(30);
 
 /// How an operation that has no answer ended.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ pub struct Worker {
     /// The worker's random stream.
     pub rng: SeedRng,
     /// The database client.
-    pub way: Rc<dyn DbClient>,
+    pub client: Rc<dyn DbClient>,
     /// The start of the test.
     pub start: Instant,
     /// Longest pause between two operations.
@@ -122,12 +122,12 @@ impl Worker {
         let at = tokio::time::timeout(REACH_TIMEOUT, self.reach(other)).await.ok()?;
         self.recorder.borrow_mut().invoke(self.number, self.start.elapsed(), op.f(), op.value());
         let limit = match op {
-            ClientOp::Read { .. } if self.rng.percent(IMPATIENT_PERCENT) => IMPATIENT_TIMEOUT,
+            ClientOp::Read { .. } if self.rng.percent(SHORT_TIMEOUT_PERCENT) => SHORT_TIMEOUT,
             // Other operations have their own timeouts.
             _ => Duration::MAX,
         };
         let given_up = |_| Err(Failure::Fail("given up".into()));
-        let result = tokio::time::timeout(limit, self.way.execute(at, op)).await;
+        let result = tokio::time::timeout(limit, self.client.execute(at, op)).await;
         let result = result.unwrap_or_else(given_up);
         let now = self.start.elapsed();
         let mut recorder = self.recorder.borrow_mut();
@@ -144,7 +144,7 @@ impl Worker {
     /// Waits for a live node other than `other`. Half of the clients prefer a home node, so that
     /// one silent node cannot block them all. Refused connections are not recorded as operations.
     async fn reach(&self, other: Option<NodeId>) -> NodeId {
-        let mut nodes = self.way.nodes();
+        let mut nodes = self.client.nodes();
         let home = nodes[self.number / 2 % nodes.len()];
         if nodes.len() > 1 {
             nodes.retain(|node| Some(*node) != other);
@@ -153,7 +153,7 @@ impl Worker {
         let mut next = is_at_home.then_some(home);
         loop {
             let at = next.take().unwrap_or_else(|| *self.rng.pick(&nodes));
-            if self.way.reach(at).await {
+            if self.client.reach(at).await {
                 return at;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -210,7 +210,7 @@ pub struct Loads {
     seed: u64,
     start: Instant,
     pace: Pace,
-    way: Box<ClientFactory>,
+    client: Box<ClientFactory>,
     loads: Vec<Load>,
     /// How often the clients were started. Each start uses new random streams, so keys do not
     /// repeat.
@@ -231,7 +231,7 @@ impl Loads {
         start: Instant,
         workloads: &[Workload],
         pace: Pace,
-        way: Box<ClientFactory>,
+        client: Box<ClientFactory>,
     ) -> Self {
         let load = |workload: &Workload| {
             let rng = SeedRng::stream(seed, &format!("generator {}", workload.name()), 0);
@@ -244,7 +244,7 @@ impl Loads {
             }
         };
         let loads = workloads.iter().map(load).collect();
-        Loads { seed, start, pace, way, loads, shifts: Cell::new(0), availability: Rc::default() }
+        Loads { seed, start, pace, client, loads, shifts: Cell::new(0), availability: Rc::default() }
     }
 
     /// Starts all clients; they work until `end`, since the start of the test.
@@ -298,7 +298,7 @@ impl Loads {
             recorder: load.recorder.clone(),
             availability: self.availability.clone(),
             rng: SeedRng::stream(self.seed, &purpose, stream),
-            way: (self.way)(format!("{} {number}", load.workload.name()), rng),
+            client: (self.client)(format!("{} {number}", load.workload.name()), rng),
             start: self.start,
             think: clients_of(load.workload).1 / haste,
         }
@@ -312,7 +312,7 @@ impl Loads {
             let worker = self.worker(load, 0, self.pace.clients(load.workload));
             let reads = load.generator.borrow().final_reads();
             for read in reads {
-                let deadline = self.start.elapsed() + SETTLE_MAX;
+                let deadline = self.start.elapsed() + MAX_SETTLE;
                 let mut done = worker.invoke(&read).await;
                 while !done && self.start.elapsed() < deadline {
                     tokio::time::sleep(Duration::from_millis(100)).await;

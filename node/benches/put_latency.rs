@@ -38,7 +38,7 @@ use crate::common::{Cluster, NODES};
 
 const ROUNDS: usize = 6;
 /// Time limit for one measurement in one round.
-const TIME_MAX: Duration = Duration::from_millis(700);
+const MAX_TIME: Duration = Duration::from_millis(700);
 const SYNCS: usize = 500;
 const CALLS: usize = 1_000;
 const PUTS: usize = 500;
@@ -97,7 +97,7 @@ async fn repeat<F: Future<Output = ()>>(
         let before = Instant::now();
         operation(n).await;
         micros.push(micros_since(before));
-        if begin.elapsed() > TIME_MAX {
+        if begin.elapsed() > MAX_TIME {
             break;
         }
     }
@@ -132,7 +132,7 @@ fn write_and_sync(file: &File, round: usize) -> Vec<f64> {
         file.write_all_at(&[b'x'; PAYLOAD], ((round * SYNCS + n) * PAYLOAD) as u64).unwrap();
         file.sync_data().unwrap();
         micros.push(micros_since(before));
-        if begin.elapsed() > TIME_MAX {
+        if begin.elapsed() > MAX_TIME {
             break;
         }
     }

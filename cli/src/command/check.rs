@@ -14,7 +14,7 @@ use super::table::{align, size};
 /// The first and the longest interval between progress checks. Each is audited.
 const POLL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 /// How long to retry ranges that no node has compared, for example because their lease moved.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// What a node has reported so far, or why it has not.
@@ -33,7 +33,7 @@ pub(super) async fn run(address: Address, tls: Option<&Connector>) -> anyhow::Re
     let left = |nodes: &[Checked]| uncovered(nodes.iter().flat_map(|node| &node.result));
     let begun = Instant::now();
     // A range cannot be compared without one of its nodes, so retries would not help.
-    while nodes.iter().all(|node| node.result.is_ok()) && begun.elapsed() < PATIENCE {
+    while nodes.iter().all(|node| node.result.is_ok()) && begun.elapsed() < TIMEOUT {
         let only = left(&nodes);
         if only.is_empty() {
             break;

@@ -15,12 +15,12 @@ use node::sessions::{CACHE_PART, Memory, Sessions};
 use tokio::runtime::Runtime;
 
 use super::first_login::FirstLogin;
-use super::{asked_to_end, credentials, isolation_line, resolve};
+use super::{shutdown_signal, credentials, isolation_line, resolve};
 use crate::args::{SqlLimits, Start, StartSingleNode};
 
 /// Shutdown timeout, longer than the grace period for running statements. A thread blocked on the
 /// disk may never return. Abandoning it is safe because acknowledged writes are durable.
-const STOP_MAX: Duration = Duration::from_secs(15);
+const MAX_STOP: Duration = Duration::from_secs(15);
 /// How long a node delays reporting that it is ready while it sets root's first password.
 const PASSWORD_WAIT: Duration = Duration::from_secs(5);
 
@@ -129,7 +129,7 @@ async fn serve(
             .with_object_stores(object_stores())
     };
     // Handle signals during startup too, so that a node waiting for its cluster exits cleanly.
-    let mut end = std::pin::pin!(asked_to_end());
+    let mut end = std::pin::pin!(shutdown_signal());
     let process = tokio::select! {
         biased;
         ended = &mut end => {
@@ -202,7 +202,7 @@ async fn serve(
             ExitCode::FAILURE
         }
     };
-    if tokio::time::timeout(STOP_MAX, process.stop()).await.is_err() {
+    if tokio::time::timeout(MAX_STOP, process.stop()).await.is_err() {
         report!(ERROR, "meridian: shutdown timed out; exiting without waiting");
         std::process::exit(1);
     }

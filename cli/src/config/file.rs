@@ -12,7 +12,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::setting::{Setting, configurable_flags};
 
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 /// The lowest Jaro similarity at which a name is suggested.
 const SUGGEST_ABOVE: f64 = 0.8;
 
@@ -93,8 +93,8 @@ impl ConfigFile {
 
 fn read(path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it is larger than 1 MiB");
+    File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    ensure!(bytes.len() as u64 <= MAX_FILE_BYTES, "it is larger than 1 MiB");
     // UTF-16 without a byte order mark can be valid UTF-8, with zero bytes.
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
     text.context("TOML files must be saved as UTF-8")

@@ -10,7 +10,7 @@ use tracing::{Level, Metadata};
 
 use super::fields::{Fields, json_line};
 
-const BYTES_MAX: usize = 2 << 20;
+const MAX_BYTES: usize = 2 << 20;
 const REDACTED: &str = "[redacted]";
 
 /// Fields that hold only IDs, versions, codes and durations.
@@ -49,7 +49,7 @@ impl Recent {
         let (lines, bytes) = &mut *guard;
         *bytes += line.len();
         lines.push_back(line);
-        while *bytes > BYTES_MAX
+        while *bytes > MAX_BYTES
             && let Some(oldest) = lines.pop_front()
         {
             *bytes -= oldest.len();

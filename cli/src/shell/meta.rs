@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Maximum nesting of `\i`.
-const SCRIPTS_MAX: usize = 32;
+const MAX_SCRIPTS: usize = 32;
 
 /// The commands that work after `\restrict`, with which pg_dump keeps the text of an untrusted
 /// server from running programs or touching files.
@@ -138,7 +138,7 @@ fn with_arguments(
 
 /// Runs a script. As in psql, `\q` ends only that script.
 fn include(shell: &mut Shell<'_>, file: &str, is_relative: bool) -> anyhow::Result<bool> {
-    ensure!(shell.scripts.len() < SCRIPTS_MAX, "scripts are nested more than {SCRIPTS_MAX} deep");
+    ensure!(shell.scripts.len() < MAX_SCRIPTS, "scripts are nested more than {MAX_SCRIPTS} deep");
     let path = match shell.scripts.last().and_then(|script| script.parent()) {
         Some(directory) if is_relative => directory.join(files::path(file)),
         _ => files::path(file),

@@ -80,13 +80,13 @@ impl Worker {
     }
 
     async fn run_until(mut self, end: Instant) -> anyhow::Result<(Worker, Tally)> {
-        const RETRIES_MAX: u64 = 10_000;
+        const MAX_RETRIES: u64 = 10_000;
         let mut tally = Tally::default();
         while Instant::now() < end {
             let (start, rng, earlier) = (Instant::now(), self.rng.fork(), tally.retries);
             let operation = loop {
                 match self.attempt(rng.clone()).await {
-                    Err(error) if is_retryable(&error) && tally.retries - earlier < RETRIES_MAX => {
+                    Err(error) if is_retryable(&error) && tally.retries - earlier < MAX_RETRIES => {
                         tally.retries += 1;
                         self.db.roll_back().await?;
                     }

@@ -8,13 +8,13 @@ use std::time::Duration;
 use crate::harness::{Node, free, text};
 
 /// Time within which the server must close a connection that sent garbage.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+const MAX_ANSWER: Duration = Duration::from_secs(20);
 
 /// Sends bytes, and returns everything that comes back until the server closes.
 pub(crate) fn send(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(ANSWER_MAX)).unwrap();
-    stream.set_write_timeout(Some(ANSWER_MAX)).unwrap();
+    stream.set_read_timeout(Some(MAX_ANSWER)).unwrap();
+    stream.set_write_timeout(Some(MAX_ANSWER)).unwrap();
     // The server may close before it has read everything: then the answer may be lost as well.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(std::net::Shutdown::Write);

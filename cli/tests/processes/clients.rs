@@ -9,7 +9,7 @@ use tokio_postgres::error::SqlState;
 use crate::harness::{Node, connect, free};
 
 /// Timeout for expected events. No test here depends on a server timeout.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to check that a statement stays blocked.
 const WATCH: Duration = Duration::from_millis(300);
 
@@ -30,7 +30,7 @@ fn waiters_can_be_cancelled_and_disconnects_release_locks() {
         tokio::time::timeout(WATCH, &mut waiting).await.unwrap_err();
         let stream = TcpStream::connect(&node.sql).await.unwrap();
         waiter.cancel_token().cancel_query_raw(stream, NoTls).await.unwrap();
-        let error = tokio::time::timeout(PATIENCE, waiting).await.unwrap().unwrap_err();
+        let error = tokio::time::timeout(TIMEOUT, waiting).await.unwrap().unwrap_err();
         assert_eq!(error.code(), Some(&SqlState::QUERY_CANCELED));
         let one: i32 = waiter.query_one("SELECT 1", &[]).await.unwrap().get(0);
         assert_eq!(one, 1);
@@ -39,7 +39,7 @@ fn waiters_can_be_cancelled_and_disconnects_release_locks() {
         let mut waiting = std::pin::pin!(waiter.execute(add, &[]));
         tokio::time::timeout(WATCH, &mut waiting).await.unwrap_err();
         drop(holder);
-        let changed = tokio::time::timeout(PATIENCE, waiting).await.unwrap().unwrap();
+        let changed = tokio::time::timeout(TIMEOUT, waiting).await.unwrap().unwrap();
         assert_eq!(changed, 1);
         let n: i32 = waiter.query_one("SELECT n FROM t", &[]).await.unwrap().get(0);
         assert_eq!(n, 10);
@@ -82,7 +82,7 @@ fn blocking_session_can_be_found_and_terminated() {
 
         // Termination rolls back the holder and unblocks the waiter.
         assert!(other.query_one(end, &[&in_the_way]).await.unwrap().get::<_, bool>(0));
-        let changed = tokio::time::timeout(PATIENCE, waiting).await.unwrap().unwrap();
+        let changed = tokio::time::timeout(TIMEOUT, waiting).await.unwrap().unwrap();
         assert_eq!(changed, 1);
         assert!(holder.batch_execute("COMMIT").await.is_err());
         let n: i32 = other.query_one("SELECT n FROM t", &[]).await.unwrap().get(0);
@@ -92,7 +92,7 @@ fn blocking_session_can_be_found_and_terminated() {
         tokio::time::timeout(WATCH, &mut sleeping).await.unwrap_err();
         let cancel = "SELECT pg_cancel_backend($1)";
         assert!(other.query_one(cancel, &[&waits]).await.unwrap().get::<_, bool>(0));
-        let error = tokio::time::timeout(PATIENCE, sleeping).await.unwrap().unwrap_err();
+        let error = tokio::time::timeout(TIMEOUT, sleeping).await.unwrap().unwrap_err();
         assert_eq!(error.code(), Some(&SqlState::QUERY_CANCELED));
         assert!(!other.query_one(cancel, &[&i32::MAX]).await.unwrap().get::<_, bool>(0));
 
@@ -100,7 +100,7 @@ fn blocking_session_can_be_found_and_terminated() {
         let mut sleeping = std::pin::pin!(waiter.batch_execute("SELECT pg_sleep(600)"));
         tokio::time::timeout(WATCH, &mut sleeping).await.unwrap_err();
         other.query_one(end, &[&waits]).await.unwrap();
-        let by_other = tokio::time::timeout(PATIENCE, sleeping).await.unwrap();
+        let by_other = tokio::time::timeout(TIMEOUT, sleeping).await.unwrap();
         let by_itself = other.batch_execute("SELECT pg_terminate_backend(pg_backend_pid())").await;
         for error in [by_other.unwrap_err(), by_itself.unwrap_err()] {
             let error = error.as_db_error().unwrap();

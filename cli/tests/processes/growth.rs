@@ -90,7 +90,7 @@ fn refused(store: &Path, join: &str) -> String {
 }
 
 #[test]
-fn a_node_that_leaves_is_told_so_and_a_store_of_another_cluster_is_refused() {
+fn removed_nodes_and_stores_of_other_clusters_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     let addresses: [String; 6] = free();
     let (sql, rpc) = addresses.split_at(3);
@@ -102,18 +102,18 @@ fn a_node_that_leaves_is_told_so_and_a_store_of_another_cluster_is_refused() {
     first.sql("CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1)");
     let mut second = start(1, Some(&rpc[0]));
     assert_eq!(second.sql("SELECT a FROM t"), "1\n");
-    let tell =
+    let node_command =
         |what: &str, node: &str| run(&["node", what, node, "--insecure", "--rpc-addr", &rpc[0]]);
     // All replicas must move to the only remaining node.
-    let left = tell("decommission", "2");
+    let left = node_command("decommission", "2");
     assert!(left.status.success(), "{}", text(&left.stderr));
     assert_eq!(second.ended(), Some(1));
     assert!(second.log().contains("n2 was decommissioned"), "{}", second.log());
     assert_eq!(first.sql("SELECT a FROM t"), "1\n");
     let again = refused(&store(1), &rpc[0]);
     assert!(again.contains("Start it with an empty store"), "{again}");
-    assert!(text(&tell("recommission", "2").stderr).contains("was decommissioned"));
-    assert!(text(&tell("decommission", "7").stderr).contains("there is no n7"));
+    assert!(text(&node_command("recommission", "2").stderr).contains("was decommissioned"));
+    assert!(text(&node_command("decommission", "7").stderr).contains("there is no n7"));
 
     let stranger = start(2, None);
     stranger.sql("SELECT 1");

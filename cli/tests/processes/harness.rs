@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
 
 /// Startup timeout, sized for a debug build on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// Lines of each node's log that a test shows when it fails.
 const LAST_LINES: usize = 20;
@@ -42,16 +42,16 @@ pub(crate) fn free<const N: usize>() -> [String; N] {
     [(); N].map(|()| ManuallyDrop::new(SparePort::claim().unwrap()).address().to_string())
 }
 
-/// Retries `attempt` until it succeeds, or panics after `PATIENCE`.
+/// Retries `attempt` until it succeeds, or panics after `TIMEOUT`.
 pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
-    while begun.elapsed() < PATIENCE {
+    while begun.elapsed() < TIMEOUT {
         if let Some(value) = attempt() {
             return value;
         }
         std::thread::sleep(POLL);
     }
-    panic!("{what}: not after {PATIENCE:?}");
+    panic!("{what}: not after {TIMEOUT:?}");
 }
 
 /// A node process. Killed on drop.
@@ -179,7 +179,7 @@ pub(crate) fn readiness(http: &str) -> Option<(u16, String)> {
 /// The status and body of a health check.
 pub(crate) fn health(http: &str, query: &str) -> Option<(u16, String)> {
     let mut stream = std::net::TcpStream::connect(http).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let request =
         format!("GET /health?{query} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;

@@ -32,8 +32,8 @@ fn maintenance_waits_for_a_dead_node() {
     let before = cluster.node(0).log().len();
     cluster.kill(2);
     eventually("suspect", || admin(&cluster, "status").1.contains("suspect").then_some(()));
-    let (drained, said) = admin(&cluster, "drain 2 --wait 0s");
-    assert!(!drained && said.contains("n3 is unreachable, so stopping n2"), "{said}");
+    let (drained, printed) = admin(&cluster, "drain 2 --wait 0s");
+    assert!(!drained && printed.contains("n3 is unreachable, so stopping n2"), "{printed}");
     let http = cluster.http_address(0);
     let why =
         eventually("degraded", || health(http, "replicated=1").filter(|(code, _)| *code == 503));
@@ -47,13 +47,13 @@ fn maintenance_waits_for_a_dead_node() {
         let line = format!("peer n3 at {} {change}", cluster.rpc_addresses()[2]);
         assert_eq!(log.matches(&line).count(), 1, "{line}");
     }
-    let (left, said) = admin(&cluster, "decommission 3 --wait 0s");
-    assert!(!left && said.contains("there is no other node to take n3's replica"), "{said}");
+    let (left, printed) = admin(&cluster, "decommission 3 --wait 0s");
+    assert!(!left && printed.contains("there is no other node to take n3's replica"), "{printed}");
     assert!(!admin(&cluster, "status").1.contains("leaving"));
-    let (drained, said) = admin(&cluster, "drain 2");
-    assert!(drained && said.contains("it may be stopped"), "{said}");
-    let (drained, said) = admin(&cluster, "drain 3 --wait 0s");
-    assert!(!drained && said.contains("n2 is drained"), "{said}");
+    let (drained, printed) = admin(&cluster, "drain 2");
+    assert!(drained && printed.contains("it may be stopped"), "{printed}");
+    let (drained, printed) = admin(&cluster, "drain 3 --wait 0s");
+    assert!(!drained && printed.contains("n2 is drained"), "{printed}");
     assert!(admin(&cluster, "drain 3 --force").0);
 }
 
@@ -68,10 +68,10 @@ fn a_lost_quorum_is_logged_once_and_named_in_errors() {
     cluster.kill(2);
     let logged = || cluster.node(0).log()[before..].matches("lost quorum for").count();
     eventually("the loss is logged", || (logged() > 0).then_some(()));
-    let said = text(&cluster.node(0).try_sql("SELECT * FROM t").stderr);
+    let printed = text(&cluster.node(0).try_sql("SELECT * FROM t").stderr);
     let rpc = cluster.rpc_addresses();
     let nodes = format!("cannot reach n2 at {}, n3 at {}", rpc[1], rpc[2]);
-    assert!(said.contains("58000") && said.contains("range r") && said.contains(&nodes), "{said}");
+    assert!(printed.contains("58000") && printed.contains("range r") && printed.contains(&nodes), "{printed}");
     assert_eq!(logged(), 1);
 
     let await_event = |cluster: &Cluster, kind: &str| {

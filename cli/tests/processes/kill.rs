@@ -1,7 +1,7 @@
 //! Kills each node in turn with SIGKILL under an insert load.
 //!
 //! Every node must then return all acknowledged inserts and no unexpected rows, and no client may
-//! wait longer than [`STALL_MAX`] for an acknowledgement.
+//! wait longer than [`MAX_STALL`] for an acknowledgement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::harness::{Cluster, connect};
 
 /// A longer gap between successes counts as a hang. A dead node's lease expires within 2 s, and an
 /// election takes at most about as long.
-const STALL_MAX: Duration = Duration::from_secs(10);
+const MAX_STALL: Duration = Duration::from_secs(10);
 const WRITERS: i64 = 4;
 /// How long the load runs between two faults.
 const PROGRESS: Duration = Duration::from_secs(2);
@@ -122,6 +122,6 @@ fn no_acknowledged_insert_is_lost_when_each_node_is_killed_in_turn() {
     for index in 0..3 {
         all.check(&cluster.node(index).sql("SELECT id FROM t"));
     }
-    assert!(all.longest_stall < STALL_MAX, "a client waited {:?}", all.longest_stall);
+    assert!(all.longest_stall < MAX_STALL, "a client waited {:?}", all.longest_stall);
     assert_eq!(cluster.terminate(), [Some(0); 3]);
 }

@@ -8,7 +8,7 @@ use tokio_postgres::{Client, Error};
 use crate::harness::{Cluster, connect};
 
 /// Timeout for expected events on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer than the operation timeout.
 const LONG: Duration = Duration::from_secs(12);
 
@@ -53,7 +53,7 @@ async fn long_waits(cluster: &Cluster) {
         holder.batch_execute("COMMIT").await
     };
     let both = async { tokio::join!(wait, release) };
-    let ((changed, waited), released) = tokio::time::timeout(PATIENCE, both).await.unwrap();
+    let ((changed, waited), released) = tokio::time::timeout(TIMEOUT, both).await.unwrap();
     released.unwrap();
     assert_eq!(changed.unwrap(), 1);
     assert!(waited >= LONG, "{waited:?}");
@@ -66,7 +66,7 @@ async fn silence(cluster: &Cluster) {
     silent.batch_execute("SET idle_in_transaction_session_timeout = '500ms'").await.unwrap();
     silent.batch_execute("BEGIN; UPDATE t SET n = 0 WHERE a = 1").await.unwrap();
     let wait = waiter.execute("UPDATE t SET n = n + 100 WHERE a = 1", &[]);
-    assert_eq!(tokio::time::timeout(PATIENCE, wait).await.unwrap().unwrap(), 1);
+    assert_eq!(tokio::time::timeout(TIMEOUT, wait).await.unwrap().unwrap(), 1);
     assert!(silent.batch_execute("COMMIT").await.is_err());
     let n: i32 = waiter.query_one("SELECT n FROM t WHERE a = 1", &[]).await.unwrap().get(0);
     assert_eq!(n, 111);
@@ -87,7 +87,7 @@ async fn one_deadlock(cluster: &Cluster) {
         two.batch_execute("COMMIT").await
     };
     let both = async { tokio::join!(first, second) };
-    let ends = tokio::time::timeout(PATIENCE, both).await.unwrap();
+    let ends = tokio::time::timeout(TIMEOUT, both).await.unwrap();
     let (Ok(()), Err(error)) = &ends else { panic!("the younger one gives up: {ends:?}") };
     assert_eq!(code(error), &SqlState::T_R_DEADLOCK_DETECTED);
     assert!(error.as_db_error().unwrap().detail().unwrap().lines().count() >= 2);
@@ -114,7 +114,7 @@ async fn many_deadlocks(cluster: &Cluster) {
             client.await.unwrap();
         }
     };
-    tokio::time::timeout(2 * PATIENCE, all).await.unwrap();
+    tokio::time::timeout(2 * TIMEOUT, all).await.unwrap();
     let client = client(cluster, 0).await;
     let sum: i64 = client.query_one("SELECT sum(n) FROM t WHERE a > 3", &[]).await.unwrap().get(0);
     assert_eq!(sum, 6 * 5 * 3);

@@ -162,8 +162,8 @@ fn restored_rows_outlive_their_ttl_until_it_is_resumed() {
         format!("RESTORE FROM {location} WITH into_db = restored"),
         format!("CREATE DATABASE past TEMPLATE defaultdb {as_of}"),
     ] {
-        let told = notices(&node, &statement);
-        assert!(told.contains("row-level TTL is paused"), "{statement}: {told}");
+        let messages = notices(&node, &statement);
+        assert!(messages.contains("row-level TTL is paused"), "{statement}: {messages}");
     }
     node.sql(&format!("RESTORE FROM {location} WITH into_db = resumed, resume_schedules"));
     let count = |database| sql_in(&node, database, "SELECT count(*) FROM t");
@@ -203,8 +203,8 @@ fn every_time_between_two_chains_is_restored_or_listed_as_a_gap() {
     assert!(node.sql(&backup).contains("\tincremental\t"));
     let plain = notices(&node, &format!("BACKUP TABLE t INTO {location}"));
     let with_new_passphrase = notices(&node, &format!("{backup}, full_after = '0'"));
-    for told in [plain, with_new_passphrase] {
-        assert!(told.contains("to this backup cannot be restored"), "{told}");
+    for messages in [plain, with_new_passphrase] {
+        assert!(messages.contains("to this backup cannot be restored"), "{messages}");
     }
     assert_eq!(
         notices(&node, &list).matches("no backup of TABLE defaultdb.public.t covers").count(),
@@ -237,13 +237,13 @@ fn a_cluster_is_restored_with_its_settings_and_paused_schedules() {
     let (node, _, _store) = node_with_location();
     node.sql("SET CLUSTER SETTING gc.age = '5h'");
     node.sql("CREATE SCHEDULE idle RECURRING '@yearly' AS SELECT 2");
-    let told = notices(&node, &format!("RESTORE FROM {location}"));
+    let messages = notices(&node, &format!("RESTORE FROM {location}"));
     for part in [
         "cluster settings: work_mem\n",
         "defaultdb: chore, tick\n",
         "cannot run in database defaultdb: rotate\n",
     ] {
-        assert!(told.contains(part), "{told}");
+        assert!(messages.contains(part), "{messages}");
     }
     let expected =
         ["chore intern paused", "idle root active", "rotate root paused", "tick clerk paused"];

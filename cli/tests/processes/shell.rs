@@ -97,10 +97,10 @@ fn switches_take_a_value() {
     std::fs::write(&script, lines).unwrap();
     let shown = run(&["demo", "--sql-addr", &sql, "-f", script.to_str().unwrap()]);
     let error = text(&shown.stderr);
-    let said: Vec<&str> = error.lines().filter(|line| line.contains("is o")).collect();
+    let notices: Vec<&str> = error.lines().filter(|line| line.contains("is o")).collect();
     let timing = ["Timing is off.", "Timing is on.", "Timing is on.", "Timing is off."];
-    assert_eq!(said[..4], timing, "{error}");
-    assert_eq!(said[4..], ["Expanded display is on.", "Expanded display is off."], "{error}");
+    assert_eq!(notices[..4], timing, "{error}");
+    assert_eq!(notices[4..], ["Expanded display is on.", "Expanded display is off."], "{error}");
     assert!(error.contains("unrecognized value \"maybe\" for \\timing: Boolean expected"));
     assert_eq!(shown.status.code(), Some(1));
 }

@@ -31,9 +31,9 @@ fn wrong_and_unreachable_addresses_are_named() {
     for (address, port) in [(&addresses[0], "a SQL port"), (&addresses[2], "an HTTP port")] {
         let expected = format!("{address}: this is {port}");
         for command in [&["init"][..], &["node", "status"]] {
-            let said =
+            let printed =
                 text(&run(&[command, &["--insecure", "--rpc-addr", address]].concat()).stderr);
-            assert!(said.contains(&expected), "{said}");
+            assert!(printed.contains(&expected), "{printed}");
         }
         let mut node = join(address);
         assert_eq!(node.ended(), Some(1));

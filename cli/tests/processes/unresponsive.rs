@@ -10,11 +10,11 @@ use crate::links::Links;
 
 /// Longest allowed stall for clients of the other nodes. Failure detection and lease expiry take
 /// about 2 s on an idle machine, and 4 s is guaranteed. The rest is slack for a busy machine.
-const STALL_MAX: Duration = Duration::from_secs(9);
+const MAX_STALL: Duration = Duration::from_secs(9);
 /// Longest allowed stall during a graceful shutdown. An idle machine needs a tenth of this, and 500
 /// ms is guaranteed. Waiting for leases to expire would take at least 2 s.
-const FAREWELL_MAX: Duration = Duration::from_millis(1_500);
-/// Duration of each outage. Longer than `STALL_MAX`.
+const MAX_HANDOVER: Duration = Duration::from_millis(1_500);
+/// Duration of each outage. Longer than `MAX_STALL`.
 const SILENT: Duration = Duration::from_secs(11);
 
 /// Reads through one node until it is told to stop; the longest time without an answer.
@@ -85,7 +85,7 @@ fn fall_silent(
 fn frozen_node_stalls_clients_only_briefly() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(directory.path());
-    fall_silent(&mut cluster, ("stopped", STALL_MAX), |cluster, index, silent| {
+    fall_silent(&mut cluster, ("stopped", MAX_STALL), |cluster, index, silent| {
         cluster.node(index).signal(if silent { "-STOP" } else { "-CONT" });
     });
     assert_eq!(cluster.terminate(), [Some(0); 3]);
@@ -98,7 +98,7 @@ fn graceful_shutdown_barely_stalls_clients() {
     let mut cluster = Cluster::start(directory.path());
     fall_silent(
         &mut cluster,
-        ("told to end", FAREWELL_MAX),
+        ("told to end", MAX_HANDOVER),
         |cluster, index, silent| match silent {
             true => assert_eq!(cluster.end(index), Some(0)),
             false => cluster.restart(index),
@@ -112,7 +112,7 @@ fn partitioned_node_stalls_clients_only_briefly() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(directory.path());
     let links = Links::between(&mut cluster);
-    fall_silent(&mut cluster, ("cut off", STALL_MAX), |_, index, silent| {
+    fall_silent(&mut cluster, ("cut off", MAX_STALL), |_, index, silent| {
         links.cut_off(index, silent);
     });
     assert_eq!(cluster.terminate(), [Some(0); 3]);

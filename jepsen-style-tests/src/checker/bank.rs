@@ -55,33 +55,33 @@ fn wrong_total(read: &Op, total: i64) -> Option<String> {
 
 /// The first rule that a read shows broken.
 fn broken(read: &Op, accounts: u64, total: i64) -> Option<String> {
-    let complain = |what: String| Some(format!("bank: {what}: {}", read.to_value().edn()));
+    let report_violation = |what: String| Some(format!("bank: {what}: {}", read.to_value().edn()));
     let Value::Map(rows) = &read.value else {
-        return complain("a read returned no accounts".into());
+        return report_violation("a read returned no accounts".into());
     };
     let mut balances = BTreeMap::new();
     for (account, balance) in rows {
         let account = account.as_int().unwrap_or(-1);
         if !(0..accounts as i64).contains(&account) {
-            return complain("a read returned an account that does not exist".into());
+            return report_violation("a read returned an account that does not exist".into());
         }
         let Some(balance) = balance.as_int() else {
-            return complain(format!("account {account} has no balance"));
+            return report_violation(format!("account {account} has no balance"));
         };
         if balances.insert(account, balance).is_some() {
-            return complain(format!("account {account} was returned twice"));
+            return report_violation(format!("account {account} was returned twice"));
         }
     }
     if balances.len() as u64 != accounts {
-        return complain(format!("{} of {accounts} accounts were returned", balances.len()));
+        return report_violation(format!("{} of {accounts} accounts were returned", balances.len()));
     }
     let sum: i64 = balances.values().sum();
     if sum != total {
-        return complain(format!("the accounts hold {sum}, not {total}"));
+        return report_violation(format!("the accounts hold {sum}, not {total}"));
     }
     let (poorest, balance) = balances.iter().min_by_key(|(_, balance)| **balance)?;
     if *balance < 0 {
-        return complain(format!("account {poorest} holds {balance}"));
+        return report_violation(format!("account {poorest} holds {balance}"));
     }
     None
 }

@@ -43,17 +43,17 @@ pub fn check(history: &History) -> Verdict {
     let mut violations = Vec::new();
     for (counter, Counter { mut known, possible }) in counters {
         known.sort_by_key(|(_, ok, value)| (*value, ok.index));
-        let mut complain = |what: String| violations.push(format!("counter {counter}: {what}"));
+        let mut report_violation = |what: String| violations.push(format!("counter {counter}: {what}"));
         // Earliest completion among the increments that returned a higher value.
         let mut ended = u64::MAX;
         for (place, (invoke, ok, value)) in known.iter().enumerate().rev() {
             if let Some((_, other, _)) = known.get(place + 1).filter(|(.., next)| next == value) {
-                complain(format!(
+                report_violation(format!(
                     "{value} was returned by the entries {} and {}",
                     ok.index, other.index
                 ));
             } else if ended < invoke.index {
-                complain(format!(
+                report_violation(format!(
                     "entry {} returned {value}, after entry {ended} had more",
                     ok.index
                 ));
@@ -61,7 +61,7 @@ pub fn check(history: &History) -> Verdict {
             ended = ended.min(ok.index);
         }
         if let Some((.., last)) = known.last().filter(|(.., last)| *last > possible) {
-            complain(format!("it is {last} after {possible} increments at most"));
+            report_violation(format!("it is {last} after {possible} increments at most"));
         }
     }
     Verdict::of(violations)

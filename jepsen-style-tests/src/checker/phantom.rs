@@ -25,8 +25,8 @@ pub fn check(history: &History) -> Verdict {
         return Verdict::Unknown("nothing was claimed".into());
     }
     let twice = claims.into_iter().filter(|(_, entries)| entries.len() > 1);
-    let said = |(key, entries)| format!("key {key} was claimed by the entries {entries:?}");
-    Verdict::of(twice.map(said).collect())
+    let describe = |(key, entries)| format!("key {key} was claimed by the entries {entries:?}");
+    Verdict::of(twice.map(describe).collect())
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ impl Set {
         }
         let mut violations = Vec::new();
         for (begin, end, shown) in &self.reads {
-            let mut complain = |what: &str, elements: Vec<i64>| {
+            let mut report_violation = |what: &str, elements: Vec<i64>| {
                 if !elements.is_empty() {
                     violations.push(format!(
                         "set {number}: the read [{begin}..{end}] {what} {elements:?}"
@@ -77,15 +77,15 @@ impl Set {
             let missing = |(element, since): (&i64, &u64)| {
                 (since < begin && !distinct.contains(element)).then_some(*element)
             };
-            complain("lacks", self.there.iter().filter_map(missing).collect());
+            report_violation("lacks", self.there.iter().filter_map(missing).collect());
             let wrong =
                 |element: &&i64| !self.tried.contains(*element) || self.failed.contains(*element);
-            complain(
+            report_violation(
                 "shows elements that were never added:",
                 distinct.iter().filter(wrong).copied().collect(),
             );
             if distinct.len() < shown.len() {
-                complain("shows some elements twice:", shown.clone());
+                report_violation("shows some elements twice:", shown.clone());
             }
         }
         let read_at_end = self.reads.iter().any(|(begin, ..)| *begin >= self.last_add);

@@ -40,7 +40,7 @@ pub(crate) fn run(check: &Check) -> anyhow::Result<ExitStatus> {
         title: file.to_string(),
         model: check.model,
         parts: vec![Part::judged(check.workload, &history, &promise)],
-        complaints: Vec::new(),
+        violations: Vec::new(),
         warnings: Vec::new(),
         availability: Vec::new(),
         replay: format!("jepsen-style-tests check {file} --workload {workload} --model {model}"),

@@ -5,8 +5,8 @@ use jepsen_style_tests::history::{History, Process};
 use jepsen_style_tests::nemesis::FaultKind;
 
 /// Below these numbers, a valid history is weak evidence.
-const SUCCESSES_MIN: u64 = 200;
-const FAULTS_MIN: usize = 5;
+const MIN_SUCCESSES: u64 = 200;
+const MIN_FAULTS: usize = 5;
 
 /// Returns warnings about missing faults and too few successful operations.
 pub(super) fn warnings(histories: &[(Workload, History)], requested: &[FaultKind]) -> Vec<String> {
@@ -24,14 +24,14 @@ pub(super) fn warnings(histories: &[(Workload, History)], requested: &[FaultKind
             requested.len(),
             missing.join(", ")
         ));
-    } else if !requested.is_empty() && injected.len() < FAULTS_MIN {
+    } else if !requested.is_empty() && injected.len() < MIN_FAULTS {
         warnings.push(format!("few faults were injected: {}. Use a longer --time", injected.len()));
     }
     for (workload, history) in histories {
         let (name, counts) = (workload.name(), history.counts());
         let (ok, all) = (counts.ok, counts.total());
-        if ok < SUCCESSES_MIN || ok * 2 < all {
-            warnings.push(format!("few operations of {name} succeeded: {ok} of {all}; expected at least {SUCCESSES_MIN}, \
+        if ok < MIN_SUCCESSES || ok * 2 < all {
+            warnings.push(format!("few operations of {name} succeeded: {ok} of {all}; expected at least {MIN_SUCCESSES}, \
                  and at least half"));
         }
     }

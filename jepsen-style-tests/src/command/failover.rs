@@ -7,11 +7,11 @@ use jepsen_style_tests::live::failover::{FailureMode, measure};
 use jepsen_style_tests::shapes;
 
 /// Maximum median stall after an abrupt failure.
-const MEDIAN_MAX: Duration = Duration::from_secs(2);
+const MAX_MEDIAN: Duration = Duration::from_secs(2);
 /// Maximum stall after an abrupt failure.
-const LONGEST_MAX: Duration = Duration::from_secs(4);
+const MAX_LONGEST: Duration = Duration::from_secs(4);
 /// Maximum stall after a graceful shutdown.
-const TOLD_MAX: Duration = Duration::from_millis(500);
+const MAX_GRACEFUL: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
 pub(crate) struct Failover {
@@ -30,22 +30,22 @@ pub(crate) struct Failover {
 pub(crate) fn run(failover: &Failover) -> anyhow::Result<bool> {
     let directory = std::env::temp_dir().join(format!("meridian-failover-{}", std::process::id()));
     let binary = failover.meridian.clone().map_or_else(shapes::binary, Ok)?;
-    let all = FailureMode::ALL.map(|(_, going)| going);
+    let all = FailureMode::ALL.map(|(_, mode)| mode);
     let ways = if failover.ways.is_empty() { &all[..] } else { &failover.ways };
     let (mut gone, mut is_kept) = (Vec::new(), true);
     println!("{:<20} {:>8} {:>8} {:>8}", "seconds", "shortest", "median", "longest");
-    measure((binary, directory.clone()), ways, failover.rounds.into(), &mut |going, stalls| {
+    measure((binary, directory.clone()), ways, failover.rounds.into(), &mut |mode, stalls| {
         let name =
-            FailureMode::ALL.iter().find(|(_, way)| *way == going).map_or("", |(name, _)| name);
+            FailureMode::ALL.iter().find(|(_, way)| *way == mode).map_or("", |(name, _)| name);
         let (_, longest) = show(name, stalls.clone());
-        match going {
-            FailureMode::Told => is_kept &= longest <= TOLD_MAX,
+        match mode {
+            FailureMode::Graceful => is_kept &= longest <= MAX_GRACEFUL,
             _ => gone.extend(stalls),
         }
     })?;
     if !gone.is_empty() {
         let (median, longest) = show("all without a word", gone);
-        is_kept &= median <= MEDIAN_MAX && longest <= LONGEST_MAX;
+        is_kept &= median <= MAX_MEDIAN && longest <= MAX_LONGEST;
     }
     std::fs::remove_dir_all(&directory)?;
     Ok(is_kept)

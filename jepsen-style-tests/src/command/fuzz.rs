@@ -4,7 +4,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
-use jepsen_style_tests::fuzz::{self, MEMORY_MAX, Watch};
+use jepsen_style_tests::fuzz::{self, MAX_MEMORY, Watch};
 
 /// Real time in one conversation after which its statement is timed out.
 const LATE: Duration = Duration::from_secs(10);
@@ -29,16 +29,16 @@ pub(crate) fn run(fuzz: &Fuzz) -> anyhow::Result<bool> {
     let watch = Arc::new(Watch::default());
     let watched = Arc::downgrade(&watch);
     std::thread::spawn(move || {
-        let (mut last, mut told) = (u64::MAX, 0);
+        let (mut last, mut stuck_for) = (u64::MAX, 0);
         loop {
             pass(LATE);
             let Some(watch) = watched.upgrade() else { return };
-            let (number, bytes) = watch.said.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            (last, told) = (number, if number == last && !bytes.is_empty() { told + 1 } else { 0 });
-            if told > STUCK {
+            let (number, bytes) = watch.sent.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            (last, stuck_for) = (number, if number == last && !bytes.is_empty() { stuck_for + 1 } else { 0 });
+            if stuck_for > STUCK {
                 println!("conversation {number} does not end\n    {}", bytes.escape_ascii());
                 std::process::exit(1);
-            } else if told > 0 {
+            } else if stuck_for > 0 {
                 println!(
                     "conversation {number} is computing for long: advancing its statement's clock"
                 );
@@ -53,7 +53,7 @@ pub(crate) fn run(fuzz: &Fuzz) -> anyhow::Result<bool> {
     println!("{outcome}");
     let peak = peak_memory()?;
     println!("{} MB of memory at most", peak >> 20);
-    Ok(outcome.complaints.is_empty() && peak <= MEMORY_MAX)
+    Ok(outcome.violations.is_empty() && peak <= MAX_MEMORY)
 }
 
 /// Sleeps for `time` plus the main thread's run-queue wait, which can dominate on a busy machine.

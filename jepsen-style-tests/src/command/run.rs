@@ -130,7 +130,7 @@ impl Run {
             World::Sim | World::Url => self.faults(&FaultKind::ALL)?,
         };
         let mut warnings = coverage::warnings(&outcome.histories, &requested);
-        if self.world == World::Sim && self.time < SHORT_RUN && !outcome.complaints.is_empty() {
+        if self.world == World::Sim && self.time < SHORT_RUN && !outcome.violations.is_empty() {
             warnings.push(format!(
                 "a run under {} s may fail the check for progress only because it is short",
                 SHORT_RUN.as_secs()
@@ -189,8 +189,8 @@ impl Run {
             level,
             ..SeedOptions::default()
         });
-        let SeedOutcome { histories, complaints, locks_from, availability, .. } = outcome;
-        Ok(Outcome { histories, complaints, locks_from, availability })
+        let SeedOutcome { histories, violations, locks_from, availability, .. } = outcome;
+        Ok(Outcome { histories, violations, locks_from, availability })
     }
 
     fn on_real_servers(&self, output: &std::path::Path) -> anyhow::Result<Outcome> {
@@ -277,7 +277,7 @@ pub(crate) fn run(run: &Run) -> anyhow::Result<ExitStatus> {
         model: run.model(),
         warnings: run.warnings(&outcome)?,
         parts: Part::judged_all(&outcome.histories, &promise),
-        complaints: outcome.complaints,
+        violations: outcome.violations,
         availability: outcome.availability,
         replay: run.replay(world),
     };

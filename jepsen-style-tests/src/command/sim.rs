@@ -16,10 +16,10 @@ use kv::mutant::Mutant;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Real time after which a seed counts as hung: dozens of times the slowest seed's duration.
-const SEED_MAX: Duration = Duration::from_secs(600);
+const MAX_SEED: Duration = Duration::from_secs(600);
 
 /// Minimum batch size that must reach every counted path.
-const BATCH_MIN: u64 = 20;
+const MIN_BATCH: u64 = 20;
 
 #[derive(clap::Args)]
 pub(crate) struct Sim {
@@ -205,7 +205,7 @@ fn report_paths(paths: &PathCounts, sim: &Sim) -> bool {
     }
     println!("{paths}");
     let unreached = paths.unreached();
-    let is_covered = sim.seeds < BATCH_MIN || unreached.is_empty();
+    let is_covered = sim.seeds < MIN_BATCH || unreached.is_empty();
     if !is_covered {
         println!("NEVER REACHED: {}", unreached.join("; "));
     }
@@ -245,10 +245,10 @@ fn run_watched(options: &SeedOptions) -> SeedOutcome {
     let (seed, mutant) = (options.seed, options.mutant);
     let through = options.through().name();
     std::thread::spawn(move || {
-        if ended.recv_timeout(SEED_MAX) == Err(RecvTimeoutError::Timeout) {
+        if ended.recv_timeout(MAX_SEED) == Err(RecvTimeoutError::Timeout) {
             let mutant = mutant.map_or(String::new(), |mutant| format!(" with {}", mutant.name()));
             println!(
-                "VIOLATED: seed {seed} through {through}{mutant} has not ended after {SEED_MAX:?}"
+                "VIOLATED: seed {seed} through {through}{mutant} has not ended after {MAX_SEED:?}"
             );
             std::process::exit(1);
         }

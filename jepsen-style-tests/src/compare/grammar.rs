@@ -14,9 +14,9 @@ use super::tree::{Sort, Tree, Type};
 use crate::rng::SeedRng;
 
 /// Maximum nesting of expressions and subqueries.
-const DEPTH_MAX: u32 = 3;
+const MAX_DEPTH: u32 = 3;
 /// Maximum columns in a total order.
-const TOTAL_MAX: usize = 12;
+const MAX_TOTAL: usize = 12;
 
 /// Something that expressions may name.
 #[derive(Clone, Debug)]
@@ -339,7 +339,7 @@ impl<'a> Grammar<'a> {
         for _ in 0..3 {
             // Ordering by all columns makes ties indistinguishable. Allow only one such window,
             // since two could break ties differently.
-            let is_total = scope.len() <= TOTAL_MAX && self.rng.percent(40) && !has_total;
+            let is_total = scope.len() <= MAX_TOTAL && self.rng.percent(40) && !has_total;
             has_total |= is_total;
             let (of, rule) = match is_total {
                 true => *self.rng.pick(rules::ORDERED_WINDOWS),
@@ -506,7 +506,7 @@ impl<'a> Grammar<'a> {
         }
         let types: Vec<Type> = (0..self.rng.between(1, 4)).map(|_| self.some_type()).collect();
         if !self.rng.percent(15) {
-            return self.query(&types, DEPTH_MAX);
+            return self.query(&types, MAX_DEPTH);
         }
         let (name, of) = (self.alias("w"), self.some_type());
         let mut kept = self.query(&[Type::Int, of], 2).tree;
@@ -535,10 +535,10 @@ impl<'a> Grammar<'a> {
     pub(super) fn parted(&mut self) -> Tree {
         let types: Vec<Type> = (0..self.rng.between(1, 3)).map(|_| self.some_type()).collect();
         let is_distinct = types.iter().all(|of| of.is_plain()) && self.rng.percent(20);
-        let (from, columns) = self.source(DEPTH_MAX - 1);
+        let (from, columns) = self.source(MAX_DEPTH - 1);
         self.scopes.push(columns);
         let values: Vec<Tree> = types.iter().map(|of| self.value(*of, 1)).collect();
-        let condition = self.value(Type::Bool, DEPTH_MAX);
+        let condition = self.value(Type::Bool, MAX_DEPTH);
         self.scopes.pop();
         let select = if is_distinct { "SELECT DISTINCT " } else { "SELECT " };
         let tree = Tree::text(Sort::Whole, select).list(values, ", ").and(" FROM ").with(from);
@@ -549,7 +549,7 @@ impl<'a> Grammar<'a> {
     pub(super) fn query_with(&mut self, name: &str, of: Type, types: &[Type]) -> Query {
         let weight = self.tables.len();
         self.tables.extend(std::iter::repeat_n(Table::named(name, of), weight));
-        let query = self.query(types, DEPTH_MAX - 1);
+        let query = self.query(types, MAX_DEPTH - 1);
         self.tables.truncate(weight);
         query
     }

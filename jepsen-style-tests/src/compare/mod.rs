@@ -52,7 +52,7 @@ use crate::rng::SeedRng;
 const WORLD: u64 = 500;
 /// Variants per query with a new shape, and in total per statement.
 const VARIANTS: usize = 6;
-const VARIANTS_MAX: usize = 60;
+const MAX_VARIANTS: usize = 60;
 
 /// Options of a run.
 #[derive(Clone, Debug)]
@@ -155,12 +155,12 @@ impl World {
     }
 }
 
-/// Compares a run's statements, passing each difference to `tell`.
+/// Compares a run's statements, passing each difference to `on_difference`.
 ///
 /// # Errors
 /// When a server is unreachable or rejects the tables.
-pub async fn run(run: &Run, tell: &mut dyn FnMut(&Difference)) -> anyhow::Result<Outcome> {
-    let found = RefCell::new((Outcome::default(), tell));
+pub async fn run(run: &Run, on_difference: &mut dyn FnMut(&Difference)) -> anyhow::Result<Outcome> {
+    let found = RefCell::new((Outcome::default(), on_difference));
     let worlds = run.first / WORLD..(run.first + run.statements).div_ceil(WORLD);
     let pairs = (0..run.connections.max(1)).map(|pair| {
         let (worlds, found) = (worlds.clone(), &found);
@@ -194,7 +194,7 @@ async fn compare_world(run: &Run, of: u64, world: u64, found: &Found<'_>) -> any
             *found.borrow_mut().0.used.entry(rule).or_default() += count;
         }
         let mut trees = vec![statement.tree.clone()];
-        for variant in 0..=VARIANTS_MAX {
+        for variant in 0..=MAX_VARIANTS {
             let Some(tree) = trees.pop() else { break };
             let is_steered = run.is_steered && !statement.writes;
             let plan = if is_steered { pair.plan(&tree).await } else { Vec::new() };
@@ -236,7 +236,7 @@ async fn compare_one(
         }
         _ => None,
     };
-    let (outcome, tell) = &mut *found.borrow_mut();
+    let (outcome, on_difference) = &mut *found.borrow_mut();
     match &verdict {
         Verdict::Same if statement.writes => outcome.written += 1,
         Verdict::Same => outcome.same += 1,
@@ -245,7 +245,7 @@ async fn compare_one(
         Verdict::Different(what) => {
             let (text, what) = smallest.unwrap_or_else(|| (tree.to_string(), what.clone()));
             let difference = Difference { number, text, what };
-            tell(&difference);
+            on_difference(&difference);
             outcome.differences.push(difference);
         }
     }

@@ -14,7 +14,7 @@ use super::writes::{self, Schema};
 use crate::rng::SeedRng;
 
 /// Attempts to make a statement smaller.
-const ATTEMPTS_MAX: u32 = 400;
+const MAX_ATTEMPTS: u32 = 400;
 /// Length of the prefix that classifies a difference, such as "refused here: 42704".
 const KIND_LEN: usize = 19;
 /// How many of a hundred statements write.
@@ -172,14 +172,14 @@ impl Pair {
         let sequences = self.tables.iter().filter_map(|table| table.sequence.as_ref());
         let begins = sequences
             .map(|name| format!("SELECT setval('{name}', {}, false)", statement.sequences));
-        let mut said: Vec<String> = ["BEGIN".to_owned()].into_iter().chain(begins).collect();
+        let mut statements: Vec<String> = ["BEGIN".to_owned()].into_iter().chain(begins).collect();
         let is_update = text.contains("UPDATE");
         let is_merge = text.contains("MERGE INTO") && (is_update || text.contains("THEN DELETE"));
-        said.push(text);
-        let tables = said.len();
+        statements.push(text);
+        let tables = statements.len();
         let stored = self.tables.iter().filter(|table| !table.is_view);
-        said.extend(stored.map(|table| format!("TABLE {}", table.name)));
-        let text = said.join("; ");
+        statements.extend(stored.map(|table| format!("TABLE {}", table.name)));
+        let text = statements.join("; ");
         let (ours, theirs) = self.both(&text).await;
         let verdict = match (&ours, &theirs) {
             _ if is_tied_in_error(&text, &theirs) => Verdict::Aside(TIED.into()),
@@ -226,7 +226,7 @@ impl Pair {
         // The rejecting server and its SQLSTATE.
         let kind = |what: &str| what.chars().take(KIND_LEN).collect::<String>();
         let mut attempts = 0;
-        'smaller: while attempts < ATTEMPTS_MAX {
+        'smaller: while attempts < MAX_ATTEMPTS {
             for next in tree.smaller() {
                 attempts += 1;
                 if let Verdict::Different(still) = self.judge(statement, &next, false).await
@@ -236,7 +236,7 @@ impl Pair {
                     (tree, what) = (next, still);
                     continue 'smaller;
                 }
-                if attempts >= ATTEMPTS_MAX {
+                if attempts >= MAX_ATTEMPTS {
                     break;
                 }
             }

@@ -10,7 +10,7 @@ use tokio_postgres::config::Host;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 /// Client-side timeout.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The `statement_timeout`. A statement that hits it is not compared.
 const STATEMENT_MS: u32 = 1000;
 
@@ -55,21 +55,21 @@ impl Session {
 
     /// Sends a statement, or several.
     pub(super) async fn ask(&self, text: &str) -> Response {
-        let answer = match tokio::time::timeout(PATIENCE, self.client.simple_query(text)).await {
+        let answer = match tokio::time::timeout(TIMEOUT, self.client.simple_query(text)).await {
             Ok(answer) => answer,
             Err(_) => return Response::Nothing("no answer in time".into()),
         };
         match answer {
             Ok(messages) => Response::Rows(shown(&messages)),
-            Err(error) => said(error),
+            Err(error) => error_response(error),
         }
     }
 
     /// Returns the first column of a statement's result.
     pub(super) async fn values(&self, text: &str) -> Result<Vec<Option<String>>, Response> {
-        let answer = tokio::time::timeout(PATIENCE, self.client.simple_query(text)).await;
+        let answer = tokio::time::timeout(TIMEOUT, self.client.simple_query(text)).await;
         let answer = answer.map_err(|_| Response::Nothing("no answer in time".into()))?;
-        let messages = answer.map_err(said)?;
+        let messages = answer.map_err(error_response)?;
         let rows = messages.iter().filter_map(|message| match message {
             // Invalid UTF-8 must show up as a difference.
             SimpleQueryMessage::Row(row) => {
@@ -96,9 +96,9 @@ impl Session {
     /// transaction.
     pub(super) async fn must(&self, text: &str) -> anyhow::Result<()> {
         self.client.batch_execute("SET statement_timeout = 0").await?;
-        let said = self.ask(text).await;
+        let response = self.ask(text).await;
         self.client.batch_execute(&format!("SET statement_timeout = {STATEMENT_MS}")).await?;
-        match said {
+        match response {
             Response::Rows(_) => Ok(()),
             Response::Refused(state, message) => anyhow::bail!("{text}: {state} {message}"),
             Response::Nothing(why) => anyhow::bail!("{text}: {why}"),
@@ -106,7 +106,7 @@ impl Session {
     }
 }
 
-fn said(error: tokio_postgres::Error) -> Response {
+fn error_response(error: tokio_postgres::Error) -> Response {
     match error.as_db_error() {
         Some(refusal) => Response::Refused(refusal.code().code().into(), refusal.message().into()),
         None => Response::Nothing(error.to_string()),

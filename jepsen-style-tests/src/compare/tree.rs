@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Maximum literals turned into parameters.
-const PARAMETERS_MAX: usize = 5;
+const MAX_PARAMETERS: usize = 5;
 
 /// The types of the expressions that are made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -278,7 +278,7 @@ impl Tree {
         values: &mut Vec<(Type, &'a str)>,
     ) -> String {
         if let (Sort::Value(of), [Part::Text(text)]) = (self.sort, &self.parts[..])
-            && values.len() < PARAMETERS_MAX
+            && values.len() < MAX_PARAMETERS
             && literals(of).contains(&&text[..])
         {
             values.push((of, text));
@@ -330,8 +330,8 @@ mod tests {
             Tree::text(Sort::Clause, " WHERE ").with(Tree::text(Sort::Value(Type::Bool), "x"));
         let mut statement = Tree::text(Sort::Whole, "SELECT ").with(sum).with(filter);
         assert_eq!(statement.to_string(), "SELECT (2 + bad) WHERE x");
-        let said = "DEALLOCATE ALL; PREPARE q(integer) AS SELECT ($1 + bad) WHERE x; EXECUTE q(2)";
-        assert_eq!(statement.prepared(|_| &["2"]), said);
+        let expected = "DEALLOCATE ALL; PREPARE q(integer) AS SELECT ($1 + bad) WHERE x; EXECUTE q(2)";
+        assert_eq!(statement.prepared(|_| &["2"]), expected);
         while let Some(next) =
             statement.smaller().into_iter().find(|tree| tree.to_string().contains("bad"))
         {

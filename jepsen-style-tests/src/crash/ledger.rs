@@ -8,10 +8,10 @@ use kv::env::Rng;
 use crate::rng::SeedRng;
 
 /// Sets of rows that a writer keeps; beyond that, old ones go.
-const SETS_MAX: usize = 20;
+const MAX_SETS: usize = 20;
 /// Rows of a large set, and how often the text of a large row is repeated.
-const ROWS_MAX: u64 = 30;
-const REPEATED_MAX: u64 = 2_000;
+const MAX_ROWS: u64 = 30;
+const MAX_REPEATED: u64 = 2_000;
 
 /// The rows that one transaction wrote together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl Ledger {
         let mut next = self.settled.clone();
         let known: Vec<u64> = next.sets.keys().copied().collect();
         let repeated =
-            if rng.percent(10) { rng.between(1, REPEATED_MAX) } else { 1 + rng.below(20) };
+            if rng.percent(10) { rng.between(1, MAX_REPEATED) } else { 1 + rng.below(20) };
         let text = |set: &str, row: &str| {
             format!(
                 "repeat(concat({writer}, '.', {set}, '.', {row}, '.', {number}, ' '), {repeated})"
@@ -97,13 +97,13 @@ impl Ledger {
                 next.sets.remove(&set);
                 format!("DELETE FROM crash_rows WHERE writer = {writer} AND number = {set}")
             }
-            _ if known.len() >= SETS_MAX => {
+            _ if known.len() >= MAX_SETS => {
                 let beyond = known[known.len() / 2];
                 next.sets.retain(|set, _| *set > beyond);
                 format!("DELETE FROM crash_rows WHERE writer = {writer} AND number <= {beyond}")
             }
             _ => {
-                let rows = if rng.percent(50) { 1 } else { rng.between(2, ROWS_MAX) };
+                let rows = if rng.percent(50) { 1 } else { rng.between(2, MAX_ROWS) };
                 next.sets.insert(number, Set { rows, version: number, repeated });
                 let text = text(&number.to_string(), "part");
                 format!(

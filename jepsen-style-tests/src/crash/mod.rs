@@ -42,7 +42,7 @@ use disk::Disk;
 use ledger::{Ledger, Row};
 
 /// Between a restart and the first answer.
-const RECOVERY_MAX: Duration = Duration::from_secs(60);
+const MAX_RECOVERY: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(20);
 /// One in this many crashes is followed by another during recovery.
 const DURING_RECOVERY: u64 = 5;
@@ -128,8 +128,8 @@ impl Writer {
                     AttemptError::Unknown(_) => return Ok(()),
                     AttemptError::Retry(_) => self.ledger.end(false),
                     // The server reports a lost disk with these codes.
-                    AttemptError::Fail(said) if said.starts_with("5") => self.ledger.end(false),
-                    AttemptError::Fail(said) => bail!("writer {}: {said}: {text}", self.id),
+                    AttemptError::Fail(message) if message.starts_with("5") => self.ledger.end(false),
+                    AttemptError::Fail(message) => bail!("writer {}: {message}: {text}", self.id),
                 },
             }
         }
@@ -187,11 +187,11 @@ fn number(row: &SimpleQueryRow, at: usize) -> anyhow::Result<u64> {
     Ok(text.parse()?)
 }
 
-/// Crashes the server repeatedly, calling `tell` after each cycle.
+/// Crashes the server repeatedly, calling `on_cycle` after each cycle.
 ///
 /// # Errors
 /// When the binary or the disk is unavailable, or statements are rejected.
-pub async fn run(run: &Run, tell: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Outcome> {
+pub async fn run(run: &Run, on_cycle: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Outcome> {
     let disk = match run.kind {
         Kind::Kill => None,
         Kind::Power => Some(Disk::make(&run.directory)?),
@@ -236,7 +236,7 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Ou
             }
         }
         outcome.acknowledged = writers.iter().map(|writer| writer.acknowledged).sum();
-        tell(&outcome);
+        on_cycle(&outcome);
         if outcome.cycles == run.cycles || outcome.loss.is_some() {
             break;
         }
@@ -294,7 +294,7 @@ async fn answers(server: &mut Server, config: &Config, began: Instant) -> anyhow
         };
         match asked.await {
             Ok(client) => return Ok(client),
-            Err(error) if !server.is_alive() || began.elapsed() > RECOVERY_MAX => {
+            Err(error) if !server.is_alive() || began.elapsed() > MAX_RECOVERY => {
                 return Err(error);
             }
             Err(_) => tokio::time::sleep(PAUSE).await,

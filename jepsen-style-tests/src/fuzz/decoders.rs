@@ -22,7 +22,7 @@ use super::messages::change;
 use crate::rng::SeedRng;
 
 /// Entries that are taken from an engine.
-const SAMPLES_MAX: usize = 5_000;
+const MAX_SAMPLES: usize = 5_000;
 
 type Decoder = (&'static str, fn(&Bytes));
 
@@ -60,7 +60,7 @@ const DECODERS: [Decoder; 16] = [
 /// Keys and values that are stored.
 pub(super) fn samples(snapshot: &dyn EngineSnapshot) -> Vec<Bytes> {
     let all = snapshot.scan(Bytes::new()..Bytes::from_static(&[0xff; 8]));
-    all.flatten().take(SAMPLES_MAX).flat_map(|(key, value)| [key, value]).collect()
+    all.flatten().take(MAX_SAMPLES).flat_map(|(key, value)| [key, value]).collect()
 }
 
 /// Runs every decoder on `rounds` mutated samples. Returns each panicking decoder and its input.

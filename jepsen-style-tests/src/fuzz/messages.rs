@@ -24,11 +24,11 @@ fn framed(tag: u8, body: &[u8]) -> Vec<u8> {
 }
 
 fn startup() -> Vec<u8> {
-    let said = format!(
+    let parameters = format!(
         "user\0root\0database\0defaultdb\0statement_timeout\0{}\0\0",
         STATEMENT_TIME.as_millis()
     );
-    let body = [&PROTOCOL.to_be_bytes()[..], said.as_bytes()].concat();
+    let body = [&PROTOCOL.to_be_bytes()[..], parameters.as_bytes()].concat();
     [&(body.len() as u32 + 4).to_be_bytes()[..], &body].concat()
 }
 

@@ -17,7 +17,7 @@ fn recorded() -> History {
 }
 
 #[test]
-fn a_worker_goes_on_as_a_new_process_after_an_unknown_outcome() {
+fn a_worker_continues_as_a_new_process_after_an_unknown_outcome() {
     let history = recorded();
     let processes: Vec<Process> = history.calls().iter().map(|c| c.invoke.process).collect();
     assert_eq!(processes, [0, 1, 2, 1].map(Process::Client));

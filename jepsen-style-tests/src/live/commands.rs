@@ -14,7 +14,7 @@ use crate::value::Value;
 pub(super) struct Commands(pub(super) String);
 
 impl Nemesis for Commands {
-    fn carry_out<'a>(&'a self, action: &'a Action) -> LocalBoxFuture<'a, anyhow::Result<()>> {
+    fn apply<'a>(&'a self, action: &'a Action) -> LocalBoxFuture<'a, anyhow::Result<()>> {
         let mut shell = Command::new("sh");
         shell.arg("-c").arg(format!("{} \"$@\"", self.0)).arg("nemesis").args(words(action));
         // Clients go on meanwhile.
@@ -40,14 +40,14 @@ mod tests {
 
     #[tokio::test]
     async fn fault_command_receives_its_arguments_and_reports_failure() {
-        let complain = Commands("say() { echo \"$@\" >&2; false; }; say".to_owned());
+        let failing = Commands("say() { echo \"$@\" >&2; false; }; say".to_owned());
         let cut = Action::Inflict(Fault::CutOneWay { from: NodeId(1), to: NodeId(3) });
-        for (action, said) in [
+        for (action, expected) in [
             (cut, "sh: start-cut-one-way 1 3"),
             (Action::Heal(Fault::CrashAll), "sh: stop-crash-all"),
         ] {
-            assert_eq!(complain.carry_out(&action).await.expect_err("false").to_string(), said);
-            assert!(Commands("true".to_owned()).carry_out(&action).await.is_ok());
+            assert_eq!(failing.apply(&action).await.expect_err("false").to_string(), expected);
+            assert!(Commands("true".to_owned()).apply(&action).await.is_ok());
         }
     }
 }

@@ -45,14 +45,14 @@ impl Servers for ConfiguredServers {
         self.isolation == MIXED
     }
 
-    fn bears(&self, code: &str) -> bool {
-        self.servers.bears(code)
+    fn tolerates(&self, code: &str) -> bool {
+        self.servers.tolerates(code)
     }
 
-    fn complain(&self, what: String) {
+    fn report_violation(&self, what: String) {
         // The clients' own checks assume SERIALIZABLE. Process failures are reported at any level.
         if self.isolation() == Some("serializable") {
-            self.servers.complain(what);
+            self.servers.report_violation(what);
         }
     }
 

@@ -26,9 +26,9 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Load time before a failure. Up to a second of jitter varies the time since the lease renewal.
 const CALM: Duration = Duration::from_secs(1);
 /// Minimum fault duration, since a stall may only begin when the lease expires.
-const GONE_MIN: Duration = Duration::from_secs(3);
+const MIN_GONE: Duration = Duration::from_secs(3);
 /// Maximum wait for writes to resume.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A leaseholder failure mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub enum FailureMode {
     /// Incoming packets are dropped.
     Deaf,
     /// By SIGTERM.
-    Told,
+    Graceful,
 }
 
 impl FailureMode {
@@ -55,7 +55,7 @@ impl FailureMode {
         ("silent", FailureMode::Silent),
         ("mute", FailureMode::Mute),
         ("deaf", FailureMode::Deaf),
-        ("term", FailureMode::Told),
+        ("term", FailureMode::Graceful),
     ];
 
     fn faults(self, holder: NodeId, others: &[NodeId]) -> Vec<Fault> {
@@ -66,7 +66,7 @@ impl FailureMode {
             FailureMode::Silent => vec![Fault::BlackHole(holder)],
             FailureMode::Mute => cuts.map(|to| Fault::CutOneWay { from: holder, to }).collect(),
             FailureMode::Deaf => cuts.map(|from| Fault::CutOneWay { from, to: holder }).collect(),
-            FailureMode::Told => vec![Fault::Drain(holder)],
+            FailureMode::Graceful => vec![Fault::Drain(holder)],
         }
     }
 }
@@ -74,7 +74,7 @@ impl FailureMode {
 /// Per node: the time of the last acknowledgement, and the longest gap in this round.
 type AckGaps = Rc<RefCell<BTreeMap<NodeId, (Instant, Duration)>>>;
 
-/// Fails the leaseholder `rounds` times in each mode, and passes the stalls to `tell`.
+/// Fails the leaseholder `rounds` times in each mode, and passes the stalls to `on_result`.
 ///
 /// # Errors
 /// When the cluster does not start or stops making progress.
@@ -82,7 +82,7 @@ pub fn measure(
     (binary, directory): (PathBuf, PathBuf),
     ways: &[FailureMode],
     rounds: usize,
-    tell: &mut dyn FnMut(FailureMode, Vec<Duration>),
+    on_result: &mut dyn FnMut(FailureMode, Vec<Duration>),
 ) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(LocalSet::new().run_until(async {
@@ -90,21 +90,21 @@ pub fn measure(
         let nodes = processes.nodes();
         let table = "CREATE TABLE t (node bigint PRIMARY KEY, n bigint); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)";
         connect(&processes, nodes[0]).await.batch_execute(table).await?;
-        let heard = AckGaps::default();
+        let gaps = AckGaps::default();
         for node in nodes {
-            spawn_local(write(processes.clone(), node, heard.clone()));
+            spawn_local(write(processes.clone(), node, gaps.clone()));
         }
         let rng = SeedRng::stream(0, "failover", 0);
-        for going in ways {
+        for mode in ways {
             let mut stalls = Vec::new();
             for _ in 0..rounds {
-                all_write(&heard, &processes.nodes()).await?;
+                all_write(&gaps, &processes.nodes()).await?;
                 sleep(rng.duration_between(CALM, CALM * 2)).await;
-                stalls.push(round(&processes, &heard, *going).await?);
+                stalls.push(round(&processes, &gaps, *mode).await?);
             }
-            tell(*going, stalls);
+            on_result(*mode, stalls);
         }
-        match processes.complaints().first() {
+        match processes.violations().first() {
             Some(complaint) => bail!("{complaint}"),
             None => Ok(()),
         }
@@ -114,22 +114,22 @@ pub fn measure(
 /// The longest stall while the lease holder is gone.
 async fn round(
     processes: &Processes,
-    heard: &AckGaps,
-    going: FailureMode,
+    gaps: &AckGaps,
+    mode: FailureMode,
 ) -> anyhow::Result<Duration> {
     let mut others = processes.nodes();
     let ranges = connect(processes, others[0]).await.query("SHOW RANGES FROM TABLE t", &[]).await?;
     let holder: i64 = ranges.first().context("the table has no range")?.try_get("lease_holder")?;
     let holder = NodeId(u64::try_from(holder)?);
     others.retain(|node| *node != holder);
-    heard.borrow_mut().values_mut().for_each(|(_, longest)| *longest = Duration::ZERO);
-    let faults = going.faults(holder, &others);
+    gaps.borrow_mut().values_mut().for_each(|(_, longest)| *longest = Duration::ZERO);
+    let faults = mode.faults(holder, &others);
     for fault in &faults {
         processes.inflict(fault.clone()).await?;
     }
-    sleep(GONE_MIN).await;
-    all_write(heard, &others).await?;
-    let stall = others.iter().map(|node| heard.borrow()[node].1).max();
+    sleep(MIN_GONE).await;
+    all_write(gaps, &others).await?;
+    let stall = others.iter().map(|node| gaps.borrow()[node].1).max();
     for fault in &faults {
         processes.heal(fault).await?;
     }
@@ -137,12 +137,12 @@ async fn round(
 }
 
 /// Waits until the clients of these nodes are answered again.
-async fn all_write(heard: &AckGaps, nodes: &[NodeId]) -> anyhow::Result<()> {
+async fn all_write(gaps: &AckGaps, nodes: &[NodeId]) -> anyhow::Result<()> {
     let since = Instant::now();
-    let writes = |node| heard.borrow().get(node).is_some_and(|(last, _)| *last > since);
+    let writes = |node| gaps.borrow().get(node).is_some_and(|(last, _)| *last > since);
     while let Some(node) = nodes.iter().find(|node| !writes(node)) {
-        if since.elapsed() > PATIENCE {
-            bail!("nothing was written through {node} for {PATIENCE:?}");
+        if since.elapsed() > TIMEOUT {
+            bail!("nothing was written through {node} for {TIMEOUT:?}");
         }
         sleep(PAUSE).await;
     }
@@ -150,14 +150,14 @@ async fn all_write(heard: &AckGaps, nodes: &[NodeId]) -> anyhow::Result<()> {
 }
 
 /// The client of a node.
-async fn write(processes: Rc<Processes>, node: NodeId, heard: AckGaps) {
+async fn write(processes: Rc<Processes>, node: NodeId, gaps: AckGaps) {
     let update = format!("UPDATE t SET n = n + 1 WHERE node = {}", node.0);
     loop {
         let client = connect(&processes, node).await;
         while !client.is_closed() {
             if client.batch_execute(&update).await.is_ok() {
-                let (now, mut heard) = (Instant::now(), heard.borrow_mut());
-                let (last, longest) = heard.entry(node).or_insert((now, Duration::ZERO));
+                let (now, mut gaps) = (Instant::now(), gaps.borrow_mut());
+                let (last, longest) = gaps.entry(node).or_insert((now, Duration::ZERO));
                 (*last, *longest) = (now, (*longest).max(now - *last));
             }
             sleep(PAUSE).await;

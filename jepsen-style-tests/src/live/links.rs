@@ -38,21 +38,21 @@ impl Links {
         *self.0.borrow_mut() = links;
     }
 
-    fn passage(&self, link: Link) -> LinkState {
+    fn state_of(&self, link: Link) -> LinkState {
         self.0.borrow().get(&link).copied().unwrap_or(LinkState::Open(Duration::ZERO))
     }
 
     /// Starts a proxy to `address` for this link and returns the proxy's address.
-    pub(super) async fn door(&self, link: Link, address: SocketAddr) -> io::Result<SocketAddr> {
+    pub(super) async fn proxy(&self, link: Link, address: SocketAddr) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let door = listener.local_addr()?;
+        let proxy = listener.local_addr()?;
         let links = self.clone();
         tokio::task::spawn_local(async move {
             while let Ok((near, _)) = listener.accept().await {
                 tokio::task::spawn_local(links.clone().carry(link, near, address));
             }
         });
-        Ok(door)
+        Ok(proxy)
     }
 
     /// Forwards a connection until either side closes it or the link is refused.
@@ -78,7 +78,7 @@ impl Links {
     /// Waits while the link is silent. False: it is refused.
     async fn opens(&self, link: Link) -> bool {
         loop {
-            match self.passage(link) {
+            match self.state_of(link) {
                 LinkState::Open(delay) => {
                     if !delay.is_zero() {
                         tokio::time::sleep(delay).await;
@@ -93,7 +93,7 @@ impl Links {
 
     /// Waits until either direction is refused.
     async fn refused(&self, (from, to): Link) {
-        while [(from, to), (to, from)].iter().all(|link| self.passage(*link) != LinkState::Refused)
+        while [(from, to), (to, from)].iter().all(|link| self.state_of(*link) != LinkState::Refused)
         {
             tokio::time::sleep(POLL).await;
         }

@@ -62,7 +62,7 @@ impl Machines {
     }
 
     /// Makes `command` use this node's clock and disk.
-    pub(super) fn house(&self, node: NodeId, command: &mut Command) {
+    pub(super) fn configure(&self, node: NodeId, command: &mut Command) {
         command.env("LD_PRELOAD", &self.library).env("MACHINE_DIALS", self.dials(node));
     }
 
@@ -108,12 +108,12 @@ mod tests {
         let command = |program: &str, faults: &[Fault]| {
             machines.set(NODE, faults, true).expect("dials");
             let mut command = Command::new(program);
-            machines.house(NODE, command.current_dir(directory.path()));
+            machines.configure(NODE, command.current_dir(directory.path()));
             command
         };
         let seconds = |faults: &[Fault]| -> i64 {
-            let said = command("date", faults).arg("+%s").output().expect("date").stdout;
-            String::from_utf8_lossy(&said).trim().parse().expect("a number")
+            let output = command("date", faults).arg("+%s").output().expect("date").stdout;
+            String::from_utf8_lossy(&output).trim().parse().expect("a number")
         };
         let behind = Fault::ClockOffset { node: NODE, offset_us: -3_600_000_000 };
         assert!((3_500..3_700).contains(&(seconds(&[]) - seconds(&[behind]))));

@@ -50,11 +50,11 @@ pub use processes::Processes;
 pub use servers::Url;
 
 /// After the load every client must have come to its end within this.
-const DRAIN_MAX: Duration = Duration::from_secs(60);
+const MAX_DRAIN: Duration = Duration::from_secs(60);
 /// To save real time, only this percentage of transactions pause for seconds, and think time is
-/// divided by `HASTE`.
+/// divided by `SPEEDUP`.
 const SLOW_PERCENT: u64 = 1;
-const HASTE: u32 = 20;
+const SPEEDUP: u32 = 20;
 /// Interval between progress reports.
 const PROGRESS: Duration = Duration::from_secs(5);
 /// Interval between process liveness checks.
@@ -93,7 +93,7 @@ pub struct Outcome {
     /// One history per workload.
     pub histories: Vec<(Workload, History)>,
     /// Violations found outside the histories.
-    pub complaints: Vec<String>,
+    pub violations: Vec<String>,
     /// The history time from which locks cannot be lost.
     pub locks_from: Duration,
     /// Availability by fault kind.
@@ -103,17 +103,17 @@ pub struct Outcome {
 /// A fault injector.
 trait Nemesis {
     /// Injects or heals a fault.
-    fn carry_out<'a>(&'a self, action: &'a Action) -> LocalBoxFuture<'a, anyhow::Result<()>>;
+    fn apply<'a>(&'a self, action: &'a Action) -> LocalBoxFuture<'a, anyhow::Result<()>>;
 
     /// Handles unexpected process exits. Called periodically.
-    fn look_after(&self) {}
+    fn reap_exited(&self) {}
 }
 
-/// Runs workloads on real servers and reports progress to `tell`.
+/// Runs workloads on real servers and reports progress to `log`.
 ///
 /// # Errors
 /// When the servers cannot be reached or started, or the initial load fails.
-pub fn run(world: World, options: &Options, tell: &dyn Fn(String)) -> anyhow::Result<Outcome> {
+pub fn run(world: World, options: &Options, log: &dyn Fn(String)) -> anyhow::Result<Outcome> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(LocalSet::new().run_until(async {
         match world {
@@ -122,19 +122,19 @@ pub fn run(world: World, options: &Options, tell: &dyn Fn(String)) -> anyhow::Re
                 url.make_room(&options.workloads, options.replace).await?;
                 let command = command.map(Commands);
                 let nemesis = command.as_ref().map(|command| command as &dyn Nemesis);
-                let mut outcome = load(url.clone(), nemesis, options, tell).await;
+                let mut outcome = load(url.clone(), nemesis, options, log).await;
                 url.clean(&options.workloads).await;
                 if let Ok(outcome) = &mut outcome {
-                    outcome.complaints.extend(url.complaints());
+                    outcome.violations.extend(url.violations());
                 }
                 outcome
             }
             World::Processes(binary, directory) => {
                 let processes = Processes::start(binary, directory, &options.faults);
                 let processes = Rc::new(processes.await?);
-                let outcome = load(processes.clone(), Some(&*processes), options, tell).await;
+                let outcome = load(processes.clone(), Some(&*processes), options, log).await;
                 outcome.map(|mut outcome| {
-                    outcome.complaints.extend(processes.complaints());
+                    outcome.violations.extend(processes.violations());
                     outcome
                 })
             }
@@ -146,7 +146,7 @@ async fn load(
     servers: Rc<dyn Servers>,
     nemesis: Option<&dyn Nemesis>,
     options: &Options,
-    tell: &dyn Fn(String),
+    log: &dyn Fn(String),
 ) -> anyhow::Result<Outcome> {
     let (seed, workloads) = (options.seed, &options.workloads);
     let (isolation, commit_wait) = (options.isolation.clone(), options.commit_wait);
@@ -163,7 +163,7 @@ async fn load(
     let start = Instant::now();
     let nodes = servers.nodes();
     let clients = servers.clone();
-    let way = move |name: String, rng: SeedRng| -> Rc<dyn DbClient> {
+    let client = move |name: String, rng: SeedRng| -> Rc<dyn DbClient> {
         Rc::new(SqlClient::new(name, clients.clone(), rng))
     };
     let generator = GeneratorConfig {
@@ -172,8 +172,8 @@ async fn load(
         slow_lists_percent: SLOW_PERCENT,
         ..GeneratorConfig::default()
     };
-    let pace = Pace { generator, haste: HASTE, has_witnesses: true, ..Pace::default() };
-    let loads = Loads::new(seed, start, workloads, pace, Box::new(way));
+    let pace = Pace { generator, haste: SPEEDUP, has_witnesses: true, ..Pace::default() };
+    let loads = Loads::new(seed, start, workloads, pace, Box::new(client));
     let tasks = loads.begin(options.duration);
     let limits = Limits::new(options.duration);
     let rng = SeedRng::stream(seed, "nemesis", 0);
@@ -181,12 +181,12 @@ async fn load(
         Some(_) => FaultPlan::generate_of(&rng, &nodes, &limits, &options.faults),
         None => FaultPlan { steps: Vec::new() },
     };
-    let told = Cell::new(Instant::now());
+    let last_logged = Cell::new(Instant::now());
     let watch = || {
-        if told.get().elapsed() >= PROGRESS {
-            told.set(Instant::now());
+        if last_logged.get().elapsed() >= PROGRESS {
+            last_logged.set(Instant::now());
             let (ended, ok) = (loads.counts().total(), loads.counts().ok);
-            tell(format!("{} s: {ended} operations, {ok} ok", start.elapsed().as_secs()));
+            log(format!("{} s: {ended} operations, {ok} ok", start.elapsed().as_secs()));
         }
     };
     let mut calm_from = Duration::ZERO;
@@ -194,30 +194,30 @@ async fn load(
         wait(start + step.at, nemesis, &watch).await;
         let Some(nemesis) = nemesis else { continue };
         loads.note_fault(&step.action);
-        tell(format!(
+        log(format!(
             "{} s: {} {}",
             step.at.as_secs(),
             step.action.f(),
             step.action.fault().value().edn()
         ));
-        nemesis.carry_out(&step.action).await?;
+        nemesis.apply(&step.action).await?;
         calm_from = start.elapsed();
     }
     wait(start + options.duration, nemesis, &watch).await;
-    let mut complaints: Vec<String> = drain(tasks, DRAIN_MAX).await.into_iter().collect();
-    tell("reading everything once more".to_owned());
+    let mut violations: Vec<String> = drain(tasks, MAX_DRAIN).await.into_iter().collect();
+    log("reading everything once more".to_owned());
     let availability = loads.availability();
     let (unanswered, histories) = loads.finish().await;
-    complaints.extend(unanswered);
+    violations.extend(unanswered);
     let settle = if calm_from.is_zero() { Duration::ZERO } else { LEASES_SETTLE };
-    Ok(Outcome { histories, complaints, locks_from: calm_from + settle, availability })
+    Ok(Outcome { histories, violations, locks_from: calm_from + settle, availability })
 }
 
 /// Waits until `until`, monitoring the processes and reporting progress.
 async fn wait(until: Instant, nemesis: Option<&dyn Nemesis>, watch: &dyn Fn()) {
     while Instant::now() < until {
         tokio::time::sleep_until(until.min(Instant::now() + WATCH)).await;
-        nemesis.inspect(|nemesis| nemesis.look_after());
+        nemesis.inspect(|nemesis| nemesis.reap_exited());
         watch();
     }
 }

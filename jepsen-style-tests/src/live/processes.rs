@@ -19,7 +19,7 @@ use tokio_postgres::Config;
 use super::Nemesis;
 use super::links::{LinkState, Links};
 use super::machine::{self, Machines};
-use super::servers::{COMPLAINTS_MAX, is_bearable};
+use super::servers::{MAX_VIOLATIONS, is_tolerated};
 use crate::nemesis::{Action, Fault, FaultKind};
 use crate::sql_client::{Pipe, Servers};
 
@@ -39,11 +39,11 @@ const FAULTS: [FaultKind; 10] = [
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// How long a cluster may take to come up.
-const START_MAX: Duration = Duration::from_secs(60);
+const MAX_START: Duration = Duration::from_secs(60);
 /// Time limit for a graceful shutdown.
-const END_MAX: Duration = Duration::from_secs(30);
+const MAX_END: Duration = Duration::from_secs(30);
 /// Time for a node that detected a disk stall to exit once the disk responds.
-const LAST_BREATH: Duration = Duration::from_millis(500);
+const EXIT_GRACE: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(50);
 /// Delay per chunk for each unit of a slow link's factor.
 const SLOWNESS: Duration = Duration::from_micros(500);
@@ -63,7 +63,7 @@ pub struct Processes {
     machines: Option<Machines>,
     hosts: RefCell<BTreeMap<NodeId, NodeProcess>>,
     in_force: RefCell<Vec<Fault>>,
-    complaints: RefCell<Vec<String>>,
+    violations: RefCell<Vec<String>>,
     _ports: Vec<SparePort>,
 }
 
@@ -103,7 +103,7 @@ impl Processes {
             machines,
             hosts: RefCell::new(hosts),
             in_force: RefCell::default(),
-            complaints: RefCell::default(),
+            violations: RefCell::default(),
             _ports: ports,
         };
         NODES.iter().try_for_each(|id| processes.restart(*id))?;
@@ -113,33 +113,33 @@ impl Processes {
     }
 
     /// Takes the violations found outside the histories.
-    pub fn complaints(&self) -> Vec<String> {
+    pub fn violations(&self) -> Vec<String> {
         self.revive();
-        self.complaints.take()
+        self.violations.take()
     }
 
     /// Retries `meridian init` until it succeeds.
     async fn create(&self) -> anyhow::Result<()> {
         let rpc = self.hosts.borrow()[&NODES[0]].rpc.to_string();
-        let mut said = String::new();
-        for _ in 0..START_MAX.as_millis() / POLL.as_millis() {
+        let mut last_error = String::new();
+        for _ in 0..MAX_START.as_millis() / POLL.as_millis() {
             let init = Command::new(&self.binary)
                 .args(["init", "--insecure", "--rpc-addr", &rpc])
                 .output()?;
             if init.status.success() {
                 return self.listens().await;
             }
-            said = String::from_utf8_lossy(&init.stderr).trim().to_owned();
+            last_error = String::from_utf8_lossy(&init.stderr).trim().to_owned();
             tokio::time::sleep(POLL).await;
         }
-        bail!("the cluster cannot be created: {said}")
+        bail!("the cluster cannot be created: {last_error}")
     }
 
     async fn listens(&self) -> anyhow::Result<()> {
         for id in NODES {
             let mut waited = Duration::ZERO;
             while self.dial(id).await.is_none() {
-                if waited > START_MAX {
+                if waited > MAX_START {
                     bail!("{id} does not listen; see its log in {}", self.store(id).display());
                 }
                 tokio::time::sleep(POLL).await;
@@ -162,10 +162,10 @@ impl Processes {
                 bail!("{from} has not joined its cluster");
             };
             for to in NODES.into_iter().filter(|to| *to != from) {
-                let door = self.links.door((from, to), rpc[&to]).await?;
+                let proxy = self.links.proxy((from, to), rpc[&to]).await?;
                 let members = membership.members.values_mut();
                 for member in members.filter(|member| member.address == rpc[&to].into()) {
-                    member.address = door.into();
+                    member.address = proxy.into();
                 }
             }
             file.join(own, membership)?;
@@ -191,7 +191,7 @@ impl Processes {
         command.args(["start", "--insecure", "--join", &join.join(",")]);
         command.args(["--sql-addr", &host.sql.to_string(), "--rpc-addr", &host.rpc.to_string()]);
         command.arg("--store").arg(&host.store).stdin(Stdio::null()).stderr(log);
-        self.machines.iter().for_each(|machines| machines.house(id, &mut command));
+        self.machines.iter().for_each(|machines| machines.configure(id, &mut command));
         let process = command.spawn().with_context(|| self.binary.display().to_string())?;
         host.process = Some(process);
         Ok(())
@@ -222,8 +222,8 @@ impl Processes {
         let Some(mut process) = process else { return Ok(()) };
         let mut waited = Duration::ZERO;
         while process.try_wait()?.is_none() {
-            if waited > END_MAX {
-                self.complain(format!("{id} did not shut down within {END_MAX:?}"));
+            if waited > MAX_END {
+                self.report_violation(format!("{id} did not shut down within {MAX_END:?}"));
                 process.kill()?;
                 process.wait()?;
                 break;
@@ -252,9 +252,9 @@ impl Processes {
                 ended = Some((status, log_of(&host.store)));
             }
             if let Some((status, log)) = ended {
-                self.complain(format!("{id} exited unexpectedly: {status}; see {}", log.display()));
+                self.report_violation(format!("{id} exited unexpectedly: {status}; see {}", log.display()));
                 if let Err(error) = self.restart(id) {
-                    self.complain(format!("{id} does not start: {error}"));
+                    self.report_violation(format!("{id} does not start: {error}"));
                 }
             }
         }
@@ -286,7 +286,7 @@ impl Processes {
         if let Fault::ClockBeyond { node, .. } = fault
             && self.runs(*node)?
         {
-            self.complain(format!("{node} did not stop, though its clock went beyond the offset"));
+            self.report_violation(format!("{node} did not stop, though its clock went beyond the offset"));
         }
         if fault.stops() {
             fault.struck().iter().try_for_each(|id| self.kill(*id))?;
@@ -299,7 +299,7 @@ impl Processes {
             Fault::ClockBeyond { node, .. } => self.restart(*node)?,
             Fault::DiskStall(id) => {
                 // A node that detected the stall exits once its threads unblock.
-                tokio::time::sleep(LAST_BREATH).await;
+                tokio::time::sleep(EXIT_GRACE).await;
                 if !self.runs(*id)? {
                     self.kill(*id)?;
                     self.restart(*id)?;
@@ -337,12 +337,12 @@ impl Processes {
             }
         }
         for fault in in_force.iter() {
-            let passage = match fault {
+            let state_of = match fault {
                 // TCP gets no error from a one-way cut.
                 Fault::BlackHole(_) | Fault::CutOneWay { .. } => LinkState::Silent,
                 _ => LinkState::Refused,
             };
-            links.extend(fault.cut_links(&NODES).into_iter().map(|link| (link, passage)));
+            links.extend(fault.cut_links(&NODES).into_iter().map(|link| (link, state_of)));
         }
         self.links.set(links);
     }
@@ -353,14 +353,14 @@ fn log_of(store: &Path) -> PathBuf {
 }
 
 impl Nemesis for Processes {
-    fn carry_out<'a>(&'a self, action: &'a Action) -> LocalBoxFuture<'a, anyhow::Result<()>> {
+    fn apply<'a>(&'a self, action: &'a Action) -> LocalBoxFuture<'a, anyhow::Result<()>> {
         match action {
             Action::Inflict(fault) => Box::pin(self.inflict(fault.clone())),
             Action::Heal(fault) => Box::pin(self.heal(fault)),
         }
     }
 
-    fn look_after(&self) {
+    fn reap_exited(&self) {
         self.revive();
     }
 }
@@ -385,14 +385,14 @@ impl Servers for Processes {
         config
     }
 
-    fn bears(&self, code: &str) -> bool {
-        is_bearable(code)
+    fn tolerates(&self, code: &str) -> bool {
+        is_tolerated(code)
     }
 
-    fn complain(&self, what: String) {
-        let mut complaints = self.complaints.borrow_mut();
-        if complaints.len() < COMPLAINTS_MAX {
-            complaints.push(what);
+    fn report_violation(&self, what: String) {
+        let mut violations = self.violations.borrow_mut();
+        if violations.len() < MAX_VIOLATIONS {
+            violations.push(what);
         }
     }
 

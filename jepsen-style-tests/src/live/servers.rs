@@ -14,15 +14,15 @@ use crate::client::Workload;
 use crate::sql_client::{Pipe, Servers, tables};
 
 /// Complaints are kept up to this.
-pub(super) const COMPLAINTS_MAX: usize = 100;
+pub(super) const MAX_VIOLATIONS: usize = 100;
 
 /// Tolerated SQLSTATE prefixes: lost connection, insufficient resources, shutdown or startup, and
 /// unique violation, which some servers return instead of 40001.
-const BEARABLE: [&str; 4] = ["08", "53", "57P", "23505"];
+const TOLERATED: [&str; 4] = ["08", "53", "57P", "23505"];
 
 /// Returns true if the SQLSTATE is tolerated from real servers.
-pub(super) fn is_bearable(code: &str) -> bool {
-    BEARABLE.iter().any(|beginning| code.starts_with(beginning))
+pub(super) fn is_tolerated(code: &str) -> bool {
+    TOLERATED.iter().any(|beginning| code.starts_with(beginning))
 }
 
 /// Where a server listens.
@@ -36,7 +36,7 @@ enum Address {
 pub struct Url {
     config: Config,
     addresses: Vec<Address>,
-    complaints: RefCell<Vec<String>>,
+    violations: RefCell<Vec<String>>,
 }
 
 impl Url {
@@ -58,12 +58,12 @@ impl Url {
         if addresses.is_empty() {
             bail!("the URL names no host");
         }
-        Ok(Url { config, addresses, complaints: RefCell::default() })
+        Ok(Url { config, addresses, violations: RefCell::default() })
     }
 
     /// Takes the violations found outside the histories.
-    pub fn complaints(&self) -> Vec<String> {
-        self.complaints.take()
+    pub fn violations(&self) -> Vec<String> {
+        self.violations.take()
     }
 
     /// Makes sure that the tables of a run are its own.
@@ -128,14 +128,14 @@ impl Servers for Url {
         self.config.clone()
     }
 
-    fn bears(&self, code: &str) -> bool {
-        is_bearable(code)
+    fn tolerates(&self, code: &str) -> bool {
+        is_tolerated(code)
     }
 
-    fn complain(&self, what: String) {
-        let mut complaints = self.complaints.borrow_mut();
-        if complaints.len() < COMPLAINTS_MAX {
-            complaints.push(what);
+    fn report_violation(&self, what: String) {
+        let mut violations = self.violations.borrow_mut();
+        if violations.len() < MAX_VIOLATIONS {
+            violations.push(what);
         }
     }
 

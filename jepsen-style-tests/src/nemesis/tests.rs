@@ -98,7 +98,7 @@ fn largest_clique(nodes: &[NodeId], active: &[(Duration, Fault)]) -> usize {
 }
 
 #[test]
-fn a_majority_is_up_and_connected_except_where_the_plan_says_so() {
+fn a_majority_is_up_and_connected_outside_planned_outages() {
     for_all(|seed, nodes, _, plan| {
         replay(plan, |at, active| {
             let blocking: Vec<_> = active.iter().filter(|(_, fault)| fault.blocks()).collect();

@@ -19,12 +19,12 @@ use super::span_map::{Span, bounds};
 /// Time from the last fault to a calm period, in which leases and abandoned transactions expire.
 pub(crate) const SETTLE: Duration = Duration::from_secs(6);
 /// The longest wait for a key that no running transaction holds.
-const WAIT_MAX: Duration = Duration::from_secs(3);
+const MAX_WAIT: Duration = Duration::from_secs(3);
 /// The longest time in a joint configuration or a merge.
-const CHANGE_MAX: Duration = Duration::from_secs(20);
+const MAX_CHANGE: Duration = Duration::from_secs(20);
 /// The closed timestamp lag that an up-to-date replica may exceed, and for how many reports in a
 /// row.
-const CLOSED_LAG_MAX: (Duration, u32) = (Duration::from_secs(6), 6);
+const MAX_CLOSED_LAG: (Duration, u32) = (Duration::from_secs(6), 6);
 
 pub(super) const UNKNOWN_OUTCOME: &str = "40003";
 const SERIALIZATION_FAILURE: &str = "40001";
@@ -58,10 +58,10 @@ pub(super) fn failed(
     if !is_calm(model, first_seen) || first_seen <= model.last_takeover + model.max_offset {
         return Ok(());
     }
-    let says = |texts: [&str; 3]| texts.iter().any(|text| message.contains(text));
+    let mentions = |texts: [&str; 3]| texts.iter().any(|text| message.contains(text));
     let has_cause = match code {
         SERIALIZATION_FAILURE => {
-            has_stale_read || says(REQUESTED_RETRIES) || is_contended && !says(EXPIRY_RETRIES)
+            has_stale_read || mentions(REQUESTED_RETRIES) || is_contended && !mentions(EXPIRY_RETRIES)
         }
         DEADLOCK => is_contended,
         UNAVAILABLE | UNKNOWN_OUTCOME => false,
@@ -129,11 +129,11 @@ fn blocked(model: &mut Model, node: NodeId, id: TxnId, key: &Bytes) -> Check {
     if is_calm {
         model.reach(node, Path::CalmWait);
     }
-    if now - since <= WAIT_MAX {
+    if now - since <= MAX_WAIT {
         return Ok(());
     }
     let may_hold = |other: &Txn| {
-        other.ended.is_none_or(|ended| ended + WAIT_MAX >= now)
+        other.ended.is_none_or(|ended| ended + MAX_WAIT >= now)
             && other.wanted.iter().any(|(start, end)| start[..] <= key[..] && key[..] < end[..])
     };
     require!(
@@ -154,18 +154,18 @@ pub(super) fn check_status(model: &mut Model, node: NodeId, status: &ReplicaStat
     if range.is_merged_away {
         return Ok(());
     }
-    if now > range.reshaped_at + CHANGE_MAX && is_calm(model, now - CHANGE_MAX) {
+    if now > range.reshaped_at + MAX_CHANGE && is_calm(model, now - MAX_CHANGE) {
         require!(!shape.is_joint(), "M4 of range::members", "{id} stays in a joint configuration");
         require!(shape.merging.is_none(), "J1 of store::merges", "the merge of {id} does not end");
     }
     let lag_ms = model.clocks[&node].wall_ms().saturating_sub(status.readable_through.wall_ms());
-    let lags = Duration::from_millis(lag_ms) > CLOSED_LAG_MAX.0
+    let lags = Duration::from_millis(lag_ms) > MAX_CLOSED_LAG.0
         && is_calm(model, now)
         && status.index == range.last_index()
         && !shape.is_frozen();
     let reports = model.process(node).unclosed.entry(id).or_default();
     *reports = if lags { *reports + 1 } else { 0 };
-    require!(*reports <= CLOSED_LAG_MAX.1, RULE, "the closed timestamp of {id} is {lag_ms} ms old");
+    require!(*reports <= MAX_CLOSED_LAG.1, RULE, "the closed timestamp of {id} is {lag_ms} ms old");
     Ok(())
 }
 

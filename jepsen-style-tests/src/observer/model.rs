@@ -27,7 +27,7 @@ use super::upgrades::Upgrades;
 /// A leader commits under the configuration that it has applied, which may be two behind.
 const COMMITTING_CONFIGURATIONS: usize = 3;
 /// Number of finished transactions to look for in a new leaseholder's in-memory state.
-const GIVEN_UP_MAX: usize = 64;
+const MAX_GIVEN_UP: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Model {
@@ -291,7 +291,7 @@ impl Model {
     pub(super) fn forbid_record(&mut self, txn: TxnMeta) {
         self.txn(txn_id(&txn.id)).is_record_forbidden = true;
         self.given_up.push_front(txn);
-        self.given_up.truncate(GIVEN_UP_MAX);
+        self.given_up.truncate(MAX_GIVEN_UP);
     }
 
     pub(super) fn key(&mut self, key: &[u8]) -> &mut Key {

@@ -23,16 +23,16 @@ pub(super) fn received(model: &mut Model, node: NodeId, from: NodeId, answer: Su
 
 /// Records the pledge, or the end of a call, that a message carries.
 pub(super) fn sent(model: &mut Model, node: NodeId, message: &RaftMessage) {
-    let Some(said) = message.fortification else { return };
+    let Some(fortification) = message.fortification else { return };
     let incarnation = model.process(node).incarnation;
     let Some(range) = model.ranges.get_mut(&RangeId(message.range_id)) else { return };
-    let (call, support) = ((message.term, said.call), said.support);
+    let (call, support) = ((message.term, fortification.call), fortification.support);
     // A pledge also travels on refusals to candidates, which must not hide the one to the leader.
     let leader = NodeId(message.to_node);
     let is_known = |known: &Fortification| {
         (known.leader, known.call, known.support) == (leader, call, support)
     };
-    if said.is_over {
+    if fortification.is_over {
         let is_ended =
             |p: &&mut Fortification| p.limit == u64::MAX && p.leader == node && p.call <= call;
         for fortification in range.fortifications.iter_mut().filter(is_ended) {

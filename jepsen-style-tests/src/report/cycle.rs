@@ -9,12 +9,12 @@ const CENTRE: (f64, f64) = (170.0, 120.0);
 const RING: (f64, f64) = (110.0, 78.0);
 const NODE: f64 = 17.0;
 /// Longer cycles are described in text only.
-const TXNS_MAX: usize = 12;
+const MAX_TXNS: usize = 12;
 
 /// A picture, unless the anomaly is no cycle, or one that is too long.
 pub(super) fn picture(anomaly: &Anomaly) -> Option<String> {
     let count = anomaly.txns.len();
-    if anomaly.steps.is_empty() || count > TXNS_MAX {
+    if anomaly.steps.is_empty() || count > MAX_TXNS {
         return None;
     }
     // Two lie side by side; of more the first is on top.

@@ -14,7 +14,7 @@ use crate::history::{Counts, History};
 use crate::judge::{Guarantees, judge};
 
 /// Violations of one workload that the text for a terminal spells out.
-const SHOWN_MAX: usize = 5;
+const MAX_SHOWN: usize = 5;
 
 /// The result of one workload.
 pub struct Part<'a> {
@@ -76,7 +76,7 @@ pub struct Page<'a> {
     /// Workload by workload.
     pub parts: Vec<Part<'a>>,
     /// Violations found outside the histories.
-    pub complaints: Vec<String>,
+    pub violations: Vec<String>,
     /// Why the verdict may mean less than it appears to.
     pub warnings: Vec<String>,
     /// Availability by fault kind.
@@ -89,12 +89,12 @@ impl Page<'_> {
     /// Returns the combined verdict.
     pub fn verdict(&self) -> Verdict {
         let parts = self.parts.iter().map(|part| part.verdict.clone());
-        parts.fold(Verdict::of(self.complaints.clone()), Verdict::and)
+        parts.fold(Verdict::of(self.violations.clone()), Verdict::and)
     }
 
     fn violations(&self) -> usize {
         let parts = self.parts.iter().map(|part| part.violations(self.model));
-        parts.sum::<usize>() + self.complaints.len()
+        parts.sum::<usize>() + self.violations.len()
     }
 
     fn summary(&self) -> Table {
@@ -104,8 +104,8 @@ impl Page<'_> {
             table.add(part.name, word(&part.verdict), part.violations(self.model), counts);
             total = total + counts;
         }
-        if !self.complaints.is_empty() {
-            table.add("complaints", "INVALID", self.complaints.len(), Counts::default());
+        if !self.violations.is_empty() {
+            table.add("complaints", "INVALID", self.violations.len(), Counts::default());
         }
         table.add("total", word(&self.verdict()), self.violations(), total);
         table
@@ -131,18 +131,18 @@ impl Page<'_> {
                     line(format!("  {phenomenon}: {}{allowed}", Grouped(*count as u64)));
                 }
             }
-            for violation in part.verdict.violations().iter().take(SHOWN_MAX) {
+            for violation in part.verdict.violations().iter().take(MAX_SHOWN) {
                 line(format!("  {}", violation.replace('\n', "\n  ")));
             }
-            if violations > SHOWN_MAX {
-                line(format!("  and {} more", violations - SHOWN_MAX));
+            if violations > MAX_SHOWN {
+                line(format!("  and {} more", violations - MAX_SHOWN));
             }
             if let Verdict::Unknown(why) = &part.verdict {
                 line(format!("  {why}"));
             }
         }
         self.availability.iter().cloned().for_each(&mut line);
-        self.complaints.iter().for_each(|complaint| line(format!("complaint: {complaint}")));
+        self.violations.iter().for_each(|complaint| line(format!("complaint: {complaint}")));
         line(format!("again: {}", self.replay));
         out
     }
@@ -207,7 +207,7 @@ impl Page<'_> {
                 add(format_args!("</div></section>"));
             }
         }
-        for complaint in &self.complaints {
+        for complaint in &self.violations {
             add(format_args!("<pre>{}</pre>", escape(complaint)));
         }
         add(format_args!("<h2>Again</h2><pre>{replay}</pre>"));
@@ -331,7 +331,7 @@ mod tests {
             title: "a <b> & c".into(),
             model: Model::Serializable,
             parts: vec![part],
-            complaints: vec![],
+            violations: vec![],
             warnings: vec![],
             availability: vec!["available during a pause".into()],
             replay: "run --seed 1".into(),
@@ -387,7 +387,7 @@ mod tests {
             title,
             model,
             parts: vec![part],
-            complaints: vec![],
+            violations: vec![],
             warnings: vec![],
             availability: vec![],
             replay,

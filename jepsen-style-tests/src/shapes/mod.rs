@@ -96,14 +96,14 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Sends a run's statements, passing each violation and its statement to `tell`.
+/// Sends a run's statements, passing each violation and its statement to `on_violation`.
 ///
 /// # Errors
 /// When the server cannot be started or restarted.
 pub fn run(
     run: &Run,
     server: &mut Server,
-    tell: &mut dyn FnMut(&Violation, &str),
+    on_violation: &mut dyn FnMut(&Violation, &str),
 ) -> io::Result<Outcome> {
     let mut outcome = Outcome::default();
     let mut client: Option<Client> = None;
@@ -161,7 +161,7 @@ pub fn run(
         }
         for what in wrong {
             let violation = Violation { number, name: shape.name.clone(), what };
-            tell(&violation, &shape.text);
+            on_violation(&violation, &shape.text);
             outcome.violations.push(violation);
         }
     }

@@ -35,7 +35,7 @@ use crate::sql_client::Servers;
 
 const FAULTS: Duration = Duration::from_secs(30);
 /// The limit for one statement. Some seeds have slow links and one-key batches.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// Attempts at an operation on a healthy cluster.
 const ATTEMPTS: u32 = 60;
 const LOCATION: &str = "s3://bucket/backups";
@@ -140,7 +140,7 @@ impl Scenario {
         .chain(ledger::TABLES)
         .chain(SCHEDULES)
         {
-            self.insist(async || self.query(FIRST_NAME, text).await).await?;
+            self.retry_until_ok(async || self.query(FIRST_NAME, text).await).await?;
         }
         let limits = Limits { last_phase: Duration::ZERO, ..Limits::new(FAULTS) };
         let faults = async {
@@ -166,17 +166,17 @@ impl Scenario {
             Box::pin(self.repeat(3_000, async || self.back_up(self.rng.percent(15)).await)),
             Box::pin(self.repeat(5_000, async || self.copy(self.rng.percent(70)).await)),
         );
-        self.insist(async || self.ended_jobs().await).await?;
-        self.insist(async || self.back_up(false).await).await?;
-        self.insist(async || self.sample().await).await?;
-        self.insist(async || self.write(FIRST_NAME).await).await?;
-        self.insist(async || self.transact().await).await?;
-        self.insist(async || self.copy(false).await).await?;
+        self.retry_until_ok(async || self.ended_jobs().await).await?;
+        self.retry_until_ok(async || self.back_up(false).await).await?;
+        self.retry_until_ok(async || self.sample().await).await?;
+        self.retry_until_ok(async || self.write(FIRST_NAME).await).await?;
+        self.retry_until_ok(async || self.transact().await).await?;
+        self.retry_until_ok(async || self.copy(false).await).await?;
         sleep(Duration::from_secs(1)).await;
-        let kind = self.insist(async || self.back_up(false).await).await?;
+        let kind = self.retry_until_ok(async || self.back_up(false).await).await?;
         ensure!(kind == "incremental", "the history since a protected backup was collected");
         for _ in 0..2 {
-            self.insist(async || self.copy(true).await).await?;
+            self.retry_until_ok(async || self.copy(true).await).await?;
         }
         Box::pin(self.restore_at_the_ends_of_chains()).await?;
         Box::pin(self.check()).await
@@ -185,20 +185,20 @@ impl Scenario {
     /// Restores a time between two chains, the end of a backup that ran later than its timestamp,
     /// and the end of the last backup.
     async fn restore_at_the_ends_of_chains(&self) -> Result<()> {
-        let sample = self.insist(async || self.sample().await).await?;
+        let sample = self.retry_until_ok(async || self.sample().await).await?;
         sleep(Duration::from_secs(1)).await;
-        self.insist(async || self.transact().await).await?;
+        self.retry_until_ok(async || self.transact().await).await?;
         let (issued, encryption) = (self.ledger.borrow().issued(), self.encryption());
         let text = format!(
             "BACKUP DATABASE defaultdb INTO '{PAST}' AS OF SYSTEM TIME '{}' WITH keep = 9{encryption}",
             sample.time
         );
-        self.insist(async || self.query(FIRST_NAME, &text).await).await?;
-        self.insist(async || self.back_up(true).await).await?;
+        self.retry_until_ok(async || self.query(FIRST_NAME, &text).await).await?;
+        self.retry_until_ok(async || self.back_up(true).await).await?;
         for (location, sample) in
             [(LOCATION, Some(sample.clone())), (PAST, Some(sample)), (LOCATION, None)]
         {
-            self.insist(async || self.restore(Some(location), sample.clone(), issued).await)
+            self.retry_until_ok(async || self.restore(Some(location), sample.clone(), issued).await)
                 .await?;
         }
         Ok(())
@@ -213,7 +213,7 @@ impl Scenario {
     }
 
     /// Repeats an operation until it succeeds.
-    async fn insist<T>(&self, operation: impl AsyncFn() -> Result<T>) -> Result<T> {
+    async fn retry_until_ok<T>(&self, operation: impl AsyncFn() -> Result<T>) -> Result<T> {
         for _ in 1..ATTEMPTS {
             if let Ok(result) = Box::pin(operation()).await {
                 return Ok(result);
@@ -228,17 +228,17 @@ impl Scenario {
         let pipe = self.cluster.dial(*self.rng.pick(&NODES)).await.context("the node is down")?;
         let mut config = self.cluster.config();
         config.dbname(database).options("-c ingest_threshold=20");
-        let (client, connection) = timeout(PATIENCE, config.connect_raw(pipe, NoTls)).await??;
+        let (client, connection) = timeout(TIMEOUT, config.connect_raw(pipe, NoTls)).await??;
         let connection = spawn_local(connection);
-        let result = timeout(PATIENCE, client.simple_query(text)).await;
+        let result = timeout(TIMEOUT, client.simple_query(text)).await;
         connection.abort();
         let result = result.with_context(|| text.to_owned())?;
         self.cluster.note(&|| format!("{text}: {:?}", result.as_ref().map(Vec::len)));
         if let Some(error) = result.as_ref().err().and_then(|error| error.as_db_error())
             && error.code().code().starts_with("XX")
-            && !crate::sql_client::bears(error.code().code(), error.message())
+            && !crate::sql_client::tolerates(error.code().code(), error.message())
         {
-            self.cluster.complain(format!("{text}: {error}"));
+            self.cluster.report_violation(format!("{text}: {error}"));
         }
         let mut rows = Vec::new();
         for message in result.with_context(|| text.to_owned())? {
@@ -250,7 +250,7 @@ impl Scenario {
     }
 
     async fn entries(&self, database: DatabaseId, at: Option<Timestamp>) -> Result<Entries> {
-        let read = self.cluster.run_at(*self.rng.pick(&NODES), PATIENCE, |db, _| {
+        let read = self.cluster.run_at(*self.rng.pick(&NODES), TIMEOUT, |db, _| {
             Box::pin(read_entries(db, database, at))
         });
         read.await.context("the node is down")?
@@ -270,8 +270,8 @@ impl Scenario {
         let began_ms = self.query(FIRST_NAME, NOW).await?[0][1].parse()?;
         let (idle_ms, spends) = (self.rng.below(1_500), self.rng.percent(50));
         let (number, text) = self.ledger.borrow_mut().begin(began_ms, idle_ms, spends);
-        let told = self.query(FIRST_NAME, &format!("{text}; {NOW}")).await?.concat();
-        let [id, code, _, ended_ms] = &told[..] else { bail!("a transaction returned {told:?}") };
+        let values = self.query(FIRST_NAME, &format!("{text}; {NOW}")).await?.concat();
+        let [id, code, _, ended_ms] = &values[..] else { bail!("a transaction returned {values:?}") };
         self.ledger.borrow_mut().acknowledge(
             number,
             [id.parse()?, code.parse()?],
@@ -368,15 +368,15 @@ impl Scenario {
     }
 
     async fn check(&self) -> Result<()> {
-        for job in self.insist(async || self.ended_jobs().await).await? {
+        for job in self.retry_until_ok(async || self.ended_jobs().await).await? {
             let is_excused = job[1] == "SCHEMA CHANGE"
                 || ["nearly full", "garbage-collected"].iter().any(|why| job[11].contains(why));
             ensure!(job[5] != "failed" || is_excused, "a job failed: {job:?}");
         }
         let verify = format!("VERIFY BACKUP IN '{LOCATION}'");
-        self.insist(async || self.query(FIRST_NAME, &verify).await).await?;
+        self.retry_until_ok(async || self.query(FIRST_NAME, &verify).await).await?;
         let list = "SELECT datname, oid FROM pg_database";
-        let databases = self.insist(async || self.query(FIRST_NAME, list).await).await?;
+        let databases = self.retry_until_ok(async || self.query(FIRST_NAME, list).await).await?;
         for (number, copy) in self.copies.take().into_iter().enumerate() {
             let name = format!("copy{number}");
             let Some(database) = databases.iter().find(|row| row[0] == name) else {
@@ -387,7 +387,7 @@ impl Scenario {
                 let found = self.read(&name, "SELECT * FROM item ORDER BY id").await?;
                 ensure!(found == *rows, "the rows of {name} differ from those as of {time}");
                 let id = DatabaseId(database[1].parse()?);
-                let found = self.insist(async || self.entries(id, None).await).await?;
+                let found = self.retry_until_ok(async || self.entries(id, None).await).await?;
                 ensure!(found == *entries, "an index of {name} differs from that as of {time}");
             }
             Box::pin(self.check_use(&name, &copy)).await.with_context(|| format!("in {name}"))?;
@@ -396,7 +396,7 @@ impl Scenario {
     }
 
     async fn read(&self, database: &str, text: &str) -> Result<Rows> {
-        self.insist(async || self.query(database, text).await).await
+        self.retry_until_ok(async || self.query(database, text).await).await
     }
 
     async fn numbers(&self, database: &str, text: &str) -> Result<Vec<i64>> {
@@ -429,7 +429,7 @@ impl Scenario {
                       ON CONFLICT DO NOTHING RETURNING id";
         let added = self.numbers(name, insert).await?;
         ensure!(added.len() == 3, "new receipts collide with restored ones");
-        self.insist(async || self.write(name).await).await?;
+        self.retry_until_ok(async || self.write(name).await).await?;
         let stored = self.numbers(name, "SELECT id FROM receipt").await?;
         let mut expected = restored.receipts.values().map(|ids| &ids[0]).chain(&added);
         ensure!(expected.all(|id| stored.contains(id)), "a receipt was lost after the restore");

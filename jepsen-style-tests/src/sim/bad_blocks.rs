@@ -16,7 +16,7 @@ use crate::sim::settings::ALL;
 use crate::sql_client::Servers;
 
 /// A block lies among this many of a range's first entries.
-const ENTRIES_MAX: usize = 200;
+const MAX_ENTRIES: usize = 200;
 /// Share of the blocks that hold current rows.
 const DATA_PERCENT: u64 = 60;
 /// Share of the blocks that reach into all later ranges.
@@ -38,7 +38,7 @@ pub(super) fn inflict(cluster: &Cluster, id: NodeId) {
     let space = if rng.percent(DATA_PERCENT) { Space::Data } else { *rng.pick(&Space::KEYED) };
     let mut block = keys::engine_span(space, &range.start, &range.end);
     let view = engine.snapshot();
-    let entries = view.scan(block.clone()).map_while(Result::ok).take(ENTRIES_MAX);
+    let entries = view.scan(block.clone()).map_while(Result::ok).take(MAX_ENTRIES);
     let found: Vec<Bytes> = entries.map(|(key, _)| key).collect();
     if !found.is_empty() {
         let (one, other) = (rng.pick(&found), rng.pick(&found));

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
-use crate::sim::settings::{MUCH, NODES};
+use crate::sim::settings::{TOMBSTONE_ROWS, NODES};
 use crate::sql_client::{AttemptError, Link, Param, Reply, SqlClient};
 use crate::worker::{Failure, OP_TIMEOUT};
 
@@ -36,7 +36,7 @@ const CLIENTS: u64 = 5;
 /// Longest pause between two operations.
 const THINK: Duration = Duration::from_millis(150);
 /// Time limit for the final check after healing.
-const LAST_LOOK: Duration = Duration::from_secs(60);
+const FINAL_CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of large deletes after which at least one must have used a range tombstone.
 const ENOUGH: usize = 20;
@@ -231,7 +231,7 @@ impl BulkDeletes {
     /// Runs the final check after healing and returns the violations.
     pub(crate) async fn judge(&self, rng: SeedRng) -> Vec<String> {
         let client = SqlClient::new("sweep".into(), self.cluster.clone(), rng);
-        let deadline = Instant::now() + LAST_LOOK;
+        let deadline = Instant::now() + FINAL_CHECK_TIMEOUT;
         for table in 0..TABLES {
             loop {
                 let everything = OpKind::Read { from: 0, to: KEYS, rows: BTreeMap::new() };
@@ -248,10 +248,10 @@ impl BulkDeletes {
         }
         let tables = self.tables.borrow();
         let mut found: Vec<String> = tables.iter().flat_map(Table::judge).collect();
-        let is_much = |op: &&Op| matches!(op.what, OpKind::Delete { count, .. } if count >= MUCH);
+        let is_much = |op: &&Op| matches!(op.what, OpKind::Delete { count, .. } if count >= TOMBSTONE_ROWS);
         let much = tables.iter().flat_map(|table| &table.deletes).filter(is_much).count();
         if much >= ENOUGH && self.cluster.keeps_range_tombstones() && self.range_tombstones() == 0 {
-            found.push(format!("{much} deletions of {MUCH} rows and more, and none of a span"));
+            found.push(format!("{much} deletions of {TOMBSTONE_ROWS} rows and more, and none of a span"));
         }
         found
     }

@@ -33,17 +33,17 @@ const INDEX: &str = "CREATE INDEX IF NOT EXISTS account_branch ON account (branc
 /// Limit for a change to succeed, fail or disconnect under faults. Covers two waits for long
 /// transactions (18 s each), a dead node's change (10 s) and lease (10 s), partitions (14 s) and
 /// disk stalls (20 s).
-const PATIENCE: Duration = Duration::from_secs(100);
+const TIMEOUT: Duration = Duration::from_secs(100);
 /// Limit for a retried change to succeed under load after healing. Covers a dead node's change (10
 /// s) and lease (10 s), and two waits for long transactions (18 s each): those using the old
 /// descriptor, then later ones whose row locks block the backfill.
-const CHANGE_MAX: Duration = Duration::from_secs(60);
+const MAX_CHANGE: Duration = Duration::from_secs(60);
 /// Longest pause between two changes.
 const PAUSE: Duration = Duration::from_secs(10);
 /// Limit for building an index in a healed, idle cluster.
 const GATE: Duration = Duration::from_secs(60);
 /// Maximum attempts that are excused because the client cancelled them.
-const CANCELS_MAX: u32 = 20;
+const MAX_CANCELS: u32 = 20;
 /// Percentage of changes that the client cancels.
 const CANCEL_PERCENT: u64 = 15;
 
@@ -121,8 +121,8 @@ async fn change_schema(
             link.cancel_within(Duration::from_secs(12));
         }
         // Ignore the outcome; the other clients' reads are checked.
-        if tokio::time::timeout(PATIENCE, link.run(text, &[])).await.is_err() {
-            link.complain(format!("{text} does not end"));
+        if tokio::time::timeout(TIMEOUT, link.run(text, &[])).await.is_err() {
+            link.report_violation(format!("{text} does not end"));
             link.give_up();
         }
         client.keep(link);
@@ -138,7 +138,7 @@ async fn succeed(
 ) {
     // With tiny batches, a backfill takes a round trip per row and can last 40 seconds.
     let deadline =
-        Instant::now() + CHANGE_MAX * if settings::has_tiny_batches(cluster.seed) { 2 } else { 1 };
+        Instant::now() + MAX_CHANGE * if settings::has_tiny_batches(cluster.seed) { 2 } else { 1 };
     let mut last = None;
     let tries = async {
         loop {
@@ -148,8 +148,8 @@ async fn succeed(
                 client.keep(link);
                 match done {
                     Ok(_) => return,
-                    Err(AttemptError::Fail(said))
-                        if refusals.iter().any(|code| said.starts_with(code)) =>
+                    Err(AttemptError::Fail(description))
+                        if refusals.iter().any(|code| description.starts_with(code)) =>
                     {
                         return;
                     }
@@ -160,7 +160,7 @@ async fn succeed(
         }
     };
     if tokio::time::timeout_at(deadline, tries).await.is_err() {
-        cluster.complain(format!("{text} does not succeed, with all healed: {last:?}"));
+        cluster.report_violation(format!("{text} does not succeed, with all healed: {last:?}"));
     }
 }
 
@@ -182,11 +182,11 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
             table_rewrite::final_check(&mut link).await
         };
         // Allow time per table: with one-key batches, an index lookup takes a round trip per row.
-        match tokio::time::timeout(PATIENCE * (long_txns::TABLES as u32 + 2), work).await {
+        match tokio::time::timeout(TIMEOUT * (long_txns::TABLES as u32 + 2), work).await {
             Ok(Ok(_)) => return Vec::new(),
             // The client cancelled the statement itself, so restart the deadline.
-            Ok(Err(AttemptError::Fail(said)))
-                if said.starts_with("57014") && cancelled < CANCELS_MAX =>
+            Ok(Err(AttemptError::Fail(description)))
+                if description.starts_with("57014") && cancelled < MAX_CANCELS =>
             {
                 (deadline, cancelled) = (Instant::now() + GATE, cancelled + 1);
             }

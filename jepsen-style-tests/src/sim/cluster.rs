@@ -44,9 +44,9 @@ pub(super) const EPOCH_MS: u64 = 1_767_225_600_000;
 /// Bytes buffered in each direction of a client connection, as in a socket.
 const PIPE_BYTES: usize = 64 << 10;
 /// Maximum violations recorded.
-const FAULTS_MAX: usize = 100;
+const MAX_FAULTS: usize = 100;
 /// Time limit for lease transfers during a drain, as in a real process.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(3);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Share of starts that try the previous binary, while binaries are mixed.
 const PREVIOUS_BINARY_PERCENT: u64 = 30;
 const CLUSTER_ID: u64 = 0x006d_6572_6964_6961;
@@ -231,7 +231,7 @@ impl Cluster {
     pub(super) async fn run_at<T: Send + 'static>(
         &self,
         id: NodeId,
-        patience: Duration,
+        timeout: Duration,
         work: impl FnOnce(Db, Clock) -> BoxFuture<'static, T>,
     ) -> Option<T> {
         let (node, scope) = self.node(id)?;
@@ -243,7 +243,7 @@ impl Cluster {
             let _ = sender.send(work.await);
         };
         scope.spawn("client", Box::pin(task));
-        tokio::time::timeout(patience, answer).await.ok()?.ok()
+        tokio::time::timeout(timeout, answer).await.ok()?.ok()
     }
 
     /// Applies `profile` to every link, adding the latency between its nodes.
@@ -294,7 +294,7 @@ impl Cluster {
         let Some(life) = life else { return };
         let (store, drained) = (life.node.store().clone(), life.drained.clone());
         let drain = async move {
-            store.drain(DRAIN_PATIENCE).await;
+            store.drain(DRAIN_TIMEOUT).await;
             drained.store(true, Ordering::SeqCst);
         };
         life.scope.spawn("drain", Box::pin(drain));
@@ -338,7 +338,7 @@ impl Cluster {
     /// be caught through client reads.
     pub fn expect_stopped(&self, id: NodeId) {
         if self.mutant.is_none() && self.is_running(id) {
-            self.complain(format!("{id} did not stop, though its clock went beyond the offset"));
+            self.report_violation(format!("{id} did not stop, though its clock went beyond the offset"));
         }
     }
 
@@ -349,7 +349,7 @@ impl Cluster {
 
     /// Simulates power loss: aborts the node's tasks and drops unsynced writes.
     pub async fn crash(&self, id: NodeId) {
-        let Some((life, disk)) = self.take_life(id) else { return };
+        let Some((life, disk)) = self.take_incarnation(id) else { return };
         self.note_trouble(id, &life);
         life.scope.crash();
         self.network.crash(id);
@@ -359,7 +359,7 @@ impl Cluster {
         disk.crash(&*self.chaos);
     }
 
-    fn take_life(&self, id: NodeId) -> Option<(Incarnation, Arc<SimDisk>)> {
+    fn take_incarnation(&self, id: NodeId) -> Option<(Incarnation, Arc<SimDisk>)> {
         let mut hosts = self.hosts.borrow_mut();
         let host = hosts.iter_mut().find(|host| host.id == id)?;
         Some((host.life.take()?, host.disk.clone()))
@@ -377,7 +377,7 @@ impl Cluster {
             return;
         }
         if let Err(why) = self.restart_with(id, VersionRange::BUILD) {
-            self.complain(format!("{id} does not start: {why}"));
+            self.report_violation(format!("{id} does not start: {why}"));
         }
     }
 
@@ -408,7 +408,7 @@ impl Cluster {
                 self.network.crash(id);
                 return Err(refusal);
             }
-            Err(why) => self.complain(format!("{id} does not start: {why}")),
+            Err(why) => self.report_violation(format!("{id} does not start: {why}")),
         }
         Ok(())
     }
@@ -448,7 +448,7 @@ impl Cluster {
     /// Stops all nodes and collects their panics and failures.
     pub async fn stop(&self) {
         for id in ALL {
-            if let Some((life, _)) = self.take_life(id) {
+            if let Some((life, _)) = self.take_incarnation(id) {
                 self.note_trouble(id, &life);
                 life.scope.crash();
                 self.network.crash(id);
@@ -492,15 +492,15 @@ impl Servers for Cluster {
     }
 
     /// At READ COMMITTED, another transaction may insert a key between two statements.
-    fn bears(&self, code: &str) -> bool {
+    fn tolerates(&self, code: &str) -> bool {
         self.level.get() == Some(Level::ReadCommitted) && code == "23505"
     }
 
-    /// Records a violation, up to `FAULTS_MAX`.
-    fn complain(&self, what: String) {
+    /// Records a violation, up to `MAX_FAULTS`.
+    fn report_violation(&self, what: String) {
         self.note(&|| format!("complaint {what}"));
         let mut faults = self.faults.borrow_mut();
-        if faults.len() < FAULTS_MAX {
+        if faults.len() < MAX_FAULTS {
             faults.push(what);
         }
     }

@@ -46,14 +46,14 @@ const LAG: Duration = Duration::from_secs(2);
 /// Maximum hold time for half of the intents, longer than most faults. The rest use `LAG`.
 const HOLD: Duration = Duration::from_secs(16);
 /// Timeout for a held counter, in addition to its pause.
-const PATIENCE: Duration = Duration::from_secs(12);
+const TIMEOUT: Duration = Duration::from_secs(12);
 /// Timeout for fast reads and writes. It is short so that a node with stale routing blocks neither,
 /// and a new leaseholder writes while the old one may still believe it holds the lease.
 const LOOK: Duration = Duration::from_millis(300);
 /// Maximum age of a read, older than the closed timestamp.
 const BACK: Duration = Duration::from_secs(7);
 /// Maximum violations reported.
-const LINES_MAX: usize = 5;
+const MAX_LINES: usize = 5;
 
 /// The recorded writes of a counter.
 #[derive(Default)]
@@ -135,7 +135,7 @@ impl Watch {
             let split = move |db: Db, _| -> BoxFuture<'static, _> {
                 Box::pin(async move { db.split(at).await })
             };
-            if let Some(Ok(())) = self.cluster.run_at(NODES[0], PATIENCE, split).await {
+            if let Some(Ok(())) = self.cluster.run_at(NODES[0], TIMEOUT, split).await {
                 return;
             }
             tokio::time::sleep(THINK).await;
@@ -171,12 +171,12 @@ impl Watch {
     /// Writes the next value and records the outcome.
     async fn write(&self, at: NodeId, key: Bytes, number: u64, how: WriteMethod) {
         let value = Bytes::from(number.to_string());
-        let patience = how.pause + if how.is_held { PATIENCE } else { LOOK };
+        let timeout = how.pause + if how.is_held { TIMEOUT } else { LOOK };
         let place = key.clone();
         let work = move |db: Db, clock: Clock| -> BoxFuture<'static, _> {
             Box::pin(async move {
                 // Let the transaction time out just before its caller does.
-                let deadline = Some(clock.monotonic() + patience - LOOK / 10);
+                let deadline = Some(clock.monotonic() + timeout - LOOK / 10);
                 let mut txn = db.begin(TxnOptions { deadline, ..TxnOptions::default() });
                 if how.is_held {
                     txn.write_through([(place, Some(value))]).await?;
@@ -188,7 +188,7 @@ impl Watch {
                 txn.commit().await
             })
         };
-        let outcome = self.cluster.run_at(at, patience, work).await;
+        let outcome = self.cluster.run_at(at, timeout, work).await;
         let mut history = self.history.borrow_mut();
         let known = history.numbers.entry(key).or_default();
         match outcome {
@@ -214,12 +214,12 @@ impl Watch {
             tokio::time::sleep(rng.duration_between(Duration::ZERO, REST / 8)).await;
             let (at, whose) = (*rng.pick(&NODES), *rng.pick(&NODES));
             let back = (rng.below(2) == 0).then(|| rng.duration_between(Duration::ZERO, BACK));
-            self.read(at, vec![key(HELD, whose)], PATIENCE, back).await;
+            self.read(at, vec![key(HELD, whose)], TIMEOUT, back).await;
         }
     }
 
     /// Scans adjacent keys, now or `back` in the past.
-    async fn read(&self, at: NodeId, keys: Vec<Bytes>, patience: Duration, back: Option<Duration>) {
+    async fn read(&self, at: NodeId, keys: Vec<Bytes>, timeout: Duration, back: Option<Duration>) {
         let (Some(first), Some(last)) = (keys.first().cloned(), keys.last()) else { return };
         let end = kv::keys::successor(last);
         let acknowledged = |key: &Bytes| match back {
@@ -238,7 +238,7 @@ impl Watch {
                 Ok((txn.commit().await?, rows))
             })
         };
-        let Some(Ok((ts, rows))) = self.cluster.run_at(at, patience, work).await else { return };
+        let Some(Ok((ts, rows))) = self.cluster.run_at(at, timeout, work).await else { return };
         let mut history = self.history.borrow_mut();
         for (key, before) in keys.into_iter().zip(before) {
             let row = rows.iter().find(|row| row.key == key);
@@ -268,6 +268,6 @@ impl Watch {
                 format!("{at} showed {seen} in {key:?} as of {ts}, when there was {newest}")
             })
         });
-        wrong.take(LINES_MAX).collect()
+        wrong.take(MAX_LINES).collect()
     }
 }

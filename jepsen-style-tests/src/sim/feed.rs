@@ -35,10 +35,10 @@ const ELSEWHERE: &[u8] = b"3-feed";
 /// Longest pause between two writes of a client.
 const THINK: Duration = Duration::from_millis(400);
 /// Timeout for an operation or a feed batch.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum batches per subscription.
 const BATCHES: usize = 30;
-const LINES_MAX: usize = 5;
+const MAX_LINES: usize = 5;
 
 /// A write's timestamp and key.
 type WritePosition = (Timestamp, Bytes);
@@ -102,7 +102,7 @@ impl Follower {
                 }
             };
             scope.spawn("feed-writer", Box::pin(work));
-            let outcome = tokio::time::timeout(PATIENCE, answer.recv()).await.ok().flatten();
+            let outcome = tokio::time::timeout(TIMEOUT, answer.recv()).await.ok().flatten();
             let mut history = self.history.borrow_mut();
             match outcome {
                 Some(Ok(ts)) => {
@@ -139,7 +139,7 @@ impl Follower {
             };
             scope.spawn("feed", Box::pin(work));
             while Instant::now() < end
-                && let Ok(Some(batch)) = tokio::time::timeout(PATIENCE, batches.recv()).await
+                && let Ok(Some(batch)) = tokio::time::timeout(TIMEOUT, batches.recv()).await
             {
                 self.take(batch);
             }
@@ -153,7 +153,7 @@ impl Follower {
             let ts = Timestamp::from_raw(change.ts);
             if ts < last || ts <= history.resolved || ts > resolved {
                 let text = format!("a change at {ts} came behind {last}, resolved {resolved}");
-                history.complain(text);
+                history.report_violation(text);
             }
             last = ts;
             history.given.insert((ts, change.key), change.value.unwrap_or_default());
@@ -178,15 +178,15 @@ impl Follower {
         });
         let invented = invented
             .map(|((ts, _), value)| format!("the feed delivered an unexpected {value:?} at {ts}"));
-        let found: Vec<String> = missed.chain(invented).take(LINES_MAX).collect();
-        found.into_iter().for_each(|text| history.complain(text));
+        let found: Vec<String> = missed.chain(invented).take(MAX_LINES).collect();
+        found.into_iter().for_each(|text| history.report_violation(text));
         std::mem::take(&mut history.wrong)
     }
 }
 
 impl History {
-    fn complain(&mut self, what: String) {
-        if self.wrong.len() < LINES_MAX {
+    fn report_violation(&mut self, what: String) {
+        if self.wrong.len() < MAX_LINES {
             self.wrong.push(what);
         }
     }

@@ -35,19 +35,19 @@ impl Cluster {
     }
 
     /// Occasionally decommissions or recommissions a random node.
-    pub(super) fn unsettle(&self) {
+    pub(super) fn change_membership(&self) {
         if self.moves.below(LOOKS) == 0 {
             let membership_status = if self.moves.below(2) == 0 {
                 MembershipStatus::Leaving
             } else {
                 MembershipStatus::Member
             };
-            self.tell(*self.moves.pick(&ALL), membership_status);
+            self.set_status(*self.moves.pick(&ALL), membership_status);
         }
     }
 
     /// Recommissions the original nodes and decommissions the spare ones.
-    pub(super) fn call_home(&self) {
+    pub(super) fn restore_membership(&self) {
         let Some((node, _)) = NODES.iter().find_map(|id| self.node(*id)) else { return };
         let known = node.store().nodes();
         for id in ALL {
@@ -57,13 +57,13 @@ impl Cluster {
                 MembershipStatus::Leaving
             };
             if known.get(id).is_some_and(|node| node.membership_status() != wanted) {
-                return self.tell(id, wanted);
+                return self.set_status(id, wanted);
             }
         }
     }
 
     /// Sets a node's membership status, unless another change is in progress.
-    fn tell(&self, node: NodeId, membership_status: MembershipStatus) {
+    fn set_status(&self, node: NodeId, membership_status: MembershipStatus) {
         let Some((gateway, scope)) = self.node(*self.moves.pick(&NODES)) else { return };
         if self.is_moving.swap(true, Ordering::SeqCst) {
             return;

@@ -33,9 +33,9 @@ const THINK: Duration = Duration::from_millis(300);
 /// Maximum age of a read. Reads fall on both sides of the closed timestamp.
 const BACK: Duration = Duration::from_secs(7);
 /// Longest that an operation is waited for.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum violations reported.
-const LINES_MAX: usize = 5;
+const MAX_LINES: usize = 5;
 
 /// The recorded writes and reads.
 #[derive(Default)]
@@ -87,7 +87,7 @@ impl HistoricalReads {
                     txn.commit().await
                 })
             };
-            let outcome = self.cluster.run_at(*rng.pick(&NODES), PATIENCE, work).await;
+            let outcome = self.cluster.run_at(*rng.pick(&NODES), TIMEOUT, work).await;
             let mut history = self.history.borrow_mut();
             match outcome {
                 Some(Ok(ts)) => _ = history.committed.insert(ts, number),
@@ -108,7 +108,7 @@ impl HistoricalReads {
             if let Some((_, again)) = self.look(&rng, move |_| ts).await
                 && again != seen
             {
-                self.complain(format!("as of {ts} there was {seen:?}, and later {again:?}"));
+                self.report_violation(format!("as of {ts} there was {seen:?}, and later {again:?}"));
             }
         }
     }
@@ -130,7 +130,7 @@ impl HistoricalReads {
                 txn.commit().await.map(|_| (ts, values))
             })
         };
-        match self.cluster.run_at(*rng.pick(&NODES), PATIENCE, work).await? {
+        match self.cluster.run_at(*rng.pick(&NODES), TIMEOUT, work).await? {
             Ok((ts, values)) => {
                 let number = |value: &Option<Bytes>| {
                     let text = value.as_ref().map(|bytes| String::from_utf8_lossy(bytes));
@@ -138,7 +138,7 @@ impl HistoricalReads {
                 };
                 let numbers: Vec<Option<i64>> = values.iter().map(number).collect();
                 if numbers.iter().any(|number| *number != numbers[0]) {
-                    self.complain(format!(
+                    self.report_violation(format!(
                         "as of {ts} there was half of a transaction: {numbers:?}"
                     ));
                 }
@@ -146,16 +146,16 @@ impl HistoricalReads {
             }
             Err(error) => {
                 if error.is_retry() {
-                    self.complain(format!("a historical read was asked to retry: {error}"));
+                    self.report_violation(format!("a historical read was asked to retry: {error}"));
                 }
                 None
             }
         }
     }
 
-    fn complain(&self, what: String) {
+    fn report_violation(&self, what: String) {
         let mut history = self.history.borrow_mut();
-        if history.wrong.len() < LINES_MAX {
+        if history.wrong.len() < MAX_LINES {
             history.wrong.push(what);
         }
     }
@@ -167,7 +167,7 @@ impl HistoricalReads {
         for (ts, seen) in reads.iter() {
             let newest = committed.range(..=*ts).next_back().map(|(_, number)| *number);
             let may_be = *seen == newest || seen.is_some_and(|seen| unknown.contains(&seen));
-            if !may_be && wrong.len() < LINES_MAX {
+            if !may_be && wrong.len() < MAX_LINES {
                 wrong.push(format!("as of {ts} there was {newest:?}, and {seen:?} was read"));
             }
         }

@@ -29,7 +29,7 @@ use crate::sim::settings::{ALL, NODES};
 
 const DURATION: Duration = Duration::from_secs(40);
 /// Exceeds the timeouts of all steps of a round together.
-const ROUND_MAX: Duration = Duration::from_secs(600);
+const MAX_ROUND: Duration = Duration::from_secs(600);
 const KEYS: u8 = 24;
 /// One pass fills more than three quarters of this, so it splits ahead.
 const RANGE_BYTES: u64 = 1_200;
@@ -188,10 +188,10 @@ async fn rounds(cluster: &Cluster, table: u8) -> Result<Vec<Load>> {
         }
         load.round += 1;
         let began = Instant::now();
-        let loaded = cluster.run_at(gateway, ROUND_MAX, |db, clock| Box::pin(load.run(db, clock)));
+        let loaded = cluster.run_at(gateway, MAX_ROUND, |db, clock| Box::pin(load.run(db, clock)));
         let is_empty = match loaded.await {
             Some(Ok(())) => {
-                let cleared = cluster.run_at(gateway, ROUND_MAX, |db, _| {
+                let cleared = cluster.run_at(gateway, MAX_ROUND, |db, _| {
                     Box::pin(async move { db.clear_span(load.span()).await.is_ok() })
                 });
                 cleared.await == Some(true)
@@ -202,7 +202,7 @@ async fn rounds(cluster: &Cluster, table: u8) -> Result<Vec<Load>> {
                 false
             }
         };
-        ensure!(began.elapsed() < ROUND_MAX, "{load:?} hangs");
+        ensure!(began.elapsed() < MAX_ROUND, "{load:?} hangs");
         load.table += u8::from(!is_empty || rng.percent(15));
     }
     // At least one load must succeed, however the faults fell.
@@ -217,7 +217,7 @@ where
     F: Future<Output = Result<T>> + Send + 'static,
 {
     for node in NODES.into_iter().cycle().take(12) {
-        match cluster.run_at(node, ROUND_MAX, |db, _| Box::pin(work(db))).await {
+        match cluster.run_at(node, MAX_ROUND, |db, _| Box::pin(work(db))).await {
             Some(result) if !result.as_ref().is_err_and(is_interruption) => return result,
             _ => sleep(Duration::from_secs(2)).await,
         }

@@ -23,7 +23,7 @@ use crate::generator::ACCOUNTS;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sql_client::Servers;
-use crate::worker::{ATTEMPTS_MAX, DbClient, Failure, OP_TIMEOUT, retry_pause};
+use crate::worker::{MAX_ATTEMPTS, DbClient, Failure, OP_TIMEOUT, retry_pause};
 
 /// A client that runs its operations within the nodes.
 pub struct KvClient {
@@ -88,16 +88,16 @@ pub(super) fn split_keys() -> Vec<Bytes> {
 }
 
 /// Returns a byte of the transaction id, for per-transaction random choices.
-fn lot(txn: &Txn, at: usize) -> u8 {
+fn id_byte(txn: &Txn, at: usize) -> u8 {
     txn.id().get(at).copied().unwrap_or_default()
 }
 
 /// Encodes a value. One transaction in 128 pads it to a log-uniform size up to the limit.
 fn encode(txn: &Txn, value: i64) -> Bytes {
     let mut text = value.to_string().into_bytes();
-    if lot(txn, 3).is_multiple_of(128) {
-        let bits = u32::from(lot(txn, 4)) * (usize::BITS - MAX_VALUE_BYTES.leading_zeros()) / 256;
-        let bytes = (1 << bits) + (usize::from(lot(txn, 5)) << bits) / 256;
+    if id_byte(txn, 3).is_multiple_of(128) {
+        let bits = u32::from(id_byte(txn, 4)) * (usize::BITS - MAX_VALUE_BYTES.leading_zeros()) / 256;
+        let bytes = (1 << bits) + (usize::from(id_byte(txn, 5)) << bits) / 256;
         text.resize(bytes.clamp(text.len(), MAX_VALUE_BYTES), b' ');
     }
     Bytes::from(text)
@@ -133,9 +133,9 @@ async fn store(txn: &mut Txn, key: Key, value: i64) -> Result<(), TxnError> {
 
 /// Writes a key, sometimes with a rolled-back write before or after.
 async fn write(txn: &mut Txn, key: Key, value: Option<i64>) -> Result<(), TxnError> {
-    let (detours, is_first) = (lot(txn, 1).is_multiple_of(4), lot(txn, 2) & 2 == 0);
+    let (detours, is_first) = (id_byte(txn, 1).is_multiple_of(4), id_byte(txn, 2) & 2 == 0);
     if detours && is_first {
-        detour(txn, key).await?;
+        roll_back_savepoint(txn, key).await?;
     }
     match value {
         None => txn.delete(key_bytes(key))?,
@@ -147,18 +147,18 @@ async fn write(txn: &mut Txn, key: Key, value: Option<i64>) -> Result<(), TxnErr
     }
     txn.make_room().await?;
     if detours && !is_first {
-        detour(txn, key).await?;
+        roll_back_savepoint(txn, key).await?;
     }
     Ok(())
 }
 
 /// Writes a wrong value and rolls back to a savepoint. It must leave no trace, even if flushed.
-async fn detour(txn: &mut Txn, key: Key) -> Result<(), TxnError> {
+async fn roll_back_savepoint(txn: &mut Txn, key: Key) -> Result<(), TxnError> {
     let mark = txn.savepoint()?;
     txn.put(key_bytes(key), encode(txn, WRONG))?;
     txn.make_room().await?;
     txn.rollback_to(mark)?;
-    if lot(txn, 2).is_multiple_of(2) {
+    if id_byte(txn, 2).is_multiple_of(2) {
         txn.release(mark)?;
     }
     Ok(())
@@ -331,7 +331,7 @@ async fn access_list(
         return Ok(None);
     }
     let key = key_bytes(Key::List(key));
-    let text = match (element, lot(txn, 6) % 4) {
+    let text = match (element, id_byte(txn, 6) % 4) {
         (Some(_), 0) => txn.get_for_update(key.clone()).await?,
         (_, 1) => txn.scan(key.clone(), successor(&key), 1).await?.pop().map(|row| row.value),
         _ => txn.get(key.clone()).await?,
@@ -393,7 +393,7 @@ async fn attempts(
         };
         let asks = |why: &str| RETRY_PREFIXES.iter().any(|prefix| why.starts_with(prefix));
         let retry = matches!(&error, Failure::Fail(why) if asks(why));
-        if !retry || attempt == ATTEMPTS_MAX {
+        if !retry || attempt == MAX_ATTEMPTS {
             txn.rollback();
             return Err(error);
         }

@@ -28,7 +28,7 @@ const NAMES: u64 = 6;
 /// Interval at which the contended seat number advances.
 const SEAT: Duration = Duration::from_millis(250);
 /// Time limit for the final check after healing.
-const LAST_LOOK: Duration = Duration::from_secs(60);
+const FINAL_CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Foreign key violation: the reader is missing or still referenced.
 const REFERRED: [&str; 1] = ["23503"];
 /// Duplicate reader or name. Sequence-generated keys never conflict.
@@ -146,7 +146,7 @@ impl Library {
         };
         for id in given.into_iter().flatten().flatten() {
             if !numbers.insert(id) {
-                link.complain(format!("{id} was given out before: {text}"));
+                link.report_violation(format!("{id} was given out before: {text}"));
             }
         }
         Ok(())
@@ -162,7 +162,7 @@ impl Library {
         let mut seen = self.seen.borrow_mut();
         match &committed {
             Ok(()) if !seen.done.insert(task) => {
-                link.complain(format!("task {task} is done twice"))
+                link.report_violation(format!("task {task} is done twice"))
             }
             Err(AttemptError::Unknown(_)) => seen.is_any_unknown = true,
             _ => {}
@@ -173,7 +173,7 @@ impl Library {
     /// Runs the final check after healing and returns the violations.
     pub(crate) async fn judge(&self, rng: SeedRng) -> Vec<String> {
         let client = SqlClient::new("library".into(), self.cluster.clone(), rng);
-        let deadline = Instant::now() + LAST_LOOK;
+        let deadline = Instant::now() + FINAL_CHECK_TIMEOUT;
         let mut last = None;
         while Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -212,7 +212,7 @@ async fn look(link: &mut Link) -> Result<(), AttemptError> {
     for text in BROKEN {
         let found = link.run(text, &[]).await?.rows;
         if !found.is_empty() {
-            link.complain(format!("{text} gives {found:?}"));
+            link.report_violation(format!("{text} gives {found:?}"));
         }
     }
     let readers = link.run("SELECT id, name FROM reader ORDER BY name, id", &[]).await?.rows;
@@ -222,7 +222,7 @@ async fn look(link: &mut Link) -> Result<(), AttemptError> {
         by_name.extend(link.run(text, &[Param::key(name)]).await?.rows);
     }
     if readers != by_name {
-        link.complain(format!("the readers are {readers:?}, and by their names {by_name:?}"));
+        link.report_violation(format!("the readers are {readers:?}, and by their names {by_name:?}"));
     }
     link.commit().await
 }

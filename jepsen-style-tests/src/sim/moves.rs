@@ -37,7 +37,7 @@ impl Cluster {
     /// Moves a random range to three random nodes, sometimes with a fourth, non-voting replica.
     pub fn move_replicas(&self) {
         if self.growth.is_some() {
-            return self.unsettle();
+            return self.change_membership();
         }
         let ranges = self.ranges();
         if ranges.is_empty() {
@@ -54,28 +54,28 @@ impl Cluster {
     }
 
     /// Starts moving one displaced range back. Returns true if all are on their original nodes.
-    pub fn bring_home(&self) -> bool {
+    pub fn move_one_back(&self) -> bool {
         let ranges = self.ranges();
-        let away = ranges.iter().find(|range| !is_home(range));
+        let away = ranges.iter().find(|range| !is_on_original_nodes(range));
         if self.growth.is_some() {
-            self.call_home();
+            self.restore_membership();
         } else if let Some(away) = away {
             self.ask_to_move(away, NODES.into_iter().map(ReplicaTarget::first_of).collect());
         }
         away.is_none() && self.strays().is_empty()
     }
 
-    /// Waits until all replicas are on their original nodes only. `patience` applies per range,
+    /// Waits until all replicas are on their original nodes only. `timeout` applies per range,
     /// since dozens may return one at a time.
-    pub async fn come_home(&self, patience: Duration) -> Option<String> {
+    pub async fn await_original_placement(&self, timeout: Duration) -> Option<String> {
         // Automatic rebalancing plans only a few moves, once a second.
         let times = if self.growth.is_some() { 4 } else { 1 };
-        let patience = patience * times + self.round_trips_of_snapshots();
-        let (mut deadline, mut come) = (Instant::now() + patience, BTreeSet::new());
-        while !self.bring_home() {
-            let (home, away): (Vec<_>, Vec<_>) = self.ranges().into_iter().partition(is_home);
+        let timeout = timeout * times + self.round_trips_of_snapshots();
+        let (mut deadline, mut come) = (Instant::now() + timeout, BTreeSet::new());
+        while !self.move_one_back() {
+            let (home, away): (Vec<_>, Vec<_>) = self.ranges().into_iter().partition(is_on_original_nodes);
             if home.iter().filter(|range| come.insert(range.id())).count() > 0 {
-                deadline = Instant::now() + patience;
+                deadline = Instant::now() + timeout;
             } else if Instant::now() > deadline {
                 let away: Vec<_> =
                     away.into_iter().map(|range| (range.id(), range.replicas)).collect();
@@ -126,7 +126,7 @@ impl Cluster {
     }
 }
 
-fn is_home(range: &RangeDescriptor) -> bool {
+fn is_on_original_nodes(range: &RangeDescriptor) -> bool {
     let settled =
         |member: &Replica| member.kind() == ReplicaKind::Voter && NODES.contains(&member.node());
     range.replicas.len() == NODES.len() && range.replicas.iter().all(settled)

@@ -36,7 +36,7 @@ const TARGETS: [Path; 10] = [
     Path::Refilled,
 ];
 /// The longest time that a fault waits for such a step.
-const AIM_MAX: Duration = Duration::from_secs(1);
+const MAX_AIM: Duration = Duration::from_secs(1);
 
 /// The faults in force, from which links and profiles are computed anew after every step.
 #[derive(Default)]
@@ -70,7 +70,7 @@ pub async fn run(
             if in_force.0.contains(&Fault::MoveReplicas) {
                 cluster.move_replicas();
             } else if cluster.growth.is_none() {
-                cluster.bring_home();
+                cluster.move_one_back();
             }
         }
         if let (Some(observer), Action::Inflict(fault)) = (&observer, &step.action) {
@@ -115,7 +115,7 @@ async fn aim(observer: &Observer, fault: &Fault, limit: Duration) {
         }
         _ => return,
     };
-    let _ = tokio::time::timeout(limit.min(AIM_MAX), observer.trap(&TARGETS, victims)).await;
+    let _ = tokio::time::timeout(limit.min(MAX_AIM), observer.trap(&TARGETS, victims)).await;
 }
 
 async fn inflict(cluster: &Cluster, fault: &Fault) {

@@ -11,7 +11,7 @@
 //! The histories span the whole seed. In addition, after each calm period:
 //!
 //! - N1. Most of its operations have succeeded.
-//! - N2. No node has more than [`TASKS_MAX`] tasks, which detects leaks.
+//! - N2. No node has more than [`MAX_TASKS`] tasks, which detects leaks.
 //! - N3. No GC threshold is above a timestamp that must be readable, and ranges with much garbage
 //!   have collected the versions that are due (`txn::garbage`).
 
@@ -33,9 +33,9 @@ const CALM: [Duration; 2] = [Duration::from_secs(10 * 60), Duration::from_secs(8
 /// Longest pause of a client.
 const THINK: Duration = Duration::from_secs(120);
 /// Time limit for clients to finish after the load ends.
-const DRAIN_MAX: Duration = Duration::from_secs(120);
+const MAX_DRAIN: Duration = Duration::from_secs(120);
 /// Several times an idle node's task count with all clients connected.
-const TASKS_MAX: usize = 500;
+const MAX_TASKS: usize = 500;
 /// Garbage that is due has gone within this: the collector looks once a minute.
 const COLLECTED_WITHIN: Duration = Duration::from_secs(5 * 60);
 
@@ -52,7 +52,7 @@ pub(super) async fn pass(
         let before = loads.counts();
         let calm = rng.duration_between(CALM[0], CALM[1]);
         let tasks = loads.begin_slowly(cluster.age() + calm, THINK);
-        let mut found = Vec::from_iter(drain(tasks, calm + DRAIN_MAX).await);
+        let mut found = Vec::from_iter(drain(tasks, calm + MAX_DRAIN).await);
         let (ok, all) = (loads.counts().ok - before.ok, loads.counts().total() - before.total());
         if ok * 2 <= all {
             found.push(format!("{ok} of {all} operations succeeded in a calm of {calm:?}"));
@@ -64,7 +64,7 @@ pub(super) async fn pass(
         // Often enough that some meet each fault.
         let tasks = loads.begin_slowly(cluster.age() + round, round / 10);
         faults().await;
-        if let Some(stuck) = drain(tasks, DRAIN_MAX).await {
+        if let Some(stuck) = drain(tasks, MAX_DRAIN).await {
             return vec![stuck];
         }
     }
@@ -78,7 +78,7 @@ fn look(cluster: &Cluster) -> Vec<String> {
             found.push(format!("{id} is down, though all is healed"));
             continue;
         };
-        if scope.live() > TASKS_MAX {
+        if scope.live() > MAX_TASKS {
             found.push(format!("{id} has {} tasks at rest", scope.live()));
         }
         let (now, rules) =
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_versions_go_neither_too_soon_nor_too_late() {
+    fn garbage_is_collected_neither_too_soon_nor_too_late() {
         let is_right = |kept: u64, history, age: u64| {
             let [kept, promised, age] =
                 [kept, 240, age].map(|minutes| Duration::from_secs(minutes * 60));

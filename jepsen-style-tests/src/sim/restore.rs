@@ -15,7 +15,7 @@ use crate::sim::settings::ALL;
 use crate::sql_client::Servers;
 
 /// The restored node must have stopped after this time: two rounds of keepalives.
-const REFUSAL_MAX: Duration = Duration::from_secs(1);
+const MAX_REFUSAL: Duration = Duration::from_secs(1);
 
 /// The state of the fault. At most one node is restored at a time.
 #[derive(Default)]
@@ -71,8 +71,8 @@ impl Restore {
 
     async fn heal(&mut self, cluster: &Cluster) {
         let Restore::Restored { node, real, since } = std::mem::take(self) else { return };
-        if cluster.is_running(node) && since.elapsed() > REFUSAL_MAX {
-            cluster.complain(format!("{node} runs on an outdated store"));
+        if cluster.is_running(node) && since.elapsed() > MAX_REFUSAL {
+            cluster.report_violation(format!("{node} runs on an outdated store"));
         }
         cluster.crash(node).await;
         cluster.disk(node).restore(real);

@@ -26,7 +26,7 @@ use crate::sql_client::Servers;
 const FAULTS: Duration = Duration::from_secs(30);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A healthy cluster must reach each expected state within this time.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The sleeps widen the windows in which a fault or a client can interfere.
 const SETUP: [&str; 3] = [
@@ -141,7 +141,7 @@ impl Scenario {
 
     /// Repeats a statement until its rows are as expected.
     async fn until(&self, text: &str, mut is_done: impl FnMut(&[Row]) -> bool) -> Result<Vec<Row>> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.query(text).await {
                 Ok(rows) if is_done(&rows) => return Ok(rows),

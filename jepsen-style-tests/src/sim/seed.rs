@@ -23,7 +23,7 @@ use crate::judge::{Guarantees, judge};
 use crate::level::Level;
 use crate::nemesis::{Action, FaultKind, FaultPlan, Limits};
 use crate::observer::{Observer, PathCounts};
-use crate::report::{OPERATIONS_MIN, SeedReport};
+use crate::report::{MIN_OPERATIONS, SeedReport};
 use crate::rng::SeedRng;
 use crate::sim::bulk_delete::BulkDeletes;
 use crate::sim::cluster::{Cluster, MAX_OFFSET};
@@ -45,30 +45,30 @@ use crate::worker::{DbClient, Loads, Pace, drain};
 /// Simulated time of a seed's faults and load, unless it is asked to be shorter.
 const DURATION: Duration = Duration::from_secs(60);
 /// Maximum extra rounds for a seed with too few operations.
-const MORE_MINUTES_MAX: u32 = 9;
+const MAX_MORE_MINUTES: u32 = 9;
 /// After the load, replicas that moved get this long to be back.
-const SETTLE_MAX: Duration = Duration::from_secs(30);
+const MAX_SETTLE: Duration = Duration::from_secs(30);
 /// Time for replicas to converge. Some seeds send snapshots of 100 MB at 1 MB/s.
-const AGREE_MAX: Duration = Duration::from_secs(180);
+const MAX_AGREE: Duration = Duration::from_secs(180);
 /// Time limit for the initial load. Some seeds have high latency and one-key batches.
-const LOAD_MAX: Duration = Duration::from_secs(600);
+const MAX_LOAD: Duration = Duration::from_secs(600);
 /// Time limit for clients to finish after the load. Exceeds every client timeout.
-const DRAIN_MAX: Duration = Duration::from_secs(120);
+const MAX_DRAIN: Duration = Duration::from_secs(120);
 /// Longest time between two splits.
 const SPLIT_PAUSE: Duration = Duration::from_secs(8);
 /// Longest time between two merges or re-splits.
 const MERGE_PAUSE: Duration = Duration::from_secs(5);
 /// Merges and such splits of a seed.
-const MERGES_MAX: usize = 20;
+const MAX_MERGES: usize = 20;
 /// Splits of a seed.
-const SPLITS_MAX: usize = 10;
+const MAX_SPLITS: usize = 10;
 /// Time after the last fault until leases, and so the locks held by leaseholders, are stable.
 const LEASES_SETTLE: Duration = Duration::from_secs(5);
 /// Client multiplier under commit wait, where each commit waits for the maximum offset plus clock
 /// skew.
 const STRICT_CROWD: usize = 6;
 /// Operations that must succeed in the calm at the end.
-const PROGRESS_MIN: u64 = 50;
+const MIN_PROGRESS: u64 = 50;
 /// Extra time for progress when the clients' tables are altered. They may all queue behind a change
 /// that waits for a dead node's lease (10 s) and for paused transactions (6 s each).
 const LONGER_CALM: Duration = Duration::from_secs(20);
@@ -198,7 +198,7 @@ pub struct SeedOutcome {
     /// One history a workload.
     pub histories: Vec<(Workload, History)>,
     /// Violations found outside the histories, also included in the verdict.
-    pub complaints: Vec<String>,
+    pub violations: Vec<String>,
     /// The history time from which locks cannot be lost.
     pub locks_from: Duration,
     /// Availability by fault kind.
@@ -216,7 +216,7 @@ impl SeedOutcome {
         cluster: &Cluster,
         violation: Option<String>,
     ) -> Self {
-        let complaints: Vec<String> = violation.into_iter().chain(cluster.faults.take()).collect();
+        let violations: Vec<String> = violation.into_iter().chain(cluster.faults.take()).collect();
         let injected = cluster.injected.take();
         let report = SeedReport {
             seed: options.seed,
@@ -226,14 +226,14 @@ impl SeedOutcome {
             faults: injected.len(),
             kinds: injected.iter().collect::<BTreeSet<_>>().len(),
             snapshots: cluster.snapshots.get(),
-            verdict: Verdict::of(complaints.clone()),
+            verdict: Verdict::of(violations.clone()),
             cpu: Duration::ZERO,
         };
         SeedOutcome {
             report,
             trace: Vec::new(),
             histories: Vec::new(),
-            complaints,
+            violations,
             locks_from: Duration::ZERO,
             availability: Vec::new(),
             reached: 0,
@@ -355,7 +355,7 @@ async fn run_part(
 
 async fn run_ingestion(cluster: &Rc<Cluster>) -> Result<(), String> {
     ingestion::run(cluster.clone()).await.map_err(|error| format!("{error:#}"))?;
-    let mut violations = Vec::from_iter(cluster.come_home(SETTLE_MAX).await);
+    let mut violations = Vec::from_iter(cluster.await_original_placement(MAX_SETTLE).await);
     violations.extend(compare_replicas(cluster).await);
     violations.into_iter().next().map_or(Ok(()), Err)
 }
@@ -375,7 +375,7 @@ async fn run_workloads(
     let (workloads, model) = (options.chosen_workloads(), options.model());
     let loads = {
         let cluster = cluster.clone();
-        let way = move |name: String, rng: SeedRng| -> Rc<dyn DbClient> {
+        let client = move |name: String, rng: SeedRng| -> Rc<dyn DbClient> {
             match through {
                 ClientInterface::Kv => Rc::new(KvClient { cluster: cluster.clone(), rng }),
                 ClientInterface::Sql => Rc::new(SqlClient::new(name, cluster.clone(), rng)),
@@ -386,10 +386,10 @@ async fn run_workloads(
             crowd: if options.strict { STRICT_CROWD } else { 1 },
             ..Pace::default()
         };
-        Rc::new(Loads::new(seed, start, &workloads, pace, Box::new(way)))
+        Rc::new(Loads::new(seed, start, &workloads, pace, Box::new(client)))
     };
     let loaded =
-        tokio::time::timeout(LOAD_MAX, load_rows(through, &cluster, seed, &workloads)).await;
+        tokio::time::timeout(MAX_LOAD, load_rows(through, &cluster, seed, &workloads)).await;
     let splits = loaded.unwrap_or_else(|late| Err(late.to_string())).unwrap_or_else(|error| {
         violations.push(format!("a healthy cluster took no first rows: {error}"));
         Vec::new()
@@ -458,13 +458,13 @@ async fn run_workloads(
     };
     inflict().await;
     let (mut calm_from, mut ok_before) = (start.elapsed(), loads.counts().ok);
-    violations.extend(drain(tasks, DRAIN_MAX).await);
+    violations.extend(drain(tasks, MAX_DRAIN).await);
     if is_long && violations.is_empty() {
         violations.extend(night::pass(&cluster, &loads, options.duration, &mut inflict).await);
     }
     // With high latency and long faults, one minute may give too few operations. Add rounds.
-    for minute in 0..MORE_MINUTES_MAX {
-        let is_thin = options.duration >= DURATION && loads.counts().known() < OPERATIONS_MIN;
+    for minute in 0..MAX_MORE_MINUTES {
+        let is_thin = options.duration >= DURATION && loads.counts().known() < MIN_OPERATIONS;
         let is_morning = is_long && minute == 0;
         if !(is_thin || is_morning) || !violations.is_empty() {
             break;
@@ -472,13 +472,13 @@ async fn run_workloads(
         let tasks = loads.begin(start.elapsed() + options.duration);
         inflict().await;
         (calm_from, ok_before) = (start.elapsed(), loads.counts().ok);
-        violations.extend(drain(tasks, DRAIN_MAX).await);
+        violations.extend(drain(tasks, MAX_DRAIN).await);
     }
     drop(note);
-    if workloads.contains(&Workload::SchemaChange) && loads.counts().ok < ok_before + PROGRESS_MIN {
-        violations.extend(drain(loads.begin(start.elapsed() + LONGER_CALM), DRAIN_MAX).await);
+    if workloads.contains(&Workload::SchemaChange) && loads.counts().ok < ok_before + MIN_PROGRESS {
+        violations.extend(drain(loads.begin(start.elapsed() + LONGER_CALM), MAX_DRAIN).await);
     }
-    violations.extend(cluster.come_home(SETTLE_MAX).await);
+    violations.extend(cluster.await_original_placement(MAX_SETTLE).await);
 
     if let Some(sweeps) = sweeps {
         let rng = SeedRng::stream(seed, "final check", 0);
@@ -512,7 +512,7 @@ async fn run_workloads(
             .count() as u64;
         verdict = verdict.and(judge(*workload, history, &promise));
     }
-    if progress < PROGRESS_MIN {
+    if progress < MIN_PROGRESS {
         violations.push(format!("only {progress} operations succeeded after all was healed"));
     }
     violations.extend(compare_replicas(&cluster).await);
@@ -534,7 +534,7 @@ async fn run_workloads(
         report,
         trace: Vec::new(),
         histories,
-        complaints: violations,
+        violations,
         locks_from: promise.locks_from,
         availability,
         reached: 0,
@@ -568,7 +568,7 @@ async fn load_rows(
 async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>) {
     let rng = SeedRng::stream(seed, "splits", 0);
     rng.shuffle(&mut keys);
-    keys.truncate(SPLITS_MAX);
+    keys.truncate(MAX_SPLITS);
     for key in keys {
         tokio::time::sleep(rng.duration_between(Duration::ZERO, SPLIT_PAUSE)).await;
         if let Some((node, scope)) = cluster.node(NODES[rng.below(NODES.len() as u64) as usize]) {
@@ -588,7 +588,7 @@ async fn merge(cluster: Rc<Cluster>, seed: u64, keys: Vec<Bytes>, end: Duration)
     if rng.below(3) == 0 || keys.is_empty() {
         return;
     }
-    for _ in 0..MERGES_MAX {
+    for _ in 0..MAX_MERGES {
         tokio::time::sleep(rng.duration_between(Duration::ZERO, MERGE_PAUSE)).await;
         let (key, is_split) = (rng.pick(&keys).clone(), rng.below(3) == 0);
         let node = cluster.node(NODES[rng.below(NODES.len() as u64) as usize]);
@@ -611,7 +611,7 @@ async fn merge(cluster: Rc<Cluster>, seed: u64, keys: Vec<Bytes>, end: Duration)
 async fn compare_replicas(cluster: &Cluster) -> Vec<String> {
     let mut check = ReplicaCheck::default();
     let mut found = Vec::new();
-    let deadline = Instant::now() + AGREE_MAX;
+    let deadline = Instant::now() + MAX_AGREE;
     loop {
         if let Some(node) = ALL.into_iter().find(|node| bad_blocks::is_damaged(cluster, *node)) {
             if Instant::now() > deadline {

@@ -20,7 +20,7 @@ pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub const ALL: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
 
 /// Row count from which an eligible delete uses a range tombstone in every seed ([`txn_config`]).
-pub(super) const MUCH: u64 = 5;
+pub(super) const TOMBSTONE_ROWS: u64 = 5;
 
 /// The last two in each group of this many seeds are long: one KV, one SQL.
 const LONG_AMONG: u64 = 32;
@@ -155,7 +155,7 @@ pub(super) fn txn_config(seed: u64) -> Config {
         config.heartbeat_interval = Duration::from_millis(times.between(100, 2_000));
     }
     // Use range tombstones even for a few rows.
-    config.erase_from = 1 + rng.below(MUCH) as usize;
+    config.erase_from = 1 + rng.below(TOMBSTONE_ROWS) as usize;
     config
 }
 

@@ -151,10 +151,10 @@ async fn check(link: &mut Link, by_index: &str) -> Result<(), AttemptError> {
     indexes.into_iter().for_each(|index| link.compare_index("crate", &table, index));
     link.compare_index("crate (its twin, to be exact)", &table, twin);
     if !labels.is_empty() {
-        link.complain(format!("{labels:?} labels of crates are NULL, or there twice"));
+        link.report_violation(format!("{labels:?} labels of crates are NULL, or there twice"));
     }
     if !orphans.is_empty() {
-        link.complain(format!("crates {orphans:?} are on no rack, and their foreign key is valid"));
+        link.report_violation(format!("crates {orphans:?} are on no rack, and their foreign key is valid"));
     }
     Ok(())
 }

@@ -12,14 +12,14 @@ use crate::sim::cluster::Cluster;
 use crate::sim::settings::ALL;
 
 /// Longest time between two attempts.
-const PAUSE_MAX: Duration = Duration::from_secs(4);
+const MAX_PAUSE: Duration = Duration::from_secs(4);
 
 /// Tries to finalize at random times, regardless of faults, until the cluster reaches age `end`.
 pub(super) async fn keep_finalizing(cluster: Rc<Cluster>, end: Duration) {
     let rng = SeedRng::stream(cluster.seed, "finalize", 0);
     sleep(rng.duration_between(Duration::ZERO, end.saturating_sub(cluster.age()) / 2)).await;
-    while cluster.age() + PAUSE_MAX < end {
-        sleep(rng.duration_between(Duration::ZERO, PAUSE_MAX)).await;
+    while cluster.age() + MAX_PAUSE < end {
+        sleep(rng.duration_between(Duration::ZERO, MAX_PAUSE)).await;
         let Some((node, scope)) = cluster.node(*rng.pick(&ALL)) else { continue };
         // Unlike real nodes, simulated ones run before they are registered.
         if node.store().nodes().iter().count() < ALL.len() {

@@ -25,7 +25,7 @@ use super::cluster::{Cluster, MAX_OFFSET};
 use super::settings::NODES;
 use super::wire_client::{Responses, WireClient};
 use crate::rng::SeedRng;
-use crate::sql_client::{Servers, bears};
+use crate::sql_client::{Servers, tolerates};
 use crate::worker::OP_TIMEOUT;
 
 const CLIENTS: u64 = 3;
@@ -37,11 +37,11 @@ const STAY: Duration = Duration::from_secs(20);
 const MOMENT: Duration = Duration::from_secs(2);
 const MOMENTS_PERCENT: u64 = 70;
 /// Time limit for the final check after healing.
-const LAST_LOOK: Duration = Duration::from_secs(60);
+const FINAL_CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The first number of a COPY's rows: those of pipelines are below.
 const COPIED: u64 = 100;
 /// Most rows of a COPY.
-const COPY_MAX: u64 = 40;
+const MAX_COPY: u64 = 40;
 
 /// Creates the tables.
 pub(super) const CREATION: [&str; 3] = [
@@ -55,7 +55,7 @@ const ALL: &str = "SELECT id, count(*) FROM parcel GROUP BY id";
 const MISCOUNTED: &str = "SELECT n, (SELECT count(*) FROM parcel WHERE part = 1) FROM tally \
                           WHERE n <> (SELECT count(*) FROM parcel WHERE part = 1)";
 /// A query whose result exceeds the result buffer.
-const MUCH: &str = "SELECT id, part, repeat('-', 300) FROM parcel ORDER BY id, part LIMIT 200";
+const LARGE_QUERY: &str = "SELECT id, part, repeat('-', 300) FROM parcel ORDER BY id, part LIMIT 200";
 /// Streams rows before reading the last table. Other clients write both tables meanwhile.
 const MORE: &str = "SELECT 0, k, repeat('-', 3000) FROM register \
                     UNION ALL SELECT 1, 0, CASE WHEN pg_sleep(0.1) IS NULL THEN '' ELSE '-' END \
@@ -113,7 +113,7 @@ struct Notifications {
 #[derive(Debug, Default)]
 struct Ledger {
     parcels: BTreeMap<u64, Parcel>,
-    told: Vec<Notifications>,
+    received: Vec<Notifications>,
 }
 
 /// The parcel workload.
@@ -128,7 +128,7 @@ pub(crate) struct Parcels {
 enum End {
     Rows(Vec<u64>),
     /// A bare notification was acknowledged.
-    Said,
+    Notified,
     /// An unexpected error.
     Odd(String),
 }
@@ -157,19 +157,19 @@ impl Parcels {
         while Instant::now() < end {
             tokio::time::sleep(rng.duration_between(Duration::ZERO, THINK)).await;
             let at = *rng.pick(&NODES);
-            let talk = match kept.take().filter(|_| rng.percent(80)) {
-                Some(talk) => Some(talk),
+            let client = match kept.take().filter(|_| rng.percent(80)) {
+                Some(client) => Some(client),
                 None => self.open(at).await,
             };
-            let Some(mut talk) = talk else { continue };
+            let Some(mut client) = client else { continue };
             if rng.percent(10) {
-                let text = *rng.pick(&[MUCH, MORE, LOCKING]);
-                let look = tokio::time::timeout(OP_TIMEOUT, self.read_much(&mut talk, text)).await;
-                kept = look.is_ok_and(|is_usable| is_usable).then_some(talk);
+                let text = *rng.pick(&[LARGE_QUERY, MORE, LOCKING]);
+                let look = tokio::time::timeout(OP_TIMEOUT, self.read_much(&mut client, text)).await;
+                kept = look.is_ok_and(|is_usable| is_usable).then_some(client);
                 continue;
             }
             id += 1;
-            kept = self.send(talk, &rng, id).await;
+            kept = self.send(client, &rng, id).await;
             if rng.percent(60) {
                 self.look(id, *rng.pick(&NODES)).await;
             }
@@ -181,7 +181,7 @@ impl Parcels {
     }
 
     /// Sends a parcel of any kind.
-    async fn send(&self, talk: WireClient, rng: &SeedRng, id: u64) -> Option<WireClient> {
+    async fn send(&self, client: WireClient, rng: &SeedRng, id: u64) -> Option<WireClient> {
         let kind = match rng.below(14) {
             0..4 => Kind::Pipeline,
             4 => Kind::Broken,
@@ -191,13 +191,13 @@ impl Parcels {
             10 => Kind::CopyLeft,
             _ => Kind::Text,
         };
-        self.deliver(talk, rng, (id, kind)).await
+        self.deliver(client, rng, (id, kind)).await
     }
 
     /// Sends a parcel and records the outcome. Returns the connection if it is still usable.
     async fn deliver(
         &self,
-        mut talk: WireClient,
+        mut client: WireClient,
         rng: &SeedRng,
         (id, kind): (u64, Kind),
     ) -> Option<WireClient> {
@@ -207,23 +207,23 @@ impl Parcels {
         let sending = async {
             match kind {
                 Kind::Pipeline | Kind::Broken | Kind::Left => {
-                    pipeline(&mut talk, rng, (id, kind), &mut in_doubt).await
+                    pipeline(&mut client, rng, (id, kind), &mut in_doubt).await
                 }
                 Kind::Copy | Kind::CopyFailed | Kind::CopyLeft => {
-                    copy(&mut talk, rng, (id, kind), &mut in_doubt).await
+                    copy(&mut client, rng, (id, kind), &mut in_doubt).await
                 }
-                Kind::Text => blocks(&mut talk, id, &mut in_doubt).await,
-                Kind::Word => word(&mut talk, id, &mut in_doubt).await,
+                Kind::Text => blocks(&mut client, id, &mut in_doubt).await,
+                Kind::Word => word(&mut client, id, &mut in_doubt).await,
             }
         };
         let sent = tokio::time::timeout(OP_TIMEOUT, sending).await;
-        let is_said = matches!(sent, Ok(Ok(End::Said)));
+        let is_notified = matches!(sent, Ok(Ok(End::Notified)));
         let is_usable = matches!(sent, Ok(Ok(_))) && ![Kind::Left, Kind::CopyLeft].contains(&kind);
         let rows = match sent {
             Ok(Ok(End::Rows(rows))) => rows,
-            Ok(Ok(End::Said)) => vec![0],
+            Ok(Ok(End::Notified)) => vec![0],
             Ok(Ok(End::Odd(what))) => {
-                self.cluster.complain(format!("parcel {id}, {kind:?}: {what}"));
+                self.cluster.report_violation(format!("parcel {id}, {kind:?}: {what}"));
                 vec![0]
             }
             // The connection is lost, or nothing comes from it.
@@ -232,17 +232,17 @@ impl Parcels {
         self.cluster.note(&|| format!("parcel {id} {kind:?}: {rows:?} rows"));
         // A `Text` parcel is complete only with its second transaction.
         let least = if kind == Kind::Text { 2 } else { 1 };
-        let is_done = is_said || rows.len() == 1 && rows[0] >= least;
+        let is_done = is_notified || rows.len() == 1 && rows[0] >= least;
         let done = is_done.then(|| self.start.elapsed());
         self.book.borrow_mut().parcels.insert(id, Parcel { kind, start, done, rows });
-        is_usable.then_some(talk)
+        is_usable.then_some(client)
     }
 
     /// Checks that a later read matches the recorded outcome (P1).
     async fn look(&self, id: u64, at: kv::ids::NodeId) {
-        let Some(mut talk) = self.open(at).await else { return };
+        let Some(mut client) = self.open(at).await else { return };
         let count = format!("SELECT count(*) FROM parcel WHERE id = {id}");
-        let found = tokio::time::timeout(OP_TIMEOUT, talk.query(&count)).await;
+        let found = tokio::time::timeout(OP_TIMEOUT, client.query(&count)).await;
         let Ok(Ok(Responses { rows, .. })) = found else { return };
         if let Some(found) = rows.first().and_then(|row| number(row, 0)) {
             self.judge_rows(id, found);
@@ -253,21 +253,21 @@ impl Parcels {
         let book = self.book.borrow();
         let known = book.parcels.get(&id);
         if known.is_none_or(|parcel| !parcel.rows.contains(&found)) {
-            self.cluster.complain(format!("parcel {id} has {found} rows: {known:?}"));
+            self.cluster.report_violation(format!("parcel {id} has {found} rows: {known:?}"));
         }
     }
 
     /// Reads many rows at once (P4). False: the connection is lost.
-    async fn read_much(&self, talk: &mut WireClient, text: &str) -> bool {
-        let Ok(heard) = talk.query(text).await else { return false };
+    async fn read_much(&self, client: &mut WireClient, text: &str) -> bool {
+        let Ok(responses) = client.query(text).await else { return false };
         let key = |row: &Vec<Option<String>>| (number(row, 0), number(row, 1));
-        let mut keys: Vec<_> = heard.rows.iter().map(key).collect();
-        if text != MUCH {
+        let mut keys: Vec<_> = responses.rows.iter().map(key).collect();
+        if text != LARGE_QUERY {
             // These queries have no ORDER BY.
             keys.sort_unstable();
         }
         if !keys.is_sorted_by(|one, other| one < other) {
-            self.cluster.complain(format!("{text} gives {keys:?}"));
+            self.cluster.report_violation(format!("{text} gives {keys:?}"));
         }
         true
     }
@@ -275,46 +275,46 @@ impl Parcels {
     async fn listen(self, rng: SeedRng, mut id: u64, end: Instant) {
         while Instant::now() < end {
             tokio::time::sleep(rng.duration_between(Duration::ZERO, THINK)).await;
-            let Some(mut talk) = self.open(*rng.pick(&NODES)).await else { continue };
+            let Some(mut client) = self.open(*rng.pick(&NODES)).await else { continue };
             // A second session notifies right after the LISTEN.
             let other = self.open(*rng.pick(&self.cluster.nodes())).await;
-            let listens = tokio::time::timeout(OP_TIMEOUT, talk.query("LISTEN parcels")).await;
-            let Ok(Ok(heard)) = listens else { continue };
-            if heard.error.is_some() {
+            let listens = tokio::time::timeout(OP_TIMEOUT, client.query("LISTEN parcels")).await;
+            let Ok(Ok(responses)) = listens else { continue };
+            if responses.error.is_some() {
                 continue;
             }
-            let mut told = Notifications { since: self.start.elapsed(), parcels: Vec::new() };
+            let mut received = Notifications { since: self.start.elapsed(), parcels: Vec::new() };
             if let Some(other) = other {
                 id += 1;
                 self.deliver(other, &rng, (id, Kind::Word)).await;
             }
             let longest = if rng.percent(MOMENTS_PERCENT) { MOMENT } else { STAY };
             let gone = Instant::now() + rng.duration_between(THINK, longest);
-            let mut notifications = heard.notifications;
+            let mut notifications = responses.notifications;
             loop {
-                told.parcels.extend(notifications.iter().filter_map(|id| id.parse::<u64>().ok()));
-                let next = talk.hear(|heard| !heard.notifications.is_empty());
+                received.parcels.extend(notifications.iter().filter_map(|id| id.parse::<u64>().ok()));
+                let next = client.receive(|responses| !responses.notifications.is_empty());
                 match tokio::time::timeout_at(gone.min(end), next).await {
-                    Ok(Ok(heard)) => notifications = heard.notifications,
+                    Ok(Ok(responses)) => notifications = responses.notifications,
                     _ => break,
                 }
             }
-            self.book.borrow_mut().told.push(told);
+            self.book.borrow_mut().received.push(received);
         }
     }
 
     /// Runs the final check after healing and returns the violations.
     pub(crate) async fn judge(&self, rng: SeedRng) -> Vec<String> {
-        let deadline = Instant::now() + LAST_LOOK;
+        let deadline = Instant::now() + FINAL_CHECK_TIMEOUT;
         let there = loop {
             if Instant::now() > deadline {
                 return vec!["a healed cluster does not show the parcels".into()];
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
-            let Some(mut talk) = self.open(*rng.pick(&NODES)).await else { continue };
+            let Some(mut client) = self.open(*rng.pick(&NODES)).await else { continue };
             let looks = async {
-                let miscounted = talk.query(MISCOUNTED).await?;
-                let all = talk.query(ALL).await?;
+                let miscounted = client.query(MISCOUNTED).await?;
+                let all = client.query(ALL).await?;
                 Ok::<_, io::Error>((miscounted, all))
             };
             let Ok(Ok((miscounted, all))) = tokio::time::timeout(OP_TIMEOUT, looks).await else {
@@ -325,7 +325,7 @@ impl Parcels {
             }
             if !miscounted.rows.is_empty() {
                 let rows = miscounted.rows;
-                self.cluster.complain(format!("the tally and the parcels counted are {rows:?}"));
+                self.cluster.report_violation(format!("the tally and the parcels counted are {rows:?}"));
             }
             let count = |row: &Vec<Option<String>>| Some((number(row, 0)?, number(row, 1)?));
             break all.rows.iter().filter_map(count).collect::<BTreeMap<u64, u64>>();
@@ -334,18 +334,18 @@ impl Parcels {
         for id in numbers {
             self.judge_rows(id, there.get(&id).copied().unwrap_or(0));
         }
-        self.book.borrow().judge_told(&there)
+        self.book.borrow().check_notifications(&there)
     }
 }
 
 impl Ledger {
     /// Checks notifications (P5) against `there`, the row count of each stored parcel.
-    fn judge_told(&self, there: &BTreeMap<u64, u64>) -> Vec<String> {
+    fn check_notifications(&self, there: &BTreeMap<u64, u64>) -> Vec<String> {
         let mut found = Vec::new();
         let mut places: Vec<BTreeMap<u64, usize>> = Vec::new();
-        for told in &self.told {
+        for received in &self.received {
             let mut place = BTreeMap::new();
-            for (at, id) in told.parcels.iter().enumerate() {
+            for (at, id) in received.parcels.iter().enumerate() {
                 if !there.contains_key(id) && !self.parcels.get(id).is_some_and(Parcel::is_word) {
                     found.push(format!("a listener was told of parcel {id}, which is not there"));
                 }
@@ -355,9 +355,9 @@ impl Ledger {
                     place.insert(*id, at);
                 }
             }
-            found.extend(self.missed(told, &place));
+            found.extend(self.missed(received, &place));
             for other in &places {
-                let both = told.parcels.iter().filter_map(|id| Some((other.get(id)?, id)));
+                let both = received.parcels.iter().filter_map(|id| Some((other.get(id)?, id)));
                 if let Some(((_, one), (_, next))) =
                     both.clone().zip(both.skip(1)).find(|(one, next)| one.0 > next.0)
                 {
@@ -370,20 +370,20 @@ impl Ledger {
     }
 
     /// Finds a missing or late notification that was acknowledged before a received one began.
-    fn missed(&self, told: &Notifications, place: &BTreeMap<u64, usize>) -> Option<String> {
+    fn missed(&self, received: &Notifications, place: &BTreeMap<u64, usize>) -> Option<String> {
         let notifies = |kind| [Kind::Pipeline, Kind::Text, Kind::Word].contains(&kind);
-        for (at, id) in told.parcels.iter().enumerate() {
+        for (at, id) in received.parcels.iter().enumerate() {
             let Some(later) = self.parcels.get(id) else { continue };
             for (other, parcel) in self.parcels.iter().filter(|(_, other)| notifies(other.kind)) {
                 // The tally row orders other parcels, but only clocks order words.
                 let is_by_clock = [parcel.kind, later.kind].contains(&Kind::Word);
                 let apart = if is_by_clock { MAX_OFFSET } else { Duration::ZERO };
-                let was_before = parcel.start >= told.since
+                let was_before = parcel.start >= received.since
                     && parcel.done.is_some_and(|done| done + apart < later.start);
                 if was_before && place.get(other).is_none_or(|before| *before > at) {
                     return Some(format!(
                         "a listener since {:?} was told of parcel {id}, and not of {other} before it: {parcel:?}",
-                        told.since
+                        received.since
                     ));
                 }
             }
@@ -401,7 +401,7 @@ fn end_of(error: &(String, String), unknown: Vec<u64>) -> End {
     let (state, message) = error;
     match state.as_str() {
         "40003" => End::Rows(unknown),
-        _ if bears(state, message) => End::Rows(vec![0]),
+        _ if tolerates(state, message) => End::Rows(vec![0]),
         _ => End::Odd(format!("{state} {message}")),
     }
 }
@@ -414,7 +414,7 @@ const COUNT: &str = "UPDATE tally SET n = n + 1 WHERE id = 1";
 
 /// Statements up to a Sync, in one go or with a Flush between them.
 async fn pipeline(
-    talk: &mut WireClient,
+    client: &mut WireClient,
     rng: &SeedRng,
     (id, kind): (u64, Kind),
     in_doubt: &mut Option<Vec<u64>>,
@@ -430,19 +430,19 @@ async fn pipeline(
     let flushes = rng.below(2 * statements.len() as u64) as usize;
     let mut done = 0;
     for (at, statement) in statements.iter().enumerate() {
-        talk.add(statement);
+        client.add(statement);
         if at == flushes || (kind == Kind::Left && at + 1 == statements.len()) {
-            talk.say(b'H', b"");
-            talk.send().await?;
+            client.put(b'H', b"");
+            client.send().await?;
             let left = at + 1 - done;
-            let heard =
-                talk.hear(|heard| heard.done.len() >= left || heard.error.is_some()).await?;
-            done += heard.done.len();
-            if let Some(error) = heard.error {
+            let responses =
+                client.receive(|responses| responses.done.len() >= left || responses.error.is_some()).await?;
+            done += responses.done.len();
+            if let Some(error) = responses.error {
                 // After seeing the error, the client skips the remaining statements.
-                talk.say(b'S', b"");
-                talk.send().await?;
-                talk.hear(Responses::is_over).await?;
+                client.put(b'S', b"");
+                client.send().await?;
+                client.receive(Responses::is_over).await?;
                 let expected = kind == Kind::Broken && error.0 == "22012";
                 return Ok(if expected { End::Rows(vec![0]) } else { end_of(&error, vec![0]) });
             }
@@ -452,11 +452,11 @@ async fn pipeline(
         return Ok(End::Rows(vec![0]));
     }
     *in_doubt = Some(if kind == Kind::Broken { vec![0] } else { vec![0, parts] });
-    talk.say(b'S', b"");
-    talk.send().await?;
-    let heard = talk.hear(Responses::is_over).await?;
-    done += heard.done.len();
-    Ok(match (kind, &heard.error) {
+    client.put(b'S', b"");
+    client.send().await?;
+    let responses = client.receive(Responses::is_over).await?;
+    done += responses.done.len();
+    Ok(match (kind, &responses.error) {
         (Kind::Broken, None) => End::Odd("a division by zero was carried out".into()),
         (Kind::Broken, Some(error)) if error.0 == "22012" && done != breaks => {
             End::Odd(format!("{done} statements were done, and the error came behind {breaks}"))
@@ -467,22 +467,22 @@ async fn pipeline(
     })
 }
 
-async fn word(talk: &mut WireClient, id: u64, in_doubt: &mut Option<Vec<u64>>) -> io::Result<End> {
+async fn word(client: &mut WireClient, id: u64, in_doubt: &mut Option<Vec<u64>>) -> io::Result<End> {
     *in_doubt = Some(vec![0, 1]);
-    let heard = talk.query(&format!("NOTIFY parcels, '{id}'")).await?;
-    Ok(heard.error.map_or(End::Said, |error| end_of(&error, vec![0, 1])))
+    let responses = client.query(&format!("NOTIFY parcels, '{id}'")).await?;
+    Ok(responses.error.map_or(End::Notified, |error| end_of(&error, vec![0, 1])))
 }
 
 /// Sends rows by COPY, split into messages at random offsets.
 async fn copy(
-    talk: &mut WireClient,
+    client: &mut WireClient,
     rng: &SeedRng,
     (id, kind): (u64, Kind),
     in_doubt: &mut Option<Vec<u64>>,
 ) -> io::Result<End> {
-    let rows = 1 + rng.below(COPY_MAX);
-    let heard = talk.query("COPY parcel (id, part) FROM STDIN").await?;
-    if let Some(error) = &heard.error {
+    let rows = 1 + rng.below(MAX_COPY);
+    let responses = client.query("COPY parcel (id, part) FROM STDIN").await?;
+    if let Some(error) = &responses.error {
         return Ok(end_of(error, vec![0]));
     }
     let lines: Vec<String> = (0..rows).map(|row| format!("{id}\t{}\n", COPIED + row)).collect();
@@ -490,25 +490,25 @@ async fn copy(
     let mut rest = &data[..];
     while !rest.is_empty() {
         let (part, more) = rest.split_at(1 + rng.below(rest.len() as u64) as usize);
-        talk.say(b'd', part);
+        client.put(b'd', part);
         rest = more;
     }
-    talk.send().await?;
+    client.send().await?;
     match kind {
         Kind::CopyLeft => return Ok(End::Rows(vec![0])),
-        Kind::CopyFailed => talk.say(b'f', b"never mind\0"),
+        Kind::CopyFailed => client.put(b'f', b"never mind\0"),
         _ => {
             *in_doubt = Some(vec![0, rows]);
-            talk.say(b'c', b"");
+            client.put(b'c', b"");
         }
     }
-    talk.send().await?;
-    let heard = talk.hear(|heard| heard.is_ready).await?;
-    Ok(match &heard.error {
+    client.send().await?;
+    let responses = client.receive(|responses| responses.is_ready).await?;
+    Ok(match &responses.error {
         Some(error) => end_of(error, vec![0, rows]),
         None if kind == Kind::CopyFailed => End::Odd("a COPY that was given up is done".into()),
-        None if heard.done != [format!("COPY {rows}")] => {
-            End::Odd(format!("{rows} rows are {:?}", heard.done))
+        None if responses.done != [format!("COPY {rows}")] => {
+            End::Odd(format!("{rows} rows are {:?}", responses.done))
         }
         None => End::Rows(vec![rows]),
     })
@@ -517,7 +517,7 @@ async fn copy(
 /// Sends two transactions in one query. When a conflict on the tally retries the second, the first
 /// must not run again.
 async fn blocks(
-    talk: &mut WireClient,
+    client: &mut WireClient,
     id: u64,
     in_doubt: &mut Option<Vec<u64>>,
 ) -> io::Result<End> {
@@ -527,9 +527,9 @@ async fn blocks(
         insert(id, 1)
     );
     *in_doubt = Some(vec![0, 1, 2]);
-    let heard = talk.query(&text).await?;
-    let commits = heard.done.iter().filter(|tag| *tag == "COMMIT").count() as u64;
-    let end = match &heard.error {
+    let responses = client.query(&text).await?;
+    let commits = responses.done.iter().filter(|tag| *tag == "COMMIT").count() as u64;
+    let end = match &responses.error {
         None => End::Rows(vec![2]),
         Some(error) => match end_of(error, vec![0, 1]) {
             End::Rows(rows) => End::Rows(rows.iter().map(|more| commits + more).collect()),
@@ -537,7 +537,7 @@ async fn blocks(
         },
     };
     // An error leaves its block open.
-    talk.query("ROLLBACK").await?;
+    client.query("ROLLBACK").await?;
     Ok(end)
 }
 
@@ -545,22 +545,22 @@ async fn blocks(
 mod tests {
     use super::*;
 
-    fn book(told: &[(u64, &[u64])]) -> Ledger {
+    fn book(received: &[(u64, &[u64])]) -> Ledger {
         let at = Duration::from_millis;
         let parcel = |id: u64| {
             let (start, done) = (at(10 * id), Some(at(10 * id + 5)));
             (id, Parcel { kind: Kind::Pipeline, start, done, rows: vec![1] })
         };
-        let told = told
+        let received = received
             .iter()
             .map(|(since, parcels)| Notifications { since: at(*since), parcels: parcels.to_vec() });
-        Ledger { parcels: (1..=4).map(parcel).collect(), told: told.collect() }
+        Ledger { parcels: (1..=4).map(parcel).collect(), received: received.collect() }
     }
 
     #[test]
     fn listeners_receive_all_notifications_once_in_the_same_order() {
         let there = BTreeMap::from([(1, 1), (2, 1), (3, 1), (4, 1)]);
-        let judge = |told: &[(u64, &[u64])]| book(told).judge_told(&there).len();
+        let judge = |received: &[(u64, &[u64])]| book(received).check_notifications(&there).len();
         assert_eq!(judge(&[(0, &[1, 2, 3, 4]), (15, &[2, 3])]), 0);
         assert_eq!(judge(&[(0, &[1, 3])]), 1, "not of 2");
         assert_eq!(judge(&[(25, &[3, 4, 3])]), 1, "twice of 3");
@@ -568,6 +568,6 @@ mod tests {
         let mut book = book(&[(0, &[1, 2]), (0, &[2, 1])]);
         // They were sent at once.
         book.parcels.values_mut().for_each(|parcel| parcel.start = Duration::from_millis(1));
-        assert_eq!(book.judge_told(&there).len(), 1);
+        assert_eq!(book.check_notifications(&there).len(), 1);
     }
 }

@@ -43,8 +43,8 @@ impl Responses {
                 let (mut state, mut message) = (String::new(), String::new());
                 while body.first().is_some_and(|field| *field != 0) {
                     match (body.get_u8(), text(&mut body)) {
-                        (b'C', said) => state = said,
-                        (b'M', said) => message = said,
+                        (b'C', value) => state = value,
+                        (b'M', value) => message = value,
                         _ => {}
                     }
                 }
@@ -73,9 +73,9 @@ impl Responses {
 /// The text up to the next zero.
 fn text(body: &mut Bytes) -> String {
     let end = body.iter().position(|byte| *byte == 0).unwrap_or(body.len());
-    let said = String::from_utf8_lossy(&body.split_to(end)).into_owned();
+    let value = String::from_utf8_lossy(&body.split_to(end)).into_owned();
     body.advance(usize::from(!body.is_empty()));
-    said
+    value
 }
 
 /// A connection. It breaks off when it is dropped.
@@ -89,18 +89,18 @@ impl WireClient {
     /// Opens a session; `None` if the node is down, or ends meanwhile.
     pub async fn open(cluster: &Cluster, at: NodeId) -> Option<WireClient> {
         let pipe = cluster.dial(at).await?;
-        let mut talk = WireClient { pipe, out: Vec::new(), input: BytesMut::new() };
+        let mut client = WireClient { pipe, out: Vec::new(), input: BytesMut::new() };
         let body = b"user\0root\0database\0defaultdb\0\0";
-        talk.out.extend((body.len() as u32 + 8).to_be_bytes());
-        talk.out.extend(PROTOCOL.to_be_bytes());
-        talk.out.extend(body);
-        talk.send().await.ok()?;
-        let heard = talk.hear(Responses::is_over).await.ok()?;
-        heard.error.is_none().then_some(talk)
+        client.out.extend((body.len() as u32 + 8).to_be_bytes());
+        client.out.extend(PROTOCOL.to_be_bytes());
+        client.out.extend(body);
+        client.send().await.ok()?;
+        let responses = client.receive(Responses::is_over).await.ok()?;
+        responses.error.is_none().then_some(client)
     }
 
     /// Buffers a message.
-    pub fn say(&mut self, tag: u8, body: &[u8]) {
+    pub fn put(&mut self, tag: u8, body: &[u8]) {
         self.out.push(tag);
         self.out.extend((body.len() as u32 + 4).to_be_bytes());
         self.out.extend(body);
@@ -108,9 +108,9 @@ impl WireClient {
 
     /// Adds a statement to a pipeline: parsed, bound and executed.
     pub fn add(&mut self, statement: &str) {
-        self.say(b'P', &[&b"\0"[..], statement.as_bytes(), b"\0\0\0"].concat());
-        self.say(b'B', &[0; 8]);
-        self.say(b'E', &[0; 5]);
+        self.put(b'P', &[&b"\0"[..], statement.as_bytes(), b"\0\0\0"].concat());
+        self.put(b'B', &[0; 8]);
+        self.put(b'E', &[0; 5]);
     }
 
     /// Sends the buffered messages.
@@ -120,23 +120,23 @@ impl WireClient {
     }
 
     /// Reads responses until `is_enough` holds.
-    pub async fn hear(
+    pub async fn receive(
         &mut self,
         is_enough: impl Fn(&Responses) -> bool,
     ) -> io::Result<Responses> {
-        let mut heard = Responses::default();
-        while !is_enough(&heard) {
+        let mut responses = Responses::default();
+        while !is_enough(&responses) {
             let (tag, body) = self.message().await?;
-            heard.take(tag, body);
+            responses.take(tag, body);
         }
-        Ok(heard)
+        Ok(responses)
     }
 
     /// Runs a text by the simple protocol.
     pub async fn query(&mut self, text: &str) -> io::Result<Responses> {
-        self.say(b'Q', &[text.as_bytes(), b"\0"].concat());
+        self.put(b'Q', &[text.as_bytes(), b"\0"].concat());
         self.send().await?;
-        self.hear(Responses::is_over).await
+        self.receive(Responses::is_over).await
     }
 
     /// The next message. Nothing is lost when the future is dropped.

@@ -51,26 +51,26 @@ pub async fn read_every_way(link: &mut Link) -> Result<Answer, AttemptError> {
     let richest = link.run(RICHEST, &[Param::Int(1)]).await?.rows;
     link.commit().await?;
     if table != index {
-        link.complain(format!("account holds {table:?}, and its index {index:?}"));
+        link.report_violation(format!("account holds {table:?}, and its index {index:?}"));
     }
     let expected: i64 = table.iter().filter_map(|row| *row.get(1)?).sum();
     if sum != (!table.is_empty()).then_some(expected) {
-        link.complain(format!("the sum over {table:?} is {sum:?}"));
+        link.report_violation(format!("the sum over {table:?} is {sum:?}"));
     }
     let last: Vec<_> = table.iter().rev().take(3).cloned().collect();
     if back != last {
-        link.complain(format!("the last rows of {table:?} are {back:?}"));
+        link.report_violation(format!("the last rows of {table:?} are {back:?}"));
     }
     let id = |row: Option<&Vec<Option<i64>>>| row.and_then(|row| *row.first()?);
     if ends != [[id(table.first()), id(table.last())]] {
-        link.complain(format!("the first and last account of {table:?} are {ends:?}"));
+        link.report_violation(format!("the first and last account of {table:?} are {ends:?}"));
     }
     let odd = |row: &&Vec<Option<i64>>| id(Some(row)).is_some_and(|id| id % 2 == 1);
     let mut balances: Vec<_> = table.iter().filter(odd).map(|row| vec![row[1]]).collect();
     balances.sort_by(|a, b| b.cmp(a));
     balances.truncate(2);
     if richest != balances {
-        link.complain(format!("the richest odd accounts of {table:?} have {richest:?}"));
+        link.report_violation(format!("the richest odd accounts of {table:?} have {richest:?}"));
     }
     Ok(answer(table))
 }
@@ -142,7 +142,7 @@ async fn transfer_at_once(
         0 => Err(AttemptError::Fail("an account has no row".into())),
         2 => Ok(Answer::Done),
         count => {
-            link.complain(format!("a transfer between two accounts changed {count}"));
+            link.report_violation(format!("a transfer between two accounts changed {count}"));
             Ok(Answer::Done)
         }
     }
@@ -188,7 +188,7 @@ async fn transfer_by_reading(
         return Err(AttemptError::Fail("insufficient funds".into()));
     }
     let wrong = "UPDATE account SET balance = balance + 1000 WHERE id = $1";
-    link.detour(wrong, &[Param::key(to)]).await?;
+    link.roll_back_savepoint(wrong, &[Param::key(to)]).await?;
     store(link, from, paying.is_some(), left).await?;
     store(link, to, receiving.is_some(), receiving.unwrap_or(0) + amount).await?;
     link.commit().await?;
@@ -217,7 +217,7 @@ async fn store(link: &mut Link, id: u64, exists: bool, balance: i64) -> Result<(
         }
     };
     if count != 1 {
-        link.complain(format!("account {id} was set by {count} writes"));
+        link.report_violation(format!("account {id} was set by {count} writes"));
     }
     Ok(())
 }
@@ -226,7 +226,7 @@ async fn delete(link: &mut Link, id: u64) -> Result<(), AttemptError> {
     let Reply { count, .. } =
         link.run("DELETE FROM account WHERE id = $1", &[Param::key(id)]).await?;
     if count != 1 {
-        link.complain(format!("account {id} was there, and {count} rows of it were deleted"));
+        link.report_violation(format!("account {id} was there, and {count} rows of it were deleted"));
     }
     Ok(())
 }

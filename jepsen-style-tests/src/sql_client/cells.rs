@@ -17,7 +17,7 @@ pub(super) async fn get(link: &mut Link, key: u64) -> Result<Vec<i64>, AttemptEr
     let text = format!("SELECT v FROM cell_{} WHERE {condition}", key % 2);
     let rows = link.run(&text, &[Param::key(key)]).await?.rows;
     if rows.len() > 1 {
-        link.complain(format!("register {key} has {} rows", rows.len()));
+        link.report_violation(format!("register {key} has {} rows", rows.len()));
     }
     Ok(rows.into_iter().flatten().flatten().collect())
 }
@@ -45,7 +45,7 @@ pub(super) async fn copy(link: &mut Link, keys: &[u64]) -> Result<Answer, Attemp
     let rows: String = keys.iter().map(|key| format!("{key}\t{key}\t1\n")).collect();
     let count = link.copy("COPY cell_0 (k, twin, v) FROM STDIN", rows).await?.count;
     if count != keys.len() as u64 {
-        link.complain(format!("a COPY of {} rows has written {count}", keys.len()));
+        link.report_violation(format!("a COPY of {} rows has written {count}", keys.len()));
     }
     if in_block {
         link.commit().await?;

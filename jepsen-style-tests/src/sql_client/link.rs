@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::NoTls;
 use tokio_postgres::error::Error;
 
-use super::outcome::{AttemptError, describe, is_bearable, judge};
+use super::outcome::{AttemptError, describe, is_tolerated, judge};
 use super::servers::Servers;
 use super::statement::{Param, Reply, Statements};
 use crate::level::Level;
@@ -74,9 +74,9 @@ impl Link {
         let (client, connection) = match opened.ok()?? {
             Ok(opened) => opened,
             Err(error) => {
-                if !is_bearable(&error, &**servers) {
+                if !is_tolerated(&error, &**servers) {
                     let why = describe(&error);
-                    servers.complain(format!("{node} refuses a session: {why}"));
+                    servers.report_violation(format!("{node} refuses a session: {why}"));
                 }
                 return None;
             }
@@ -163,8 +163,8 @@ impl Link {
     }
 
     /// Reports an unexpected error (Q2) or an inconsistent read (Q3).
-    pub fn complain(&self, what: impl std::fmt::Display) {
-        self.servers.complain(format!("{} at {}: {what}", self.name, self.node));
+    pub fn report_violation(&self, what: impl std::fmt::Display) {
+        self.servers.report_violation(format!("{} at {}: {what}", self.name, self.node));
     }
 
     /// Reports a violation unless `index` has the same rows as `table`, which must be sorted.
@@ -178,7 +178,7 @@ impl Link {
         if table != index {
             let missing: Vec<_> = table.iter().filter(|row| !index.contains(row)).collect();
             let beyond: Vec<_> = index.iter().filter(|row| !table.contains(row)).collect();
-            self.complain(format!(
+            self.report_violation(format!(
                 "an index of {of} lacks {missing:?} and has {beyond:?} too many"
             ));
         }
@@ -247,23 +247,23 @@ impl Link {
         params: &[Param],
         result: Result<Reply, Error>,
     ) -> Result<Reply, AttemptError> {
-        let said = || match &result {
+        let description = || match &result {
             Ok(reply) => format!("{:?}, {}", reply.rows, reply.count),
             Err(error) => describe(error),
         };
         let (name, node) = (&self.name, self.node);
-        self.servers.note(&|| format!("sql {name} {node} {text} {params:?} -> {}", said()));
+        self.servers.note(&|| format!("sql {name} {node} {text} {params:?} -> {}", description()));
         let doubt = std::mem::take(&mut self.in_doubt);
         result.map_err(|error| {
-            let said = describe(&error);
+            let description = describe(&error);
             let read_committed = self.read_committed
                 || self.servers.isolation() == Some(Level::ReadCommitted.name());
             // READ COMMITTED must not require a retry for a read conflict.
             let is_odd =
-                read_committed && said.starts_with("40001") && said.contains(CHANGED_SINCE);
+                read_committed && description.starts_with("40001") && description.contains(CHANGED_SINCE);
             let is_expected = error.code().is_some_and(|code| self.expected.contains(&code.code()));
-            if !(is_expected || is_bearable(&error, &*self.servers)) || is_odd {
-                self.complain(&said);
+            if !(is_expected || is_tolerated(&error, &*self.servers)) || is_odd {
+                self.report_violation(&description);
             }
             self.broken |= error.code().is_none();
             judge(&error, doubt)
@@ -305,8 +305,8 @@ impl Link {
             return Err(AttemptError::Fail("the client hung up before its commit".into()));
         }
         if roll < HANG_UP_BEFORE + HANG_UP_AFTER {
-            let patience = self.rng.duration_between(Duration::ZERO, Duration::from_millis(5));
-            let commit = tokio::time::timeout(patience, self.run("COMMIT", &[])).await;
+            let timeout = self.rng.duration_between(Duration::ZERO, Duration::from_millis(5));
+            let commit = tokio::time::timeout(timeout, self.run("COMMIT", &[])).await;
             return match commit {
                 Ok(result) => self.committed(result),
                 Err(_) => {
@@ -337,7 +337,7 @@ impl Link {
     }
 
     /// Occasionally runs a statement and rolls it back to a savepoint.
-    pub async fn detour(&mut self, text: &str, params: &[Param]) -> Result<(), AttemptError> {
+    pub async fn roll_back_savepoint(&mut self, text: &str, params: &[Param]) -> Result<(), AttemptError> {
         if !self.rng.percent(8) {
             return Ok(());
         }

@@ -81,7 +81,7 @@ async fn read(link: &mut Link, key: u64) -> Result<Vec<i64>, AttemptError> {
     };
     let rows = link.run(text, &param).await?.rows;
     if !has_rows(key) && rows.len() > 1 {
-        link.complain(format!("list {key} has {} rows", rows.len()));
+        link.report_violation(format!("list {key} has {} rows", rows.len()));
     }
     let mut list: Vec<i64> = rows.into_iter().flatten().flatten().collect();
     if text.ends_with("DESC") {
@@ -122,7 +122,7 @@ async fn append(link: &mut Link, key: u64, element: i64, alone: bool) -> Result<
 async fn one(link: &mut Link, key: u64, text: &str, params: &[Param]) -> Result<(), AttemptError> {
     let count = link.run(text, params).await?.count;
     if count != 1 {
-        link.complain(format!("an append to list {key} wrote {count} rows"));
+        link.report_violation(format!("an append to list {key} wrote {count} rows"));
     }
     Ok(())
 }

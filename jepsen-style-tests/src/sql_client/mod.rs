@@ -43,12 +43,12 @@ use kv::ids::NodeId;
 
 use crate::client::{Answer, ClientOp};
 use crate::rng::SeedRng;
-use crate::worker::{ATTEMPTS_MAX, DbClient, Failure, OP_TIMEOUT, retry_pause};
+use crate::worker::{MAX_ATTEMPTS, DbClient, Failure, OP_TIMEOUT, retry_pause};
 
 pub use bank::{BY_INDEX, read_every_way};
 pub use link::{Link, MinIsolation};
 pub(crate) use outcome::judge;
-pub use outcome::{AttemptError, bears};
+pub use outcome::{AttemptError, tolerates};
 pub use servers::{Pipe, Servers};
 pub use statement::{Param, Reply};
 pub use tables::{creation, first_row, load, tables};
@@ -116,7 +116,7 @@ impl SqlClient {
             match trouble {
                 AttemptError::Unknown(why) => return Err(Failure::Info(why)),
                 AttemptError::Fail(why) => return Err(Failure::Fail(why)),
-                AttemptError::Retry(why) if attempt == ATTEMPTS_MAX || !link.is_usable() => {
+                AttemptError::Retry(why) if attempt == MAX_ATTEMPTS || !link.is_usable() => {
                     return Err(Failure::Fail(why));
                 }
                 AttemptError::Retry(_) => tokio::time::sleep(retry_pause(&self.rng)).await,

@@ -9,7 +9,7 @@ use super::servers::Servers;
 /// Tolerated errors: serialization failure, deadlock, unknown outcome, check violation, lock or
 /// data unavailable, cancellation and full disk. Also snapshot too old, when GC is fast and the
 /// gateway could not publish its protection.
-const BEARABLE: [&str; 9] =
+const TOLERATED: [&str; 9] =
     ["40001", "40P01", "40003", "23514", "55P03", "58000", "57014", "53100", "72000"];
 
 /// Why an attempt did not succeed.
@@ -25,7 +25,7 @@ pub enum AttemptError {
 
 /// Classifies an error as failed or indeterminate (Q1). `doubt` means the statement may commit.
 pub(crate) fn judge(error: &Error, doubt: bool) -> AttemptError {
-    let said = describe(error);
+    let description = describe(error);
     // A FATAL error closes the connection and may follow a commit, as in PostgreSQL.
     let is_fatal = error.as_db_error().is_some_and(|error| error.severity() == "FATAL");
     match error.code().filter(|_| !is_fatal) {
@@ -33,30 +33,30 @@ pub(crate) fn judge(error: &Error, doubt: bool) -> AttemptError {
             if [SqlState::T_R_SERIALIZATION_FAILURE, SqlState::T_R_DEADLOCK_DETECTED]
                 .contains(code) =>
         {
-            AttemptError::Retry(said)
+            AttemptError::Retry(description)
         }
         Some(code) if *code == SqlState::T_R_STATEMENT_COMPLETION_UNKNOWN => {
-            AttemptError::Unknown(said)
+            AttemptError::Unknown(description)
         }
-        Some(_) => AttemptError::Fail(said),
-        None if doubt => AttemptError::Unknown(said),
-        None => AttemptError::Fail(said),
+        Some(_) => AttemptError::Fail(description),
+        None if doubt => AttemptError::Unknown(description),
+        None => AttemptError::Fail(description),
     }
 }
 
 /// Returns true if the error is tolerated from these servers (Q2).
-pub(super) fn is_bearable(error: &Error, servers: &dyn Servers) -> bool {
+pub(super) fn is_tolerated(error: &Error, servers: &dyn Servers) -> bool {
     let message = error.as_db_error().map(DbError::message).unwrap_or_default();
     match error.code() {
-        Some(code) => bears(code.code(), message) || servers.bears(code.code()),
+        Some(code) => tolerates(code.code(), message) || servers.tolerates(code.code()),
         None => is_lost(error),
     }
 }
 
 /// Returns true if the error is tolerated from any server (Q2).
-pub fn bears(state: &str, message: &str) -> bool {
+pub fn tolerates(state: &str, message: &str) -> bool {
     // A stopping node uses several SQLSTATEs, so match the message.
-    BEARABLE.contains(&state) || message.starts_with("this node has stopped")
+    TOLERATED.contains(&state) || message.starts_with("this node has stopped")
 }
 
 /// Returns true if the connection closed without a protocol error.

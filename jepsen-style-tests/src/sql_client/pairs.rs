@@ -40,7 +40,7 @@ pub(super) async fn change(
     if let Some(value) = op.pair_write(a, b) {
         let old = if side == Side::A { found.0 } else { found.1 };
         let row = [Param::Int(i32::from(side == Side::B)), Param::key(pair)];
-        link.detour("UPDATE pair SET v = v + 1 WHERE side = $1 AND id = $2", &row).await?;
+        link.roll_back_savepoint("UPDATE pair SET v = v + 1 WHERE side = $1 AND id = $2", &row).await?;
         store(link, row, old, value).await?;
     }
     link.commit().await?;
@@ -85,7 +85,7 @@ async fn at_once(link: &mut Link, pair: u64, mode: ReadMode) -> Result<Values, A
         rows.iter().find(|row| row.first() == Some(&Some(side))).and_then(|row| *row.get(1)?)
     };
     if rows.len() > 2 || rows.iter().any(|row| row.len() != 2) {
-        link.complain(format!("pair {pair} has the rows {rows:?}"));
+        link.report_violation(format!("pair {pair} has the rows {rows:?}"));
     }
     Ok((of(0), of(1)))
 }
@@ -118,7 +118,7 @@ async fn store(
         }
     };
     if written.rows != [[Some(value)]] {
-        link.complain(format!("{:?} is not what was written: {value}", written.rows));
+        link.report_violation(format!("{:?} is not what was written: {value}", written.rows));
     }
     Ok(())
 }

@@ -27,7 +27,7 @@ pub(super) async fn read(link: &mut Link, key: u64) -> Result<Answer, AttemptErr
     if let (Some(named), [Param::Int(key)]) = (named, key)
         && named.rows != [[Some(i64::from(key))]]
     {
-        link.complain(format!("register {key} holds {value:?}, which {named:?} hold"));
+        link.report_violation(format!("register {key} holds {value:?}, which {named:?} hold"));
     }
     Ok(Answer::Register(value))
 }
@@ -43,27 +43,27 @@ pub(super) async fn write(link: &mut Link, key: u64, value: i64) -> Result<Answe
         }
         1..=3 => {
             link.begin().await?;
-            let detour = "DELETE FROM register WHERE k = $1";
+            let roll_back_savepoint = "DELETE FROM register WHERE k = $1";
             let is_first = link.roll(2) == 0;
             if is_first {
-                link.detour(detour, &params[..1]).await?;
+                link.roll_back_savepoint(roll_back_savepoint, &params[..1]).await?;
             }
             let update = "UPDATE register SET v = $2 WHERE k = $1 RETURNING v";
             let updated = link.run(update, &params).await?;
             if updated.rows.is_empty() {
                 link.run("INSERT INTO register (k, v) VALUES ($1, $2)", &params).await?;
             } else if updated.value() != Some(value) {
-                link.complain(format!("{updated:?} is not what was just written: {value}"));
+                link.report_violation(format!("{updated:?} is not what was just written: {value}"));
             }
             if !is_first {
-                link.detour(detour, &params[..1]).await?;
+                link.roll_back_savepoint(roll_back_savepoint, &params[..1]).await?;
             }
             link.commit().await?;
         }
         _ => {
             let count = link.run(UPSERT, &params).await?.count;
             if count != 1 {
-                link.complain(format!("an upsert of one row wrote {count}"));
+                link.report_violation(format!("an upsert of one row wrote {count}"));
             }
         }
     }
@@ -99,7 +99,7 @@ pub(super) async fn cas(
     let params = [params[0], params[2]];
     let count = link.run("UPDATE register SET v = $2 WHERE k = $1", &params).await?.count;
     if count != 1 {
-        link.complain(format!("an update of a row that was read wrote {count}"));
+        link.report_violation(format!("an update of a row that was read wrote {count}"));
     }
     link.commit().await?;
     Ok(Answer::Done)

@@ -24,7 +24,7 @@ pub(super) async fn hold(
     let found = link.run(text, &[Param::key(lock)]).await?;
     let locked = Instant::now();
     if found.rows.len() != 1 {
-        link.complain(format!("lock {lock} has {} rows", found.rows.len()));
+        link.report_violation(format!("lock {lock} has {} rows", found.rows.len()));
     }
     tokio::time::sleep(pause).await;
     let committing = Instant::now();
@@ -74,7 +74,7 @@ pub(super) async fn store(link: &mut Link, lock: u64) -> Result<Answer, AttemptE
     };
     let count = link.run(text, &[Param::key(lock)]).await?.count;
     if count != 1 {
-        link.complain(format!("lock {lock} has {count} rows"));
+        link.report_violation(format!("lock {lock} has {count} rows"));
     }
     Ok(Answer::Done)
 }
@@ -120,7 +120,7 @@ pub(super) async fn increment(link: &mut Link, counter: u64) -> Result<Answer, A
         value
     };
     value.map(Answer::Counted).ok_or_else(|| {
-        link.complain(format!("counter {counter} has no row"));
+        link.report_violation(format!("counter {counter} has no row"));
         AttemptError::Fail("no row".into())
     })
 }
@@ -132,7 +132,7 @@ pub(super) async fn generate(link: &mut Link) -> Result<Answer, AttemptError> {
         _ => "SELECT nextval('numbered_id_seq')",
     };
     link.run(text, &[]).await?.value().map(Answer::Counted).ok_or_else(|| {
-        link.complain(format!("{text} gives no number"));
+        link.report_violation(format!("{text} gives no number"));
         AttemptError::Fail("no number".into())
     })
 }

@@ -32,12 +32,12 @@ pub trait Servers {
     }
 
     /// Returns true for additional SQLSTATEs tolerated from these servers.
-    fn bears(&self, _code: &str) -> bool {
+    fn tolerates(&self, _code: &str) -> bool {
         false
     }
 
     /// Reports a violation found outside the histories.
-    fn complain(&self, what: String);
+    fn report_violation(&self, what: String);
 
     /// Writes a line into the trace, if there is one.
     fn note(&self, line: &dyn Fn() -> String);

@@ -166,8 +166,8 @@ impl Statements {
 
     /// A query's plan.
     pub(super) async fn explain(&self, query: &str) -> Result<String, Error> {
-        let said = self.client.simple_query(&format!("EXPLAIN {query}")).await?;
-        let lines = said.into_iter().filter_map(|message| {
+        let messages = self.client.simple_query(&format!("EXPLAIN {query}")).await?;
+        let lines = messages.into_iter().filter_map(|message| {
             let SimpleQueryMessage::Row(row) = message else { return None };
             row.get(0).map(str::to_owned)
         });

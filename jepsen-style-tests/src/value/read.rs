@@ -7,7 +7,7 @@
 use super::Value;
 
 /// Maximum nesting depth.
-const DEPTH_MAX: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// Parses all values in `text`, flattening top-level lists.
 pub fn read_all(text: &str) -> Result<Vec<Value>, String> {
@@ -75,7 +75,7 @@ impl Reader<'_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Value, String> {
-        if depth > DEPTH_MAX {
+        if depth > MAX_DEPTH {
             return self.fail("values are nested too deeply");
         }
         match self.peek() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv::env::Rng;
 use tokio::time::Instant;
 
-use node::liveness::RETRY_MAX;
+use node::liveness::MAX_RETRY;
 
 /// Latency and fault settings of a directed link. Probabilities are per mille.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,13 +112,13 @@ impl Link {
         }
     }
 
-    /// Returns whether to report rejected Raft messages now, at most once per [`RETRY_MAX`].
-    pub(super) fn tells_refusal(&mut self) -> bool {
+    /// Returns whether to report rejected Raft messages now, at most once per [`MAX_RETRY`].
+    pub(super) fn should_report_refusal(&mut self) -> bool {
         let now = Instant::now();
         if self.refused_until.is_some_and(|until| now < until) {
             return false;
         }
-        self.refused_until = Some(now + RETRY_MAX);
+        self.refused_until = Some(now + MAX_RETRY);
         true
     }
 

@@ -9,10 +9,10 @@
 //! - I5. Messages over [`kv::rpc::MAX_MESSAGE_BYTES`] are not sent. An oversized response becomes
 //!   an unknown outcome.
 //! - I6. Every node receives its peers' clock readings, as in production. An open call stream
-//!   carries a message every [`KEEPALIVE`]; a closed one is redialled every [`RETRY_MAX`]. Clock
-//!   rejections also carry readings: one per request or dial, and one per [`RETRY_MAX`] for Raft
+//!   carries a message every [`KEEPALIVE`]; a closed one is redialled every [`MAX_RETRY`]. Clock
+//!   rejections also carry readings: one per request or dial, and one per [`MAX_RETRY`] for Raft
 //!   messages.
-//! - I7. A directed link has at most [`IN_FLIGHT_MAX`] Raft messages and as many calls in flight.
+//! - I7. A directed link has at most [`MAX_IN_FLIGHT`] Raft messages and as many calls in flight.
 //!
 //! HAZARD: the trace sink runs under the network's lock and must not call back.
 
@@ -30,14 +30,14 @@ use tokio::time::Instant;
 use super::link::{Delivery, Lane, Link, LinkProfile, chance};
 use super::packet::{Body, CallResult, Packet};
 use node::inbound::{ClockGate, InboundSlot};
-use node::liveness::{KEEPALIVE, RETRY_MAX};
+use node::liveness::{KEEPALIVE, MAX_RETRY};
 
 /// In-flight limit per directed link, matching the production transport's call limit.
-const IN_FLIGHT_MAX: usize = 4_096;
+const MAX_IN_FLIGHT: usize = 4_096;
 /// Deliveries between two chances for the nodes' tasks to run.
-const DELIVERIES_MAX: usize = 256;
+const MAX_DELIVERIES: usize = 256;
 /// Probability (per mille) that a dead connection is detected immediately instead of by timeout.
-const NOTICED: u16 = 500;
+const DETECTED_PER_MILLE: u16 = 500;
 
 /// Takes one line per event of the network.
 pub type TraceSink = Arc<dyn Fn(&str) + Send + Sync>;
@@ -113,7 +113,7 @@ impl SimNetwork {
             state: Mutex::default(),
             wake: wake.clone(),
         });
-        tokio::spawn(deliver_for_ever(Arc::downgrade(&network), wake));
+        tokio::spawn(run_deliveries(Arc::downgrade(&network), wake));
         network
     }
 
@@ -124,7 +124,7 @@ impl SimNetwork {
     }
 
     /// Replaces the current incarnation of `node` with a new one.
-    pub(super) fn begin_life(
+    pub(super) fn begin_incarnation(
         self: &Arc<Self>,
         node: NodeId,
         clock: Clock,
@@ -162,7 +162,7 @@ impl SimNetwork {
             for call in calls.values_mut().filter(|call| call.to == node) {
                 // The crashed machine may or may not reset the connection.
                 let cut = links.get(&(node, call.from)).is_some_and(|link| link.cut);
-                if !cut && chance(&*self.rng, NOTICED) {
+                if !cut && chance(&*self.rng, DETECTED_PER_MILLE) {
                     answer(call, Err(RpcError::Unknown));
                 }
             }
@@ -194,7 +194,7 @@ impl SimNetwork {
                 self.drop_parcel(&mut state, &packet, "down");
             } else if packet.is_too_large() {
                 self.drop_parcel(&mut state, &packet, "too large");
-            } else if from != to && state.link(from, to).raft_in_flight >= IN_FLIGHT_MAX {
+            } else if from != to && state.link(from, to).raft_in_flight >= MAX_IN_FLIGHT {
                 self.drop_parcel(&mut state, &packet, "full");
             } else {
                 self.dispatch(&mut state, packet, Lane::Raft);
@@ -213,7 +213,7 @@ impl SimNetwork {
     ) -> Result<StartedCall, RpcError> {
         let mut state = self.state();
         let pending = state.calls.values().filter(|call| (call.from, call.to) == (from, to));
-        let is_full = state.calls.len() >= IN_FLIGHT_MAX && pending.count() >= IN_FLIGHT_MAX;
+        let is_full = state.calls.len() >= MAX_IN_FLIGHT && pending.count() >= MAX_IN_FLIGHT;
         if !state.is_alive(from, life) || is_full {
             return Err(RpcError::NotSent);
         }
@@ -233,7 +233,7 @@ impl SimNetwork {
         let link = state.link(from, to);
         let (cut, black_hole) = (link.cut, link.black_hole);
         let broken = (packet.life == 0 || cut) && !black_hole;
-        if broken && chance(&*self.rng, NOTICED) {
+        if broken && chance(&*self.rng, DETECTED_PER_MILLE) {
             self.drop_parcel(&mut state, &packet, "not sent");
             return Err(RpcError::NotSent);
         }
@@ -249,14 +249,14 @@ impl SimNetwork {
         Ok(StartedCall { call, answer, alive })
     }
 
-    /// Redials a silent node in the background, at most once per [`RETRY_MAX`].
+    /// Redials a silent node in the background, at most once per [`MAX_RETRY`].
     fn dial_again(&self, state: &mut State, from: NodeId, to: NodeId, clock: &Clock) {
         let link = state.link(from, to);
         let now = Instant::now();
         if link.silent_until.is_some_and(|until| now < until) {
             return;
         }
-        link.silent_until = Some(now + RETRY_MAX);
+        link.silent_until = Some(now + MAX_RETRY);
         let packet = state.packet(from, to, clock, Body::Dial);
         self.trace(|| packet.line("send"));
         if packet.life == 0 {
@@ -286,10 +286,10 @@ impl SimNetwork {
     }
 
     /// Marks `to` as silent and fails all pending calls to it from `from`.
-    pub(super) fn fell_silent(&self, from: NodeId, to: NodeId) {
+    pub(super) fn mark_silent(&self, from: NodeId, to: NodeId) {
         let mut state = self.state();
         self.trace(|| format!("silent {from}>{to}"));
-        state.link(from, to).silent_until = Some(Instant::now() + RETRY_MAX);
+        state.link(from, to).silent_until = Some(Instant::now() + MAX_RETRY);
         for call in state.calls.values_mut().filter(|call| (call.from, call.to) == (from, to)) {
             answer(call, Err(RpcError::Unknown));
         }
@@ -354,10 +354,10 @@ impl SimNetwork {
         }
     }
 
-    /// Delivers up to `DELIVERIES_MAX` due messages. Returns the next wake-up time.
+    /// Delivers up to `MAX_DELIVERIES` due messages. Returns the next wake-up time.
     fn deliver_due(self: &Arc<Self>) -> Option<Instant> {
         let now = Instant::now();
-        for _ in 0..DELIVERIES_MAX {
+        for _ in 0..MAX_DELIVERIES {
             let (packet, endpoint) = {
                 let mut state = self.state();
                 let at = state.under_way.first_key_value()?.0.0;
@@ -426,7 +426,7 @@ impl SimNetwork {
         match (body, inbound.filter(|_| admitted)) {
             (Body::Raft(message), Some(inbound)) => inbound.raft(from, vec![message]),
             (Body::Raft(_), None) => {
-                if !admitted && self.state().link(to, from).tells_refusal() {
+                if !admitted && self.state().link(to, from).should_report_refusal() {
                     self.answer_dial(endpoint, to, from, Body::Refused);
                 }
             }
@@ -555,7 +555,7 @@ async fn keep_streams(network: Weak<SimNetwork>, node: NodeId, life: u64, clock:
     }
 }
 
-async fn deliver_for_ever(network: Weak<SimNetwork>, wake: Arc<Notify>) {
+async fn run_deliveries(network: Weak<SimNetwork>, wake: Arc<Notify>) {
     loop {
         let next = match network.upgrade() {
             Some(network) => network.deliver_due(),

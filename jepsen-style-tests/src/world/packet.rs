@@ -76,7 +76,7 @@ impl Packet {
                 )
             }
             Body::Request { call, request } => {
-                format!("request {call} {}{}", digest(request), gist(request).unwrap_or_default())
+                format!("request {call} {}{}", digest(request), summary(request).unwrap_or_default())
             }
             Body::Answer { call, result: Ok(response) } => {
                 format!("answer {call} {}", digest(response))
@@ -91,7 +91,7 @@ impl Packet {
 }
 
 /// Summarizes a batch's range, first request and transaction, to diagnose waits in a trace.
-fn gist(request: &RpcRequest) -> Option<String> {
+fn summary(request: &RpcRequest) -> Option<String> {
     let Some(RequestBody::Range(request)) = &request.body else { return None };
     let batch = BatchRequest::decode(request.payload.clone()).ok()?;
     let (first, count) = (batch.requests.first()?.kind.as_ref()?.name(), batch.requests.len());

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::network::{Endpoint, SimNetwork, StartedCall};
 use node::inbound::Inbound;
-use node::liveness::SILENCE_MAX;
+use node::liveness::MAX_SILENCE;
 
 /// Latency of a refused connection. Nonzero, so that a tight retry loop cannot stall simulated
 /// time.
@@ -34,7 +34,7 @@ impl SimTransport {
         clock: Clock,
         scope: Arc<dyn TaskScope>,
     ) -> Arc<Self> {
-        let endpoint = network.begin_life(node, clock, scope);
+        let endpoint = network.begin_incarnation(node, clock, scope);
         Arc::new(SimTransport { network: network.clone(), node, endpoint })
     }
 
@@ -93,15 +93,15 @@ impl Transport for SimTransport {
                 };
             let end = EndCall { network, call };
             loop {
-                let heard = pin!(alive.notified());
-                let heard = select(&mut answer, heard);
-                match clock.timeout(SILENCE_MAX, heard).await {
+                let activity = pin!(alive.notified());
+                let activity = select(&mut answer, activity);
+                match clock.timeout(MAX_SILENCE, activity).await {
                     Some(Either::Left((result, _))) => {
                         return result.unwrap_or(Err(RpcError::Unknown));
                     }
                     Some(Either::Right(_)) => {}
                     None => {
-                        end.network.fell_silent(node, to);
+                        end.network.mark_silent(node, to);
                         return Err(RpcError::Unknown);
                     }
                 }

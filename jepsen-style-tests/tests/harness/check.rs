@@ -24,16 +24,16 @@ const SKEW: &str = "{:type :invoke, :process 0, :f :txn, :value [[:r 1 nil] [:ap
 
 #[test]
 fn the_exit_code_is_the_verdict() {
-    let (code, said) = check("skew.edn", SKEW, "serializable");
-    assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("G2-item: T1 before T2 before T1"), "{said}");
-    let (code, said) = check("skew.edn", SKEW, "snapshot-isolation");
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("G2-item: 1, allowed"), "{said}");
+    let (code, printed) = check("skew.edn", SKEW, "serializable");
+    assert_eq!(code, Some(1), "{printed}");
+    assert!(printed.contains("G2-item: T1 before T2 before T1"), "{printed}");
+    let (code, printed) = check("skew.edn", SKEW, "snapshot-isolation");
+    assert_eq!(code, Some(0), "{printed}");
+    assert!(printed.contains("G2-item: 1, allowed"), "{printed}");
     let json = r#"{"type":"invoke","process":0,"f":"txn","value":[["w","x",1]]}
         {"type":"fail","process":0,"f":"txn","value":[["w","x",1]]}"#;
-    let (code, said) = check("nothing.json", json, "read-committed");
-    assert_eq!(code, Some(2), "{said}");
+    let (code, printed) = check("nothing.json", json, "read-committed");
+    assert_eq!(code, Some(2), "{printed}");
     assert_eq!(check("broken.edn", "{:type", "serializable").0, Some(2));
 }
 
@@ -45,11 +45,11 @@ fn the_summary_comes_first_and_counts_every_violation() {
         };
         op("invoke", "nil") + &op("ok", "[7]")
     };
-    let (_, said) = check("garbage.edn", &String::from_iter((0..20).map(garbage)), "serializable");
-    let total: Vec<_> = said.lines().nth(3).unwrap().split_whitespace().collect();
-    assert_eq!(total, ["total", "INVALID", "20", "20", "20", "0", "0"], "{said}");
+    let (_, printed) = check("garbage.edn", &String::from_iter((0..20).map(garbage)), "serializable");
+    let total: Vec<_> = printed.lines().nth(3).unwrap().split_whitespace().collect();
+    assert_eq!(total, ["total", "INVALID", "20", "20", "20", "0", "0"], "{printed}");
     for expected in ["INVALID, 20 violations", "garbage-read: 20", "and 15 more"] {
-        assert!(said.contains(expected), "{said}");
+        assert!(printed.contains(expected), "{printed}");
     }
 }
 
@@ -65,16 +65,16 @@ fn run(arguments: &str) -> String {
 
 #[test]
 fn a_short_run_warns_and_its_model_follows_the_isolation_level() {
-    let said = run("--time 1s --nemesis crash,pause --isolation repeatable-read");
+    let printed = run("--time 1s --nemesis crash,pause --isolation repeatable-read");
     for expected in ["model: snapshot-isolation", "only 0 of 2 requested", "few operations of"] {
-        assert!(said.contains(expected), "{said}");
+        assert!(printed.contains(expected), "{printed}");
     }
-    let said = run("--time 1s --through kv --model serializable");
-    assert!(said.contains("model: serializable") && !said.contains("injected"), "{said}");
+    let printed = run("--time 1s --through kv --model serializable");
+    assert!(printed.contains("model: serializable") && !printed.contains("injected"), "{printed}");
 }
 
 #[test]
 fn the_help_lists_workloads_and_faults() {
-    let said = run("--help");
-    assert!(said.contains("bank-deletes") && said.contains("majority-ring"), "{said}");
+    let printed = run("--help");
+    assert!(printed.contains("bank-deletes") && printed.contains("majority-ring"), "{printed}");
 }

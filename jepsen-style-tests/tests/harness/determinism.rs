@@ -9,7 +9,7 @@ use jepsen_style_tests::sim::{SeedOptions, run_seed};
 /// Long enough for elections, crashes, splits and lease changes, but shorter than a full seed.
 const DURATION: Duration = Duration::from_secs(15);
 /// Minimum number of lines in a trace of that duration.
-const LINES_MIN: usize = 10_000;
+const MIN_LINES: usize = 10_000;
 
 fn trace(seed: u64, through: ClientInterface) -> Vec<u8> {
     let through = Some(through);
@@ -27,7 +27,7 @@ fn runs_alike(through: ClientInterface) {
         (0..2).map(|_| run().into_iter().map(|thread| thread.join().unwrap()).collect()).collect();
     for (seed, (first, second)) in seeds.iter().zip(traces[0].iter().zip(&traces[1])) {
         let lines = first.iter().filter(|byte| **byte == b'\n').count();
-        assert!(lines > LINES_MIN, "seed {seed} left only {lines} lines");
+        assert!(lines > MIN_LINES, "seed {seed} left only {lines} lines");
         if first != second {
             let (first, second) = (String::from_utf8_lossy(first), String::from_utf8_lossy(second));
             let differing =

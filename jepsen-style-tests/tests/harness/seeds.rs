@@ -99,7 +99,7 @@ fn the_observer_names_the_rule_that_a_mutant_breaks() {
         let options =
             SeedOptions { mutant: Some(mutant), parts: Parts::Drills, ..SeedOptions::default() };
         let first_complaint =
-            |seed| run_seed(&SeedOptions { seed, ..options.clone() }).complaints.into_iter().next();
+            |seed| run_seed(&SeedOptions { seed, ..options.clone() }).violations.into_iter().next();
         let violation = (1..=10).find_map(first_complaint).unwrap_or_default();
         assert!(violation.starts_with(rule), "{mutant:?}: {violation:?}");
     }
@@ -107,15 +107,15 @@ fn the_observer_names_the_rule_that_a_mutant_breaks() {
 
 #[test]
 fn the_ingestion_scenario_passes_and_finds_mutants() {
-    let complaints = |seed, mutant| {
+    let violations = |seed, mutant| {
         let options = SeedOptions { seed, mutant, parts: Parts::Ingestion, ..Default::default() };
         let outcome = run_seed(&options);
         assert!(mutant.is_some() || outcome.report.kinds > 1, "{}", outcome.report);
-        outcome.complaints
+        outcome.violations
     };
-    assert_eq!(complaints(1, None), Vec::<String>::new());
+    assert_eq!(violations(1, None), Vec::<String>::new());
     for mutant in [Mutant::RunBelowReads, Mutant::ChunkSurvivesRun, Mutant::SpanClearedEarly] {
-        assert!((1..=10).any(|seed| !complaints(seed, Some(mutant)).is_empty()), "{mutant:?}");
+        assert!((1..=10).any(|seed| !violations(seed, Some(mutant)).is_empty()), "{mutant:?}");
     }
 }
 
@@ -139,12 +139,12 @@ fn the_schedules_scenario_passes_and_finds_mutants() {
 
 #[test]
 fn the_scan_drill_passes_and_finds_each_pushdown_mutant() {
-    let complaints = |seed, mutant| {
+    let violations = |seed, mutant| {
         let options = SeedOptions { seed, mutant, parts: Parts::ScanDrill, ..Default::default() };
-        run_seed(&options).complaints
+        run_seed(&options).violations
     };
     for seed in 1..=3 {
-        assert_eq!(complaints(seed, None), Vec::<String>::new(), "seed {seed}");
+        assert_eq!(violations(seed, None), Vec::<String>::new(), "seed {seed}");
     }
     for mutant in [
         Mutant::StaleChunkCached,
@@ -156,7 +156,7 @@ fn the_scan_drill_passes_and_finds_each_pushdown_mutant() {
         Mutant::ReadAheadSurvivesRefresh,
         Mutant::PushdownSkipsOwnWrites,
     ] {
-        assert!((1..=3).any(|seed| !complaints(seed, Some(mutant)).is_empty()), "{mutant:?}");
+        assert!((1..=3).any(|seed| !violations(seed, Some(mutant)).is_empty()), "{mutant:?}");
     }
 }
 
@@ -186,13 +186,13 @@ fn ingested_indexes_match_their_tables_and_the_checker_finds_a_mutant() {
 
 #[test]
 fn restores_equal_historical_reads_unless_a_mutant_drops_an_index() {
-    let complaints = |mutant| {
+    let violations = |mutant| {
         let options = SeedOptions { seed: 1, mutant, parts: Parts::Backup, ..Default::default() };
-        run_seed(&options).complaints.concat()
+        run_seed(&options).violations.concat()
     };
-    assert_eq!(complaints(None), "");
-    assert!(complaints(Some(Mutant::RestoreSkipsIndexes)).contains("differ"));
-    assert!(complaints(Some(Mutant::RestoreCutsSequences)).contains("the sequences stand at"));
+    assert_eq!(violations(None), "");
+    assert!(violations(Some(Mutant::RestoreSkipsIndexes)).contains("differ"));
+    assert!(violations(Some(Mutant::RestoreCutsSequences)).contains("the sequences stand at"));
 }
 
 /// Mutants of different kinds that any seed finds. `sim --mutants` tests all in an optimised build.

@@ -143,7 +143,7 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_keep_their_order_unless_told_otherwise() {
+async fn messages_keep_their_order_by_default() {
     let (network, [n1, n2, n3]) = cluster(1);
     let tail = Duration::from_millis(20);
     network.set_profile_all(LinkProfile { tail, ..LinkProfile::LAN });
@@ -245,9 +245,9 @@ async fn a_clock_too_far_ahead_is_refused_and_one_within_the_offset_drags_along(
     assert_eq!(n2.transport.clock_refused(), 2);
 }
 
-fn finds_out([n1, n2, n3]: &[Node; 3]) {
-    let said = n1.clock.complaint().expect("both have said what their clocks show");
-    assert!(said.contains("ahead of n2's and") && said.contains("ahead of n3's"), "{said}");
+fn assert_detects_offset([n1, n2, n3]: &[Node; 3]) {
+    let message = n1.clock.complaint().expect("both have said what their clocks show");
+    assert!(message.contains("ahead of n2's and") && message.contains("ahead of n3's"), "{message}");
     assert_eq!((n2.clock.complaint(), n3.clock.complaint()), (None, None));
 }
 
@@ -268,11 +268,11 @@ async fn fast_clock_is_detected_on_idle_links() {
     pass(600).await;
     run_ahead(&nodes).await;
     pass(600).await;
-    finds_out(&nodes);
+    assert_detects_offset(&nodes);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_raft_messages_are_refused_for_its_clock_finds_out() {
+async fn a_node_detects_its_clock_offset_from_refused_raft_messages() {
     let (network, nodes) = cluster(8);
     pass(600).await;
     run_ahead(&nodes).await;
@@ -281,13 +281,13 @@ async fn a_node_whose_raft_messages_are_refused_for_its_clock_finds_out() {
         nodes[0].transport.send_raft(other.id, messages(100));
     }
     pass(15).await;
-    finds_out(&nodes);
+    assert_detects_offset(&nodes);
     assert_eq!(nodes[1].transport.clock_refused(), 100);
     assert_eq!(network.stats().delivered - delivered, 2, "each says so once");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_dials_are_refused_for_its_clock_finds_out_and_is_not_let_in() {
+async fn a_node_detects_its_clock_offset_from_refused_dials() {
     let (network, nodes) = cluster(9);
     let [n1, n2, n3] = &nodes;
     for other in [n2, n3] {
@@ -297,7 +297,7 @@ async fn a_node_whose_dials_are_refused_for_its_clock_finds_out_and_is_not_let_i
     run_ahead(&nodes).await;
     network.heal_all();
     pass(1_600).await;
-    finds_out(&nodes);
+    assert_detects_offset(&nodes);
     let refused = n2.transport.clock_refused();
     assert_eq!(n1.call(n2).await, Err(RpcError::NotSent));
     assert_eq!(n2.transport.clock_refused(), refused, "the request was not even sent");

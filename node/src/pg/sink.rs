@@ -16,7 +16,7 @@ use super::values::ValueFormat;
 use super::wire::Writer;
 
 /// Bytes of output buffered so that a statement can be retried.
-const HELD_BYTES_MAX: usize = 16 << 10;
+const MAX_HELD_BYTES: usize = 16 << 10;
 /// Flush threshold once the statement can no longer be retried.
 const WRITE_BYTES: usize = 64 << 10;
 
@@ -191,7 +191,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
     }
 
     fn is_full(&self) -> bool {
-        let limit = if self.wire.can_discard() { HELD_BYTES_MAX } else { WRITE_BYTES };
+        let limit = if self.wire.can_discard() { MAX_HELD_BYTES } else { WRITE_BYTES };
         self.wire.held() > limit
     }
 

@@ -14,8 +14,8 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 /// The largest values that Linux accepts.
-const TIME_MAX: Duration = Duration::from_secs(32_767);
-const PROBES_MAX: u32 = 127;
+const MAX_TIME: Duration = Duration::from_secs(32_767);
+const MAX_PROBES: u32 = 127;
 /// Input that is read before login, including the TLS handshake.
 const LOGIN_BYTES: usize = 64 << 10;
 
@@ -66,9 +66,9 @@ fn configure(io: &TcpStream, settings: Keepalive) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(settings.user_timeout)?;
     let keepalive = TcpKeepalive::new()
-        .with_time(settings.idle.min(TIME_MAX))
-        .with_interval(settings.interval.min(TIME_MAX))
-        .with_retries(settings.probes.min(PROBES_MAX));
+        .with_time(settings.idle.min(MAX_TIME))
+        .with_interval(settings.interval.min(MAX_TIME))
+        .with_retries(settings.probes.min(MAX_PROBES));
     socket.set_tcp_keepalive(&keepalive)
 }
 

@@ -19,7 +19,7 @@ const SLOW: Duration = Duration::from_micros(200);
 const SLOW_WEIGHT: u32 = 8;
 /// Reads use the pool from this score on. An occasional preemption does not reach it.
 const POOLED_FROM: u32 = 64;
-const SCORE_MAX: u32 = 256;
+const MAX_SCORE: u32 = 256;
 /// Pooled reads at a time. Further reads block their worker.
 const THREADS: usize = 64;
 
@@ -45,7 +45,7 @@ impl DiskReads {
         // A lost update is harmless. With warm caches nothing is written.
         let score = self.score.load(Relaxed);
         if took > SLOW {
-            self.score.store((score + SLOW_WEIGHT).min(SCORE_MAX), Relaxed);
+            self.score.store((score + SLOW_WEIGHT).min(MAX_SCORE), Relaxed);
         } else if score > 0 {
             self.score.store(score - 1, Relaxed);
         }

@@ -22,7 +22,7 @@ use crate::scope::ScopeHandle;
 /// After a failure to accept (no file descriptors left, mostly) the next attempt waits this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// A connection that sends nothing for this long is closed. Longer than any request takes.
-pub(super) const IDLE_MAX: Duration = Duration::from_secs(90);
+pub(super) const MAX_IDLE: Duration = Duration::from_secs(90);
 
 /// The next connection of a listener.
 pub(super) async fn accept(listener: &TcpListener) -> TcpStream {
@@ -90,7 +90,7 @@ pub(super) struct Guarded {
 impl Guarded {
     fn new(io: TcpStream, scope: ScopeHandle, permit: OwnedSemaphorePermit) -> Self {
         let stopped = Box::pin(async move { scope.aborted().await });
-        let idle = Box::pin(tokio::time::sleep(IDLE_MAX));
+        let idle = Box::pin(tokio::time::sleep(MAX_IDLE));
         Guarded { io, stopped, is_stopped: false, idle, _permit: permit }
     }
 
@@ -117,7 +117,7 @@ impl AsyncRead for Guarded {
     ) -> Poll<io::Result<()>> {
         self.check(cx)?;
         let read = std::task::ready!(Pin::new(&mut self.io).poll_read(cx, buf));
-        self.idle.as_mut().reset(Instant::now() + IDLE_MAX);
+        self.idle.as_mut().reset(Instant::now() + MAX_IDLE);
         Poll::Ready(read)
     }
 }

@@ -21,7 +21,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n\
     Connection: close\r\n\r\nThis port requires TLS. Use https:// instead of http://.\n";
 /// Bytes that are read of a plaintext request.
-const REQUEST_BYTES_MAX: u64 = 64 << 10;
+const MAX_REQUEST_BYTES: u64 = 64 << 10;
 
 type Accepted = (TlsStream<Guarded>, SocketAddr);
 
@@ -74,6 +74,6 @@ async fn handshake(acceptor: TlsAcceptor, mut io: Guarded) -> io::Result<TlsStre
     io.write_all(USE_HTTPS.as_bytes()).await?;
     io.shutdown().await?;
     // Closing with unread input would reset the connection before the client has read the answer.
-    tokio::io::copy(&mut io.take(REQUEST_BYTES_MAX), &mut tokio::io::sink()).await?;
+    tokio::io::copy(&mut io.take(MAX_REQUEST_BYTES), &mut tokio::io::sink()).await?;
     Err(io::Error::other("the client sent plaintext"))
 }

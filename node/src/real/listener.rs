@@ -80,9 +80,9 @@ impl<F: SessionFactory> SqlListener<F> {
     }
 
     /// Stops accepting and ends each session with 57P01 after its current statement, waiting up to
-    /// `patience`. Slower statements lose their connection when the node's scope stops; their
+    /// `timeout`. Slower statements lose their connection when the node's scope stops; their
     /// outcome is unknown and is not reported as a rollback.
-    pub async fn stop(&self, patience: Duration) {
+    pub async fn stop(&self, timeout: Duration) {
         self.server.stop();
         let clock = &self.env.clock;
         let ended = async {
@@ -90,7 +90,7 @@ impl<F: SessionFactory> SqlListener<F> {
                 clock.sleep(STOP_POLL).await;
             }
         };
-        if clock.timeout(patience, ended).await.is_none() {
+        if clock.timeout(timeout, ended).await.is_none() {
             tracing::warn!(sessions = self.server.sessions(), "sessions did not end in time");
             self.server.stop_statements();
         }

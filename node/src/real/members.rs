@@ -20,7 +20,7 @@ use kv::range::nodes::{MembershipStatus, NodeDescriptor};
 
 use super::pki::Connector;
 use super::rpc::Address;
-use super::setup::{Membership, StoreFile, members_by, who_is};
+use super::setup::{Membership, StoreFile, members_by, identify_peer};
 use super::transport::RealTransport;
 use crate::node::Node;
 
@@ -28,35 +28,35 @@ use crate::node::Node;
 const SEEK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Interval between queries about unconnected peers.
-const ASK_PAUSE: Duration = Duration::from_secs(1);
+const POLL_PAUSE: Duration = Duration::from_secs(1);
 
-/// Tracks addresses until the node's scope stops. `told` holds the `--join` addresses.
-pub(super) async fn keep_up(
+/// Tracks addresses until the node's scope stops. `listed_addresses` holds the `--join` addresses.
+pub(super) async fn track_addresses(
     node: Node,
     transport: Arc<RealTransport>,
     mut file: StoreFile,
     mut membership: Membership,
-    mut told: BTreeSet<Address>,
+    mut listed_addresses: BTreeSet<Address>,
     connector: Option<Connector>,
 ) {
     let tls = connector.as_ref();
     let own = node.env().node_id;
     let (mut revision, mut turn) = (0, 0);
-    let mut have_said: BTreeSet<NodeId> = BTreeSet::new();
+    let mut advertised_by: BTreeSet<NodeId> = BTreeSet::new();
     loop {
         let before = membership.clone();
         let addresses = membership.addresses();
-        let is_missing = |peer: &NodeId| *peer != own && !have_said.contains(peer);
+        let is_missing = |peer: &NodeId| *peer != own && !advertised_by.contains(peer);
         let there = match addresses.keys().any(is_missing) {
-            true => have_said.iter().filter_map(|peer| addresses.get(peer).copied()).collect(),
+            true => advertised_by.iter().filter_map(|peer| addresses.get(peer).copied()).collect(),
             false => Vec::new(),
         };
         tokio::select! {
             biased;
-            said = transport.said() => {
-                for (peer, address) in said {
-                    have_said.insert(peer);
-                    if membership.hear(peer, address) {
+            advertised = transport.advertised() => {
+                for (peer, address) in advertised {
+                    advertised_by.insert(peer);
+                    if membership.record_address(peer, address) {
                         transport.set_address(peer, address);
                     }
                 }
@@ -64,30 +64,30 @@ pub(super) async fn keep_up(
             nodes = node.store().nodes_after(revision) => {
                 for changed in nodes.since(revision).filter(|changed| changed.id() != own) {
                     let is_old = revision == 0 && membership.get(changed.id()).is_some();
-                    let is_known = is_old || have_said.contains(&changed.id());
+                    let is_known = is_old || advertised_by.contains(&changed.id());
                     take(&mut membership, &transport, changed, is_known);
                 }
                 revision = nodes.revision();
                 membership.version = membership.version.max(nodes.version());
             }
-            theirs = ask_about(&there, turn, membership.cluster_id, tls) => {
+            theirs = poll_membership(&there, turn, membership.cluster_id, tls) => {
                 turn += 1;
                 for (peer, address) in theirs.addresses() {
                     let is_missing = addresses.contains_key(&peer)
                         && peer != own
-                        && !have_said.contains(&peer);
-                    if is_missing && membership.hear(peer, address) {
+                        && !advertised_by.contains(&peer);
+                    if is_missing && membership.record_address(peer, address) {
                         transport.set_address(peer, address);
                     }
                 }
             }
-            (listed, (peer, address)) = seek(&told, membership.cluster_id, tls) => {
-                told.remove(&listed);
+            (listed, (peer, address)) = seek(&listed_addresses, membership.cluster_id, tls) => {
+                listed_addresses.remove(&listed);
                 if peer == own {
                     continue;
                 }
-                have_said.insert(peer);
-                if membership.hear(peer, address) {
+                advertised_by.insert(peer);
+                if membership.record_address(peer, address) {
                     transport.set_address(peer, address);
                 }
             }
@@ -95,7 +95,7 @@ pub(super) async fn keep_up(
         if membership == before {
             continue;
         }
-        transport.know(membership.clone());
+        transport.set_membership(membership.clone());
         if let Err(error) = file.remember(membership.clone()) {
             tracing::warn!(%error, "cannot save peer addresses");
         }
@@ -103,7 +103,7 @@ pub(super) async fn keep_up(
 }
 
 /// Polls the addresses in turn until a node returns its membership.
-async fn ask_about(
+async fn poll_membership(
     there: &[Address],
     turn: usize,
     cluster_id: u64,
@@ -113,7 +113,7 @@ async fn ask_about(
         return std::future::pending().await;
     }
     for address in there.iter().cycle().skip(turn % there.len()) {
-        tokio::time::sleep(ASK_PAUSE).await;
+        tokio::time::sleep(POLL_PAUSE).await;
         if let Some(theirs) = members_by(*address, cluster_id, tls).await {
             return theirs;
         }
@@ -123,17 +123,17 @@ async fn ask_about(
 
 /// Waits until a node answers at one of these addresses.
 async fn seek(
-    told: &BTreeSet<Address>,
+    listed_addresses: &BTreeSet<Address>,
     cluster_id: u64,
     tls: Option<&Connector>,
 ) -> (Address, (NodeId, Address)) {
-    if told.is_empty() {
+    if listed_addresses.is_empty() {
         return std::future::pending().await;
     }
     loop {
         tokio::time::sleep(SEEK_PAUSE).await;
-        for address in told {
-            if let Some(peer) = who_is(*address, cluster_id, tls).await {
+        for address in listed_addresses {
+            if let Some(peer) = identify_peer(*address, cluster_id, tls).await {
                 return (*address, peer);
             }
         }
@@ -157,7 +157,7 @@ fn take(
         membership.forget(changed.id());
         transport.remove(changed.id());
     } else if !is_known && let Ok(address) = changed.address.parse() {
-        membership.hear(changed.id(), address);
+        membership.record_address(changed.id(), address);
         if let Some(member) = membership.get(changed.id()) {
             transport.set_address(changed.id(), member.address);
         }

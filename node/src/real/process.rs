@@ -25,14 +25,14 @@ use super::binary::Binary;
 use super::files::FileBudget;
 use super::http::{Health, Readiness};
 use super::listener::SqlListener;
-use super::members::keep_up;
+use super::members::track_addresses;
 use super::monitor::Monitor;
 use super::node::{RealNode, RealOptions, StartError, check_format};
 use super::pki::NodeTls;
 use super::rpc::Address;
 use super::setup::{
     Access, MAX_OFFSET, Member, Membership, Security, SetupError, StoreFile, StoreState, Waiting,
-    check_mode, look_around, wait_for_membership,
+    check_mode, probe_peers, wait_for_membership,
 };
 use super::{audit_file, isolation, os_rng, ports, revocation};
 use crate::node::{Node, NodeConfig};
@@ -40,9 +40,9 @@ use crate::pg::SessionFactory;
 use crate::sessions::Sessions;
 
 /// How long a stop waits for running statements.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for transferring the node's leases at shutdown.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(3);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Polling intervals for readiness and removal, while the node is ready and while it is not.
 const READY_POLL: Duration = Duration::from_millis(500);
 const NOT_READY_POLL: Duration = Duration::from_millis(100);
@@ -190,11 +190,11 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
             .map_err(|error| ProcessError::Bind(options.sql_address, error))?;
         let listens = rpc.local_addr()?;
         let address = options.advertised.unwrap_or(listens.into());
-        let mut told = options.join.clone().unwrap_or_default();
-        told.remove(&address);
+        let mut listed_addresses = options.join.clone().unwrap_or_default();
+        listed_addresses.remove(&address);
         let (node_id, mut membership) = match (file.state().clone(), options.join) {
             (StoreState::Member(id, mut known) | StoreState::Founded(id, mut known), join) => {
-                look_around(address, join.unwrap_or_default(), &mut known, connector.as_ref())
+                probe_peers(address, join.unwrap_or_default(), &mut known, connector.as_ref())
                     .await?;
                 (id, known)
             }
@@ -205,8 +205,8 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
                 (NodeId(1), membership)
             }
             (StoreState::Waiting, Some(join)) => {
-                if told.len() == 1
-                    && let Some(only) = told.first()
+                if listed_addresses.len() == 1
+                    && let Some(only) = listed_addresses.first()
                     && only.resolves_to(options.sql_address).await
                 {
                     return Err(ProcessError::Setup(SetupError::Refused(format!(
@@ -225,9 +225,9 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
                 member
             }
         };
-        membership.hear(node_id, address);
+        membership.record_address(node_id, address);
         if let Some(security) = &options.security {
-            Box::pin(security.establish(&mut file, node_id, &membership, &told)).await?;
+            Box::pin(security.establish(&mut file, node_id, &membership, &listed_addresses)).await?;
         }
         drop(held);
         // Listen before serving peers: clients may connect as soon as a peer reports this node as
@@ -236,7 +236,7 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         let mut config = options.range_options.config();
         config.own.locality = options.locality.to_string();
         config.audit = audit;
-        let place = (node_id, membership, told);
+        let place = (node_id, membership, listed_addresses);
         let level = options.default_isolation;
         let prepare = async |node: &Node| {
             if let Some(Security { tls, secrets, .. }) = &options.security {
@@ -315,10 +315,10 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
 
     /// Closes sessions, transfers leases and stops the node.
     pub async fn stop(self) {
-        self.sql.stop(STOP_PATIENCE).await;
+        self.sql.stop(STOP_TIMEOUT).await;
         let sessions: &Sessions = self.sql.factory().borrow();
         sql::session::return_reserves(sessions.engine()).await;
-        self.node.node().store().drain(DRAIN_PATIENCE).await;
+        self.node.node().store().drain(DRAIN_TIMEOUT).await;
         let audit = self.node.node().audit().clone();
         self.node.stop().await;
         audit_file::drain(&audit).await;
@@ -412,7 +412,7 @@ fn membership_of(
 async fn start<F: SessionFactory + Borrow<Sessions>>(
     directory: PathBuf,
     mut file: StoreFile,
-    (node_id, membership, told): (NodeId, Membership, BTreeSet<Address>),
+    (node_id, membership, listed_addresses): (NodeId, Membership, BTreeSet<Address>),
     (rpc, sql, tls): (TcpListener, TcpListener, Option<Arc<NodeTls>>),
     mut config: NodeConfig,
     files: FileBudget,
@@ -445,8 +445,8 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     file.founded()?;
     file.remember(membership.clone())?;
     let cluster_id = membership.cluster_id;
-    let keep_up = keep_up(node.node().clone(), node.transport(), file, membership, told, connector);
-    node.tasks().spawn("members", Box::pin(keep_up));
+    let track_addresses = track_addresses(node.node().clone(), node.transport(), file, membership, listed_addresses, connector);
+    node.tasks().spawn("members", Box::pin(track_addresses));
     let settings = node.node().db().settings();
     MAX_CONNECTIONS.show_default(settings, files.sessions);
     LOG_LEVEL.show_default(settings, super::log::initial_level());

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loops_come_into_step_and_stay_there() {
+    fn periodic_loops_stay_aligned() {
         let ms = Duration::from_millis;
         let beats = [0, 3, 49, 50, 99, 101].map(|now| next_beat(ms(now), ms(100)));
         assert_eq!(beats, [100, 100, 100, 200, 200, 200].map(ms));

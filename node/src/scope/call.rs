@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_pause_holds_calls_and_a_resume_lets_them_go_on() {
+    async fn pause_holds_calls_until_resume() {
         let scope = scope();
         let done = Arc::new(AtomicUsize::new(0));
         let inside = done.clone();

@@ -36,7 +36,7 @@ const HAND_OVER: Duration = Duration::from_micros(50);
 const SIMULATED_CORES: usize = 2;
 
 /// How many names of panicked tasks are kept.
-const PANICS_MAX: usize = 64;
+const MAX_PANICS: usize = 64;
 
 /// A node's tasks. Clones share them; dropping a clone stops nothing.
 #[derive(Clone)]
@@ -338,7 +338,7 @@ impl Drop for Entry {
         state.held.remove(&self.id);
         if std::thread::panicking() {
             tracing::error!(task = self.name, "task panicked");
-            if state.panicked.len() < PANICS_MAX {
+            if state.panicked.len() < MAX_PANICS {
                 state.panicked.push(self.name);
             }
         }
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_pause_holds_tasks_and_a_resume_lets_them_go_on() {
+    async fn pause_holds_tasks_until_resume() {
         let scope = scope();
         let done = Arc::new(AtomicBool::new(false));
         scope.pause();

@@ -129,7 +129,7 @@ fn moved(ms: i64) -> Arc<Moved> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_node_whose_clock_is_wrong_stops_itself_and_the_others_go_on() {
+async fn only_the_node_with_a_wrong_clock_stops() {
     let mut cluster = Cluster::start().await;
     cluster.put(NODES[0], "\x03a", "1").await;
     for wrong_ms in [45_000, -45_000, 450] {
@@ -183,7 +183,7 @@ async fn a_clock_that_is_ahead_for_a_while_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_node_that_was_away_for_long_comes_back_by_a_snapshot() {
+async fn a_node_recovers_from_a_long_outage_by_a_snapshot() {
     let mut cluster = Cluster::start_with(StoreConfig {
         log_entries_max: 16,
         snapshot_part_bytes: 64 << 10,

@@ -24,7 +24,7 @@ use crate::command::start::url;
 use crate::command::table::align;
 use crate::shell::DemoCluster;
 
-const NODES_MAX: usize = 9;
+const MAX_NODES: usize = 9;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Without a majority, `\demo ls` omits the counts after this time.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -257,7 +257,7 @@ impl DemoCluster for Cluster<'_> {
                 self.start_node(id)?
             }
             ["add"] => {
-                ensure!(self.members.len() < NODES_MAX, "a demo has at most {NODES_MAX} nodes");
+                ensure!(self.members.len() < MAX_NODES, "a demo has at most {MAX_NODES} nodes");
                 self.start_node(self.members.len() as u64 + 1)?
             }
             ["load"] => self.runtime.block_on(bank::load(&self.urls()[0]))?.to_owned(),

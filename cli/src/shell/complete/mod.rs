@@ -18,7 +18,7 @@ use crate::client::{Client, Config, connect};
 use context::Names;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-const SUGGESTIONS_MAX: usize = 1_000;
+const MAX_SUGGESTIONS: usize = 1_000;
 
 /// Completes the input of one prompt.
 pub(super) struct SqlCompleter {
@@ -144,7 +144,7 @@ impl Completer for SqlCompleter {
             }
         };
         CompletionResult::fresh(
-            found.into_iter().take(SUGGESTIONS_MAX).map(suggest).collect::<Vec<_>>(),
+            found.into_iter().take(MAX_SUGGESTIONS).map(suggest).collect::<Vec<_>>(),
         )
     }
 }

@@ -10,7 +10,7 @@ use crate::args::Format;
 use crate::client::{Column, Event, Row};
 
 /// Maximum rows per aligned table. Longer results print as several tables.
-const TABLE_ROWS_MAX: usize = 10_000;
+const MAX_TABLE_ROWS: usize = 10_000;
 
 /// When each value gets a line of its own.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -162,7 +162,7 @@ impl<'a> Printer<'a> {
                     return self.record(self.count, &row);
                 }
                 self.rows.push(row);
-                if self.rows.len() >= TABLE_ROWS_MAX { self.table() } else { Ok(()) }
+                if self.rows.len() >= MAX_TABLE_ROWS { self.table() } else { Ok(()) }
             }
         }
     }

@@ -9,7 +9,7 @@ use super::txn::{Act, Objects, Txns};
 use crate::history::Kind;
 
 /// Maximum examples reported per phenomenon. Further ones are only counted.
-const EXAMPLES_MAX: usize = 8;
+const MAX_EXAMPLES: usize = 8;
 
 /// Something that some isolation level forbids.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,10 +51,10 @@ impl<'a> Findings<'a> {
     }
 
     /// Counts an occurrence and returns true if it should be reported.
-    fn is_told(&mut self, phenomenon: Phenomenon) -> bool {
+    fn is_reported(&mut self, phenomenon: Phenomenon) -> bool {
         let count = self.counts.entry(phenomenon).or_default();
         *count += 1;
-        *count <= EXAMPLES_MAX
+        *count <= MAX_EXAMPLES
     }
 
     /// Records an anomaly of `txns`, which `text` calls `T1`, `T2` and so on.
@@ -64,7 +64,7 @@ impl<'a> Findings<'a> {
         txns: &[usize],
         text: impl FnOnce() -> String,
     ) {
-        if self.is_told(phenomenon) {
+        if self.is_reported(phenomenon) {
             let txns = txns.iter().map(|txn| self.describe(*txn)).collect();
             self.anomalies.push(Anomaly { phenomenon, text: text(), txns, steps: Vec::new() });
         }
@@ -77,7 +77,7 @@ impl<'a> Findings<'a> {
         cycle: &Cycle,
         why: impl Fn(usize, usize, u8) -> Option<String>,
     ) {
-        if !self.is_told(phenomenon) {
+        if !self.is_reported(phenomenon) {
             return;
         }
         let count = cycle.txns.len();

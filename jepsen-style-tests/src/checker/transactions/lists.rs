@@ -12,7 +12,7 @@ use super::txn::{Act, Txns};
 use crate::history::Kind;
 
 /// Maximum unobserved appends per key that get edges. They follow all observed versions.
-const UNREAD_MAX: usize = 16;
+const MAX_UNREAD: usize = 16;
 
 /// One read of a key.
 #[derive(Clone, Copy)]
@@ -284,7 +284,7 @@ fn dependencies(
             !read.contains(value) && txns.txns[write.txn].outcome != Kind::Fail
         })
         .map(|(_, write)| write.txn)
-        .take(UNREAD_MAX)
+        .take(MAX_UNREAD)
         .collect();
     for (place, writer) in writers.iter().enumerate() {
         if let (Some(writer), Some(next)) = (writer, following[place + 1]) {

@@ -11,7 +11,7 @@ use super::txn::{Act, ParsedTxn, Txns};
 use crate::history::Kind;
 
 /// Maximum writers per key, in invocation order, that are ordered after the initial version.
-const FIRST_MAX: usize = 256;
+const MAX_FIRST: usize = 256;
 
 /// A register's value, initially `None`.
 type Version = Option<i64>;
@@ -52,7 +52,7 @@ pub(super) fn look(txns: &Txns, findings: &mut Findings, edges: &mut Vec<(usize,
         let mut writes: Vec<(usize, i64)> =
             writes.map(|(value, write)| (write.txn, *value)).collect();
         writes.sort_unstable();
-        let first = writes.into_iter().take(FIRST_MAX);
+        let first = writes.into_iter().take(MAX_FIRST);
         follows.extend(first.map(|(_, value)| (key, None, value, RW)));
     }
     for ((key, version), readers) in &readers {

@@ -105,14 +105,14 @@ impl Txns {
         let mut txns = Vec::new();
         for call in history.calls() {
             let ok = call.completion.filter(|completion| completion.kind == Kind::Ok);
-            let told = ok.is_some();
+            let is_ok = ok.is_some();
             let strange = || format!("no transaction: {}", call.invoke.to_value().edn());
             let list = ok.unwrap_or(call.invoke).value.as_list().ok_or_else(strange)?;
             let mut accesses = Vec::with_capacity(list.len());
             for access in list {
                 let Some([f, key, value]) = access.as_list() else { return Err(strange()) };
                 let (kind, act) = match f.name() {
-                    Some("r") => (None, Act::Read(read(value, told).ok_or_else(strange)?)),
+                    Some("r") => (None, Act::Read(read(value, is_ok).ok_or_else(strange)?)),
                     Some("append") => (Some(Objects::Lists), written(value).ok_or_else(strange)?),
                     Some("w") => (Some(Objects::Registers), written(value).ok_or_else(strange)?),
                     _ => return Err(strange()),
@@ -149,9 +149,9 @@ impl Txns {
 }
 
 /// Parses a read result: `None` if malformed, `Some(None)` if the transaction was not `ok`.
-fn read(value: &Value, told: bool) -> Option<Option<Vec<i64>>> {
+fn read(value: &Value, is_ok: bool) -> Option<Option<Vec<i64>>> {
     match value {
-        _ if !told => Some(None),
+        _ if !is_ok => Some(None),
         Value::Nil => Some(Some(Vec::new())),
         Value::Int(value) => Some(Some(vec![*value])),
         Value::List(items) => {

@@ -38,9 +38,9 @@ const ROWS: usize = 14 + COLUMNS;
 /// Columns of each type.
 const COLUMNS: usize = 2;
 /// Maximum nesting of calls.
-const DEPTH_MAX: u32 = 3;
+const MAX_DEPTH: u32 = 3;
 /// Arguments for a function that takes any number of them.
-const VARIADIC_MAX: u64 = 3;
+const MAX_VARIADIC: u64 = 3;
 /// The binary encodings of positive and negative NaN, as float4 and float8 (E2).
 const NANS: [&str; 4] =
     ["\\x7fc00000", "\\xffc00000", "\\x7ff8000000000000", "\\xfff8000000000000"];
@@ -282,7 +282,7 @@ impl ExpressionGenerator<'_> {
             && let Some(last) = callable.takes.last()
         {
             takes.pop();
-            for _ in 0..self.rng.between(1, VARIADIC_MAX) {
+            for _ in 0..self.rng.between(1, MAX_VARIADIC) {
                 let of = concrete(last);
                 takes.push(of.strip_prefix('_').unwrap_or(&of).into());
             }
@@ -383,7 +383,7 @@ impl ServerPair {
         match self.ours.values(text).await {
             Ok(rows) => rows.into_iter().map(Answer::Value).collect(),
             Err(Response::Refused(state, what)) => vec![Answer::Error(state, what)],
-            Err(said) => vec![Answer::Error("gone".into(), format!("{said:?}"))],
+            Err(response) => vec![Answer::Error("gone".into(), format!("{response:?}"))],
         }
     }
 
@@ -497,11 +497,11 @@ impl Comparison {
     }
 }
 
-/// Compares random expressions, passing each function's first difference to `tell`.
+/// Compares random expressions, passing each function's first difference to `on_difference`.
 ///
 /// # Errors
 /// When a server is unreachable or rejects the table.
-pub async fn run(run: &Run, tell: &mut dyn FnMut(&str, &str)) -> anyhow::Result<Outcome> {
+pub async fn run(run: &Run, on_difference: &mut dyn FnMut(&str, &str)) -> anyhow::Result<Outcome> {
     let first = ServerPair::connect(run, 0).await?;
     let mut known = registry::common(&first.ours, &first.theirs).await?;
     known.retain(Callable::is_comparable);
@@ -510,7 +510,7 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&str, &str)) -> anyhow::Result<
         giving.entry(callable.gives.clone()).or_default().push(number);
     }
     drop(first);
-    let found = RefCell::new((Outcome { called: known.len(), ..Outcome::default() }, tell));
+    let found = RefCell::new((Outcome { called: known.len(), ..Outcome::default() }, on_difference));
     let connections = run.connections.max(1);
     let workers = (0..connections).map(|worker| {
         let (known, giving, found) = (&known, &giving, &found);
@@ -522,7 +522,7 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&str, &str)) -> anyhow::Result<
                 let maker = ExpressionGenerator { rng: &rng, known, giving };
                 // Rotate through the callables so that all are covered.
                 let callable = &known[number as usize % known.len()];
-                let expression = maker.call(callable, rng.below(u64::from(DEPTH_MAX)) as u32);
+                let expression = maker.call(callable, rng.below(u64::from(MAX_DEPTH)) as u32);
                 let row = rng.below(ROWS as u64) as usize;
                 let Some(judged) = both.differences(&expression, row).await else { continue };
                 {
@@ -543,11 +543,11 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&str, &str)) -> anyhow::Result<
                         (expression.signature(), what)
                     }
                 };
-                let (outcome, tell) = &mut *found.borrow_mut();
+                let (outcome, on_difference) = &mut *found.borrow_mut();
                 let known = outcome.differences.entry(signature.clone()).or_default();
                 known.0 += 1;
                 if known.0 == 1 {
-                    tell(&signature, &what);
+                    on_difference(&signature, &what);
                     known.1 = what;
                 }
             }

@@ -18,7 +18,7 @@ use super::{
 use crate::rng::SeedRng;
 
 /// Bytes of a value that a record has at most.
-const VALUE_MAX: usize = 200;
+const MAX_VALUE: usize = 200;
 
 const HEAD: &str = "\
 # Every function, aggregate, operator and cast over values of its types, NULL and their bounds among them, with PostgreSQL 15's answers.
@@ -61,7 +61,7 @@ async fn records(both: &ServerPair, call: &Expression) -> anyhow::Result<String>
         let is_aside = matches!(expected, Answer::Error(state, _) if is_its_own(state))
             || given.iter().any(|ours| !ours.is(expected) && may_differ(ours));
         match expected {
-            Answer::Value(value) if !is_aside && value.iter().all(|v| v.len() <= VALUE_MAX) => {
+            Answer::Value(value) if !is_aside && value.iter().all(|v| v.len() <= MAX_VALUE) => {
                 continue;
             }
             Answer::Error(state, _) if !is_aside && states.insert(state) => {

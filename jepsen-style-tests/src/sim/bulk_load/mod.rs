@@ -29,7 +29,7 @@ use crate::sql_client::{AttemptError, Link, MinIsolation, Servers, SqlClient};
 
 const FAULTS: Duration = Duration::from_secs(30);
 /// The limit for one operation. Some seeds have slow links and one-key batches.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// Attempts at an operation on a healthy cluster.
 const ATTEMPTS: u32 = 60;
 /// Enough rows for schema changes to run as jobs.
@@ -80,12 +80,12 @@ pub(super) async fn run(cluster: Rc<Cluster>) -> Result<(), String> {
 impl Scenario {
     async fn run(self: Rc<Self>) -> Result<()> {
         for table in ["item", "twin"] {
-            self.insist(&format!(
+            self.retry_until_ok(&format!(
                 "CREATE TABLE IF NOT EXISTS {table} (id INT PRIMARY KEY, weight INT)"
             ))
             .await?;
             let rows = format!("SELECT g, g * 37 % 100 FROM generate_series(1, {ITEMS}) g");
-            self.insist(&format!("INSERT INTO {table} {rows} ON CONFLICT DO NOTHING")).await?;
+            self.retry_until_ok(&format!("INSERT INTO {table} {rows} ON CONFLICT DO NOTHING")).await?;
         }
         let limits = Limits { last_phase: Duration::ZERO, ..Limits::new(FAULTS) };
         let plan = FaultPlan::generate(&self.rng, &NODES, &limits);
@@ -100,7 +100,7 @@ impl Scenario {
         writers.iter().for_each(|writer| writer.abort());
         done?;
         for (table, outcomes) in self.outcomes.take() {
-            let found = whole_loads(table, self.insist(&counts(table)).await?)?;
+            let found = whole_loads(table, self.retry_until_ok(&counts(table)).await?)?;
             for (load, committed) in outcomes {
                 let outcome =
                     if committed { "committed but is missing" } else { "failed but is there" };
@@ -130,7 +130,7 @@ impl Scenario {
             result
         });
         let result =
-            timeout(PATIENCE, whole).await.map_err(|_| AttemptError::Unknown("timeout".into()))?;
+            timeout(TIMEOUT, whole).await.map_err(|_| AttemptError::Unknown("timeout".into()))?;
         self.client.keep(link);
         result
     }
@@ -144,7 +144,7 @@ impl Scenario {
     }
 
     /// Repeats an idempotent statement until it succeeds.
-    async fn insist(&self, text: &str) -> Result<Rows> {
+    async fn retry_until_ok(&self, text: &str) -> Result<Rows> {
         let mut attempts = 0;
         loop {
             attempts += 1;
@@ -161,7 +161,7 @@ impl Scenario {
         let node = *self.rng.pick(&NODES);
         match self
             .cluster
-            .run_at(node, PATIENCE, |db, _| Box::pin(indexes::check(db, prefix)))
+            .run_at(node, TIMEOUT, |db, _| Box::pin(indexes::check(db, prefix)))
             .await
         {
             Some(Err(error)) if !error.is::<TxnError>() => Err(error),
@@ -192,10 +192,10 @@ impl Scenario {
         for _ in 0..ATTEMPTS {
             let (is_last, change) = (self.is_healed.get(), *self.rng.pick(&CHANGES));
             if change.contains("INDEX") {
-                self.insist("DROP INDEX IF EXISTS item_extra").await?;
+                self.retry_until_ok("DROP INDEX IF EXISTS item_extra").await?;
             }
             if change.contains("vector") {
-                self.insist("CREATE EXTENSION IF NOT EXISTS vector").await?;
+                self.retry_until_ok("CREATE EXTENSION IF NOT EXISTS vector").await?;
             }
             let changed = self.query(change).await;
             if let Err(AttemptError::Fail(why)) = &changed {
@@ -203,7 +203,7 @@ impl Scenario {
             }
             let is_ingested = self.check_indexes("item").await?;
             self.cluster.note(&|| format!("after {change}: ingested {is_ingested}"));
-            let wrong = self.insist(differences).await?;
+            let wrong = self.retry_until_ok(differences).await?;
             ensure!(wrong.is_empty(), "after {change}, items {wrong:?} differ from their twins");
             if is_last && changed.is_ok() && is_ingested {
                 return Ok(());
@@ -218,7 +218,7 @@ impl Scenario {
         for table in 0..u64::from(ATTEMPTS) {
             let is_last = self.is_healed.get();
             let columns = "id INT PRIMARY KEY, load INT, label INT UNIQUE";
-            self.insist(&format!("CREATE TABLE IF NOT EXISTS lot{table} ({columns})")).await?;
+            self.retry_until_ok(&format!("CREATE TABLE IF NOT EXISTS lot{table} ({columns})")).await?;
             let second = async {
                 self.pause(500).await;
                 self.rng.percent(50) && self.load(table, 1).await
@@ -246,7 +246,7 @@ impl Scenario {
                 link.begin_at(MinIsolation::ReadCommitted).await?;
                 let undone =
                     format!("INSERT INTO lot{table} SELECT -g, 9 FROM generate_series(1, 30) g");
-                link.detour(&undone, &[]).await?;
+                link.roll_back_savepoint(&undone, &[]).await?;
             }
             if self.rng.percent(50) {
                 let rows = (first..=last).map(|id| format!("{id}\t{load}\t{}\n", -id)).collect();

@@ -15,7 +15,7 @@ use crate::observer::{Path, SETTLE};
 use crate::sim::settings::{ALL, NODES};
 
 /// The longest time for a short transaction, a deadlock included.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// Locks `first`, idles, and then locks `second` and writes both.
 async fn lock_both(
@@ -65,20 +65,20 @@ pub(super) async fn run(fixture: &Fixture) -> Result<(), String> {
             }
         });
         let write = fixture.start(gateway(), |node| update(node, pair("orphan").to_vec()));
-        within(WAIT_MAX, "an update", write).await?.map_err(needless)?;
-        within(2 * WAIT_MAX, "a range change", change).await?;
+        within(MAX_WAIT, "an update", write).await?.map_err(needless)?;
+        within(2 * MAX_WAIT, "a range change", change).await?;
     }
 
     let ([first, second], pause) = (pair("deadlock"), Duration::from_millis(500));
     let orders = [[first.clone(), second.clone()], [second, first]];
     let mut commits = 0;
     for task in orders.map(|keys| fixture.start(gateway(), |node| lock_both(node, keys, pause))) {
-        commits += u32::from(within(WAIT_MAX, "a deadlock", task).await?.is_ok());
+        commits += u32::from(within(MAX_WAIT, "a deadlock", task).await?.is_ok());
     }
     if commits == 0 {
         return Err("W1 of concurrency::waits: both transactions of a deadlock failed".into());
     }
-    within(idle + WAIT_MAX, "an idle transaction", long).await?.map_err(needless)?;
+    within(idle + MAX_WAIT, "an idle transaction", long).await?.map_err(needless)?;
     match takeover.try_recv() {
         Ok(_) => Err("calm period: a lease expired although its holder was healthy".into()),
         Err(_) => Ok(()),

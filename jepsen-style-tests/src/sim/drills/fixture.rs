@@ -25,7 +25,7 @@ pub(super) const RIGHT: &str = "r";
 /// Where a drill may split the right range.
 pub(super) const EXTRA: &str = "x";
 /// A healed cluster must be whole and serve within this time.
-const RECOVERY_MAX: Duration = Duration::from_secs(60);
+const MAX_RECOVERY: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
 /// A nearly idle cluster with two ranges, under an observer.
@@ -129,10 +129,10 @@ impl Fixture {
             }
         }
         self.observer.set_calm(true);
-        let deadline = Instant::now() + RECOVERY_MAX;
+        let deadline = Instant::now() + MAX_RECOVERY;
         while let Err(problem) = self.restore().await {
             if Instant::now() > deadline {
-                return Err(format!("{RECOVERY_MAX:?} after healing, {problem}"));
+                return Err(format!("{MAX_RECOVERY:?} after healing, {problem}"));
             }
             sleep(POLL).await;
         }
@@ -143,7 +143,7 @@ impl Fixture {
     async fn restore(&self) -> Result<(), String> {
         // Before any request: a request would wake a range that has left a member behind.
         self.observer.unfinished().map_or(Ok(()), Err)?;
-        if !self.cluster.bring_home() {
+        if !self.cluster.move_one_back() {
             return Err("replicas have not returned to the founding nodes".into());
         }
         let is_split = |at| {
@@ -161,7 +161,7 @@ impl Fixture {
             update(node, keys).await.map_err(|error| failed(&error))
         };
         let restored = self.start(NODES[self.rng.below(3) as usize], restore);
-        match tokio::time::timeout(RECOVERY_MAX, restored).await {
+        match tokio::time::timeout(MAX_RECOVERY, restored).await {
             Ok(result) => result.unwrap_or_else(|_| Err("a node is down".into())),
             Err(_) => Err("a request hangs".into()),
         }

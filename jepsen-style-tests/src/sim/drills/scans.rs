@@ -20,7 +20,7 @@ const CHUNK_ROWS: u32 = 3;
 /// The initial rows in each of the two ranges.
 const ROWS: u64 = 20;
 /// A scan must survive a crash within this time, the default timeout of an operation.
-const FAILOVER_MAX: Duration = Duration::from_secs(10);
+const MAX_FAILOVER: Duration = Duration::from_secs(10);
 
 /// The drill's keys lie next to the boundary of the ranges, where no other drill writes.
 fn left(number: u64) -> Bytes {
@@ -205,7 +205,7 @@ impl Drill<'_> {
         let mut txn = self.begin();
         let mut count = Count::begin(&mut txn).await?;
         self.fixture.cluster.crash(holder).await;
-        let deadline = Instant::now() + FAILOVER_MAX;
+        let deadline = Instant::now() + MAX_FAILOVER;
         while let Some(start) = count.stream.resume_key().cloned() {
             match count.step(&mut txn).await {
                 Ok(true) => {}

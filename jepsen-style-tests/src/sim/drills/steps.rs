@@ -18,7 +18,7 @@ use crate::rng::SeedRng;
 use crate::sim::settings::{ALL, NODES};
 
 /// An operation that has not reached its step by then goes without a fault.
-const STEP_MAX: Duration = Duration::from_secs(5);
+const MAX_STEP: Duration = Duration::from_secs(5);
 /// Long enough for a replica to be removed before its engine has synced a split.
 const SLOW_SYNC: Duration = Duration::from_secs(2);
 /// Older than any read of a drill.
@@ -112,7 +112,7 @@ pub(super) async fn run(fixture: &Fixture, TargetedFault(operation, step, strike
     let locks = hold_locks(fixture).await;
     let trap = fixture.observer.trap(&[step], &ALL);
     begin(fixture, operation);
-    let Ok(Ok(mut victim)) = timeout(STEP_MAX, trap).await else { return };
+    let Ok(Ok(mut victim)) = timeout(MAX_STEP, trap).await else { return };
     let cluster = &fixture.cluster;
     match strike {
         StepFault::Nothing => {}
@@ -148,9 +148,9 @@ pub(super) async fn run(fixture: &Fixture, TargetedFault(operation, step, strike
     let [survivor, _] = fixture.others(victim);
     fixture.pause(0, 500).await;
     let keys = vec![key(LEFT, "a"), key(RIGHT, "a")];
-    let _ = timeout(2 * STEP_MAX, fixture.start(survivor, |node| update(node, keys))).await;
+    let _ = timeout(2 * MAX_STEP, fixture.start(survivor, |node| update(node, keys))).await;
     if operation == Operation::MergeAndMove {
-        let _ = timeout(STEP_MAX, move_away(fixture, LEFT, victim)).await;
+        let _ = timeout(MAX_STEP, move_away(fixture, LEFT, victim)).await;
     }
     drop(locks);
 }

@@ -6,7 +6,7 @@ use kv::ids::NodeId;
 use kv::range::nodes::MembershipStatus;
 use kv::rpc::{MembershipChange, NodeOperation, NodeReport, NodesAnswer, NodesRequest};
 use kv::version::{ClusterVersion, StoreVersions, VersionRange};
-use node::liveness::{RETRY_MAX, SILENCE_MAX};
+use node::liveness::{MAX_RETRY, MAX_SILENCE};
 use node::node::Node;
 
 use super::fixture::Fixture;
@@ -159,7 +159,7 @@ async fn roll_forward(fixture: &Fixture) -> Result<(), String> {
 /// close its link, and finalization refuses a node that it cannot reach.
 async fn reconnect(fixture: &Fixture) -> Result<(), String> {
     fixture.recover().await?;
-    tokio::time::sleep(SILENCE_MAX + RETRY_MAX).await;
+    tokio::time::sleep(MAX_SILENCE + MAX_RETRY).await;
     Ok(())
 }
 

@@ -28,7 +28,7 @@ use crate::rng::SeedRng;
 use crate::sim::cluster::{EPOCH_MS, MAX_OFFSET};
 
 const NODE: NodeId = NodeId(1);
-const SERVE_MAX: Duration = Duration::from_secs(60);
+const MAX_SERVE: Duration = Duration::from_secs(60);
 
 /// A node's disk after a power loss.
 #[derive(Clone)]
@@ -86,7 +86,7 @@ pub(super) async fn recover(
         let config = NodeConfig::from(StoreConfig::recommended());
         let node = Node::start(env, config, Arc::new(engine), Arc::new(log))?;
         transport.register(node.inbound());
-        let rows = tokio::time::timeout(SERVE_MAX, Box::pin(read_and_write(&node))).await;
+        let rows = tokio::time::timeout(MAX_SERVE, Box::pin(read_and_write(&node))).await;
         Ok(Some((cut, rows.context("the recovered node hangs")??)))
     }
     .await;

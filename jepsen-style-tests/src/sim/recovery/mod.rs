@@ -32,11 +32,11 @@ use workload::{Ledger, SLOTS, key};
 const IDLE: Duration = Duration::from_secs(12);
 /// What an idle cluster may lose: the closed timestamp lag, two of the longest sync intervals, and
 /// the side channel's delay.
-const IDLE_LOSS_MAX: Duration = Duration::from_secs(8);
+const MAX_IDLE_LOSS: Duration = Duration::from_secs(8);
 const FAULTS: Duration = Duration::from_secs(30);
 /// The number of times that images are taken during the faults.
 const ROUNDS: u32 = 8;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy)]
 enum Client {
@@ -68,7 +68,7 @@ impl Scenario {
         let rounds = self.run_load().await?;
         let last = ALL.map(|node| self.image(node, false));
 
-        let recent = Timestamp::from_wall_ms(EPOCH_MS).saturating_add(IDLE - IDLE_LOSS_MAX);
+        let recent = Timestamp::from_wall_ms(EPOCH_MS).saturating_add(IDLE - MAX_IDLE_LOSS);
         let cut = self.check("an idle store", &[idle]).await?;
         ensure!(cut >= Some(recent), "an idle store recovers only to {cut:?}, not {recent}");
         let cut = self.check("all stores", &last).await?;
@@ -108,7 +108,7 @@ impl Scenario {
         }
         faults.await?;
         // The last commit leaves a staged or committed record, intents and unapplied entries.
-        let deadline = Instant::now() + 12 * PATIENCE;
+        let deadline = Instant::now() + 12 * TIMEOUT;
         let delay = self.rng.percent(50).then_some(Duration::ZERO);
         while !self.update("last", SLOTS, delay).await {
             ensure!(Instant::now() < deadline, "the healed cluster commits nothing");
@@ -133,7 +133,7 @@ impl Scenario {
                     let (ledger, lifetime) = (self.ledger.clone(), millis(0, 3_000));
                     let key = key(self.slot(), &format!("short{number}"));
                     let node = *self.rng.pick(&NODES);
-                    let run = self.cluster.run_at(node, PATIENCE, move |db, clock| {
+                    let run = self.cluster.run_at(node, TIMEOUT, move |db, clock| {
                         Box::pin(ledger.write_and_erase(
                             (db, clock),
                             key,
@@ -159,7 +159,7 @@ impl Scenario {
     async fn update(&self, name: &str, slots: u8, delay: Option<Duration>) -> bool {
         let keys: BTreeSet<_> = (0..slots).map(|_| key(self.slot(), name)).collect();
         let ledger = self.ledger.clone();
-        let run = self.cluster.run_at(*self.rng.pick(&NODES), PATIENCE, move |db, clock| {
+        let run = self.cluster.run_at(*self.rng.pick(&NODES), TIMEOUT, move |db, clock| {
             Box::pin(ledger.update((db, clock), keys, delay))
         });
         matches!(run.await, Some(Ok(_)))

@@ -30,7 +30,7 @@ async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
     in_the_world(async {
         let cluster = Cluster::start(plain_seed(), None, None).await;
         let at = holder(&cluster).await;
-        let mut talk = WireClient::open(&cluster, at).await.unwrap();
+        let mut client = WireClient::open(&cluster, at).await.unwrap();
         let entries = || -> u64 {
             let applied = cluster.node(at).unwrap().0.store().applied_indexes().into_iter();
             applied.filter(|(range, _)| *range >= FIRST_DATA_RANGE).map(|(_, index)| index).sum()
@@ -39,7 +39,7 @@ async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
         let mut cost = async |statements: &[&str]| {
             let (begun, before) = (Instant::now(), entries());
             for statement in statements {
-                assert_eq!(talk.query(statement).await.unwrap().error, None, "{statement}");
+                assert_eq!(client.query(statement).await.unwrap().error, None, "{statement}");
             }
             let rounds = begun.elapsed().as_millis() / ROUND.as_millis();
             tokio::time::sleep(10 * ROUND).await;

@@ -47,7 +47,7 @@ fn in_the_world<'t, T: 't>(test: impl Future<Output = T> + 't) -> LocalBoxFuture
 
 /// Clients must stop even if no node restarts, as when a mutant damages every log.
 #[tokio::test(start_paused = true)]
-async fn a_client_of_nodes_that_never_come_back_ends() {
+async fn a_client_ends_although_no_node_restarts() {
     let start = Instant::now();
     let cluster = Rc::new(in_the_world(Cluster::start(1, None, None)).await);
     for node in NODES {
@@ -62,7 +62,7 @@ async fn a_client_of_nodes_that_never_come_back_ends() {
         generator: Rc::new(RefCell::new(generator)),
         recorder: recorder.clone(),
         rng: SeedRng::stream(1, "client", 0),
-        way: Rc::new(KvClient { cluster, rng: SeedRng::stream(1, "way", 0) }),
+        client: Rc::new(KvClient { cluster, rng: SeedRng::stream(1, "way", 0) }),
         start,
         think: Duration::from_millis(60),
         is_witness: false,
@@ -246,12 +246,12 @@ async fn a_lease_holder_behind_a_broken_link_is_reached_by_way_of_the_third() {
 async fn lists_without_pauses(cluster: &Rc<Cluster>, crowd: usize) -> Loads {
     schema::load(cluster, SeedRng::stream(cluster.seed, "load", 0), &[], &[]).await.unwrap();
     let servers = cluster.clone();
-    let way = move |name, rng| -> Rc<dyn DbClient> {
+    let client = move |name, rng| -> Rc<dyn DbClient> {
         Rc::new(SqlClient::new(name, servers.clone(), rng))
     };
     let generator = GeneratorConfig { slow_lists_percent: 0, ..GeneratorConfig::default() };
     let pace = Pace { generator, crowd, ..Pace::default() };
-    Loads::new(cluster.seed, Instant::now(), &[Workload::ListAppend], pace, Box::new(way))
+    Loads::new(cluster.seed, Instant::now(), &[Workload::ListAppend], pace, Box::new(client))
 }
 
 /// Returns the longest list-append transaction in a cluster without faults.

@@ -23,23 +23,23 @@ const SUM: &str = "SELECT sum(v) FROM t";
 const STREAM: &str = "SELECT v, repeat('x', 4000) FROM t WHERE k < 12 \
                       UNION ALL SELECT v, '' FROM t WHERE k >= 12";
 
-pub(super) async fn run(talk: &mut WireClient, text: &str) -> Responses {
-    let heard = talk.query(text).await.unwrap();
-    assert_eq!(heard.error, None, "{text}");
-    heard
+pub(super) async fn run(client: &mut WireClient, text: &str) -> Responses {
+    let responses = client.query(text).await.unwrap();
+    assert_eq!(responses.error, None, "{text}");
+    responses
 }
 
 /// The sum of the first column.
-pub(super) fn total(heard: Responses) -> i64 {
-    assert_eq!(heard.error, None);
-    heard.rows.iter().map(|row| row[0].as_ref().unwrap().parse::<i64>().unwrap()).sum()
+pub(super) fn total(responses: Responses) -> i64 {
+    assert_eq!(responses.error, None);
+    responses.rows.iter().map(|row| row[0].as_ref().unwrap().parse::<i64>().unwrap()).sum()
 }
 
 /// Creates a table of six ranges whose leases are spread over the nodes.
-async fn create_accounts(cluster: &Cluster, talk: &mut WireClient) {
-    run(talk, "CREATE TABLE t (k INT PRIMARY KEY, v INT)").await;
-    run(talk, &format!("INSERT INTO t SELECT g - 1, 1 FROM generate_series(1, {ROWS}) g")).await;
-    run(talk, "ALTER TABLE t SPLIT AT VALUES (6), (12), (18), (24), (30)").await;
+async fn create_accounts(cluster: &Cluster, client: &mut WireClient) {
+    run(client, "CREATE TABLE t (k INT PRIMARY KEY, v INT)").await;
+    run(client, &format!("INSERT INTO t SELECT g - 1, 1 FROM generate_series(1, {ROWS}) g")).await;
+    run(client, "ALTER TABLE t SPLIT AT VALUES (6), (12), (18), (24), (30)").await;
     sleep(Duration::from_secs(2)).await;
     let (node, _) = cluster.node(holder(cluster).await).unwrap();
     let ranges = node.store().descriptors().into_iter().filter(|r| r.id() >= FIRST_DATA_RANGE);
@@ -50,29 +50,29 @@ async fn create_accounts(cluster: &Cluster, talk: &mut WireClient) {
 
 /// Transfers between rows that no other writer uses, so that only a reader could make it fail.
 async fn transfer(cluster: &Cluster, writer: usize, is_done: &Cell<bool>) -> usize {
-    let mut talk = WireClient::open(cluster, NODES[writer % NODES.len()]).await.unwrap();
+    let mut client = WireClient::open(cluster, NODES[writer % NODES.len()]).await.unwrap();
     let mut commits = 0;
     while !is_done.get() {
         let from = (writer + (writer + commits) * WRITERS) % ROWS;
         let to = (from + ROWS / 2) % ROWS;
-        run(&mut talk, &format!("BEGIN; UPDATE t SET v = v - 1 WHERE k = {from}")).await;
-        run(&mut talk, &format!("UPDATE t SET v = v + 1 WHERE k = {to}; COMMIT")).await;
+        run(&mut client, &format!("BEGIN; UPDATE t SET v = v - 1 WHERE k = {from}")).await;
+        run(&mut client, &format!("UPDATE t SET v = v + 1 WHERE k = {to}; COMMIT")).await;
         commits += 1;
     }
     commits
 }
 
-async fn read_in_every_way(talk: &mut WireClient) {
+async fn read_in_every_way(client: &mut WireClient) {
     let expected = ROWS as i64;
     for text in [SUM, STREAM, &format!("SELECT 0; {STREAM}")] {
-        assert_eq!(total(run(talk, text).await), expected, "{text}");
+        assert_eq!(total(run(client, text).await), expected, "{text}");
     }
-    talk.add(STREAM);
-    talk.say(b'S', &[]);
-    talk.send().await.unwrap();
-    assert_eq!(total(talk.hear(Responses::is_over).await.unwrap()), expected);
+    client.add(STREAM);
+    client.put(b'S', &[]);
+    client.send().await.unwrap();
+    assert_eq!(total(client.receive(Responses::is_over).await.unwrap()), expected);
     assert_eq!(
-        run(talk, &format!("COPY ({STREAM}) TO STDOUT")).await.done,
+        run(client, &format!("COPY ({STREAM}) TO STDOUT")).await.done,
         [format!("COPY {ROWS}")]
     );
     for begin in [
@@ -80,35 +80,35 @@ async fn read_in_every_way(talk: &mut WireClient) {
         "BEGIN READ ONLY DEFERRABLE",
         "BEGIN; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY",
     ] {
-        run(talk, begin).await;
-        let first = total(run(talk, &format!("{SUM} WHERE k < 12")).await);
+        run(client, begin).await;
+        let first = total(run(client, &format!("{SUM} WHERE k < 12")).await);
         sleep(Duration::from_millis(50)).await;
-        let rest = total(run(talk, &format!("{SUM} WHERE k >= 12")).await);
+        let rest = total(run(client, &format!("{SUM} WHERE k >= 12")).await);
         assert_eq!(first + rest, expected, "{begin}");
-        run(talk, "COMMIT").await;
+        run(client, "COMMIT").await;
     }
-    run(talk, "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY").await;
-    assert_eq!(total(run(talk, STREAM).await), expected);
-    run(talk, &format!("DECLARE c CURSOR FOR {STREAM}")).await;
-    let first = total(run(talk, "FETCH 1 FROM c").await);
-    assert_eq!(first + total(run(talk, "FETCH ALL FROM c").await), expected);
-    run(talk, "COMMIT").await;
+    run(client, "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY").await;
+    assert_eq!(total(run(client, STREAM).await), expected);
+    run(client, &format!("DECLARE c CURSOR FOR {STREAM}")).await;
+    let first = total(run(client, "FETCH 1 FROM c").await);
+    assert_eq!(first + total(run(client, "FETCH ALL FROM c").await), expected);
+    run(client, "COMMIT").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn read_only_work_completes_beside_transfers() {
     in_the_world(async {
         let cluster = Cluster::start(plain_seed(), None, None).await;
-        let mut talk = WireClient::open(&cluster, NODES[0]).await.unwrap();
-        create_accounts(&cluster, &mut talk).await;
+        let mut client = WireClient::open(&cluster, NODES[0]).await.unwrap();
+        create_accounts(&cluster, &mut client).await;
         cluster.shape_links(LinkProfile { base: Duration::from_millis(5), ..LinkProfile::LAN });
         let is_done = Cell::new(false);
         let writers = join_all((0..WRITERS).map(|writer| transfer(&cluster, writer, &is_done)));
         let reader = async {
             sleep(Duration::from_millis(500)).await;
-            read_in_every_way(&mut talk).await;
+            read_in_every_way(&mut client).await;
             cluster.set_clock_error(NODES[0], -300);
-            read_in_every_way(&mut talk).await;
+            read_in_every_way(&mut client).await;
             is_done.set(true);
         };
         let (commits, ()) = join(writers, reader).await;

@@ -222,9 +222,9 @@ pub fn error_response(out: &mut BytesMut, severity: Severity, error: &SqlError) 
 
 /// NoticeResponse.
 pub fn notice_response(out: &mut BytesMut, notice: &SqlError) {
-    let said = notice.object.as_ref().and_then(|object| object.severity);
+    let custom = notice.object.as_ref().and_then(|object| object.severity);
     let known = if notice.is_warning() { "WARNING" } else { "NOTICE" };
-    report(out, b'N', said.unwrap_or(known), notice);
+    report(out, b'N', custom.unwrap_or(known), notice);
 }
 
 fn report(out: &mut BytesMut, tag: u8, severity: &str, error: &SqlError) {

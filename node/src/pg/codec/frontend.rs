@@ -5,7 +5,7 @@ use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult, SqlState};
 
 use super::fields::{Fields, violation};
-use super::{Frame, MESSAGE_BYTES_MAX};
+use super::{Frame, MAX_MESSAGE_BYTES};
 
 /// Wire format of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl Message {
     pub fn decode_from(frame: Frame, encoding: Encoding) -> SqlResult<Message> {
         if let Some(length) = frame.thrown_away {
             let text = format!("a message of {length} bytes is too long");
-            let detail = format!("A message has at most {MESSAGE_BYTES_MAX} bytes.");
+            let detail = format!("A message has at most {MAX_MESSAGE_BYTES} bytes.");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text).detail(detail));
         }
         let mut fields = Fields::encoded(frame.body, encoding);

@@ -13,14 +13,14 @@ pub mod startup;
 use bytes::{Buf, Bytes, BytesMut};
 
 /// Longest first message: PostgreSQL's own bound.
-pub const STARTUP_BYTES_MAX: usize = 10_000;
+pub const MAX_STARTUP_BYTES: usize = 10_000;
 /// Size limit for messages with SQL text or data. A longer one is read and discarded, so the client
 /// gets an error and the connection stays usable.
-pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
+pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 /// PostgreSQL's limit on the declared length. Exceeding it is a fatal framing error.
-pub const ANNOUNCED_BYTES_MAX: usize = (1 << 30) - 1;
+pub const MAX_ANNOUNCED_BYTES: usize = (1 << 30) - 1;
 /// Size limit for messages without SQL text or data.
-pub const SMALL_MESSAGE_BYTES_MAX: usize = 10_000;
+pub const MAX_SMALL_MESSAGE_BYTES: usize = 10_000;
 
 /// A complete, undecoded message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Frame {
 pub enum InputItem {
     /// A complete message.
     Frame(Frame),
-    /// A message over [`MESSAGE_BYTES_MAX`]. Only its header was consumed.
+    /// A message over [`MAX_MESSAGE_BYTES`]. Only its header was consumed.
     TooLong {
         /// Message type.
         tag: u8,
@@ -72,8 +72,8 @@ pub enum FrameError {
 fn first_head(input: &[u8]) -> Result<Option<(u8, usize)>, FrameError> {
     let Some(&tag) = input.first() else { return Ok(None) };
     let max = match tag {
-        b'Q' | b'P' | b'B' | b'd' | b'F' => ANNOUNCED_BYTES_MAX,
-        b'C' | b'D' | b'E' | b'H' | b'S' | b'X' | b'c' | b'f' | b'p' => SMALL_MESSAGE_BYTES_MAX,
+        b'Q' | b'P' | b'B' | b'd' | b'F' => MAX_ANNOUNCED_BYTES,
+        b'C' | b'D' | b'E' | b'H' | b'S' | b'X' | b'c' | b'f' | b'p' => MAX_SMALL_MESSAGE_BYTES,
         other => return Err(FrameError::Tag(other)),
     };
     let Some(length) = length_at(input, 1) else { return Ok(None) };
@@ -86,7 +86,7 @@ fn first_head(input: &[u8]) -> Result<Option<(u8, usize)>, FrameError> {
 /// Takes the first message off the input, if it is there whole (or too long to wait for).
 pub fn take_frame(input: &mut BytesMut) -> Result<Option<InputItem>, FrameError> {
     let Some((tag, length)) = first_head(input)? else { return Ok(None) };
-    if length > MESSAGE_BYTES_MAX {
+    if length > MAX_MESSAGE_BYTES {
         input.advance(5);
         return Ok(Some(InputItem::TooLong { tag, length: length - 4 }));
     }
@@ -110,7 +110,7 @@ pub fn tags(mut input: &[u8]) -> impl Iterator<Item = u8> {
 /// Takes the body of a packet without a tag off the input, if it is there whole.
 pub fn take_startup(input: &mut BytesMut) -> Result<Option<Bytes>, FrameError> {
     let Some(length) = length_at(input, 0) else { return Ok(None) };
-    if !(8..=STARTUP_BYTES_MAX).contains(&length) {
+    if !(8..=MAX_STARTUP_BYTES).contains(&length) {
         return Err(FrameError::StartupLength);
     }
     if input.len() < length {

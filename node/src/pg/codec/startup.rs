@@ -6,12 +6,12 @@ use sql::error::{SqlError, SqlResult, SqlState};
 use super::fields::{Fields, violation};
 
 /// Versions of the protocol that are spoken: 3.0 and 3.2. There is no 3.1.
-pub const MINOR_MAX: u16 = 2;
+pub const MAX_MINOR: u16 = 2;
 pub(crate) const SSL_REQUEST: u32 = 80_877_103;
 pub(crate) const GSSENC_REQUEST: u32 = 80_877_104;
 const CANCEL_REQUEST: u32 = 80_877_102;
 /// Longest key of a cancel request in version 3.2.
-const CANCEL_KEY_BYTES_MAX: usize = 256;
+const MAX_CANCEL_KEY_BYTES: usize = 256;
 
 /// A client's first packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub fn decode(body: Bytes) -> SqlResult<StartupPacket> {
         CANCEL_REQUEST => {
             let pid = fields.u32()?;
             let key = fields.rest();
-            if key.is_empty() || key.len() > CANCEL_KEY_BYTES_MAX {
+            if key.is_empty() || key.len() > MAX_CANCEL_KEY_BYTES {
                 return Err(violation("invalid length of query cancel packet"));
             }
             Ok(StartupPacket::Cancel { pid, key })
@@ -56,7 +56,7 @@ pub fn decode(body: Bytes) -> SqlResult<StartupPacket> {
             if major != 3 {
                 let what = format!(
                     "unsupported frontend protocol {major}.{minor}: server supports 3.0 to \
-                     3.{MINOR_MAX}"
+                     3.{MAX_MINOR}"
                 );
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, what));
             }

@@ -101,7 +101,7 @@ fn invalid_frames_are_rejected() {
 }
 
 #[test]
-fn text_that_is_not_utf8_says_where() {
+fn invalid_utf8_is_reported_with_its_position() {
     let error = decoded(b'Q', b"select '\xc3\x28'\0").unwrap_err();
     assert_eq!(error.state, SqlState::CHARACTER_NOT_IN_REPERTOIRE);
     assert_eq!(error.message, "invalid byte sequence for encoding \"UTF8\": 0xc3");

@@ -45,14 +45,14 @@ use super::wire::{Reader, Wire, WireError};
 use crate::auth::Authenticator;
 
 /// Output above this size is flushed between messages.
-const OUTPUT_BYTES_MAX: usize = 64 << 10;
+const MAX_OUTPUT_BYTES: usize = 64 << 10;
 
 /// How long a statement keeps running after its client disconnects; commits always finish. Also the
 /// read timeout after a write has failed.
-const GONE_PATIENCE: Duration = Duration::from_millis(50);
+const DISCONNECT_GRACE: Duration = Duration::from_millis(50);
 
 /// Timeout for the final writes to a closing connection.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Bounds of a server.
 #[derive(Clone, Copy, Debug)]
@@ -187,7 +187,7 @@ impl<F: SessionFactory> Server<F> {
             Some(Ok(None)) => {
                 // After a cancel request, TLS clients expect an orderly close.
                 if arrival.tls.is_some() {
-                    let _ = self.clock.timeout(LAST_WORDS, wire.shutdown()).await;
+                    let _ = self.clock.timeout(CLOSE_TIMEOUT, wire.shutdown()).await;
                 }
                 return None;
             }
@@ -204,7 +204,7 @@ impl<F: SessionFactory> Server<F> {
         if let End::Fatal(error) = &end {
             self.audit.record(attempt, &arrival, Err(error), &self.clock);
         }
-        let _ = self.clock.timeout(LAST_WORDS, part(&mut wire, end)).await;
+        let _ = self.clock.timeout(CLOSE_TIMEOUT, send_fatal(&mut wire, end)).await;
         None
     }
 }
@@ -270,7 +270,7 @@ where
         connection.session.disconnect();
         let clock = connection.clock.clone();
         // A client that does not read must not hold the session slot.
-        let _ = clock.timeout(LAST_WORDS, part(&mut connection.wire, end)).await;
+        let _ = clock.timeout(CLOSE_TIMEOUT, send_fatal(&mut connection.wire, end)).await;
     }
 }
 
@@ -303,7 +303,7 @@ impl From<std::io::Error> for End {
 }
 
 /// Sends the FATAL error, if any, on a best-effort basis.
-async fn part<T: AsyncRead + AsyncWrite + Unpin + Send>(wire: &mut Wire<T>, end: End) {
+async fn send_fatal<T: AsyncRead + AsyncWrite + Unpin + Send>(wire: &mut Wire<T>, end: End) {
     let End::Fatal(error) = end else { return };
     // The message may quote a client's text, so it is escaped.
     tracing::debug!(state = error.state.0, error = ?error.message, "connection ended");
@@ -346,7 +346,7 @@ where
 
     /// Handles one message. Returns false when the client is done.
     async fn turn(&mut self) -> Result<bool, End> {
-        if self.wire.writer.out.len() > OUTPUT_BYTES_MAX {
+        if self.wire.writer.out.len() > MAX_OUTPUT_BYTES {
             self.flush().await;
         }
         // The later messages of a batch have usually arrived with its first.
@@ -355,7 +355,7 @@ where
             frame = self.wire.reader.buffered_frame()?;
         }
         if frame.is_none() {
-            frame = self.read_or_tell().await?;
+            frame = self.read_or_notify().await?;
         }
         let Some(frame) = frame else { return Ok(false) };
         if let Some(error) = self.session.fatal_error() {
@@ -395,7 +395,7 @@ where
         let (end, clock) = (&self.registration.signals.end, &self.clock);
         let is_over = async {
             end.wait().await;
-            clock.sleep(LAST_WORDS).await;
+            clock.sleep(CLOSE_TIMEOUT).await;
         };
         tokio::select! {
             biased;
@@ -433,7 +433,7 @@ where
         }
         // Writing has failed, so wait only briefly for remaining input.
         let clock = self.clock.clone();
-        clock.timeout(GONE_PATIENCE, self.read_or_stop()).await.unwrap_or(Ok(None))
+        clock.timeout(DISCONNECT_GRACE, self.read_or_stop()).await.unwrap_or(Ok(None))
     }
 
     async fn read_or_stop(&mut self) -> Result<Option<super::codec::Frame>, End> {
@@ -518,7 +518,7 @@ where
 {
     let gone = async {
         reader.hung_up().await;
-        clock.sleep(GONE_PATIENCE).await;
+        clock.sleep(DISCONNECT_GRACE).await;
         // No waker is needed: only `call` changes the flag, and it is polled just before this.
         poll_fn(|_| if cancel.is_committing() { Poll::Pending } else { Poll::Ready(()) }).await;
     };

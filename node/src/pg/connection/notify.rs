@@ -3,7 +3,7 @@
 use sql::session::TxnStatus;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Connection, End, OUTPUT_BYTES_MAX};
+use super::{Connection, End, MAX_OUTPUT_BYTES};
 use crate::pg::codec::recode::recoded;
 use crate::pg::codec::{Frame, backend};
 use crate::pg::session::PgSession;
@@ -18,7 +18,7 @@ where
     pub(super) async fn ready_for_query(&mut self) {
         if self.session.notification_signal().is_some() {
             self.session.wait_for_own_notifications().await;
-            self.tell().await;
+            self.write_notifications().await;
         }
         self.session.set_idle();
         // The rollback after an error may have restored an earlier encoding.
@@ -36,32 +36,32 @@ where
     }
 
     /// Writes pending notifications.
-    async fn tell(&mut self) {
+    async fn write_notifications(&mut self) {
         while let Some(notification) = self.session.next_notification() {
             recoded(&mut self.wire.writer.out, self.values.encoding, |out| {
                 backend::notification_response(out, &notification)
             });
-            if self.wire.writer.out.len() > OUTPUT_BYTES_MAX {
+            if self.wire.writer.out.len() > MAX_OUTPUT_BYTES {
                 self.flush().await;
             }
         }
     }
 
     /// Reads the next frame, delivering notifications while waiting.
-    pub(super) async fn read_or_tell(&mut self) -> Result<Option<Frame>, End> {
+    pub(super) async fn read_or_notify(&mut self) -> Result<Option<Frame>, End> {
         while self.ready
             && self.session.status() == TxnStatus::Idle
-            && let Some(told) = self.session.notification_signal()
+            && let Some(signal) = self.session.notification_signal()
         {
             tokio::select! {
                 biased;
                 frame = self.read_in_time() => return frame,
-                () = told.notified() => {}
+                () = signal.notified() => {}
             }
             if let Some(error) = self.session.fatal_error() {
                 return Err(End::Fatal(error));
             }
-            self.tell().await;
+            self.write_notifications().await;
             self.flush().await;
         }
         self.read_in_time().await

@@ -1,7 +1,7 @@
 //! Pipeline retries: replays all messages since the last ReadyForQuery, provided no response has
 //! been sent.
 //!
-//! - L1. Messages are retained from a point with no open transaction, up to [`PIPELINE_BYTES_MAX`].
+//! - L1. Messages are retained from a point with no open transaction, up to [`MAX_PIPELINE_BYTES`].
 //!   The session decides whether their effects can be undone.
 //! - L2. Statements prepared by the pipeline are closed before a replay. An earlier statement that
 //!   the client closed, or replaced with another unnamed one, cannot be restored.
@@ -17,7 +17,7 @@ use crate::pg::session::PgSession;
 use crate::pg::sink::WireSink;
 
 /// Bytes of messages that are kept.
-const PIPELINE_BYTES_MAX: usize = 1 << 20;
+const MAX_PIPELINE_BYTES: usize = 1 << 20;
 
 /// The messages received since the last ReadyForQuery.
 #[derive(Default)]
@@ -46,7 +46,7 @@ impl Pipeline {
             if !name.is_empty() && !self.prepared().any(|prepared| prepared == name));
         let is_replaced = matches!(&message, Message::Parse { name, .. } if name.is_empty())
             && self.uses_former_unnamed();
-        if is_closed || is_replaced || self.bytes > PIPELINE_BYTES_MAX {
+        if is_closed || is_replaced || self.bytes > MAX_PIPELINE_BYTES {
             self.end();
             return;
         }

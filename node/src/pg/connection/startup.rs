@@ -9,7 +9,7 @@ use super::login::{Arrival, Attempt, authenticate};
 use super::{End, Server, violation};
 use crate::pg::cancel::{KEY_BYTES, LONG_KEY_BYTES, Registration};
 use crate::pg::codec::backend;
-use crate::pg::codec::startup::{MINOR_MAX, StartupPacket, decode};
+use crate::pg::codec::startup::{MAX_MINOR, StartupPacket, decode};
 use crate::pg::session::{PgSession, SessionFactory, Startup};
 use crate::pg::wire::Wire;
 
@@ -32,7 +32,7 @@ impl<F: SessionFactory> Server<F> {
             .map(|(name, _)| name.as_str())
             .filter(|name| name.starts_with("_pq_."))
             .collect();
-        let agreed = if minor >= MINOR_MAX { MINOR_MAX } else { 0 };
+        let agreed = if minor >= MAX_MINOR { MAX_MINOR } else { 0 };
         if agreed != minor || !unknown.is_empty() {
             backend::negotiate_protocol_version(&mut wire.writer.out, agreed, &unknown);
         }

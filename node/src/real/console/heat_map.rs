@@ -7,7 +7,7 @@ use sql::session::overview::KeyNames;
 
 use crate::real::monitor::history::{HEAT_COLUMNS, HEAT_SECONDS, HeatColumn};
 
-const ROWS_MAX: usize = 48;
+const MAX_ROWS: usize = 48;
 const ROWS_PER_TABLE: usize = 12;
 
 /// A key, with the column and the requests per second of each of its samples.
@@ -28,14 +28,14 @@ pub(super) fn build(columns: &[HeatColumn], names: &KeyNames) -> Value {
     }
     let keys: Vec<SampledKey<'_>> = keys.into_iter().collect();
     let tables: Vec<_> = keys.chunk_by(|a, b| names.table(a.0) == names.table(b.0)).collect();
-    let per_table = (ROWS_MAX / tables.len().max(1)).clamp(1, ROWS_PER_TABLE);
+    let per_table = (MAX_ROWS / tables.len().max(1)).clamp(1, ROWS_PER_TABLE);
     let mut parts = Vec::new();
     for table in tables {
         let count = if names.position(table[0].0).is_some() { per_table } else { 1 };
         parts.extend(table.chunks(table.len().div_ceil(count)));
     }
     // With more tables than rows, neighbouring tables share a row.
-    let rows = parts.chunks(parts.len().div_ceil(ROWS_MAX).max(1)).map(|parts| {
+    let rows = parts.chunks(parts.len().div_ceil(MAX_ROWS).max(1)).map(|parts| {
         let mut rates = vec![0.0_f64; width];
         for (column, rate) in parts.iter().copied().flatten().flat_map(|(_, samples)| samples) {
             rates[*column] += rate;

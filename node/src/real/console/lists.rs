@@ -12,7 +12,7 @@ use super::login::Viewer;
 use crate::real::monitor::unix_seconds;
 
 /// The most rows in a list.
-const ROWS_MAX: usize = 1_000;
+const MAX_ROWS: usize = 1_000;
 const JOBS_MAX_AGE: Duration = Duration::from_secs(2);
 const SCHEDULES_MAX_AGE: Duration = Duration::from_secs(10);
 
@@ -20,7 +20,7 @@ pub(super) async fn statements(console: &Console, viewer: &Viewer) -> Value {
     let mut all = console.monitor.engine.monitor.statements().await;
     all.items.retain(|item| viewer.sees_activity_of(item.role));
     all.items.sort_by_key(|item| Reverse(item.total_micros));
-    let rows = all.items.iter().take(ROWS_MAX).map(|item| {
+    let rows = all.items.iter().take(MAX_ROWS).map(|item| {
         json!({
             // A JavaScript number cannot hold 64 bits.
             "id": item.query_id.to_string(),
@@ -46,7 +46,7 @@ pub(super) async fn sessions(console: &Console, viewer: &Viewer) -> Value {
     all.items.sort_by_key(|item| {
         (!blockers.contains(&item.pid), item.blockers.is_empty(), item.state == "idle", item.pid)
     });
-    let rows = all.items.iter().take(ROWS_MAX).map(|item| {
+    let rows = all.items.iter().take(MAX_ROWS).map(|item| {
         json!({
             "pid": item.pid,
             "node": item.node,
@@ -73,7 +73,7 @@ pub(super) async fn jobs(console: &Console, viewer: &Viewer) -> Value {
     let problem = jobs.problem.or(schedules.problem);
     let jobs = jobs.value.map(|all| {
         let shown = all.iter().filter(|info| viewer.authority.has_role(info.job.role));
-        Value::from_iter(shown.take(ROWS_MAX).map(|info| {
+        Value::from_iter(shown.take(MAX_ROWS).map(|info| {
             json!({
                 "id": info.job.id,
                 "kind": info.kind,
@@ -120,7 +120,7 @@ pub(super) fn settings(console: &Console) -> Value {
 
 pub(super) async fn events(console: &Console) -> Value {
     let all = console.monitor.engine.events.recent().await;
-    let rows = all.iter().take(ROWS_MAX).map(|event| {
+    let rows = all.iter().take(MAX_ROWS).map(|event| {
         json!({
             "time": event.unix_ms as f64 / 1e3,
             "node": event.node,

@@ -42,8 +42,8 @@ const RESPONSE_HEADERS: [(&str, &str); 5] = [
     ("referrer-policy", "no-referrer"),
     ("cache-control", "no-store"),
 ];
-const LOGIN_BYTES_MAX: usize = crate::auth::MAX_TOKEN_BYTES + (1 << 10);
-const USER_BYTES_MAX: usize = 128;
+const MAX_LOGIN_BYTES: usize = crate::auth::MAX_TOKEN_BYTES + (1 << 10);
+const MAX_USER_BYTES: usize = 128;
 const CONCURRENT_LOGINS: usize = 2;
 const CONCURRENT_READS: usize = 8;
 /// Includes receiving the body and waiting for a turn.
@@ -187,10 +187,10 @@ async fn log_in(
     client: IpAddr,
     body: Body,
 ) -> Result<Response, Refused> {
-    let body = to_bytes(body, LOGIN_BYTES_MAX).await;
+    let body = to_bytes(body, MAX_LOGIN_BYTES).await;
     let body = body.or(Err((StatusCode::PAYLOAD_TOO_LARGE, "a login may have at most 9 KiB")))?;
     let form: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let user = form["user"].as_str().filter(|user| user.len() <= USER_BYTES_MAX);
+    let user = form["user"].as_str().filter(|user| user.len() <= MAX_USER_BYTES);
     let (Some(user), Some(password)) = (user, form["password"].as_str()) else {
         return Err((
             StatusCode::BAD_REQUEST,

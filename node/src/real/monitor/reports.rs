@@ -26,7 +26,7 @@ pub(in crate::real) const RANGES: &str = "console.ranges";
 const REPLICAS: &str = "replicas";
 
 /// The most ranges that the console lists.
-pub(in crate::real) const RANGES_MAX: usize = 1_000;
+pub(in crate::real) const MAX_RANGES: usize = 1_000;
 
 /// A node's part of the console's Ranges page.
 #[derive(Clone, PartialEq, Message)]
@@ -63,7 +63,7 @@ pub(in crate::real) fn keep_notable(ranges: &mut Vec<RangeRow>) {
             (is(RangeHealth::Unavailable), is(RangeHealth::UnderReplicated), row.requests);
         (Reverse(urgency), row.descriptor.range_id)
     });
-    ranges.truncate(RANGES_MAX);
+    ranges.truncate(MAX_RANGES);
 }
 
 pub(super) fn register(monitor: &Arc<Monitor>) {

@@ -23,7 +23,7 @@ use super::{PkiError, unix_now};
 /// The lifetime of the CA that a cluster creates for itself.
 pub const CA_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
 /// The longest lifetime of a certificate or token.
-const LIFETIME_MAX: Duration = Duration::from_secs(36_500 * 86_400);
+const MAX_LIFETIME: Duration = Duration::from_secs(36_500 * 86_400);
 /// Certificates are backdated for clients whose clocks are behind.
 const BACKDATE: Duration = Duration::from_secs(3_600);
 
@@ -161,7 +161,7 @@ fn new_key() -> Result<KeyPair, PkiError> {
 }
 
 pub(super) fn checked(lifetime: Duration) -> Result<Duration, PkiError> {
-    match lifetime <= LIFETIME_MAX {
+    match lifetime <= MAX_LIFETIME {
         true => Ok(lifetime),
         false => Err(PkiError::new("a certificate or token can last at most 36500 days")),
     }

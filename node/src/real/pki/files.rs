@@ -17,7 +17,7 @@ use super::authority::{Authority, Credential};
 use super::token::random_secret;
 
 /// The largest file that is read. A system's whole CA bundle is about a quarter of this.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// A directory of `NAME.crt` and `NAME.key` files, where `NAME` is `ca`, `node` or `client.ROLE`.
 #[derive(Clone, Debug)]
@@ -142,9 +142,9 @@ pub fn write_secret(path: &Path, secret: &str) -> Result<(), PkiError> {
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, PkiError> {
     let mut bytes = Vec::new();
     File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
         .map_err(|why| PkiError(format!("cannot read {}: {why}", path.display())))?;
-    match bytes.len() as u64 > FILE_BYTES_MAX {
+    match bytes.len() as u64 > MAX_FILE_BYTES {
         true => Err(PkiError::at(path, "the file is larger than 1 MiB")),
         false => Ok(bytes),
     }

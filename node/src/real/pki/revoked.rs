@@ -15,7 +15,7 @@ use super::files::write_secret;
 use super::token::hex;
 
 /// RFC 5280 allows 20 bytes.
-const SERIAL_DIGITS_MAX: usize = 40;
+const MAX_SERIAL_DIGITS: usize = 40;
 
 /// A certificate's serial number: whole bytes in upper-case hexadecimal, as OpenSSL prints it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl FromStr for Serial {
         let digits = text.trim_start_matches("serial=").trim_start_matches("0x").replace(':', "");
         let is_hex = !digits.is_empty() && digits.chars().all(|c| c.is_ascii_hexdigit());
         let serial = is_hex.then(|| Serial::from_digits(&digits));
-        serial.filter(|serial| serial.0.len() <= SERIAL_DIGITS_MAX).ok_or_else(|| {
+        serial.filter(|serial| serial.0.len() <= MAX_SERIAL_DIGITS).ok_or_else(|| {
             PkiError::new(
                 "expected a serial number of up to 40 hexadecimal digits, as \"meridian cert \
                  serial FILE\" prints it; pg_stat_ssl shows it in decimal",

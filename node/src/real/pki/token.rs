@@ -26,7 +26,7 @@ const SHARED: &str = "shared";
 /// The domain of the server names that select a token.
 const DOMAIN: &str = ".token.meridian.invalid";
 /// Anyone who reaches the port can test guesses offline, so a secret must be long and random.
-const SHARED_CHARS_MIN: usize = 32;
+const MIN_SHARED_CHARS: usize = 32;
 const SECRET_BYTES: usize = 20;
 const NONCE_BYTES: usize = 4;
 const SINGLE_USE_NONCE_BYTES: usize = 8;
@@ -148,10 +148,10 @@ impl FromStr for Token {
             let why = "the join token is incomplete or has extra characters: copy it again";
             return token.ok_or_else(|| PkiError::new(why));
         }
-        if text.len() < SHARED_CHARS_MIN || !text.chars().all(|c| c.is_ascii_graphic()) {
+        if text.len() < MIN_SHARED_CHARS || !text.chars().all(|c| c.is_ascii_graphic()) {
             return Err(PkiError(format!(
                 "expected a join token ({PREFIX}...) or a pre-shared secret of at least \
-                 {SHARED_CHARS_MIN} random ASCII characters without spaces (openssl rand -hex 32)"
+                 {MIN_SHARED_CHARS} random ASCII characters without spaces (openssl rand -hex 32)"
             )));
         }
         Ok(Token { id: SHARED.to_owned(), secret: text.to_owned(), expires: None })

@@ -92,7 +92,7 @@ impl Sources {
         self.survivors.push(survivor);
         self.directories.push(SourceDirectory {
             path: path.to_owned(),
-            address: member.said,
+            address: member.advertised,
             is_secure: file.is_secure(),
             _lock: lock,
         });

@@ -10,14 +10,14 @@ use std::{fmt, io};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::liveness::HANDSHAKE_MAX;
+use crate::liveness::MAX_HANDSHAKE;
 
 /// Long enough for the system's resolver to try a second name server.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest DNS name, with a final dot.
-const NAME_BYTES_MAX: usize = 254;
+const MAX_NAME_BYTES: usize = 254;
 /// Distinct host names that a process accepts in its lifetime.
-const NAMES_MAX: usize = 65_536;
+const MAX_NAMES: usize = 65_536;
 
 /// An IP address or a host name, with a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,7 +35,7 @@ pub enum AddressError {
     #[error("{0:?} is not an address: expected HOST:PORT, such as db1:26357 or [::1]:26357")]
     Malformed(String),
     /// The table of interned names is full.
-    #[error("this process has seen more than {NAMES_MAX} host names")]
+    #[error("this process has seen more than {MAX_NAMES} host names")]
     TooManyNames,
 }
 
@@ -65,7 +65,7 @@ impl Address {
     pub async fn connect(self) -> io::Result<TcpStream> {
         let mut failure = io::Error::other(format!("no IP address found for {self}"));
         for address in self.resolve().await? {
-            match timeout(HANDSHAKE_MAX, TcpStream::connect(address)).await {
+            match timeout(MAX_HANDSHAKE, TcpStream::connect(address)).await {
                 Ok(Ok(io)) => return io.set_nodelay(true).map(|()| io),
                 Ok(Err(error)) => failure = error,
                 Err(elapsed) => failure = elapsed.into(),
@@ -110,7 +110,7 @@ impl FromStr for Address {
             return Ok(Address::Ip(SocketAddr::new(ip, port)));
         }
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-        if host.is_empty() || host.len() > NAME_BYTES_MAX || !host.chars().all(is_allowed) {
+        if host.is_empty() || host.len() > MAX_NAME_BYTES || !host.chars().all(is_allowed) {
             return Err(malformed());
         }
         Ok(Address::Name(intern(host.to_ascii_lowercase())?, port))
@@ -133,7 +133,7 @@ fn intern(name: String) -> Result<&'static str, AddressError> {
     if let Some(&known) = names.get(name.as_str()) {
         return Ok(known);
     }
-    if names.len() >= NAMES_MAX {
+    if names.len() >= MAX_NAMES {
         return Err(AddressError::TooManyNames);
     }
     let name: &'static str = name.leak();

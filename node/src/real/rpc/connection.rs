@@ -20,7 +20,7 @@ use tonic::codegen::{BoxFuture, Service};
 use super::driver::Driver;
 use super::socket::{Admission, Socket};
 use super::stream::Stream;
-use crate::liveness::HANDSHAKE_MAX;
+use crate::liveness::MAX_HANDSHAKE;
 use crate::real::pki::{NodeTls, Peer, Serial};
 
 /// The flow-control window. It allows 160 MiB/s at a round-trip time of 100 ms.
@@ -73,7 +73,7 @@ impl Connection {
             None => Box::new(io),
             Some(tls) => {
                 let handshake = Box::pin(tls.accept(io));
-                let (io, peer) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await??;
+                let (io, peer) = tokio::time::timeout(MAX_HANDSHAKE, handshake).await??;
                 // A token's holder signs its own certificate.
                 caller.serial = Serial::of(io.get_ref().1.peer_certificates())
                     .filter(|_| !matches!(peer, Peer::Token(_)));

@@ -16,7 +16,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
 /// Polling rounds after which a thread leaves the remaining work to [`Driver::run`].
-const ROUNDS_MAX: usize = 8;
+const MAX_ROUNDS: usize = 8;
 
 /// A shared handle to a connection's futures.
 #[derive(Clone)]
@@ -79,7 +79,7 @@ impl Driver {
         let waker = Waker::from(self.0.clone());
         let mut cx = Context::from_waker(&waker);
         let mut state = self.0.state();
-        for _ in 0..ROUNDS_MAX {
+        for _ in 0..MAX_ROUNDS {
             futures.extend(state.spawned.drain(..));
             state.is_woken = false;
             drop(state);

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 
 /// Bytes that a connection may receive unless it is an admitted link.
-const UNADMITTED_BYTES_MAX: usize = 256 << 10;
+const MAX_UNADMITTED_BYTES: usize = 256 << 10;
 
 /// Set when a link is admitted, to the runtime that serves it.
 pub(super) type Admission = Arc<OnceLock<Handle>>;
@@ -51,7 +51,7 @@ impl AsyncRead for Socket {
         ready!(self.io(cx)?.poll_read(cx, buf))?;
         if self.admission.is_some() {
             self.bytes_read += buf.filled().len() - before;
-            if self.bytes_read > UNADMITTED_BYTES_MAX {
+            if self.bytes_read > MAX_UNADMITTED_BYTES {
                 buf.set_filled(before);
                 return Poll::Ready(Err(io::Error::other("the client sent too much data")));
             }

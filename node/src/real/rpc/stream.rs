@@ -11,7 +11,7 @@ use tonic::codegen::{BoxFuture, Service};
 use tonic::transport::{Channel, Endpoint};
 
 use super::address::Address;
-use crate::liveness::HANDSHAKE_MAX;
+use crate::liveness::MAX_HANDSHAKE;
 use crate::real::pki::{Connector, Peer, Serial};
 
 /// A TCP or TLS stream.
@@ -34,7 +34,7 @@ pub async fn connect(
     let Some(tls) = tls else { return Ok((Box::new(io), None)) };
     let host = address.host();
     let handshake = Box::pin(tls.connect(&host, io));
-    let (io, peer) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await??;
+    let (io, peer) = tokio::time::timeout(MAX_HANDSHAKE, handshake).await??;
     let serial = Serial::of(io.get_ref().1.peer_certificates());
     Ok((Box::new(io), Some(Certified { peer, serial })))
 }

@@ -22,7 +22,7 @@ const PASSWORD: &str = "meridian-password-bin";
 /// The metadata key of the claim to a single-use token.
 const CLAIM: &str = "meridian-claim-bin";
 /// A longer user name is ignored.
-const NAME_BYTES_MAX: usize = 1_024;
+const MAX_NAME_BYTES: usize = 1_024;
 
 /// What a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +143,7 @@ impl Access {
         }
         let event = Some(event.with("client", caller.address));
         let mut entry = Entry { log: &self.audit, event };
-        let claim = text_in(request.metadata(), CLAIM, NAME_BYTES_MAX);
+        let claim = text_in(request.metadata(), CLAIM, MAX_NAME_BYTES);
         let result = match Box::pin(self.authorize(&action, &caller, login, claim)).await {
             Ok(()) => {
                 entry.event.take_if(|_| matches!(action.right, Right::Probe | Right::Inspect));
@@ -253,7 +253,7 @@ fn text_in(metadata: &MetadataMap, key: &'static str, max_bytes: usize) -> Optio
 }
 
 fn login_in(metadata: &MetadataMap) -> Option<(String, String)> {
-    text_in(metadata, USER, NAME_BYTES_MAX).zip(text_in(metadata, PASSWORD, MAX_TOKEN_BYTES))
+    text_in(metadata, USER, MAX_NAME_BYTES).zip(text_in(metadata, PASSWORD, MAX_TOKEN_BYTES))
 }
 
 #[cfg(test)]

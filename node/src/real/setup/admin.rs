@@ -44,7 +44,7 @@ pub async fn node_infos(
     tls: Option<&Connector>,
 ) -> Result<Vec<NodeInfo>, AdminError> {
     let request = NodesRequest { with_reports: true, ..NodesRequest::default() };
-    let answer = nodes(address, request, tls).await.map_err(|why| said(address, &why))?;
+    let answer = nodes(address, request, tls).await.map_err(|why| rpc_error(address, &why))?;
     Ok(answer.infos(RealTime::new().wall_ms()))
 }
 
@@ -68,7 +68,7 @@ pub async fn change_node(
         Change::Drain => NodeOperation::Drain(node),
     };
     let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
-    nodes(address, request, tls).await.map(drop).map_err(|why| said(address, &why))
+    nodes(address, request, tls).await.map(drop).map_err(|why| rpc_error(address, &why))
 }
 
 /// Asks the node at `address` for a join token that lasts `ttl`.
@@ -78,10 +78,10 @@ pub async fn create_token(
     single_use: bool,
     tls: Option<&Connector>,
 ) -> Result<String, AdminError> {
-    let text = ask_token(address, ttl, single_use, tls).await.map_err(|why| said(address, &why))?;
+    let text = ask_token(address, ttl, single_use, tls).await.map_err(|why| rpc_error(address, &why))?;
     let id = text.parse::<Token>().ok().and_then(|token| token.issued_id());
     match single_use && !id.is_some_and(|id| id.is_single_use) {
-        true => Err(said(address, &too_old())),
+        true => Err(rpc_error(address, &too_old())),
         false => Ok(text),
     }
 }
@@ -93,7 +93,7 @@ pub async fn credentials(
     tls: Option<&Connector>,
 ) -> Result<CredentialsReply, AdminError> {
     let request = CredentialsRequest { revoke };
-    ask_credentials(address, request, tls).await.map_err(|why| said(address, &why))
+    ask_credentials(address, request, tls).await.map_err(|why| rpc_error(address, &why))
 }
 
 /// Gives a new cluster its default isolation level, and applies it on the node at `address`.
@@ -102,7 +102,7 @@ pub async fn set_isolation(
     level: &str,
     tls: Option<&Connector>,
 ) -> Result<(), AdminError> {
-    ask_isolation(address, level, tls).await.map_err(|why| said(address, &why))
+    ask_isolation(address, level, tls).await.map_err(|why| rpc_error(address, &why))
 }
 
 /// Lists the nodes, and fetches the debug bundle files of `node`, through the node at `address`.
@@ -111,7 +111,7 @@ pub async fn diagnostics(
     node: Option<u64>,
     tls: Option<&Connector>,
 ) -> Result<DiagnoseReply, AdminError> {
-    diagnose(address, node, tls).await.map_err(|why| said(address, &why))
+    diagnose(address, node, tls).await.map_err(|why| rpc_error(address, &why))
 }
 
 /// Checks whether stopping `node` would make a range unavailable.
@@ -138,7 +138,7 @@ async fn check(
     tls: Option<&Connector>,
 ) -> Result<Obstacles, AdminError> {
     let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
-    let answer = nodes(address, request, tls).await.map_err(|why| said(address, &why))?;
+    let answer = nodes(address, request, tls).await.map_err(|why| rpc_error(address, &why))?;
     Ok(answer.obstacles.unwrap_or_else(|| Obstacles {
         warnings: vec![format!("the node at {address} runs an older build and cannot check this")],
         ..Obstacles::default()
@@ -167,11 +167,11 @@ async fn upgrade(
     tls: Option<&Connector>,
 ) -> Result<UpgradeStatus, AdminError> {
     let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
-    let answer = nodes(address, request, tls).await.map_err(|why| said(address, &why))?;
+    let answer = nodes(address, request, tls).await.map_err(|why| rpc_error(address, &why))?;
     let message = "its release has no cluster versions: stop all nodes to upgrade".to_owned();
     answer.upgrade.ok_or(AdminError { address, message })
 }
 
-fn said(address: Address, why: &Status) -> AdminError {
+fn rpc_error(address: Address, why: &Status) -> AdminError {
     AdminError { address, message: why.message().to_owned() }
 }

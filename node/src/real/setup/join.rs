@@ -18,11 +18,11 @@ use crate::real::rpc::Address;
 use crate::real::{PROTOCOL, RealTime};
 
 /// Interval between join attempts.
-const ASK_PAUSE: Duration = Duration::from_millis(200);
+const POLL_PAUSE: Duration = Duration::from_millis(200);
 /// How often the warning about an unreachable address is repeated.
 const WARN_PAUSE: Duration = Duration::from_secs(30);
 /// Timeout for probing peers at restart.
-const LOOK_AROUND: Duration = Duration::from_millis(300);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Polls peers until one admits this store or lists it as a founder. Returns the node ID and
 /// membership.
@@ -89,7 +89,7 @@ pub(super) async fn enter(
                         let version = ClusterVersion::from_field(node.cluster_version);
                         membership.version = membership.version.max(version);
                         if let Ok(address) = node.address.parse() {
-                            membership.hear(node.id(), address);
+                            membership.record_address(node.id(), address);
                         }
                     }
                     let id = NodeId(answer.joined_as);
@@ -105,7 +105,7 @@ pub(super) async fn enter(
                 Err(why) => tracing::info!(%peer, why = why.message(), "cannot join yet"),
             }
         }
-        tokio::time::sleep(ASK_PAUSE).await;
+        tokio::time::sleep(POLL_PAUSE).await;
     }
 }
 
@@ -144,7 +144,7 @@ fn check(
 }
 
 /// Probes the `join` addresses at restart to learn their node IDs and verify the cluster ID.
-pub(in crate::real) async fn look_around(
+pub(in crate::real) async fn probe_peers(
     own: Address,
     join: BTreeSet<Address>,
     membership: &mut Membership,
@@ -152,7 +152,7 @@ pub(in crate::real) async fn look_around(
 ) -> Result<(), SetupError> {
     let peers = join.into_iter().filter(|peer| *peer != own);
     let ask = |peer: Address| async move {
-        let reply = tokio::time::timeout(LOOK_AROUND, probe(peer, tls)).await;
+        let reply = tokio::time::timeout(PROBE_TIMEOUT, probe(peer, tls)).await;
         if let Ok(Err(why)) = &reply {
             tracing::warn!("cannot reach --join address {peer}: {}", why.message());
         }
@@ -170,7 +170,7 @@ pub(in crate::real) async fn look_around(
         }
         if reply.node_id != 0 {
             let node = NodeId(reply.node_id);
-            membership.hear(node, dial_address(node, peer, &theirs));
+            membership.record_address(node, dial_address(node, peer, &theirs));
         }
     }
     Ok(())
@@ -188,7 +188,7 @@ pub(in crate::real) async fn members_by(
 }
 
 /// Returns the ID and dial address of the node at `address`, if it is a member of this cluster.
-pub(in crate::real) async fn who_is(
+pub(in crate::real) async fn identify_peer(
     address: Address,
     cluster_id: u64,
     tls: Option<&Connector>,
@@ -204,7 +204,7 @@ pub(in crate::real) async fn who_is(
 /// involved, the advertised address wins: the listed name may stand for several nodes, and
 /// switching between two spellings would close the links.
 fn dial_address(node: NodeId, listed: Address, theirs: &Membership) -> Address {
-    match (listed, theirs.get(node).map_or(listed, |member| member.said)) {
+    match (listed, theirs.get(node).map_or(listed, |member| member.advertised)) {
         (Address::Ip(_), Address::Ip(_)) => listed,
         (_, Address::Ip(advertised)) if advertised.ip().is_unspecified() => listed,
         (_, advertised) => advertised,

@@ -12,13 +12,13 @@ use tokio::time::timeout;
 use tonic::codegen::Service;
 
 use super::proto::setup_server::{Setup, SetupServer};
-use crate::liveness::HANDSHAKE_MAX;
+use crate::liveness::MAX_HANDSHAKE;
 use crate::real::pki::NodeTls;
 use crate::real::rpc::Connection;
 use crate::real::{RealScope, guard};
 
 /// Connections beyond these wait to be accepted.
-const CONNECTIONS_MAX: u32 = 128;
+const MAX_CONNECTIONS: u32 = 128;
 /// Grace period for requests in flight once the cluster exists.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
@@ -31,7 +31,7 @@ pub(super) struct SetupListener {
 
 impl SetupListener {
     pub(super) fn new(tls: Option<Arc<NodeTls>>) -> Self {
-        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS as usize));
         SetupListener { scope: RealScope::new(Handle::current()), permits, tls }
     }
 
@@ -54,7 +54,7 @@ impl SetupListener {
 
     /// Lets clients receive their answers, then closes all connections.
     pub(super) async fn stop(self) {
-        drop(timeout(GRACE_PERIOD, self.permits.acquire_many(CONNECTIONS_MAX)).await);
+        drop(timeout(GRACE_PERIOD, self.permits.acquire_many(MAX_CONNECTIONS)).await);
         self.scope.stop().await;
     }
 }
@@ -72,8 +72,8 @@ async fn serve_connection(
         server.clone().call(request)
     });
     served.await?;
-    timeout(HANDSHAKE_MAX, connection.during(requests.notified())).await??;
+    timeout(MAX_HANDSHAKE, connection.during(requests.notified())).await??;
     loop {
-        timeout(guard::IDLE_MAX, connection.during(requests.notified())).await??;
+        timeout(guard::MAX_IDLE, connection.during(requests.notified())).await??;
     }
 }

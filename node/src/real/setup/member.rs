@@ -62,7 +62,7 @@ impl SetupHandler for MemberSetup {
         });
         Ok(Response::new(ProbeReply {
             stamps: stamps.collect(),
-            membership: known.as_ref().map(|known| known.as_told().to_proto()),
+            membership: known.as_ref().map(|known| known.advertised().to_proto()),
             serving: self.slot.get().is_some(),
             node_id: self.node_id.0,
             clock_ms: self.clock.now_us() / 1_000,

@@ -23,7 +23,7 @@
 //!
 //! A new store joins an existing cluster through any member (`join`), and the meta range's
 //! leaseholder assigns its node ID (`kv::range::nodes`). A retry after a crash returns the same ID.
-//! Advertised addresses ([`Membership::hear`]) are saved in the file for the next restart.
+//! Advertised addresses ([`Membership::record_address`]) are saved in the file for the next restart.
 
 mod access;
 mod admin;
@@ -64,7 +64,7 @@ pub use secrets::StoreSecrets;
 pub use security::Security;
 pub use waiting::{Waiting, wait_for_membership};
 
-pub(super) use join::{look_around, members_by, who_is};
+pub(super) use join::{probe_peers, members_by, identify_peer};
 pub(super) use member::{MemberSetup, SharedMembership, VersionedSetup};
 pub(super) use security::check_mode;
 pub(super) use verify::verify_store;
@@ -86,13 +86,13 @@ pub struct Member {
     /// Which store it has.
     pub store_id: u64,
     /// The last advertised address. `address` may differ (a proxy) until this changes.
-    pub said: Address,
+    pub advertised: Address,
 }
 
 impl Member {
     /// Creates a member that is dialled at its advertised address.
     pub fn at(address: Address, store_id: u64) -> Member {
-        Member { address, store_id, said: address }
+        Member { address, store_id, advertised: address }
     }
 }
 
@@ -158,27 +158,27 @@ impl Membership {
     }
 
     /// Records a node's advertised address. Returns true if it is new and should now be dialled.
-    pub fn hear(&mut self, node: NodeId, said: Address) -> bool {
+    pub fn record_address(&mut self, node: NodeId, advertised: Address) -> bool {
         let known = self.members.get_mut(&node).or_else(|| self.joined.get_mut(&node));
         match known {
-            Some(member) if member.said == said => false,
+            Some(member) if member.advertised == advertised => false,
             Some(member) => {
-                *member = Member::at(said, member.store_id);
+                *member = Member::at(advertised, member.store_id);
                 true
             }
             None => {
-                self.joined.insert(node, Member::at(said, 0));
+                self.joined.insert(node, Member::at(advertised, 0));
                 true
             }
         }
     }
 
     /// Returns the membership to share with peers: advertised addresses, without local proxies.
-    fn as_told(&self) -> Membership {
-        let told = |members: &BTreeMap<NodeId, Member>| {
-            members.iter().map(|(id, m)| (*id, Member::at(m.said, m.store_id))).collect()
+    fn advertised(&self) -> Membership {
+        let without_proxies = |members: &BTreeMap<NodeId, Member>| {
+            members.iter().map(|(id, m)| (*id, Member::at(m.advertised, m.store_id))).collect()
         };
-        let (members, joined) = (told(&self.members), told(&self.joined));
+        let (members, joined) = (without_proxies(&self.members), without_proxies(&self.joined));
         Membership { cluster_id: self.cluster_id, members, joined, version: self.version }
     }
 
@@ -193,9 +193,9 @@ impl Membership {
                 node_id: id.0,
                 address: member.address.to_string(),
                 store_id: member.store_id,
-                said: match member.said == member.address {
+                advertised: match member.advertised == member.address {
                     true => String::new(),
-                    false => member.said.to_string(),
+                    false => member.advertised.to_string(),
                 },
             };
             members.iter().map(member).collect()
@@ -210,11 +210,11 @@ impl Membership {
             let mut members = BTreeMap::new();
             for member in list {
                 let address = member.address.parse().ok()?;
-                let said = match member.said.is_empty() {
+                let advertised = match member.advertised.is_empty() {
                     true => address,
-                    false => member.said.parse().ok()?,
+                    false => member.advertised.parse().ok()?,
                 };
-                let known = Member { address, store_id: member.store_id, said };
+                let known = Member { address, store_id: member.store_id, advertised };
                 let known = members.insert(NodeId(member.node_id), known);
                 if member.node_id == 0 || known.is_some() {
                     return None;

@@ -33,8 +33,8 @@ fn advertised_address_is_used_unless_proxied() {
     let door = at(102);
     known.members.get_mut(&NodeId(2)).unwrap().address = door;
     // Repeating the advertised address changes nothing.
-    assert!(!known.hear(NodeId(2), at(2)));
-    assert!(known.hear(NodeId(3), at(3)));
+    assert!(!known.record_address(NodeId(2), at(2)));
+    assert!(known.record_address(NodeId(3), at(3)));
     let mut known = Membership::from_proto(known.to_proto()).unwrap();
     assert_eq!(
         known.addresses(),
@@ -46,8 +46,8 @@ fn advertised_address_is_used_unless_proxied() {
             })
         )))
     );
-    assert_eq!(known.as_told().addresses()[&NodeId(2)], at(2));
-    assert!(known.hear(NodeId(2), at(22)) && known.addresses()[&NodeId(2)] == at(22));
+    assert_eq!(known.advertised().addresses()[&NodeId(2)], at(2));
+    assert!(known.record_address(NodeId(2), at(22)) && known.addresses()[&NodeId(2)] == at(22));
     // Founders are never forgotten: a late founder bootstraps from the list.
     assert!(known.forget(NodeId(3)) && !known.forget(NodeId(1)));
     assert_eq!(known.founder(12), Some(NodeId(2)));

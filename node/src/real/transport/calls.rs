@@ -21,9 +21,9 @@ use super::writer::FrameWriter;
 use super::{Shared, frame};
 
 /// Maximum in-flight calls per link.
-pub(super) const CALLS_MAX: usize = 4_096;
+pub(super) const MAX_CALLS: usize = 4_096;
 /// Limit on queued request bytes. A single request may exceed it.
-const REQUEST_BYTES_MAX: usize = 64 << 20;
+const MAX_REQUEST_BYTES: usize = 64 << 20;
 
 /// The callers' end of the link.
 #[derive(Clone, Default)]
@@ -88,7 +88,7 @@ impl CallLink {
             frame::encode(&Frame { header: shared.header(peer), calls, ..Frame::default() });
         let (sender, answer) = oneshot::channel();
         let mut table = self.table();
-        if table.pending.len() >= CALLS_MAX {
+        if table.pending.len() >= MAX_CALLS {
             return Err(RpcError::NotSent);
         }
         // Queue under the lock: a closing link first rejects frames and then drains the table.
@@ -114,7 +114,7 @@ impl Drop for PendingCall {
 
 impl LinkHandler for CallLink {
     fn bytes_max(&self) -> usize {
-        REQUEST_BYTES_MAX
+        MAX_REQUEST_BYTES
     }
 
     fn opened(&self, frame_writer: Arc<FrameWriter>) {
@@ -122,7 +122,7 @@ impl LinkHandler for CallLink {
     }
 
     /// Delivers responses. Those that fail the clock check become `Unknown`.
-    fn heard(&self, frame: Frame, admitted: bool) {
+    fn on_frame(&self, frame: Frame, admitted: bool) {
         for Reply { id, outcome, response } in frame.replies {
             let Some(pending) = self.table().pending.remove(&id) else { continue };
             let result = match Outcome::try_from(outcome) {

@@ -9,17 +9,17 @@ use kv::ids::NodeId;
 use tokio::sync::watch;
 
 use super::Shared;
-use super::frame::{CHUNK_BYTES_MAX, FrameReader, LinkError, encode};
+use super::frame::{MAX_CHUNK_BYTES, FrameReader, LinkError, encode};
 use super::link::Link;
 use super::proto::peer_client::PeerClient;
 use super::proto::{Frame, Opened, Opening, Purpose};
 use super::writer::FrameWriter;
-use crate::liveness::RETRY_MAX;
+use crate::liveness::MAX_RETRY;
 use crate::real::pki::NodeTls;
 use crate::real::rpc::{self, Address, Connection};
 
-/// The first pause between two attempts; it doubles up to [`RETRY_MAX`].
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
+/// The first pause between two attempts; it doubles up to [`MAX_RETRY`].
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
 /// A link that keeps being refused logs a warning about every 30 seconds.
 const REFUSALS_PER_WARNING: u64 = 40;
 
@@ -32,7 +32,7 @@ pub(super) trait LinkHandler: Send + Sync {
     fn opened(&self, frame_writer: Arc<FrameWriter>);
 
     /// Handles a received frame. `admitted` is the result of the clock check.
-    fn heard(&self, frame: Frame, admitted: bool);
+    fn on_frame(&self, frame: Frame, admitted: bool);
 
     /// The connection is over. Frames from this number on were certainly not sent.
     fn closed(&self, unsent: u64);
@@ -82,7 +82,7 @@ impl Dialer {
         self.shared.links_opened.fetch_add(1, Ordering::Relaxed);
         // Notify the user on every exit path.
         let _close = Close { user, frame_writer: link.writer.clone() };
-        let take = |frame, admitted| user.heard(frame, admitted);
+        let take = |frame, admitted| user.on_frame(frame, admitted);
         tokio::select! {
             biased;
             why = link.run(&self.shared, self.peer, self.purpose, false, take) => Err(why),
@@ -110,7 +110,7 @@ impl Dialer {
             _ => tracing::debug!(%peer, ?link, %why, "link down"),
         }
         self.refusals += u64::from(matches!(why, LinkError::Refused(_)));
-        let full = BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(RETRY_MAX);
+        let full = MIN_BACKOFF.saturating_mul(1 << self.failures.min(16)).min(MAX_RETRY);
         self.failures = self.failures.saturating_add(1);
         let half = full / 2;
         let random = u64::try_from(half.as_micros()).unwrap_or(u64::MAX).max(1);
@@ -151,7 +151,7 @@ pub async fn open_link(
     writer.queue(opening).expect("an empty queue accepts any frame");
     // HTTP/2 requires an authority, which the peer ignores.
     let mut client = PeerClient::with_origin(client, Uri::from_static("http://meridian"))
-        .max_decoding_message_size(CHUNK_BYTES_MAX);
+        .max_decoding_message_size(MAX_CHUNK_BYTES);
     let response = futures::FutureExt::boxed(client.link(chunks));
     let response = shared.handshake(connection.during(response)).await??;
     let mut link =

@@ -20,13 +20,13 @@ use tonic::{Code, Status};
 use super::proto::Chunk;
 
 /// Maximum frame size: the largest payload plus its envelope.
-pub(super) const FRAME_BYTES_MAX: usize = MAX_MESSAGE_BYTES + 1024;
+pub(super) const MAX_FRAME_BYTES: usize = MAX_MESSAGE_BYTES + 1024;
 /// Maximum size of the handshake message.
-pub(super) const HELLO_BYTES_MAX: usize = 4 << 10;
+pub(super) const MAX_HELLO_BYTES: usize = 4 << 10;
 /// Maximum data in a chunk.
 const CHUNK_DATA_BYTES: usize = 32 << 10;
 /// Maximum size of an encoded chunk.
-pub(super) const CHUNK_BYTES_MAX: usize = CHUNK_DATA_BYTES + 32;
+pub(super) const MAX_CHUNK_BYTES: usize = CHUNK_DATA_BYTES + 32;
 
 /// Encodes a frame or a handshake message.
 pub(super) fn encode(message: &impl Message) -> Bytes {
@@ -61,14 +61,14 @@ pub(super) struct FrameReader {
     checksum: Checksum,
     /// The beginning of a frame that has several chunks.
     partial: BytesMut,
-    last_heard: Arc<LastHeard>,
+    last_received: Arc<LastReceived>,
 }
 
 /// When the last verified chunk arrived (I2).
 #[derive(Default)]
-pub(super) struct LastHeard(Mutex<Option<Instant>>);
+pub(super) struct LastReceived(Mutex<Option<Instant>>);
 
-impl LastHeard {
+impl LastReceived {
     fn record(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
@@ -85,12 +85,12 @@ impl FrameReader {
             chunks: chunks.boxed(),
             checksum: Checksum::default(),
             partial: BytesMut::new(),
-            last_heard: Arc::default(),
+            last_received: Arc::default(),
         }
     }
 
-    pub(super) fn last_heard(&self) -> Arc<LastHeard> {
-        self.last_heard.clone()
+    pub(super) fn last_received(&self) -> Arc<LastReceived> {
+        self.last_received.clone()
     }
 
     /// Reads the next message, of at most `bytes_max` bytes. Cancel-safe.
@@ -111,7 +111,7 @@ impl FrameReader {
             if length > bytes_max {
                 return Err(invalid(format!("{length} bytes exceed the limit of {bytes_max}")));
             }
-            self.last_heard.record();
+            self.last_received.record();
             if length == data.len() {
                 return M::decode(data).map_err(invalid);
             }
@@ -188,12 +188,12 @@ mod tests {
     async fn messages_of_all_sizes_round_trip() {
         let sizes = [0, 100, CHUNK_DATA_BYTES - 6, CHUNK_DATA_BYTES, 5, 3 * CHUNK_DATA_BYTES, 7];
         let chunks = chunks(&sizes);
-        assert!(chunks.iter().all(|chunk| chunk.encoded_len() <= CHUNK_BYTES_MAX));
+        assert!(chunks.iter().all(|chunk| chunk.encoded_len() <= MAX_CHUNK_BYTES));
         let mut reader = reader(chunks);
         for size in sizes {
-            assert_eq!(reader.next(FRAME_BYTES_MAX).await, Ok(hello(size)));
+            assert_eq!(reader.next(MAX_FRAME_BYTES).await, Ok(hello(size)));
         }
-        assert!(reader.next::<Hello>(FRAME_BYTES_MAX).await.is_err());
+        assert!(reader.next::<Hello>(MAX_FRAME_BYTES).await.is_err());
     }
 
     #[tokio::test]
@@ -204,20 +204,20 @@ mod tests {
             bad[bit / 8] ^= 1 << (bit % 8);
             // tonic fails the stream if a chunk does not decode.
             let Ok(chunk) = Chunk::decode(&bad[..]) else { continue };
-            let end = reader(vec![chunk]).next::<Hello>(FRAME_BYTES_MAX).await;
+            let end = reader(vec![chunk]).next::<Hello>(MAX_FRAME_BYTES).await;
             assert_eq!(end, Err(invalid("wrong checksum")), "bit {bit}");
         }
     }
 
     #[tokio::test]
     async fn lost_chunk_closes_the_link() {
-        let end = reader(chunks(&[1, 2]).split_off(1)).next::<Hello>(FRAME_BYTES_MAX).await;
+        let end = reader(chunks(&[1, 2]).split_off(1)).next::<Hello>(MAX_FRAME_BYTES).await;
         assert_eq!(end, Err(invalid("wrong checksum")));
     }
 
     #[tokio::test]
     async fn unknown_peer_is_limited_to_a_handshake_sized_frame() {
-        let end = reader(chunks(&[HELLO_BYTES_MAX])).next::<Hello>(HELLO_BYTES_MAX).await;
+        let end = reader(chunks(&[MAX_HELLO_BYTES])).next::<Hello>(MAX_HELLO_BYTES).await;
         assert!(end.is_err_and(|why| why.to_string().contains("exceed the limit")));
     }
 }

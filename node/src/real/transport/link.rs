@@ -1,6 +1,6 @@
 //! The loop that runs at both ends of an open link.
 //!
-//! Each side sends a keepalive every [`KEEPALIVE`] and closes the link after [`SILENCE_MAX`]
+//! Each side sends a keepalive every [`KEEPALIVE`] and closes the link after [`MAX_SILENCE`]
 //! without input: see [`crate::liveness`]. Two exceptions halve an idle node's keepalives:
 //!
 //! - No failover waits for a Raft or bulk link to close. These omit every second keepalive, and
@@ -15,11 +15,11 @@ use kv::env::TaskScope;
 use kv::ids::NodeId;
 
 use super::Shared;
-use super::frame::{FRAME_BYTES_MAX, FrameReader, HELLO_BYTES_MAX, LastHeard, LinkError};
+use super::frame::{MAX_FRAME_BYTES, FrameReader, MAX_HELLO_BYTES, LastReceived, LinkError};
 use super::proto::{Frame, Purpose};
 use super::wire::removed;
 use super::writer::FrameWriter;
-use crate::liveness::{KEEPALIVE, SILENCE_MAX};
+use crate::liveness::{KEEPALIVE, MAX_SILENCE};
 use crate::real::pki::Serial;
 use crate::real::rpc::Connection;
 use crate::scope::ScopeHandle;
@@ -39,7 +39,7 @@ pub struct Link {
 impl Link {
     /// Reads the peer's handshake message.
     pub(super) async fn handshake<M: prost::Message + Default>(&mut self) -> Result<M, LinkError> {
-        self.connection.during(self.reader.next(HELLO_BYTES_MAX)).await?
+        self.connection.during(self.reader.next(MAX_HELLO_BYTES)).await?
     }
 
     /// Starts the connection's task. `scope` must spawn on the caller's runtime.
@@ -59,10 +59,10 @@ impl Link {
         mut take: impl FnMut(Frame, bool),
     ) -> LinkError {
         let Link { reader, writer, serial, .. } = self;
-        let heard = reader.last_heard();
+        let received = reader.last_received();
         let read = async {
             loop {
-                let frame: Frame = reader.next(FRAME_BYTES_MAX).await?;
+                let frame: Frame = reader.next(MAX_FRAME_BYTES).await?;
                 let admitted = shared.check_header(peer, frame.header)?;
                 take(frame, admitted);
                 if answers {
@@ -75,7 +75,7 @@ impl Link {
             end.unwrap_err()
         };
         let read = pin!(read);
-        let look = pin!(keep_alive(shared, peer, purpose, writer, &heard, serial.as_ref()));
+        let look = pin!(keep_alive(shared, peer, purpose, writer, &received, serial.as_ref()));
         tokio::select! {
             biased;
             // First, so that a busy reader cannot use up the task's budget and delay keepalives.
@@ -98,12 +98,12 @@ async fn keep_alive(
     peer: NodeId,
     purpose: Purpose,
     writer: &FrameWriter,
-    heard: &LastHeard,
+    received: &LastReceived,
     serial: Option<&Serial>,
 ) -> LinkError {
     let (clock, mut silence) = (shared.clock(), Duration::ZERO);
     let is_relaxed = matches!(purpose, Purpose::Raft | Purpose::Bulk);
-    let silence_max = if is_relaxed { SILENCE_MAX + KEEPALIVE } else { SILENCE_MAX };
+    let silence_max = if is_relaxed { MAX_SILENCE + KEEPALIVE } else { MAX_SILENCE };
     let (mut queued, mut was_used, mut omits) = (writer.queued(), false, true);
     while silence < silence_max {
         if shared.is_revoked(peer) {
@@ -116,7 +116,7 @@ async fn keep_alive(
         let (start, left) = (Instant::now(), silence_max - silence);
         let wait = if left < KEEPALIVE { clock.sleep(left) } else { clock.pace(KEEPALIVE) };
         wait.await;
-        let (before, since) = heard.take().map_or((silence, start), |at| (Duration::ZERO, at));
+        let (before, since) = received.take().map_or((silence, start), |at| (Duration::ZERO, at));
         // The cap keeps a paused process from declaring all peers silent.
         silence = before + since.elapsed().min(KEEPALIVE);
         let is_used = writer.queued() != queued;
@@ -124,7 +124,7 @@ async fn keep_alive(
             if is_relaxed { !omits } else { purpose == Purpose::Control && is_used && was_used };
         if !omits {
             // A full queue needs no keepalive.
-            let _ = writer.send(shared.sign_of_life(peer));
+            let _ = writer.send(shared.keepalive_frame(peer));
         }
         (queued, was_used) = (writer.queued(), is_used);
     }

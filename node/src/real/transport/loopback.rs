@@ -12,11 +12,11 @@ use super::Shared;
 use crate::inbound::InboundSlot;
 
 /// Messages that may wait.
-const MESSAGES_MAX: usize = 4_096;
+const MAX_MESSAGES: usize = 4_096;
 /// Queue limit in bytes: two maximum-size messages. A single message may exceed it.
-const BYTES_MAX: usize = 64 << 20;
+const MAX_BYTES: usize = 64 << 20;
 /// Messages that are delivered together.
-const BATCH_MAX: usize = 256;
+const MAX_BATCH: usize = 256;
 
 /// The senders' end.
 pub(super) struct Loopback {
@@ -43,11 +43,11 @@ impl Drop for Queued {
 
 /// Creates the sender and receiver.
 pub(super) fn loopback() -> (Loopback, Queue) {
-    with_room_for(BYTES_MAX)
+    with_room_for(MAX_BYTES)
 }
 
 fn with_room_for(bytes_max: usize) -> (Loopback, Queue) {
-    let (queue, queued) = mpsc::channel(MESSAGES_MAX);
+    let (queue, queued) = mpsc::channel(MAX_MESSAGES);
     (Loopback { queue, bytes: Arc::default(), bytes_max }, Queue(queued))
 }
 
@@ -65,7 +65,7 @@ impl Queue {
     /// The next messages; none when there are no more to come.
     async fn next(&mut self) -> Vec<RaftMessage> {
         let mut batch = Vec::new();
-        self.0.recv_many(&mut batch, BATCH_MAX).await;
+        self.0.recv_many(&mut batch, MAX_BATCH).await;
         batch.into_iter().map(|mut queued| std::mem::take(&mut queued.message)).collect()
     }
 

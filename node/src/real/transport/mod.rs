@@ -156,7 +156,7 @@ pub struct Shared {
     /// Whether a peer has reported that this node was removed.
     is_removed: AtomicBool,
     known: SharedMembership,
-    said: AdvertisedAddresses,
+    advertised: AdvertisedAddresses,
     raft_dropped: AtomicU64,
     handshakes_refused: AtomicU64,
     links_opened: AtomicU64,
@@ -202,7 +202,7 @@ impl RealTransport {
             revoked: RwLock::default(),
             is_removed: AtomicBool::new(false),
             known: Arc::new(RwLock::new(config.membership)),
-            said: AdvertisedAddresses::default(),
+            advertised: AdvertisedAddresses::default(),
             raft_dropped: AtomicU64::new(0),
             handshakes_refused: AtomicU64::new(0),
             links_opened: AtomicU64::new(0),
@@ -259,20 +259,20 @@ impl RealTransport {
     }
 
     /// Waits for a peer to advertise a new address, then returns all advertised addresses.
-    pub async fn said(&self) -> BTreeMap<NodeId, Address> {
-        self.shared.said.news.notified().await;
-        self.shared.said.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub async fn advertised(&self) -> BTreeMap<NodeId, Address> {
+        self.shared.advertised.news.notified().await;
+        self.shared.advertised.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Sets the membership served to joining nodes.
-    pub fn know(&self, membership: Membership) {
+    pub fn set_membership(&self, membership: Membership) {
         *self.shared.known.write().unwrap_or_else(PoisonError::into_inner) = Some(membership);
     }
 
     /// Closes and refuses the links of a node that was removed from the cluster (I7).
     pub fn revoke(&self, node: NodeId) {
         self.shared.revoked.write().unwrap_or_else(PoisonError::into_inner).insert(node);
-        self.shared.said.last.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.shared.advertised.last.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
         self.remove(node);
     }
 
@@ -367,10 +367,10 @@ impl Shared {
     }
 
     /// Records a peer's advertised address.
-    fn hear_address(&self, peer: NodeId, address: Address) {
-        let mut last = self.said.last.lock().unwrap_or_else(PoisonError::into_inner);
+    fn record_address(&self, peer: NodeId, address: Address) {
+        let mut last = self.advertised.last.lock().unwrap_or_else(PoisonError::into_inner);
         if last.insert(peer, address) != Some(address) {
-            self.said.news.notify_one();
+            self.advertised.news.notify_one();
         }
     }
 

@@ -18,9 +18,9 @@ use super::wire::divide;
 use super::writer::FrameWriter;
 
 /// Limit on queued append bytes: two maximum-size messages. A single frame may exceed it.
-const APPEND_BYTES_MAX: usize = 64 << 20;
+const MAX_APPEND_BYTES: usize = 64 << 20;
 /// Bytes of all other messages that may wait for a peer.
-const URGENT_BYTES_MAX: usize = 4 << 20;
+const MAX_URGENT_BYTES: usize = 4 << 20;
 
 /// The senders' end of the two lanes.
 pub(super) struct RaftLinks {
@@ -38,7 +38,7 @@ pub(super) struct Lane {
 impl RaftLinks {
     pub(super) fn new() -> Self {
         let lane = |bytes_max| Lane { frame_writer: Arc::default(), bytes_max };
-        RaftLinks { urgent: lane(URGENT_BYTES_MAX), appends: lane(APPEND_BYTES_MAX) }
+        RaftLinks { urgent: lane(MAX_URGENT_BYTES), appends: lane(MAX_APPEND_BYTES) }
     }
 
     /// Returns both lanes, for their dialers.
@@ -91,7 +91,7 @@ impl LinkHandler for Lane {
     }
 
     /// Ignores the frame: peers send only keepalives here.
-    fn heard(&self, _: Frame, _: bool) {}
+    fn on_frame(&self, _: Frame, _: bool) {}
 
     fn closed(&self, _: u64) {
         self.set(None);

@@ -11,7 +11,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::frame::{CHUNK_BYTES_MAX, FrameReader};
+use super::frame::{MAX_CHUNK_BYTES, FrameReader};
 use super::proto::Chunk;
 use super::proto::peer_server::{Peer, PeerServer};
 use super::writer::FrameWriter;
@@ -20,7 +20,7 @@ use crate::real::setup::VersionedSetup;
 
 const LINK_PATH: &str = "/meridian.node.v1.Peer/Link";
 /// Limit on queued reply bytes. At the limit, replies wait and the link stops reading requests.
-const REPLY_BYTES_MAX: usize = 64 << 20;
+const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// A request that arrived on a connection. The first one determines the connection's kind.
 pub(super) enum Arrival {
@@ -46,7 +46,7 @@ impl Routes {
         let request = request.map(Body::new);
         if request.uri().path() == LINK_PATH {
             let server = PeerServer::new(self.clone());
-            return server.max_decoding_message_size(CHUNK_BYTES_MAX).call(request);
+            return server.max_decoding_message_size(MAX_CHUNK_BYTES).call(request);
         }
         // If the channel is full, the acceptor is about to see an earlier request.
         let _ = self.arrivals.try_send(Arrival::Setup);
@@ -62,7 +62,7 @@ impl Peer for Routes {
         &self,
         request: Request<Streaming<Chunk>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
-        let (writer, chunks) = FrameWriter::new(self.driver.clone(), REPLY_BYTES_MAX);
+        let (writer, chunks) = FrameWriter::new(self.driver.clone(), MAX_REPLY_BYTES);
         let link = Arrival::Link(FrameReader::new(request.into_inner()), writer);
         match self.arrivals.try_send(link) {
             Ok(()) => Ok(Response::new(chunks.map(Ok).boxed())),

@@ -19,7 +19,7 @@ use super::routes::{Arrival, Routes};
 use super::wire::removed;
 use super::writer::FrameWriter;
 use crate::real::PROTOCOL;
-use crate::real::guard::{self, IDLE_MAX};
+use crate::real::guard::{self, MAX_IDLE};
 use crate::real::rpc::{Caller, Connection};
 use crate::real::setup::{Access, MemberSetup, VersionedSetup};
 use crate::scope::ScopeHandle;
@@ -117,7 +117,7 @@ impl Acceptor {
         };
         let serve = async move {
             while let Ok(Ok(Some(Arrival::Setup))) =
-                tokio::time::timeout(IDLE_MAX, connection.during(arrivals.recv())).await
+                tokio::time::timeout(MAX_IDLE, connection.during(arrivals.recv())).await
             {
             }
             drop(permit);
@@ -182,7 +182,7 @@ impl Acceptor {
                 shared.check_store(peer, &hello).map_err(refuse)?;
                 shared.check_clock(peer, &header).map_err(refuse)?;
                 if let Ok(address) = hello.address.parse() {
-                    shared.hear_address(peer, address);
+                    shared.record_address(peer, address);
                 }
                 match purpose {
                     Purpose::Unknown => {
@@ -269,7 +269,7 @@ impl Acceptor {
             let (header, replies) = (shared.header(peer), vec![reply]);
             let frame = encode(&Frame { header, replies, ..Frame::default() });
             // If the link has closed, the caller detects that itself.
-            frame_writer.send_when_there_is_room(frame).await;
+            frame_writer.send_when_ready(frame).await;
         };
         executor.scope.spawn("rpc.serve", Box::pin(serve));
     }

@@ -13,12 +13,12 @@ use prost::Message;
 use super::frame::{self, LinkError};
 use super::proto::{Frame, Header, Hello, Opened};
 use super::{ClusterId, Shared};
-use crate::liveness::HANDSHAKE_MAX;
+use crate::liveness::MAX_HANDSHAKE;
 use crate::real::PROTOCOL;
 use crate::real::pki::{Peer, Serial};
 
 /// Size limit for a frame with several messages.
-const FRAME_BYTES_SOFT_MAX: usize = 1 << 20;
+const MAX_FRAME_BYTES_SOFT: usize = 1 << 20;
 
 impl Shared {
     /// The header of a message that is sent to `peer` now.
@@ -61,7 +61,7 @@ impl Shared {
         step: impl Future<Output = Result<T, E>>,
     ) -> Result<T, LinkError> {
         let late = || LinkError::Down("no answer to the handshake".into());
-        self.clock().timeout(HANDSHAKE_MAX, step).await.ok_or_else(late)?.map_err(Into::into)
+        self.clock().timeout(MAX_HANDSHAKE, step).await.ok_or_else(late)?.map_err(Into::into)
     }
 
     /// A frame with Raft messages.
@@ -70,7 +70,7 @@ impl Shared {
     }
 
     /// Builds an empty keepalive frame.
-    pub(super) fn sign_of_life(&self, peer: NodeId) -> Bytes {
+    pub(super) fn keepalive_frame(&self, peer: NodeId) -> Bytes {
         self.raft_frame(peer, Vec::new())
     }
 
@@ -166,7 +166,7 @@ impl Shared {
     /// Validates the handshake response of `peer`. Records its clock reading even on rejection.
     pub fn check_opened(&self, peer: NodeId, opened: Opened) -> Result<(), LinkError> {
         let Opened { header, hello, refusal, is_final, is_removed } = opened;
-        let said = self.identify(header, hello).and_then(|(from, header, hello)| {
+        let identified = self.identify(header, hello).and_then(|(from, header, hello)| {
             if from != peer {
                 return Err(LinkError::Refused(format!("{from} answers for {peer}")));
             }
@@ -175,7 +175,7 @@ impl Shared {
             self.check_clock(peer, &header)
         });
         match (refusal.is_empty(), is_final) {
-            (true, _) => said,
+            (true, _) => identified,
             (false, true) => Err(LinkError::Refused(refusal)),
             (false, false) => Err(LinkError::Down(refusal)),
         }
@@ -233,7 +233,7 @@ pub(super) fn divide(messages: Vec<RaftMessage>) -> Vec<Vec<RaftMessage>> {
     for message in messages {
         // Tag and length of a field.
         let message_bytes = message.encoded_len() + 8;
-        if !frame.is_empty() && bytes + message_bytes > FRAME_BYTES_SOFT_MAX {
+        if !frame.is_empty() && bytes + message_bytes > MAX_FRAME_BYTES_SOFT {
             frames.push(std::mem::take(&mut frame));
             bytes = 0;
         }
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn frames_keep_the_order_and_the_bound() {
-        let sizes = [10, FRAME_BYTES_SOFT_MAX, 600_000, 600_000, 7];
+        let sizes = [10, MAX_FRAME_BYTES_SOFT, 600_000, 600_000, 7];
         let message =
             |size| RaftMessage { context: vec![7; size].into(), ..RaftMessage::default() };
         let frames = divide(sizes.map(message).into());

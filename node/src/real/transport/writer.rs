@@ -22,7 +22,7 @@ use super::proto::Chunk;
 use crate::real::rpc::Driver;
 
 /// A sender writes on its own thread only if at most this many bytes are queued.
-const INLINE_BYTES_MAX: usize = 64 << 10;
+const MAX_INLINE_BYTES: usize = 64 << 10;
 
 /// A link's shared write queue.
 pub(super) struct FrameWriter {
@@ -99,7 +99,7 @@ impl FrameWriter {
     pub(super) fn write(&self) {
         let mut state = self.state();
         let Some(stream) = state.stream.take() else { return };
-        let is_small = state.bytes <= INLINE_BYTES_MAX;
+        let is_small = state.bytes <= MAX_INLINE_BYTES;
         drop(state);
         if is_small { self.driver.wake_inline(stream) } else { stream.wake() }
     }
@@ -112,7 +112,7 @@ impl FrameWriter {
     }
 
     /// Like [`FrameWriter::send`], but waits for space. A closed connection discards the frame.
-    pub(super) async fn send_when_there_is_room(&self, frame: Bytes) {
+    pub(super) async fn send_when_ready(&self, frame: Bytes) {
         loop {
             let room = self.room.notified();
             if self.send(frame.clone()) != Err(NotQueued::Full) {
@@ -187,7 +187,7 @@ async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
     let sent = (0..).take_while(|n| frame_writer.send(hello(*n)).is_ok()).count() as u64;
     assert!((50..150).contains(&sent), "{sent}");
     // A waiting sender eventually gets space.
-    let last = frame_writer.send_when_there_is_room(hello(sent));
+    let last = frame_writer.send_when_ready(hello(sent));
     let read = async {
         let mut frame_reader = frame::FrameReader::new(futures::StreamExt::map(chunks, Ok));
         for n in 0..=sent {

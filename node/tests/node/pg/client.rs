@@ -46,7 +46,7 @@ impl Client {
     }
 
     /// Sends the packet and disconnects.
-    pub(super) async fn send_and_go(mut self) {
+    pub(super) async fn send_and_close(mut self) {
         self.send().await;
     }
 
@@ -103,7 +103,7 @@ impl Client {
     }
 
     /// Sends the packet, and gives the tags of the answers up to ReadyForQuery, with its state.
-    pub(super) async fn talk(&mut self) -> String {
+    pub(super) async fn exchange(&mut self) -> String {
         self.send().await;
         tags(&self.answers().await)
     }

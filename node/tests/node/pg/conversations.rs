@@ -29,7 +29,7 @@ async fn encryption_is_refused_and_the_version_agreed_on() {
 }
 
 #[tokio::test]
-async fn a_session_that_is_refused_says_why() {
+async fn a_refused_session_reports_the_cause() {
     let server = server(Limits { sessions: 1, reserved: 0, ..Limits::recommended() });
     for (packet, code) in [
         (&b"\0\x03\0\0database\0x\0\0"[..], "28000"),
@@ -57,7 +57,7 @@ async fn a_session_that_is_refused_says_why() {
 #[tokio::test]
 async fn idle_in_transaction_timeout_disconnects_the_client() {
     let server = server(Limits::recommended());
-    let mut patient = connect(&server).await;
+    let mut admitted = connect(&server).await;
     let mut client = connect(&server).await;
     client.query("begin").send().await;
     assert_eq!(tags(&client.answers().await), "C:BEGIN Z:T");
@@ -69,23 +69,23 @@ async fn idle_in_transaction_timeout_disconnects_the_client() {
     let answers = client.answers().await;
     assert_eq!(tags(&answers), "E:25P03");
     assert_eq!(field(&answers[0].1, b'S'), "FATAL");
-    patient.query("rows 1").send().await;
-    assert_eq!(tags(&patient.answers().await), "T D C:SELECT 1 Z:I");
+    admitted.query("rows 1").send().await;
+    assert_eq!(tags(&admitted.answers().await), "T D C:SELECT 1 Z:I");
 }
 
 #[tokio::test]
 async fn a_simple_query_may_hold_several_statements() {
     let mut client = connected().await;
     assert_eq!(
-        client.query("rows 2;insert;rows 0").talk().await,
+        client.query("rows 2;insert;rows 0").exchange().await,
         "T D D C:SELECT 2 C:INSERT T C:SELECT 0 Z:I"
     );
-    assert_eq!(client.query("insert;boom;insert").talk().await, "C:INSERT E:22012 Z:I");
-    assert_eq!(client.query("").talk().await, "I Z:I");
-    assert_eq!(client.query("begin").talk().await, "C:BEGIN Z:T");
-    assert_eq!(client.query("boom").talk().await, "E:22012 Z:E");
-    assert_eq!(client.query("commit").talk().await, "C:COMMIT Z:I");
-    assert_eq!(client.query("zone UTC").talk().await, "S C:SET Z:I");
+    assert_eq!(client.query("insert;boom;insert").exchange().await, "C:INSERT E:22012 Z:I");
+    assert_eq!(client.query("").exchange().await, "I Z:I");
+    assert_eq!(client.query("begin").exchange().await, "C:BEGIN Z:T");
+    assert_eq!(client.query("boom").exchange().await, "E:22012 Z:E");
+    assert_eq!(client.query("commit").exchange().await, "C:COMMIT Z:I");
+    assert_eq!(client.query("zone UTC").exchange().await, "S C:SET Z:I");
     client.query("boom").send().await;
     let error = &client.answers().await[0].1;
     assert_eq!((field(error, b'S'), field(error, b'V')), ("ERROR".into(), "ERROR".into()));
@@ -105,11 +105,11 @@ async fn retracted_output_is_not_sent() {
 async fn a_batch_is_answered_in_order() {
     let mut client = connected().await;
     client.parse("rows 1").put('D', b"S\0").bind().put('D', b"P\0").execute(0).sync();
-    assert_eq!(client.talk().await, "1 t T 2 T D C:SELECT 1 Z:I");
+    assert_eq!(client.exchange().await, "1 t T 2 T D C:SELECT 1 Z:I");
     client.parse("insert").put('D', b"S\0").bind().execute(0).put('C', b"S\0").put('C', b"P\0");
-    assert_eq!(client.sync().talk().await, "1 t n 2 C:INSERT 3 3 Z:I");
+    assert_eq!(client.sync().exchange().await, "1 t n 2 C:INSERT 3 3 Z:I");
     client.parse("").bind().execute(0).sync();
-    assert_eq!(client.talk().await, "1 2 I Z:I");
+    assert_eq!(client.exchange().await, "1 2 I Z:I");
     // A parameter, and its value in the result.
     client.parse("echo").put('B', b"\0\0\0\0\0\x01\0\0\0\x02hi\0\0").execute(0).sync().send().await;
     assert_eq!(client.answers().await[2].1, b"\0\x01\0\0\0\x02hi");
@@ -117,7 +117,7 @@ async fn a_batch_is_answered_in_order() {
     client.parse("rows 1").put('B', b"\0\0\0\0\0\0\0\x01\0\x01").execute(0).sync().send().await;
     assert_eq!(client.answers().await[2].1[..10], *b"\0\x02\0\0\0\x04\0\0\0\x01");
     client.parse("rows 1").put('B', b"\0\0\0\0\0\0\0\x03\0\x01\0\0\0\0").execute(0).sync();
-    assert_eq!(client.talk().await, "1 2 E:08P01 Z:I");
+    assert_eq!(client.exchange().await, "1 2 E:08P01 Z:I");
 }
 
 #[tokio::test]
@@ -131,14 +131,14 @@ async fn after_an_error_everything_up_to_sync_is_skipped() {
     assert_eq!(tags(&client.answers().await), "1 2 C:INSERT Z:I");
     // A malformed body in a valid frame also skips to Sync.
     client.put('B', b"\0\0").parse("insert").sync();
-    assert_eq!(client.talk().await, "E:08P01 Z:I");
+    assert_eq!(client.exchange().await, "E:08P01 Z:I");
     client.put('Q', b"\xff\0");
-    assert_eq!(client.talk().await, "E:22021 Z:I");
+    assert_eq!(client.exchange().await, "E:22021 Z:I");
     // A truncated FunctionCall, then a complete one for an unknown function.
     client.put('F', b"\0\0\0\x01");
-    assert_eq!(client.talk().await, "E:08P01 Z:I");
+    assert_eq!(client.exchange().await, "E:08P01 Z:I");
     client.put('F', b"\0\0\0\x01\0\0\0\0\0\0");
-    assert_eq!(client.talk().await, "E:0A000 Z:I");
+    assert_eq!(client.exchange().await, "E:0A000 Z:I");
 }
 
 #[tokio::test]
@@ -150,19 +150,19 @@ async fn flush_sends_buffered_output_and_errors_flush_immediately() {
     assert_eq!(tags(&client.answers_to('C').await), "2 D C:SELECT 1");
     client.parse("syntax").put('H', b"").send().await;
     assert_eq!(tags(&client.answers_to('E').await), "E:42601");
-    assert_eq!(client.sync().talk().await, "Z:I");
+    assert_eq!(client.sync().exchange().await, "Z:I");
 }
 
 #[tokio::test]
 async fn portal_returns_rows_in_batches() {
     let mut client = connected().await;
-    client.query("begin").talk().await;
+    client.query("begin").exchange().await;
     client.parse("rows 5").bind().execute(2).sync();
-    assert_eq!(client.talk().await, "1 2 D D s Z:T");
-    assert_eq!(client.execute(2).sync().talk().await, "D D s Z:T");
-    assert_eq!(client.execute(2).sync().talk().await, "D C:SELECT 1 Z:T");
+    assert_eq!(client.exchange().await, "1 2 D D s Z:T");
+    assert_eq!(client.execute(2).sync().exchange().await, "D D s Z:T");
+    assert_eq!(client.execute(2).sync().exchange().await, "D C:SELECT 1 Z:T");
     client.parse("insert").bind().execute(1).sync();
-    assert_eq!(client.talk().await, "1 2 C:INSERT Z:T");
+    assert_eq!(client.exchange().await, "1 2 C:INSERT Z:T");
 }
 
 #[tokio::test]
@@ -201,32 +201,32 @@ async fn cancel_key_cancels_a_running_statement() {
     }
     cancel(key.clone()).await;
     assert_eq!(tags(&client.answers().await), "1 2 E:57014 Z:I");
-    assert_eq!(client.query("insert").talk().await, "C:INSERT Z:I");
+    assert_eq!(client.query("insert").exchange().await, "C:INSERT Z:I");
     // Cancel an idle COPY. Its remaining messages are ignored.
     client.query("copy").put('d', b"1\n").send().await;
     assert_eq!(client.answer().await.unwrap().0, 'G');
     cancel(key).await;
     assert_eq!(tags(&client.answers().await), "E:57014 Z:I");
     client.put('d', b"2\n").put('c', b"");
-    assert_eq!(client.query("insert").talk().await, "C:INSERT Z:I");
+    assert_eq!(client.query("insert").exchange().await, "C:INSERT Z:I");
 }
 
 #[tokio::test]
 async fn copy_takes_data_until_it_is_done() {
     let mut client = connected().await;
     client.query("copy").put('d', b"1\t2\n").put('d', b"3\t").put('d', b"4\n").put('c', b"");
-    assert_eq!(client.talk().await, "G C:COPY 2 Z:I");
+    assert_eq!(client.exchange().await, "G C:COPY 2 Z:I");
     // First the client aborts; then the server aborts and ignores the remaining data.
     client.query("copy").put('d', b"1\t2\n").put('f', b"no\0");
-    assert_eq!(client.talk().await, "G E:57014 Z:I");
+    assert_eq!(client.exchange().await, "G E:57014 Z:I");
     client.query("copy").put('d', b"bad\n").put('d', b"1\n").put('c', b"");
-    assert_eq!(client.talk().await, "G E:22P04 Z:I");
-    assert_eq!(client.query("copy").query("insert").talk().await, "G E:08P01 Z:I");
+    assert_eq!(client.exchange().await, "G E:22P04 Z:I");
+    assert_eq!(client.query("copy").query("insert").exchange().await, "G E:08P01 Z:I");
     // libpq sends Sync with Execute, and another one after the data.
     client.parse("copy").bind().execute(0).sync().put('d', b"1\n").put('c', b"").sync();
-    assert_eq!(client.talk().await, "1 2 G C:COPY 1 Z:I");
+    assert_eq!(client.exchange().await, "1 2 G C:COPY 1 Z:I");
     client.parse("copy").bind().execute(0).put('d', b"bad\n").put('d', b"1\n").put('c', b"").sync();
-    assert_eq!(client.talk().await, "1 2 G E:22P04 Z:I");
+    assert_eq!(client.exchange().await, "1 2 G E:22P04 Z:I");
 }
 
 #[tokio::test]
@@ -282,28 +282,28 @@ async fn a_stop_waits_for_the_sync_with_which_a_statement_was_committed() {
 async fn pipeline_is_retried_until_output_is_sent() {
     let server = server(Limits::recommended());
     let mut client = connect(&server).await;
-    let say = |client: &mut Client, text: &str| {
+    let add = |client: &mut Client, text: &str| {
         client.parse(text).bind().execute(0);
     };
-    say(&mut client, "rows 1");
-    say(&mut client, "conflict 2");
-    assert_eq!(client.sync().talk().await, "1 2 D C:SELECT 1 1 2 C:CONFLICT Z:I");
+    add(&mut client, "rows 1");
+    add(&mut client, "conflict 2");
+    assert_eq!(client.sync().exchange().await, "1 2 D C:SELECT 1 1 2 C:CONFLICT Z:I");
     let times = |what: &str| {
         server.factory().done.lock().unwrap().iter().filter(|done| *done == what).count()
     };
     assert_eq!((times("rows 1"), times("conflict 2")), (3, 1));
     // An unknown outcome is reported without a retry.
-    say(&mut client, "unknown");
-    assert_eq!(client.sync().talk().await, "1 2 E:40003 Z:I");
+    add(&mut client, "unknown");
+    assert_eq!(client.sync().exchange().await, "1 2 E:40003 Z:I");
     assert_eq!(times("unknown"), 1);
     // The client has seen the row.
-    say(&mut client, "rows 1");
+    add(&mut client, "rows 1");
     client.put('H', b"").send().await;
     assert_eq!(tags(&client.answers_to('C').await), "1 2 D C:SELECT 1");
-    say(&mut client, "conflict 1");
-    assert_eq!(client.sync().talk().await, "1 2 E:40001 Z:I");
+    add(&mut client, "conflict 1");
+    assert_eq!(client.sync().exchange().await, "1 2 E:40001 Z:I");
     // The client must retry a transaction block that was already open.
-    assert_eq!(client.query("begin").talk().await, "C:BEGIN Z:T");
-    say(&mut client, "conflict 1");
-    assert_eq!(client.sync().talk().await, "1 2 E:40001 Z:E");
+    assert_eq!(client.query("begin").exchange().await, "C:BEGIN Z:T");
+    add(&mut client, "conflict 1");
+    assert_eq!(client.sync().exchange().await, "1 2 E:40001 Z:E");
 }

@@ -31,7 +31,7 @@ async fn disconnect_cancels_a_running_statement() {
             if farewell {
                 client.put('X', b"");
             }
-            client.send_and_go().await;
+            client.send_and_close().await;
             let expected = if extended { &[][..] } else { &["insert"] };
             assert_eq!(done(&server).await, expected, "{farewell} {extended}");
         }
@@ -53,7 +53,7 @@ async fn short_statement_completes_after_a_disconnect() {
     let server = server(Limits::recommended());
     let mut client = connect(&server).await;
     client.query("insert");
-    client.send_and_go().await;
+    client.send_and_close().await;
     assert_eq!(done(&server).await, ["insert"]);
 }
 
@@ -71,7 +71,7 @@ async fn commit_completes_after_a_disconnect() {
             if farewell {
                 client.put('X', b"");
             }
-            client.send_and_go().await;
+            client.send_and_close().await;
             assert_eq!(done(&server).await, ["long commit"], "{farewell} {extended}");
         }
     }
@@ -88,7 +88,7 @@ async fn received_statements_run_in_order() {
         if farewell {
             client.put('X', b"");
         }
-        client.send_and_go().await;
+        client.send_and_close().await;
         let expected =
             ["wait", "rows 100000", "begin", "wait 2", "commit", "wait 3", "insert", "copy"];
         assert_eq!(done(&server).await, expected, "{farewell}");
@@ -96,7 +96,7 @@ async fn received_statements_run_in_order() {
     // More than is read ahead.
     let mut client = connect(&server).await;
     client.query("wait").query(&" ".repeat(2 * PIPE)).query("insert");
-    client.send_and_go().await;
+    client.send_and_close().await;
     assert_eq!(done(&server).await.last().unwrap(), "insert");
     // A client that only half-closes still gets responses.
     let mut client = connect(&server).await;

@@ -31,7 +31,7 @@ async fn garbage_ends_its_connection_only() {
         client.io.shutdown().await.unwrap();
         assert_eq!(client.answer().await, None);
     }
-    assert_eq!(bystander.query("insert").talk().await, "C:INSERT Z:I");
+    assert_eq!(bystander.query("insert").exchange().await, "C:INSERT Z:I");
     bystander.put('X', b"").send().await;
     assert_eq!(bystander.answer().await, None);
     while server.sessions() > 0 {
@@ -53,8 +53,8 @@ async fn oversized_message_is_rejected_and_the_connection_survives() {
         if tag == b'P' {
             client.sync();
         }
-        assert_eq!(client.talk().await, "E:54000 Z:I");
-        assert_eq!(client.query("insert").talk().await, "C:INSERT Z:I");
+        assert_eq!(client.exchange().await, "E:54000 Z:I");
+        assert_eq!(client.query("insert").exchange().await, "C:INSERT Z:I");
     }
     // Oversized CopyData fails the COPY, and its remaining messages are ignored.
     client.query("copy").send().await;
@@ -63,18 +63,18 @@ async fn oversized_message_is_rejected_and_the_connection_survives() {
         client.io.write_all(&vec![b'x'; 1 << 20]).await.unwrap();
     }
     client.io.write_all(b"x").await.unwrap();
-    assert_eq!(client.put('c', b"").talk().await, "G E:54000 Z:I");
-    assert_eq!(client.query("insert").talk().await, "C:INSERT Z:I");
+    assert_eq!(client.put('c', b"").exchange().await, "G E:54000 Z:I");
+    assert_eq!(client.query("insert").exchange().await, "C:INSERT Z:I");
 }
 
 #[tokio::test]
 async fn a_text_that_cannot_be_read_fails_its_block() {
     let mut client = connected().await;
-    assert_eq!(client.query("begin").talk().await, "C:BEGIN Z:T");
-    assert_eq!(client.put('Q', b"insert \xe9\0").talk().await, "E:22021 Z:E");
-    assert_eq!(client.query("commit").query("begin").talk().await, "C:COMMIT Z:I");
+    assert_eq!(client.query("begin").exchange().await, "C:BEGIN Z:T");
+    assert_eq!(client.put('Q', b"insert \xe9\0").exchange().await, "E:22021 Z:E");
+    assert_eq!(client.query("commit").query("begin").exchange().await, "C:COMMIT Z:I");
     assert_eq!(tags(&client.answers().await), "C:BEGIN Z:T");
-    assert_eq!(client.put('F', b"\0\0\0\0").talk().await, "E:08P01 Z:E");
+    assert_eq!(client.put('F', b"\0\0\0\0").exchange().await, "E:08P01 Z:E");
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ use super::*;
 use node::real::pki::{CertsDir, Connector, Credential, NodeTls, TlsOptions};
 use node::real::rpc;
 
-const HANDSHAKES_MAX: usize = 8;
+const MAX_HANDSHAKES: usize = 8;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 fn certificate(ca: &TempDir, cluster_id: u64, id: u64) -> Arc<NodeTls> {
@@ -23,7 +23,7 @@ fn certificate(ca: &TempDir, cluster_id: u64, id: u64) -> Arc<NodeTls> {
 
 async fn start_as(id: u64, tls: Arc<NodeTls>) -> Node {
     let mut config = TransportConfig::new(CLUSTER, NodeId(id));
-    (config.tls, config.side_connections) = (Some(tls), HANDSHAKES_MAX);
+    (config.tls, config.side_connections) = (Some(tls), MAX_HANDSHAKES);
     start_with(DEFAULT, config).await
 }
 
@@ -57,7 +57,7 @@ async fn tls_links_carry_concurrent_calls_and_raft_messages_to_a_host_name() {
     });
     n1.transport.send_raft(n2.id, messages(0..10));
     futures::future::try_join_all(callers).await.unwrap();
-    until("all arrived", || n2.heard() == 10).await;
+    until("all arrived", || n2.received() == 10).await;
 }
 
 #[tokio::test]
@@ -106,9 +106,9 @@ async fn a_removed_node_loses_its_open_links_and_learns_why() {
     introduce(&[&n1, &n2]);
     n2.echo_until_ok(&n1).await;
     assert!(n2.transport.failure().is_none());
-    n1.ear.silent.store(true, Ordering::SeqCst);
+    n1.inbound.silent.store(true, Ordering::SeqCst);
     let remove = async {
-        until("the request arrived", || n1.ear.asked.load(Ordering::SeqCst) >= 2).await;
+        until("the request arrived", || n1.inbound.asked.load(Ordering::SeqCst) >= 2).await;
         n1.transport.revoke(n2.id);
         until("the node learns of its removal", || n2.transport.failure().is_some()).await;
     };
@@ -130,13 +130,13 @@ async fn stalled_handshakes_are_limited_in_number_and_closed() {
     // Clients stop after TLS, after the HTTP/2 preface, before TLS, and within a TLS record.
     let with_tls = [(Some(&tls), &b""[..]), (Some(&tls), PREFACE)];
     let without = [(None, &b""[..]), (None, &[22, 3, 1, 1, 0][..])];
-    for (tls, bytes) in with_tls.into_iter().chain(without.repeat(HANDSHAKES_MAX - 1)) {
+    for (tls, bytes) in with_tls.into_iter().chain(without.repeat(MAX_HANDSHAKES - 1)) {
         let (mut io, _) = rpc::connect(n1.address, tls).await.unwrap();
         io.write_all(bytes).await.unwrap();
         clients.push(tokio::spawn(async move { io.read_to_end(&mut Vec::new()).await }));
     }
     until("the node closes them all", || {
-        assert!(n1.scope.handle().live() <= idle_tasks + HANDSHAKES_MAX);
+        assert!(n1.scope.handle().live() <= idle_tasks + MAX_HANDSHAKES);
         clients.iter().all(|client| client.is_finished())
     })
     .await;

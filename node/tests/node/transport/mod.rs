@@ -13,7 +13,7 @@ use kv::env::{RpcError, Transport};
 use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, RangeRequest, RequestBody, ResponseBody, RpcRequest, RpcResponse};
 use node::inbound::Inbound;
-use node::liveness::{HANDSHAKE_MAX, SILENCE_MAX};
+use node::liveness::{MAX_HANDSHAKE, MAX_SILENCE};
 use node::real::rpc::Address;
 use node::real::setup::Access;
 use node::real::transport::proto::{self, Opened, Purpose};
@@ -90,7 +90,7 @@ struct Node {
     clock: Clock,
     scope: RealScope,
     transport: Arc<RealTransport>,
-    ear: Arc<RecordingInbound>,
+    inbound: Arc<RecordingInbound>,
 }
 
 #[derive(Clone, Copy)]
@@ -113,11 +113,11 @@ async fn start_with(options: Options, config: TransportConfig) -> Node {
     let scope = RealScope::new(Handle::current());
     let id = config.node_id;
     let transport = RealTransport::new(config, clock.clone(), os_rng().unwrap(), scope.handle());
-    let ear = Arc::new(RecordingInbound::default());
-    transport.register(ear.clone());
+    let inbound = Arc::new(RecordingInbound::default());
+    transport.register(inbound.clone());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = transport.listen(listener, Access::default()).unwrap().into();
-    Node { id, address, source, clock, scope, transport, ear }
+    Node { id, address, source, clock, scope, transport, inbound }
 }
 
 fn introduce(nodes: &[&Node]) {
@@ -172,8 +172,8 @@ impl Node {
         panic!("{} never reached {}", self.id, to.id);
     }
 
-    fn heard(&self) -> usize {
-        self.ear.raft.lock().unwrap().len()
+    fn received(&self) -> usize {
+        self.inbound.raft.lock().unwrap().len()
     }
 }
 
@@ -186,10 +186,10 @@ async fn raft_messages_arrive_in_order_from_every_peer_and_the_own_node() {
         }
         tokio::task::yield_now().await;
     }
-    until("all arrived", || nodes[1].heard() == 9_000).await;
-    let heard = nodes[1].ear.raft.lock().unwrap();
+    until("all arrived", || nodes[1].received() == 9_000).await;
+    let received = nodes[1].inbound.raft.lock().unwrap();
     for from in &nodes {
-        let indexes = heard.iter().filter(|(id, _)| *id == from.id).map(|(_, index)| *index);
+        let indexes = received.iter().filter(|(id, _)| *id == from.id).map(|(_, index)| *index);
         assert!(indexes.eq(0..3_000), "out of order from {}", from.id);
         assert_eq!(from.transport.stats().raft_dropped, 0);
     }
@@ -216,9 +216,9 @@ async fn calls_are_answered_many_at_once_large_ones_too() {
 #[tokio::test]
 async fn a_peer_lost_in_the_middle_of_a_call_leaves_it_unknown_and_works_again_elsewhere() {
     let [n1, n2, _n3] = cluster().await;
-    n2.ear.silent.store(true, Ordering::SeqCst);
+    n2.inbound.silent.store(true, Ordering::SeqCst);
     let asked = async {
-        until("the request is there", || n2.ear.asked.load(Ordering::SeqCst) == 1).await;
+        until("the request is there", || n2.inbound.asked.load(Ordering::SeqCst) == 1).await;
         n2.scope.stop().await;
     };
     let (outcome, ()) = futures::future::join(n1.echo(&n2, "lost".into()), asked).await;
@@ -235,7 +235,7 @@ async fn a_peer_lost_in_the_middle_of_a_call_leaves_it_unknown_and_works_again_e
     for index in 0..6_000 {
         n1.transport.send_raft(reborn.id, messages(index..index + 1));
         tokio::time::sleep(Duration::from_millis(10)).await;
-        if reborn.heard() > 0 {
+        if reborn.received() > 0 {
             return;
         }
     }
@@ -302,12 +302,12 @@ async fn a_peer_that_falls_silent_ends_its_calls_and_keeps_no_further_one_waitin
     let wire = Wire::to(&n2, Duration::ZERO).await;
     n1.transport.set_address(n2.id, wire.address);
     n1.echo_until_ok(&n2).await;
-    // A call may outlast `SILENCE_MAX` while the peer sends keepalives.
-    n2.ear.silent.store(true, Ordering::SeqCst);
-    let slow = tokio::time::timeout(SILENCE_MAX * 2, n1.echo(&n2, "slow".into())).await;
+    // A call may outlast `MAX_SILENCE` while the peer sends keepalives.
+    n2.inbound.silent.store(true, Ordering::SeqCst);
+    let slow = tokio::time::timeout(MAX_SILENCE * 2, n1.echo(&n2, "slow".into())).await;
     assert!(slow.is_err(), "a live peer's call was given up: {slow:?}");
     let waiting = async {
-        until("the request is there", || n2.ear.asked.load(Ordering::SeqCst) >= 3).await;
+        until("the request is there", || n2.inbound.asked.load(Ordering::SeqCst) >= 3).await;
         wire.cut.send_replace(true);
     };
     let (outcome, ()) = futures::future::join(n1.echo(&n2, "silence".into()), waiting).await;
@@ -317,8 +317,8 @@ async fn a_peer_that_falls_silent_ends_its_calls_and_keeps_no_further_one_waitin
     for _ in 0..100 {
         assert_eq!(n1.echo(&n2, "anyone".into()).await, Err(RpcError::NotSent));
     }
-    assert!(asked.elapsed() < HANDSHAKE_MAX, "{:?}", asked.elapsed());
-    n2.ear.silent.store(false, Ordering::SeqCst);
+    assert!(asked.elapsed() < MAX_HANDSHAKE, "{:?}", asked.elapsed());
+    n2.inbound.silent.store(false, Ordering::SeqCst);
     wire.cut.send_replace(false);
     n1.echo_until_ok(&n2).await;
 }
@@ -332,9 +332,9 @@ async fn large_response_on_a_slow_link_does_not_time_out() {
     n1.echo_until_ok(&n2).await;
     until("every link is up", || n1.transport.stats().links_opened >= 5).await;
     let opened = n1.transport.stats().links_opened;
-    // Each direction takes longer than `SILENCE_MAX`.
+    // Each direction takes longer than `MAX_SILENCE`.
     let large = bytes::Bytes::from(vec![7; 8 << 20]);
-    assert!(pause * (large.len() >> 16) as u32 > SILENCE_MAX);
+    assert!(pause * (large.len() >> 16) as u32 > MAX_SILENCE);
     assert_eq!(n1.echo(&n2, large.clone()).await.map(|echo| echo == large), Ok(true));
     assert_eq!(n1.transport.stats().links_opened, opened);
 }
@@ -357,7 +357,7 @@ async fn unknown_peers_are_rejected() {
     n1.transport.set_address(NodeId(5), n4.address);
     until("it says so", || n4.transport.stats().handshakes_refused >= 2).await;
     assert_eq!(n1.transport.stats().links_opened, 0);
-    assert_eq!(n1.heard(), 0);
+    assert_eq!(n1.received(), 0);
 }
 
 #[tokio::test]
@@ -368,7 +368,7 @@ async fn a_clock_too_far_ahead_is_refused() {
     until("refused", || n1.transport.stats().clock_refused >= 2).await;
     ahead.transport.send_raft(n1.id, messages(0..1));
     assert_eq!(n1.echo(&ahead, "what time is it".into()).await, Err(RpcError::NotSent));
-    assert_eq!((n1.heard(), n1.transport.stats().links_opened), (0, 0));
+    assert_eq!((n1.received(), n1.transport.stats().links_opened), (0, 0));
     // A small lead is accepted and advances the peers' clocks.
     let near = start(3, Options { ahead_ms: 300, ..DEFAULT }).await;
     introduce(&[&n1, &near]);
@@ -381,12 +381,12 @@ async fn an_empty_slot_refuses_calls_and_drops_raft_messages() {
     n2.transport.shared.slot.unregister();
     assert_eq!(n1.echo(&n2, "anyone".into()).await, Err(RpcError::NotSent));
     n1.transport.send_raft(n2.id, messages(0..1));
-    n2.transport.register(n2.ear.clone());
+    n2.transport.register(n2.inbound.clone());
     assert_eq!(n1.echo(&n2, "now".into()).await, Ok("now".into()));
 }
 
 #[tokio::test]
-async fn a_clock_that_runs_ahead_on_an_open_stream_is_refused_and_its_node_finds_out() {
+async fn a_clock_that_runs_ahead_on_an_open_stream_is_refused_and_detected() {
     let [n1, n2, n3] = cluster().await;
     for node in [&n1, &n2, &n3] {
         node.clock.set_members(3);
@@ -395,21 +395,21 @@ async fn a_clock_that_runs_ahead_on_an_open_stream_is_refused_and_its_node_finds
     // Peers reject n2's requests, responses and Raft messages.
     assert_eq!(n2.echo(&n1, "it is late".into()).await, Err(RpcError::NotSent));
     assert_eq!(n1.echo(&n2, "what time is it".into()).await, Err(RpcError::Unknown));
-    assert_eq!(n2.ear.asked.load(Ordering::SeqCst), 1);
+    assert_eq!(n2.inbound.asked.load(Ordering::SeqCst), 1);
     n2.transport.send_raft(n3.id, messages(0..1));
     until("refused", || n3.transport.stats().clock_refused >= 1).await;
-    assert_eq!(n3.heard(), 0);
+    assert_eq!(n3.received(), 0);
     // Peers still send n2 their clock readings.
     until("it finds out", || n2.clock.complaint().is_some()).await;
-    let said = n2.clock.complaint().unwrap();
-    assert!(said.contains("ahead of n1's and") && said.contains("ahead of n3's"), "{said}");
+    let message = n2.clock.complaint().unwrap();
+    assert!(message.contains("ahead of n1's and") && message.contains("ahead of n3's"), "{message}");
     // The peers neither follow n2's clock nor suspect their own.
     assert_eq!(n1.echo(&n3, "fine".into()).await, Ok("fine".into()));
     assert_eq!(n1.clock.complaint(), None);
 }
 
 #[tokio::test]
-async fn a_clock_that_jumps_is_not_followed_and_its_node_goes_on() {
+async fn a_clock_jump_is_ignored_and_its_node_keeps_running() {
     let [n1, n2, n3] = cluster().await;
     for node in [&n1, &n2, &n3] {
         node.clock.set_members(3);
@@ -441,12 +441,12 @@ impl Node {
 
     /// Returns this clock's lead over the peer's in milliseconds, if measured.
     fn ahead_of(&self, peer: &Node) -> Option<i64> {
-        let said = self.clock.reading_for(peer.id);
-        (said.lead_course != 0).then_some(-said.lead_ms)
+        let message = self.clock.reading_for(peer.id);
+        (message.lead_course != 0).then_some(-message.lead_ms)
     }
 }
 
-fn know_of_three(nodes: &[&Node]) {
+fn set_three_members(nodes: &[&Node]) {
     for node in nodes {
         node.clock.set_members(3);
     }
@@ -456,14 +456,14 @@ fn know_of_three(nodes: &[&Node]) {
 async fn rejected_node_detects_its_clock_offset_without_inbound_links() {
     let (n1, n2) = (start(1, DEFAULT).await, start(2, DEFAULT).await);
     let n3 = start(3, Options { ahead_ms: 60_000, ..DEFAULT }).await;
-    know_of_three(&[&n1, &n2, &n3]);
+    set_three_members(&[&n1, &n2, &n3]);
     introduce(&[&n1, &n2]);
     for peer in [&n1, &n2] {
         n3.transport.set_address(peer.id, peer.address);
     }
     until("it finds out", || n3.complaint().is_some()).await;
-    let said = n3.complaint().unwrap();
-    assert!(said.contains("ahead of n1's and") && said.contains("ahead of n2's"), "{said}");
+    let message = n3.complaint().unwrap();
+    assert!(message.contains("ahead of n1's and") && message.contains("ahead of n2's"), "{message}");
     assert_eq!(n3.transport.stats().links_opened, 0);
     // The peers see one outlier and do not follow it.
     n1.echo_until_ok(&n2).await;
@@ -477,11 +477,11 @@ async fn rejected_node_detects_its_clock_offset_without_inbound_links() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_refused_by_a_wrong_clock_goes_on() {
+async fn a_node_refused_by_a_wrong_clock_keeps_running() {
     let right = Options { ahead_ms: 60_000, ..DEFAULT };
     let (n1, n2) = (start(1, right).await, start(2, right).await);
     let wrong = start(3, DEFAULT).await;
-    know_of_three(&[&n1, &n2, &wrong]);
+    set_three_members(&[&n1, &n2, &wrong]);
     introduce(&[&n1, &n2]);
     n1.transport.set_address(wrong.id, wrong.address);
     until("it is refused", || n1.ahead_of(&wrong).is_some_and(|ahead_ms| ahead_ms > 50_000)).await;
@@ -505,7 +505,7 @@ async fn rejection_carries_its_reason_and_a_clock_reading() {
     }
     // A peer with a valid clock is rejected because of a disk stall.
     let n2 = start(2, Options { ahead_ms: 450, ..DEFAULT }).await;
-    n1.ear.stalled.store(true, Ordering::SeqCst);
+    n1.inbound.stalled.store(true, Ordering::SeqCst);
     let why = n2.transport.shared.check_opened(n1.id, refusal(&n1, &n2, Purpose::Calls).await);
     assert_eq!(why, Err(LinkError::Down("disk stalled".into())));
     assert!(n2.ahead_of(&n1).is_some());
