@@ -244,7 +244,15 @@ impl Loads {
             }
         };
         let loads = workloads.iter().map(load).collect();
-        Loads { seed, start, pace, client, loads, shifts: Cell::new(0), availability: Rc::default() }
+        Loads {
+            seed,
+            start,
+            pace,
+            client,
+            loads,
+            shifts: Cell::new(0),
+            availability: Rc::default(),
+        }
     }
 
     /// Starts all clients; they work until `end`, since the start of the test.

@@ -10,8 +10,8 @@ pub use sql::memory::{CACHE_PART, DEFAULT_NODE_BYTES, Memory};
 use sql::object_store::ObjectStores;
 use sql::session::spans::{self, Work, traced};
 use sql::session::{
-    Description, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, Step, TxnStatus, Value,
-    login,
+    Description, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, Step, TxnStatus,
+    Value, login,
 };
 use tokio::sync::{Notify, watch};
 
@@ -223,10 +223,7 @@ impl PgSession for NodeSession {
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, SqlResult<Step>> {
         let span = spans::statement(&self.0, Work::Portal(portal));
-        traced(
-            span,
-            Box::pin(self.0.execute(portal, max_rows, last, sink)),
-        )
+        traced(span, Box::pin(self.0.execute(portal, max_rows, last, sink)))
     }
 
     fn close(&mut self, kind: Kind, name: &str) {

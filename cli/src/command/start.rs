@@ -15,7 +15,7 @@ use node::sessions::{CACHE_PART, Memory, Sessions};
 use tokio::runtime::Runtime;
 
 use super::first_login::FirstLogin;
-use super::{shutdown_signal, credentials, isolation_line, resolve};
+use super::{credentials, isolation_line, resolve, shutdown_signal};
 use crate::args::{SqlLimits, Start, StartSingleNode};
 
 /// Shutdown timeout, longer than the grace period for running statements. A thread blocked on the

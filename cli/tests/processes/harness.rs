@@ -25,7 +25,8 @@ fn binary() -> PathBuf {
 
 pub(crate) fn meridian(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());
-    command.args(arguments);
+    // Cargo enlarges the stacks of test threads. The server must run with its own sizes.
+    command.args(arguments).env_remove("RUST_MIN_STACK");
     command
 }
 

@@ -71,7 +71,10 @@ fn a_lost_quorum_is_logged_once_and_named_in_errors() {
     let printed = text(&cluster.node(0).try_sql("SELECT * FROM t").stderr);
     let rpc = cluster.rpc_addresses();
     let nodes = format!("cannot reach n2 at {}, n3 at {}", rpc[1], rpc[2]);
-    assert!(printed.contains("58000") && printed.contains("range r") && printed.contains(&nodes), "{printed}");
+    assert!(
+        printed.contains("58000") && printed.contains("range r") && printed.contains(&nodes),
+        "{printed}"
+    );
     assert_eq!(logged(), 1);
 
     let await_event = |cluster: &Cluster, kind: &str| {

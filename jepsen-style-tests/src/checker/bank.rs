@@ -73,7 +73,10 @@ fn broken(read: &Op, accounts: u64, total: i64) -> Option<String> {
         }
     }
     if balances.len() as u64 != accounts {
-        return report_violation(format!("{} of {accounts} accounts were returned", balances.len()));
+        return report_violation(format!(
+            "{} of {accounts} accounts were returned",
+            balances.len()
+        ));
     }
     let sum: i64 = balances.values().sum();
     if sum != total {

@@ -43,7 +43,8 @@ pub fn check(history: &History) -> Verdict {
     let mut violations = Vec::new();
     for (counter, Counter { mut known, possible }) in counters {
         known.sort_by_key(|(_, ok, value)| (*value, ok.index));
-        let mut report_violation = |what: String| violations.push(format!("counter {counter}: {what}"));
+        let mut report_violation =
+            |what: String| violations.push(format!("counter {counter}: {what}"));
         // Earliest completion among the increments that returned a higher value.
         let mut ended = u64::MAX;
         for (place, (invoke, ok, value)) in known.iter().enumerate().rev() {

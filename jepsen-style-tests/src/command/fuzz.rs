@@ -34,7 +34,8 @@ pub(crate) fn run(fuzz: &Fuzz) -> anyhow::Result<bool> {
             pass(LATE);
             let Some(watch) = watched.upgrade() else { return };
             let (number, bytes) = watch.sent.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            (last, stuck_for) = (number, if number == last && !bytes.is_empty() { stuck_for + 1 } else { 0 });
+            (last, stuck_for) =
+                (number, if number == last && !bytes.is_empty() { stuck_for + 1 } else { 0 });
             if stuck_for > STUCK {
                 println!("conversation {number} does not end\n    {}", bytes.escape_ascii());
                 std::process::exit(1);

@@ -330,7 +330,8 @@ mod tests {
             Tree::text(Sort::Clause, " WHERE ").with(Tree::text(Sort::Value(Type::Bool), "x"));
         let mut statement = Tree::text(Sort::Whole, "SELECT ").with(sum).with(filter);
         assert_eq!(statement.to_string(), "SELECT (2 + bad) WHERE x");
-        let expected = "DEALLOCATE ALL; PREPARE q(integer) AS SELECT ($1 + bad) WHERE x; EXECUTE q(2)";
+        let expected =
+            "DEALLOCATE ALL; PREPARE q(integer) AS SELECT ($1 + bad) WHERE x; EXECUTE q(2)";
         assert_eq!(statement.prepared(|_| &["2"]), expected);
         while let Some(next) =
             statement.smaller().into_iter().find(|tree| tree.to_string().contains("bad"))

@@ -128,7 +128,9 @@ impl Writer {
                     AttemptError::Unknown(_) => return Ok(()),
                     AttemptError::Retry(_) => self.ledger.end(false),
                     // The server reports a lost disk with these codes.
-                    AttemptError::Fail(message) if message.starts_with("5") => self.ledger.end(false),
+                    AttemptError::Fail(message) if message.starts_with("5") => {
+                        self.ledger.end(false)
+                    }
                     AttemptError::Fail(message) => bail!("writer {}: {message}: {text}", self.id),
                 },
             }

@@ -136,7 +136,9 @@ async fn world(
     let mut is_ready = false;
     for _ in 0..100 {
         let summary = exchange(&cluster, &opening, watch).await;
-        is_ready = summary.as_ref().is_ok_and(|summary| summary.errors.is_empty() && summary.completed > 0);
+        is_ready = summary
+            .as_ref()
+            .is_ok_and(|summary| summary.errors.is_empty() && summary.completed > 0);
         if is_ready {
             break;
         }
@@ -193,7 +195,11 @@ struct ResponseSummary {
 }
 
 /// Sends `bytes` and reads responses until the node disconnects.
-async fn exchange(cluster: &Cluster, bytes: &[u8], watch: &Watch) -> Result<ResponseSummary, String> {
+async fn exchange(
+    cluster: &Cluster,
+    bytes: &[u8],
+    watch: &Watch,
+) -> Result<ResponseSummary, String> {
     let pipe = cluster.dial(NODE).await.ok_or("the node is down")?;
     let (mut reader, mut writer) = tokio::io::split(pipe);
     let send = async {

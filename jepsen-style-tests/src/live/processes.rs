@@ -252,7 +252,10 @@ impl Processes {
                 ended = Some((status, log_of(&host.store)));
             }
             if let Some((status, log)) = ended {
-                self.report_violation(format!("{id} exited unexpectedly: {status}; see {}", log.display()));
+                self.report_violation(format!(
+                    "{id} exited unexpectedly: {status}; see {}",
+                    log.display()
+                ));
                 if let Err(error) = self.restart(id) {
                     self.report_violation(format!("{id} does not start: {error}"));
                 }
@@ -286,7 +289,9 @@ impl Processes {
         if let Fault::ClockBeyond { node, .. } = fault
             && self.runs(*node)?
         {
-            self.report_violation(format!("{node} did not stop, though its clock went beyond the offset"));
+            self.report_violation(format!(
+                "{node} did not stop, though its clock went beyond the offset"
+            ));
         }
         if fault.stops() {
             fault.struck().iter().try_for_each(|id| self.kill(*id))?;

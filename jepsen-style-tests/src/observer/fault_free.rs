@@ -61,7 +61,9 @@ pub(super) fn failed(
     let mentions = |texts: [&str; 3]| texts.iter().any(|text| message.contains(text));
     let has_cause = match code {
         SERIALIZATION_FAILURE => {
-            has_stale_read || mentions(REQUESTED_RETRIES) || is_contended && !mentions(EXPIRY_RETRIES)
+            has_stale_read
+                || mentions(REQUESTED_RETRIES)
+                || is_contended && !mentions(EXPIRY_RETRIES)
         }
         DEADLOCK => is_contended,
         UNAVAILABLE | UNKNOWN_OUTCOME => false,

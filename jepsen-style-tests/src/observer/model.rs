@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::world::SimTime;
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::env::WriteId;
@@ -15,7 +16,6 @@ use kv::range::lease::Lease;
 use kv::range::merge::Merging;
 use kv::range::state::RangeState;
 use kv::rpc::SupportAnswer;
-use crate::world::SimTime;
 use tokio::sync::oneshot;
 use txn::api::{LockStrength, SequenceRange, TxnMeta, TxnRecord};
 use txn::mvcc::Intent;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::world::SimTime;
 use futures::future::BoxFuture;
 use kv::clock::{Clock, Timestamp};
 use kv::engine::{
@@ -14,7 +15,6 @@ use kv::log::{GroupState, LogBatch, LogError, RaftLog};
 use kv::range::state::RangeState;
 use kv::rpc::{RaftMessage, ResponseBody, RpcRequest, RpcResponse};
 use kv::store::StoreHandle;
-use crate::world::SimTime;
 use raft::eraftpb::Entry;
 
 use super::model::Model;

@@ -198,8 +198,10 @@ impl Scenario {
         for (location, sample) in
             [(LOCATION, Some(sample.clone())), (PAST, Some(sample)), (LOCATION, None)]
         {
-            self.retry_until_ok(async || self.restore(Some(location), sample.clone(), issued).await)
-                .await?;
+            self.retry_until_ok(async || {
+                self.restore(Some(location), sample.clone(), issued).await
+            })
+            .await?;
         }
         Ok(())
     }
@@ -271,7 +273,9 @@ impl Scenario {
         let (idle_ms, spends) = (self.rng.below(1_500), self.rng.percent(50));
         let (number, text) = self.ledger.borrow_mut().begin(began_ms, idle_ms, spends);
         let values = self.query(FIRST_NAME, &format!("{text}; {NOW}")).await?.concat();
-        let [id, code, _, ended_ms] = &values[..] else { bail!("a transaction returned {values:?}") };
+        let [id, code, _, ended_ms] = &values[..] else {
+            bail!("a transaction returned {values:?}")
+        };
         self.ledger.borrow_mut().acknowledge(
             number,
             [id.parse()?, code.parse()?],

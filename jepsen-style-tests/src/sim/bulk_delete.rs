@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
-use crate::sim::settings::{TOMBSTONE_ROWS, NODES};
+use crate::sim::settings::{NODES, TOMBSTONE_ROWS};
 use crate::sql_client::{AttemptError, Link, Param, Reply, SqlClient};
 use crate::worker::{Failure, OP_TIMEOUT};
 
@@ -248,10 +248,13 @@ impl BulkDeletes {
         }
         let tables = self.tables.borrow();
         let mut found: Vec<String> = tables.iter().flat_map(Table::judge).collect();
-        let is_much = |op: &&Op| matches!(op.what, OpKind::Delete { count, .. } if count >= TOMBSTONE_ROWS);
+        let is_much =
+            |op: &&Op| matches!(op.what, OpKind::Delete { count, .. } if count >= TOMBSTONE_ROWS);
         let much = tables.iter().flat_map(|table| &table.deletes).filter(is_much).count();
         if much >= ENOUGH && self.cluster.keeps_range_tombstones() && self.range_tombstones() == 0 {
-            found.push(format!("{much} deletions of {TOMBSTONE_ROWS} rows and more, and none of a span"));
+            found.push(format!(
+                "{much} deletions of {TOMBSTONE_ROWS} rows and more, and none of a span"
+            ));
         }
         found
     }

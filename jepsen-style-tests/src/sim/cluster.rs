@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::world::{LinkProfile, SimNetwork, SimScope, SimTime, SimTransport, TraceSink};
 use futures::future::{BoxFuture, LocalBoxFuture};
 use kv::clock::{Clock, TimeSource};
 use kv::engine::Engine;
@@ -14,15 +15,14 @@ use kv::log::RaftLog;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::{IdentError, StoreIdent, bootstrap, join};
 use kv::rpc::NodeReport;
+use kv::store::OpenError;
+use kv::version::{ClusterVersion, NodeVersion, UnsupportedVersion, VersionRange};
 use kv_sim::disk::{SimDisk, SyncLatency};
 use kv_sim::engine::SimEngine;
 use kv_sim::log::SimLog;
-use kv::store::OpenError;
-use kv::version::{ClusterVersion, NodeVersion, UnsupportedVersion, VersionRange};
 use node::node::{Node, NodeConfig};
 use node::pg::{Limits, Server};
 use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
-use crate::world::{LinkProfile, SimNetwork, SimScope, SimTime, SimTransport, TraceSink};
 use sql::object_store::MemoryStore;
 use tokio::io::DuplexStream;
 use tokio::sync::oneshot;
@@ -338,7 +338,9 @@ impl Cluster {
     /// be caught through client reads.
     pub fn expect_stopped(&self, id: NodeId) {
         if self.mutant.is_none() && self.is_running(id) {
-            self.report_violation(format!("{id} did not stop, though its clock went beyond the offset"));
+            self.report_violation(format!(
+                "{id} did not stop, though its clock went beyond the offset"
+            ));
         }
     }
 

@@ -108,7 +108,9 @@ impl HistoricalReads {
             if let Some((_, again)) = self.look(&rng, move |_| ts).await
                 && again != seen
             {
-                self.report_violation(format!("as of {ts} there was {seen:?}, and later {again:?}"));
+                self.report_violation(format!(
+                    "as of {ts} there was {seen:?}, and later {again:?}"
+                ));
             }
         }
     }

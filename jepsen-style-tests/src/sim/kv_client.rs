@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::world::SimScope;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::LocalBoxFuture;
 use kv::clock::Clock;
@@ -12,7 +13,6 @@ use kv::ids::NodeId;
 use kv::keys::successor;
 use kv::range::bootstrap::{DATA_PREFIX, KEYSPACE_END};
 use node::node::Node;
-use crate::world::SimScope;
 use tokio::sync::oneshot;
 use txn::api::{MAX_VALUE_BYTES, Row};
 use txn::coordinator::{Txn, TxnError};
@@ -23,7 +23,7 @@ use crate::generator::ACCOUNTS;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sql_client::Servers;
-use crate::worker::{MAX_ATTEMPTS, DbClient, Failure, OP_TIMEOUT, retry_pause};
+use crate::worker::{DbClient, Failure, MAX_ATTEMPTS, OP_TIMEOUT, retry_pause};
 
 /// A client that runs its operations within the nodes.
 pub struct KvClient {
@@ -96,7 +96,8 @@ fn id_byte(txn: &Txn, at: usize) -> u8 {
 fn encode(txn: &Txn, value: i64) -> Bytes {
     let mut text = value.to_string().into_bytes();
     if id_byte(txn, 3).is_multiple_of(128) {
-        let bits = u32::from(id_byte(txn, 4)) * (usize::BITS - MAX_VALUE_BYTES.leading_zeros()) / 256;
+        let bits =
+            u32::from(id_byte(txn, 4)) * (usize::BITS - MAX_VALUE_BYTES.leading_zeros()) / 256;
         let bytes = (1 << bits) + (usize::from(id_byte(txn, 5)) << bits) / 256;
         text.resize(bytes.clamp(text.len(), MAX_VALUE_BYTES), b' ');
     }

@@ -222,7 +222,9 @@ async fn look(link: &mut Link) -> Result<(), AttemptError> {
         by_name.extend(link.run(text, &[Param::key(name)]).await?.rows);
     }
     if readers != by_name {
-        link.report_violation(format!("the readers are {readers:?}, and by their names {by_name:?}"));
+        link.report_violation(format!(
+            "the readers are {readers:?}, and by their names {by_name:?}"
+        ));
     }
     link.commit().await
 }

@@ -73,7 +73,8 @@ impl Cluster {
         let timeout = timeout * times + self.round_trips_of_snapshots();
         let (mut deadline, mut come) = (Instant::now() + timeout, BTreeSet::new());
         while !self.move_one_back() {
-            let (home, away): (Vec<_>, Vec<_>) = self.ranges().into_iter().partition(is_on_original_nodes);
+            let (home, away): (Vec<_>, Vec<_>) =
+                self.ranges().into_iter().partition(is_on_original_nodes);
             if home.iter().filter(|range| come.insert(range.id())).count() > 0 {
                 deadline = Instant::now() + timeout;
             } else if Instant::now() > deadline {

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::world::{LinkProfile, RATE_TRUE_PPM};
 use kv::ids::NodeId;
 use kv_sim::disk::Stall;
-use crate::world::{LinkProfile, RATE_TRUE_PPM};
 use tokio::time::Instant;
 
 use crate::nemesis::{Action, Fault, FaultPlan};

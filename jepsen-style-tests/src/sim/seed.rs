@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use crate::world::{LinkProfile, TraceSink};
 use bytes::Bytes;
 use kv::env::Rng;
 use kv::mutant::Mutant;
 use kv_sim::disk::SimDisk;
-use crate::world::{LinkProfile, TraceSink};
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 

@@ -154,7 +154,9 @@ async fn check(link: &mut Link, by_index: &str) -> Result<(), AttemptError> {
         link.report_violation(format!("{labels:?} labels of crates are NULL, or there twice"));
     }
     if !orphans.is_empty() {
-        link.report_violation(format!("crates {orphans:?} are on no rack, and their foreign key is valid"));
+        link.report_violation(format!(
+            "crates {orphans:?} are on no rack, and their foreign key is valid"
+        ));
     }
     Ok(())
 }

@@ -55,7 +55,8 @@ const ALL: &str = "SELECT id, count(*) FROM parcel GROUP BY id";
 const MISCOUNTED: &str = "SELECT n, (SELECT count(*) FROM parcel WHERE part = 1) FROM tally \
                           WHERE n <> (SELECT count(*) FROM parcel WHERE part = 1)";
 /// A query whose result exceeds the result buffer.
-const LARGE_QUERY: &str = "SELECT id, part, repeat('-', 300) FROM parcel ORDER BY id, part LIMIT 200";
+const LARGE_QUERY: &str =
+    "SELECT id, part, repeat('-', 300) FROM parcel ORDER BY id, part LIMIT 200";
 /// Streams rows before reading the last table. Other clients write both tables meanwhile.
 const MORE: &str = "SELECT 0, k, repeat('-', 3000) FROM register \
                     UNION ALL SELECT 1, 0, CASE WHEN pg_sleep(0.1) IS NULL THEN '' ELSE '-' END \
@@ -164,7 +165,8 @@ impl Parcels {
             let Some(mut client) = client else { continue };
             if rng.percent(10) {
                 let text = *rng.pick(&[LARGE_QUERY, MORE, LOCKING]);
-                let look = tokio::time::timeout(OP_TIMEOUT, self.read_much(&mut client, text)).await;
+                let look =
+                    tokio::time::timeout(OP_TIMEOUT, self.read_much(&mut client, text)).await;
                 kept = look.is_ok_and(|is_usable| is_usable).then_some(client);
                 continue;
             }
@@ -292,7 +294,9 @@ impl Parcels {
             let gone = Instant::now() + rng.duration_between(THINK, longest);
             let mut notifications = responses.notifications;
             loop {
-                received.parcels.extend(notifications.iter().filter_map(|id| id.parse::<u64>().ok()));
+                received
+                    .parcels
+                    .extend(notifications.iter().filter_map(|id| id.parse::<u64>().ok()));
                 let next = client.receive(|responses| !responses.notifications.is_empty());
                 match tokio::time::timeout_at(gone.min(end), next).await {
                     Ok(Ok(responses)) => notifications = responses.notifications,
@@ -325,7 +329,8 @@ impl Parcels {
             }
             if !miscounted.rows.is_empty() {
                 let rows = miscounted.rows;
-                self.cluster.report_violation(format!("the tally and the parcels counted are {rows:?}"));
+                self.cluster
+                    .report_violation(format!("the tally and the parcels counted are {rows:?}"));
             }
             let count = |row: &Vec<Option<String>>| Some((number(row, 0)?, number(row, 1)?));
             break all.rows.iter().filter_map(count).collect::<BTreeMap<u64, u64>>();
@@ -435,8 +440,9 @@ async fn pipeline(
             client.put(b'H', b"");
             client.send().await?;
             let left = at + 1 - done;
-            let responses =
-                client.receive(|responses| responses.done.len() >= left || responses.error.is_some()).await?;
+            let responses = client
+                .receive(|responses| responses.done.len() >= left || responses.error.is_some())
+                .await?;
             done += responses.done.len();
             if let Some(error) = responses.error {
                 // After seeing the error, the client skips the remaining statements.
@@ -467,7 +473,11 @@ async fn pipeline(
     })
 }
 
-async fn word(client: &mut WireClient, id: u64, in_doubt: &mut Option<Vec<u64>>) -> io::Result<End> {
+async fn word(
+    client: &mut WireClient,
+    id: u64,
+    in_doubt: &mut Option<Vec<u64>>,
+) -> io::Result<End> {
     *in_doubt = Some(vec![0, 1]);
     let responses = client.query(&format!("NOTIFY parcels, '{id}'")).await?;
     Ok(responses.error.map_or(End::Notified, |error| end_of(&error, vec![0, 1])))

@@ -226,7 +226,9 @@ async fn delete(link: &mut Link, id: u64) -> Result<(), AttemptError> {
     let Reply { count, .. } =
         link.run("DELETE FROM account WHERE id = $1", &[Param::key(id)]).await?;
     if count != 1 {
-        link.report_violation(format!("account {id} was there, and {count} rows of it were deleted"));
+        link.report_violation(format!(
+            "account {id} was there, and {count} rows of it were deleted"
+        ));
     }
     Ok(())
 }

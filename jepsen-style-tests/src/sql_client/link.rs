@@ -259,8 +259,9 @@ impl Link {
             let read_committed = self.read_committed
                 || self.servers.isolation() == Some(Level::ReadCommitted.name());
             // READ COMMITTED must not require a retry for a read conflict.
-            let is_odd =
-                read_committed && description.starts_with("40001") && description.contains(CHANGED_SINCE);
+            let is_odd = read_committed
+                && description.starts_with("40001")
+                && description.contains(CHANGED_SINCE);
             let is_expected = error.code().is_some_and(|code| self.expected.contains(&code.code()));
             if !(is_expected || is_tolerated(&error, &*self.servers)) || is_odd {
                 self.report_violation(&description);
@@ -337,7 +338,11 @@ impl Link {
     }
 
     /// Occasionally runs a statement and rolls it back to a savepoint.
-    pub async fn roll_back_savepoint(&mut self, text: &str, params: &[Param]) -> Result<(), AttemptError> {
+    pub async fn roll_back_savepoint(
+        &mut self,
+        text: &str,
+        params: &[Param],
+    ) -> Result<(), AttemptError> {
         if !self.rng.percent(8) {
             return Ok(());
         }

@@ -43,7 +43,7 @@ use kv::ids::NodeId;
 
 use crate::client::{Answer, ClientOp};
 use crate::rng::SeedRng;
-use crate::worker::{MAX_ATTEMPTS, DbClient, Failure, OP_TIMEOUT, retry_pause};
+use crate::worker::{DbClient, Failure, MAX_ATTEMPTS, OP_TIMEOUT, retry_pause};
 
 pub use bank::{BY_INDEX, read_every_way};
 pub use link::{Link, MinIsolation};

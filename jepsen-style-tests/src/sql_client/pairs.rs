@@ -40,7 +40,8 @@ pub(super) async fn change(
     if let Some(value) = op.pair_write(a, b) {
         let old = if side == Side::A { found.0 } else { found.1 };
         let row = [Param::Int(i32::from(side == Side::B)), Param::key(pair)];
-        link.roll_back_savepoint("UPDATE pair SET v = v + 1 WHERE side = $1 AND id = $2", &row).await?;
+        link.roll_back_savepoint("UPDATE pair SET v = v + 1 WHERE side = $1 AND id = $2", &row)
+            .await?;
         store(link, row, old, value).await?;
     }
     link.commit().await?;

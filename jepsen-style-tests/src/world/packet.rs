@@ -76,7 +76,11 @@ impl Packet {
                 )
             }
             Body::Request { call, request } => {
-                format!("request {call} {}{}", digest(request), summary(request).unwrap_or_default())
+                format!(
+                    "request {call} {}{}",
+                    digest(request),
+                    summary(request).unwrap_or_default()
+                )
             }
             Body::Answer { call, result: Ok(response) } => {
                 format!("answer {call} {}", digest(response))

@@ -1,6 +1,5 @@
 //! The reports and exit codes of `check` and `run`.
 
-
 use std::path::Path;
 use std::process::Command;
 
@@ -45,7 +44,8 @@ fn the_summary_comes_first_and_counts_every_violation() {
         };
         op("invoke", "nil") + &op("ok", "[7]")
     };
-    let (_, printed) = check("garbage.edn", &String::from_iter((0..20).map(garbage)), "serializable");
+    let (_, printed) =
+        check("garbage.edn", &String::from_iter((0..20).map(garbage)), "serializable");
     let total: Vec<_> = printed.lines().nth(3).unwrap().split_whitespace().collect();
     assert_eq!(total, ["total", "INVALID", "20", "20", "20", "0", "0"], "{printed}");
     for expected in ["INVALID, 20 violations", "garbage-read: 20", "and 15 more"] {

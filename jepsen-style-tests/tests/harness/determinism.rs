@@ -1,6 +1,5 @@
 //! Running a seed twice must give identical traces.
 
-
 use std::time::Duration;
 
 use jepsen_style_tests::client::ClientInterface;

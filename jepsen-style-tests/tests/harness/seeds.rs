@@ -1,6 +1,5 @@
 //! Runs a few full seeds and mutants. The command line runs many more.
 
-
 use std::num::NonZero;
 use std::sync::Mutex;
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! Tests of simulated faults and determinism.
 
-
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -247,7 +246,10 @@ async fn a_clock_too_far_ahead_is_refused_and_one_within_the_offset_drags_along(
 
 fn assert_detects_offset([n1, n2, n3]: &[Node; 3]) {
     let message = n1.clock.complaint().expect("both have said what their clocks show");
-    assert!(message.contains("ahead of n2's and") && message.contains("ahead of n3's"), "{message}");
+    assert!(
+        message.contains("ahead of n2's and") && message.contains("ahead of n3's"),
+        "{message}"
+    );
     assert_eq!((n2.clock.complaint(), n3.clock.complaint()), (None, None));
 }
 

@@ -20,7 +20,7 @@ use kv::range::nodes::{MembershipStatus, NodeDescriptor};
 
 use super::pki::Connector;
 use super::rpc::Address;
-use super::setup::{Membership, StoreFile, members_by, identify_peer};
+use super::setup::{Membership, StoreFile, identify_peer, members_by};
 use super::transport::RealTransport;
 use crate::node::Node;
 

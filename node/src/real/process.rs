@@ -227,7 +227,8 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         };
         membership.record_address(node_id, address);
         if let Some(security) = &options.security {
-            Box::pin(security.establish(&mut file, node_id, &membership, &listed_addresses)).await?;
+            Box::pin(security.establish(&mut file, node_id, &membership, &listed_addresses))
+                .await?;
         }
         drop(held);
         // Listen before serving peers: clients may connect as soon as a peer reports this node as
@@ -445,7 +446,14 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     file.founded()?;
     file.remember(membership.clone())?;
     let cluster_id = membership.cluster_id;
-    let track_addresses = track_addresses(node.node().clone(), node.transport(), file, membership, listed_addresses, connector);
+    let track_addresses = track_addresses(
+        node.node().clone(),
+        node.transport(),
+        file,
+        membership,
+        listed_addresses,
+        connector,
+    );
     node.tasks().spawn("members", Box::pin(track_addresses));
     let settings = node.node().db().settings();
     MAX_CONNECTIONS.show_default(settings, files.sessions);

@@ -510,7 +510,8 @@ pub async fn run(run: &Run, on_difference: &mut dyn FnMut(&str, &str)) -> anyhow
         giving.entry(callable.gives.clone()).or_default().push(number);
     }
     drop(first);
-    let found = RefCell::new((Outcome { called: known.len(), ..Outcome::default() }, on_difference));
+    let found =
+        RefCell::new((Outcome { called: known.len(), ..Outcome::default() }, on_difference));
     let connections = run.connections.max(1);
     let workers = (0..connections).map(|worker| {
         let (known, giving, found) = (&known, &giving, &found);

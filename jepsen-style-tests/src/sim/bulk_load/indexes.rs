@@ -29,7 +29,7 @@ pub(super) async fn check(db: Db, prefix: &str) -> Result<usize> {
     txn.require_stable_snapshot();
     let [start, end] = DESCRIPTORS.map(Bytes::from_static);
     for descriptor in txn.scan(start, end, ALL).await? {
-        let table = decode_table(&descriptor.value)?;
+        let Some(table) = decode_table(&descriptor.value)?.into_relation() else { continue };
         if !table.name.starts_with(prefix) {
             continue;
         }

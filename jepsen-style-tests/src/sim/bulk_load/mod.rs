@@ -85,7 +85,8 @@ impl Scenario {
             ))
             .await?;
             let rows = format!("SELECT g, g * 37 % 100 FROM generate_series(1, {ITEMS}) g");
-            self.retry_until_ok(&format!("INSERT INTO {table} {rows} ON CONFLICT DO NOTHING")).await?;
+            self.retry_until_ok(&format!("INSERT INTO {table} {rows} ON CONFLICT DO NOTHING"))
+                .await?;
         }
         let limits = Limits { last_phase: Duration::ZERO, ..Limits::new(FAULTS) };
         let plan = FaultPlan::generate(&self.rng, &NODES, &limits);
@@ -159,10 +160,7 @@ impl Scenario {
     /// Checks the indexes of some tables (B1). Returns whether one is known to be ingested.
     async fn check_indexes(&self, prefix: &'static str) -> Result<bool> {
         let node = *self.rng.pick(&NODES);
-        match self
-            .cluster
-            .run_at(node, TIMEOUT, |db, _| Box::pin(indexes::check(db, prefix)))
-            .await
+        match self.cluster.run_at(node, TIMEOUT, |db, _| Box::pin(indexes::check(db, prefix))).await
         {
             Some(Err(error)) if !error.is::<TxnError>() => Err(error),
             checked => Ok(matches!(checked, Some(Ok(1..)))),
@@ -218,7 +216,8 @@ impl Scenario {
         for table in 0..u64::from(ATTEMPTS) {
             let is_last = self.is_healed.get();
             let columns = "id INT PRIMARY KEY, load INT, label INT UNIQUE";
-            self.retry_until_ok(&format!("CREATE TABLE IF NOT EXISTS lot{table} ({columns})")).await?;
+            self.retry_until_ok(&format!("CREATE TABLE IF NOT EXISTS lot{table} ({columns})"))
+                .await?;
             let second = async {
                 self.pause(500).await;
                 self.rng.percent(50) && self.load(table, 1).await

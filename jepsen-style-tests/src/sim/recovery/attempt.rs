@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::world::{SimNetwork, SimScope, SimTime, SimTransport};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use kv::clock::{Clock, Timestamp};
@@ -12,14 +13,13 @@ use kv::ids::NodeId;
 use kv::log::{LogError, RaftLog};
 use kv::mutant::Mutant;
 use kv::range::bootstrap::StoreIdent;
-use kv_sim::disk::SimDisk;
-use kv_sim::engine::SimEngine;
-use kv_sim::log::SimLog;
 use kv::store::StoreConfig;
 use kv::store::salvage::{NewStore, Survey, Survivor};
 use kv::version::{NodeVersion, VersionRange};
+use kv_sim::disk::SimDisk;
+use kv_sim::engine::SimEngine;
+use kv_sim::log::SimLog;
 use node::node::{Node, NodeConfig};
-use crate::world::{SimNetwork, SimScope, SimTime, SimTransport};
 use txn::db::{TxnError, TxnOptions};
 use txn::salvage::{Cut, Mode};
 

@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use jepsen_style_tests::world::LinkProfile;
 use kv::range::bootstrap::FIRST_DATA_RANGE;
 use kv_sim::disk::Stall;
-use jepsen_style_tests::world::LinkProfile;
 use tokio::time::Instant;
 use txn::db::TxnOptions;
 

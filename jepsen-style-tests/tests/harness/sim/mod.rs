@@ -1,6 +1,5 @@
 //! Simulator scenarios, including that every seed terminates (I3 of `jepsen_style_tests::sim`).
 
-
 mod admission;
 mod bad_blocks;
 mod bulk_load;
@@ -21,8 +20,8 @@ use kv::ids::NodeId;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE, SYSTEM_PREFIX};
 use kv::range::descriptor::ReplicaKind;
-use kv_sim::disk::Stall;
 use kv::store::{ENDED_AFTER, QueuedBytes};
+use kv_sim::disk::Stall;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 use txn::api::TXN_EXPIRY;

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use jepsen_style_tests::world::LinkProfile;
 use kv::ids::NodeId;
 use kv::range::bootstrap::FIRST_DATA_RANGE;
-use jepsen_style_tests::world::LinkProfile;
 use tokio::time::{Instant, sleep};
 use txn::db::TxnOptions;
 

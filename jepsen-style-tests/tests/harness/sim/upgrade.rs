@@ -6,10 +6,10 @@ use kv::lineage::Mismatch;
 use kv::mutant::Mutant;
 use kv::version::ClusterVersion;
 
-use jepsen_style_tests::sim::drills::fixture::Fixture;
-use jepsen_style_tests::sim::drills::upgrade::{Race, finalize_with, roll_back, run};
 use jepsen_style_tests::observer::{Observer, Path};
 use jepsen_style_tests::sim::cluster::{Cluster, MAX_OFFSET};
+use jepsen_style_tests::sim::drills::fixture::Fixture;
+use jepsen_style_tests::sim::drills::upgrade::{Race, finalize_with, roll_back, run};
 use jepsen_style_tests::sim::settings::{ALL, Growth, NODES, PREVIOUS_BINARY, growth_of};
 
 async fn start(seed: u64, mutant: Option<Mutant>, growth: Option<Growth>) -> Fixture {

@@ -241,7 +241,14 @@ where
         change: impl FnOnce(T) -> std::io::Result<U>,
     ) -> std::io::Result<Established<U, S>> {
         let Established { wire, session, handles, registration, permit, clock } = self;
-        Ok(Established { wire: wire.map_io(change)?, session, handles, registration, permit, clock })
+        Ok(Established {
+            wire: wire.map_io(change)?,
+            session,
+            handles,
+            registration,
+            permit,
+            clock,
+        })
     }
 
     /// Serves the connection until it closes.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -97,7 +98,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn copy_catalog(&mut self, state: &CommittedState) -> Result<Vec<TableDescriptor>> {
+    fn copy_catalog(&mut self, state: &CommittedState) -> Result<Vec<Arc<TableDescriptor>>> {
         let mut tables = Vec::new();
         for kind in CATALOG_KEYS {
             state.scan(&[SYSTEM_PREFIX, kind], |key, version| {
@@ -105,7 +106,7 @@ impl Writer<'_> {
                 let Some(value) = version.value else { return Ok(()) };
                 if kind == DESCRIPTORS {
                     let failed = |error| MigrateError::convert("a table definition".into(), &error);
-                    tables.push(decode_table(&value).map_err(failed)?);
+                    tables.extend(decode_table(&value).map_err(failed)?.into_relation());
                 }
                 self.put(&key, version.ts, value)
             })?;

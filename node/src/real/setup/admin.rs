@@ -78,7 +78,8 @@ pub async fn create_token(
     single_use: bool,
     tls: Option<&Connector>,
 ) -> Result<String, AdminError> {
-    let text = ask_token(address, ttl, single_use, tls).await.map_err(|why| rpc_error(address, &why))?;
+    let text =
+        ask_token(address, ttl, single_use, tls).await.map_err(|why| rpc_error(address, &why))?;
     let id = text.parse::<Token>().ok().and_then(|token| token.issued_id());
     match single_use && !id.is_some_and(|id| id.is_single_use) {
         true => Err(rpc_error(address, &too_old())),

@@ -64,7 +64,7 @@ pub use secrets::StoreSecrets;
 pub use security::Security;
 pub use waiting::{Waiting, wait_for_membership};
 
-pub(super) use join::{probe_peers, members_by, identify_peer};
+pub(super) use join::{identify_peer, members_by, probe_peers};
 pub(super) use member::{MemberSetup, SharedMembership, VersionedSetup};
 pub(super) use security::check_mode;
 pub(super) use verify::verify_store;

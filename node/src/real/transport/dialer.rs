@@ -9,7 +9,7 @@ use kv::ids::NodeId;
 use tokio::sync::watch;
 
 use super::Shared;
-use super::frame::{MAX_CHUNK_BYTES, FrameReader, LinkError, encode};
+use super::frame::{FrameReader, LinkError, MAX_CHUNK_BYTES, encode};
 use super::link::Link;
 use super::proto::peer_client::PeerClient;
 use super::proto::{Frame, Opened, Opening, Purpose};

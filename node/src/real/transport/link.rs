@@ -15,7 +15,7 @@ use kv::env::TaskScope;
 use kv::ids::NodeId;
 
 use super::Shared;
-use super::frame::{MAX_FRAME_BYTES, FrameReader, MAX_HELLO_BYTES, LastReceived, LinkError};
+use super::frame::{FrameReader, LastReceived, LinkError, MAX_FRAME_BYTES, MAX_HELLO_BYTES};
 use super::proto::{Frame, Purpose};
 use super::wire::removed;
 use super::writer::FrameWriter;

@@ -11,7 +11,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::frame::{MAX_CHUNK_BYTES, FrameReader};
+use super::frame::{FrameReader, MAX_CHUNK_BYTES};
 use super::proto::Chunk;
 use super::proto::peer_server::{Peer, PeerServer};
 use super::writer::FrameWriter;

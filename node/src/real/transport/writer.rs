@@ -180,26 +180,26 @@ mod tests {
     use super::super::{frame, proto};
     use super::*;
 
-#[tokio::test]
-async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
-    let (frame_writer, chunks) = FrameWriter::new(Default::default(), 200);
-    let hello = |n: u64| frame::encode(&proto::Hello { to: n + 1, ..Default::default() });
-    let sent = (0..).take_while(|n| frame_writer.send(hello(*n)).is_ok()).count() as u64;
-    assert!((50..150).contains(&sent), "{sent}");
-    // A waiting sender eventually gets space.
-    let last = frame_writer.send_when_ready(hello(sent));
-    let read = async {
-        let mut frame_reader = frame::FrameReader::new(futures::StreamExt::map(chunks, Ok));
-        for n in 0..=sent {
-            assert_eq!(frame_reader.next::<proto::Hello>(1_000).await.unwrap().to, n + 1);
-        }
-    };
-    futures::future::join(last, read).await;
-    assert_eq!(frame_writer.queued(), sent + 1);
-    // Frames that were queued but never written are reported as unsent.
-    let before = frame_writer.queued();
-    (0..100).for_each(|n| frame_writer.queue(hello(n)).map(drop).unwrap_or_default());
-    assert_eq!(frame_writer.end(), before);
-    assert_eq!(frame_writer.queue(hello(0)), Err(NotQueued::Ended));
-}
+    #[tokio::test]
+    async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
+        let (frame_writer, chunks) = FrameWriter::new(Default::default(), 200);
+        let hello = |n: u64| frame::encode(&proto::Hello { to: n + 1, ..Default::default() });
+        let sent = (0..).take_while(|n| frame_writer.send(hello(*n)).is_ok()).count() as u64;
+        assert!((50..150).contains(&sent), "{sent}");
+        // A waiting sender eventually gets space.
+        let last = frame_writer.send_when_ready(hello(sent));
+        let read = async {
+            let mut frame_reader = frame::FrameReader::new(futures::StreamExt::map(chunks, Ok));
+            for n in 0..=sent {
+                assert_eq!(frame_reader.next::<proto::Hello>(1_000).await.unwrap().to, n + 1);
+            }
+        };
+        futures::future::join(last, read).await;
+        assert_eq!(frame_writer.queued(), sent + 1);
+        // Frames that were queued but never written are reported as unsent.
+        let before = frame_writer.queued();
+        (0..100).for_each(|n| frame_writer.queue(hello(n)).map(drop).unwrap_or_default());
+        assert_eq!(frame_writer.end(), before);
+        assert_eq!(frame_writer.queue(hello(0)), Err(NotQueued::Ended));
+    }
 }

@@ -12,11 +12,11 @@ use std::time::Duration;
 use kv::clock::Clock;
 use kv::env::TaskScope;
 
+use client::{Client, tags};
+use fake::Fake;
 use node::pg::{Limits, Server};
 use node::real::{RealTime, os_rng};
 use node::scope::ScopeHandle;
-use client::{Client, tags};
-use fake::Fake;
 
 /// Bytes that a pipe holds.
 const PIPE: usize = 64 << 10;

@@ -402,7 +402,10 @@ async fn a_clock_that_runs_ahead_on_an_open_stream_is_refused_and_detected() {
     // Peers still send n2 their clock readings.
     until("it finds out", || n2.clock.complaint().is_some()).await;
     let message = n2.clock.complaint().unwrap();
-    assert!(message.contains("ahead of n1's and") && message.contains("ahead of n3's"), "{message}");
+    assert!(
+        message.contains("ahead of n1's and") && message.contains("ahead of n3's"),
+        "{message}"
+    );
     // The peers neither follow n2's clock nor suspect their own.
     assert_eq!(n1.echo(&n3, "fine".into()).await, Ok("fine".into()));
     assert_eq!(n1.clock.complaint(), None);
@@ -463,7 +466,10 @@ async fn rejected_node_detects_its_clock_offset_without_inbound_links() {
     }
     until("it finds out", || n3.complaint().is_some()).await;
     let message = n3.complaint().unwrap();
-    assert!(message.contains("ahead of n1's and") && message.contains("ahead of n2's"), "{message}");
+    assert!(
+        message.contains("ahead of n1's and") && message.contains("ahead of n2's"),
+        "{message}"
+    );
     assert_eq!(n3.transport.stats().links_opened, 0);
     // The peers see one outlier and do not follow it.
     n1.echo_until_ok(&n2).await;
