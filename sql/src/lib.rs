@@ -22,8 +22,10 @@
 //! | `sql-parse` | text to syntax trees |
 //! | `sql-plan` | plan nodes, expressions and traversals |
 //! | `sql-planner` | syntax trees to plans: binder, rules, EXPLAIN |
-//! | `sql-exec` | plan execution in a transaction; row encoding |
+//! | `sql-rows` | the row and key codec |
+//! | `sql-exec` | plan execution in a transaction |
 //! | `sql-schema` | the stored catalog, schema leases and locks, job records |
+//! | `sql-monitoring` | activity, statement statistics and the event log |
 //! | `sql-system` | settings and system tables |
 //! | `sql-statement` | the statement context: privileges, constraints, triggers, PL/pgSQL |
 //! | `sql-ddl` | schema changes |
@@ -31,7 +33,7 @@
 //! | `sql` | sessions: transaction control, retries, portals, COPY, job runners |
 //!
 //! These crates do not depend directly on Raft, ranges, sockets, files, clocks or threads. Only
-//! `sql-exec` and later crates use transactions. Time and randomness come from the transaction or
+//! `sql-rows` and later crates use transactions. Time and randomness come from the transaction or
 //! the session's environment.
 
 pub mod session;
@@ -52,11 +54,11 @@ pub mod object_store {
 
 pub use sql_auth as auth;
 pub use sql_exec::bulk::entries as index_entries;
+pub use sql_monitoring as monitoring;
+pub use sql_monitoring::events;
 pub use sql_plan as plan;
 pub use sql_rows::row;
 pub use sql_schema::credentials;
-pub use sql_schema::events;
-pub use sql_schema::monitoring;
 pub use sql_statement::admission::AdmissionStats;
 pub use sql_system::settings::cluster as cluster_settings;
 pub use sql_values::{

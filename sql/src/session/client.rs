@@ -1,6 +1,6 @@
 //! Who a session serves.
 
-use sql_schema::activity::ActivityEntry;
+use sql_monitoring::activity::ActivityEntry;
 use sql_statement::context::authority::{LoginIdentity, SessionIdentity};
 
 /// A session's login role, database and connection.

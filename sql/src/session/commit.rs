@@ -38,7 +38,7 @@ impl Session {
                 let mut open = open;
                 let dead = error.asks_for_another_attempt();
                 let savepoint = open.depth().checked_sub(1).filter(|_| !dead);
-                if dead || open.give_back() {
+                if dead || open.release_after_error() {
                     self.schema_locks.clear();
                     open.catalog.set_schema_locks(&self.schema_locks);
                 } else {

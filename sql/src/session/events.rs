@@ -1,8 +1,8 @@
 //! Records a session's committed DDL, role and privilege statements in the event log.
 
 use sql_auth::redact;
+use sql_monitoring::events::{CAPACITY, EventLog, abbreviated};
 use sql_parse::{Control, Ddl, Parsed, Statement};
-use sql_schema::events::{CAPACITY, EventLog, abbreviated};
 use sql_statement::LoggedChange;
 use sql_statement::context::transaction::State;
 

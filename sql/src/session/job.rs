@@ -368,7 +368,7 @@ impl Runner {
             keeps.look_back(as_of).or_sql()?;
             self.keeps = Some(keeps);
             cx.open.txn.look_back(as_of).or_sql()?;
-            cx.open.catalog.look_back();
+            cx.open.catalog.set_historical();
             job.progress =
                 sql_ddl::validate_batch(&mut SchemaChanger::new(&mut cx), &job, self.batch_rows)
                     .await?;

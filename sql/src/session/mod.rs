@@ -53,9 +53,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_monitoring::Recorder;
+use sql_monitoring::activity::ActivityState;
 use sql_parse::Parsed;
-use sql_schema::activity::ActivityState;
-use sql_schema::monitoring::Recorder;
 use sql_schema::store::SchemaLocks;
 use sql_schema::temporary::TemporarySchema;
 use sql_statement::admission::SessionScheduler;
@@ -89,7 +89,7 @@ pub use portal::Description;
 pub use retry::MAX_SCOPE_ATTEMPTS;
 pub use root_password::set_initial_root_password;
 pub use sql_exec::sink::{Notice, ResultSink, check_row_size};
-pub use sql_schema::activity::{
+pub use sql_monitoring::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };
 pub use sql_statement::context::authority::{Login, login};
@@ -250,7 +250,7 @@ impl Session {
     pub fn with_connection_id(mut self, connection_id: u32) -> Session {
         self.client.connection_id = i32::try_from(connection_id).unwrap_or(0);
         self.recorder.connect(self.client.connection_id);
-        let entry = self.engine.activities.enter(
+        let entry = self.engine.activities.register(
             self.client.connection_id,
             self.client.login.name(),
             (self.engine.database, self.client.database.as_str().into()),
@@ -291,13 +291,14 @@ impl Session {
         self.resources.advisory.release_notices();
         let Some(entry) = &self.client.activity else { return };
         let state = match self.status() {
-            TxnStatus::Idle => ActivityState::Nothing,
-            TxnStatus::InBlock => ActivityState::Block,
-            TxnStatus::Failed => ActivityState::FailedBlock,
+            TxnStatus::Idle => ActivityState::Idle,
+            TxnStatus::InBlock => ActivityState::InTransaction,
+            TxnStatus::Failed => ActivityState::InFailedTransaction,
         };
         // The statement's duration saves a reading of the node's shared clock.
-        let ended = self.recorder.rest().map(|took| self.running.started + took.as_micros() as i64);
-        entry.rest(ended.unwrap_or_else(|| self.engine.now()), state);
+        let ended =
+            self.recorder.set_idle().map(|took| self.running.started + took.as_micros() as i64);
+        entry.set_idle(ended.unwrap_or_else(|| self.engine.now()), state);
     }
 
     /// Returns a handle with which other tasks cancel the running statement or check whether it is

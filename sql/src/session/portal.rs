@@ -11,14 +11,15 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::system::PostgresVersion;
 use sql_exec::Execution;
 use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement};
 use sql_plan::{Node, OutputColumn, Plan, node};
 use sql_rows::Row;
+use sql_statement::context::StatementContext;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
 use sql_statement::context::transaction::State;
-use sql_statement::context::{FIRST_USER_ID, StatementContext};
 use sql_statement::plan_cache::Shape;
 use sql_statement::sinks::send_row;
 use sql_system::settings::ParsedSettings;
@@ -154,7 +155,7 @@ impl Prepared {
         let results = self.shown().iter().map(|shown| shown.ty);
         let results =
             results.filter(|ty| matches!(ty.element().unwrap_or(*ty), SqlType::Composite(_)));
-        self.types.iter().copied().chain(results).filter(|ty| ty.oid() >= FIRST_USER_ID).collect()
+        self.types.iter().copied().chain(results).filter(|ty| ty.oid() >= FIRST_USER_OID).collect()
     }
 
     /// Returns a copy that has these versions of its user-defined types.
@@ -375,7 +376,7 @@ impl Session {
             self.running.started = self.engine.now();
             if !self.recorder.is_running() {
                 // Planning for a Parse message may wait for a schema change.
-                self.recorder.rest();
+                self.recorder.set_idle();
                 self.show_active(&parsed.text, None);
             }
             as_of::find_time(self, parsed).await?;

@@ -295,10 +295,10 @@ impl Session {
         if let State::Open(open) = &mut self.state
             && open.is_deadlock_victim
         {
-            open.give_back();
+            open.release_after_error();
             if self.running.changes_schema || !self.schema_locks.is_empty() {
                 self.schema_locks.clear();
-                self.engine.env.clock.sleep(SchemaLocks::GIVE_WAY).await;
+                self.engine.env.clock.sleep(SchemaLocks::DEADLOCK_BACKOFF).await;
             }
         }
         match &mut self.state {

@@ -203,19 +203,19 @@ impl Session {
         let longest = self.running.changes_schema.then_some(CHANGE_LOCK_TIMEOUT);
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         open.txn.set_connection(self.client.connection_id);
-        self.client.activity.iter().for_each(|entry| open.catalog.show_locks(entry));
+        self.client.activity.iter().for_each(|entry| entry.set_locks(open.catalog.table_locks()));
         if open.read_only && open.explicit {
             open.txn.declare_read_only();
         }
         open.catalog.set_lock_timeout(lock_timeout);
-        open.catalog.know_statement(store::Statement {
+        open.catalog.set_statement(store::Statement {
             changes_schema: self.running.changes_schema,
             is_first: open.statements == 0,
             is_read_only: open.read_only,
         });
         open.catalog.set_schema_locks(&self.schema_locks);
         let temporary = self.temporary.as_ref().map(|schema| (schema.name().clone(), schema.oid()));
-        open.catalog.know_temporary(temporary);
+        open.catalog.set_temporary_schema(temporary);
         self.resources.advisory.bind(&mut open.txn, false);
         open.catalog.session_waits().set_owner(self.resources.advisory.owner());
         let session = SessionContext {

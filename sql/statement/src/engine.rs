@@ -3,16 +3,16 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
+use sql_monitoring::Monitor;
+use sql_monitoring::activity::Activities;
+use sql_monitoring::events::{AuditLog, EventLog};
 use sql_parse::procedural::Block;
 use sql_parse::template::{SplitText, Template};
 use sql_parse::{Parsed, Script};
 use sql_plan::Plan;
 use sql_rows::OrSql;
-use sql_schema::activity::Activities;
 use sql_schema::databases;
-use sql_schema::events::{AuditLog, EventLog};
 use sql_schema::lease::Leases;
-use sql_schema::monitoring::Monitor;
 use sql_schema::presence::{Presence, Presences};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -84,11 +84,12 @@ pub struct SqlEngine {
 impl SqlEngine {
     /// Creates an engine from a gateway, the node's environment and its SQL memory pool.
     pub fn new(db: Db, env: Env, memory: Memory) -> Arc<Self> {
-        let leases = Leases::new(db.clone(), env.clone(), sql_schema::sweep);
+        let leases =
+            Leases::new(db.clone(), env.clone(), sql_schema::sweep, sql_functions::registry());
         let hub = Hub::new(db.clone(), env.clone());
         let (activities, plans) = (Arc::default(), Arc::default());
         let monitor = Monitor::new(&db, env.clone(), Arc::clone(&activities));
-        let presences = Presences::new(leases.clone(), Arc::clone(&activities));
+        let presences = Presences::new(leases.clone(), Arc::<Activities>::clone(&activities));
         let (database, presence) = (DatabaseId::FIRST, None);
         let engine = SqlEngine {
             admission: Admission::new(env.clone(), memory.clone(), db.settings()),

@@ -6,8 +6,7 @@
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::function::AdvisoryKey;
-use sql_exec::store;
-use sql_rows::OrSql;
+use sql_rows::{OrSql, row};
 use sql_schema::keys;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
@@ -49,7 +48,7 @@ pub async fn import(db: &Db, database: DatabaseId, txn: &mut Txn, text: &str) ->
     };
     let raw = timestamp_of(text).ok_or_else(invalid)?;
     let key = keys::advisory(database, AdvisoryKey::Snapshot(raw));
-    if db.locks((key.clone(), store::after(&key))).await.or_sql()?.is_empty() {
+    if db.locks((key.clone(), row::after(&key))).await.or_sql()?.is_empty() {
         return Err(invalid().detail("No open transaction in this database has exported it."));
     }
     txn.import_snapshot(Timestamp::from_raw(raw)).await.or_sql()?;

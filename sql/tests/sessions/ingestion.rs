@@ -24,7 +24,11 @@ pub(super) async fn ingested(cluster: &Arc<LocalCluster>) -> usize {
     let mut txn = db(cluster).begin(TxnOptions::default());
     let tables =
         sql_schema::store::descriptors_of(&mut txn, DatabaseId::FIRST).await.expect("reads");
-    let table = tables.iter().find(|table| table.name == "t").expect("a table");
+    let table = tables
+        .iter()
+        .find(|table| table.name == "t")
+        .and_then(|it| it.relation())
+        .expect("a table");
     assert_eq!(table.layout.change_logs, []);
     table.indexes.iter().filter(|index| index.id.0 >= table.next_index).count()
 }

@@ -2,8 +2,9 @@
 //! session, so their callers must check what a role may see.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_rows::row;
 use sql_schema::jobs::{self, Job};
 use sql_schema::store::descriptors_of;
@@ -80,7 +81,7 @@ pub async fn list_schedules(db: &Db) -> SqlResult<Vec<ScheduleInfo>> {
 
 /// All user tables with their databases' names, by key prefix.
 #[derive(Default)]
-pub struct KeyNames(BTreeMap<Vec<u8>, (String, TableDescriptor)>);
+pub struct KeyNames(BTreeMap<Vec<u8>, (String, Arc<TableDescriptor>)>);
 
 impl KeyNames {
     /// Reads the descriptors of all databases.
@@ -88,9 +89,9 @@ impl KeyNames {
     pub async fn load(db: &Db) -> SqlResult<KeyNames> {
         let (mut txn, mut tables) = (db.begin(TxnOptions::default()), BTreeMap::new());
         for database in databases::all(&mut txn).await? {
-            for table in descriptors_of(&mut txn, database.id).await? {
-                let has_keys = table.is_stored() || table.sequence().is_some();
-                if has_keys && table.roles().is_none() {
+            let all = descriptors_of(&mut txn, database.id).await?;
+            for table in all.into_iter().filter_map(Descriptor::into_relation) {
+                if table.is_stored() || table.sequence().is_some() {
                     tables.insert(row::table_prefix(table.place()), (database.name.clone(), table));
                 }
             }
@@ -104,7 +105,7 @@ impl KeyNames {
         permanent.map(|(database, _)| database.as_str()).collect()
     }
 
-    fn find(&self, key: &[u8]) -> Option<(&Vec<u8>, &(String, TableDescriptor))> {
+    fn find(&self, key: &[u8]) -> Option<(&Vec<u8>, &(String, Arc<TableDescriptor>))> {
         self.0.range(..=key.to_vec()).next_back().filter(|(prefix, _)| key.starts_with(prefix))
     }
 
@@ -130,7 +131,7 @@ impl KeyNames {
     }
 }
 
-fn qualified((database, table): &(String, TableDescriptor)) -> String {
+fn qualified((database, table): &(String, Arc<TableDescriptor>)) -> String {
     match table.schema.as_str() {
         "public" => format!("{database}.{}", table.name),
         schema => format!("{database}.{schema}.{}", table.name),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, IndexDescriptor, TableDescriptor};
 use sql_ddl::{SchemaChanger, zone};
 use sql_exec::sink::ResultSink;
 use sql_parse::{ShowRanges, ZoneTarget};
@@ -45,7 +45,8 @@ impl Run for ShowRanges {
             }
         }
         let mut tables = Tables::default();
-        all.iter().chain(zone.table.as_deref()).for_each(|table| tables.add(table));
+        all.extend(zone.table.as_ref().map(Descriptor::from));
+        all.iter().for_each(|table| tables.add(table));
         sink.columns(&output(&COLUMNS))?;
         for range in ranges {
             // Show boundaries outside the span as NULL.
@@ -79,10 +80,10 @@ fn list(nodes: &[u64]) -> Datum {
 
 /// Tables by key prefix.
 #[derive(Default)]
-struct Tables<'t>(BTreeMap<Vec<u8>, &'t TableDescriptor>);
+struct Tables<'t>(BTreeMap<Vec<u8>, &'t Descriptor>);
 
 impl<'t> Tables<'t> {
-    fn add(&mut self, table: &'t TableDescriptor) {
+    fn add(&mut self, table: &'t Descriptor) {
         self.0.insert(row::table_prefix(table.place()), table);
     }
 
@@ -92,7 +93,7 @@ impl<'t> Tables<'t> {
             let (prefix, table) = self.0.range(..=key.to_vec()).next_back()?;
             match key.strip_prefix(&prefix[..]) {
                 Some([]) => Some(table.name.clone()),
-                Some(_) => within(table, key),
+                Some(_) => within(table.relation()?, key),
                 None => {
                     let is_end = row::table_span(table.place()).end == key;
                     is_end.then(|| format!("{} (end)", table.name))

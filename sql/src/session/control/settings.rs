@@ -58,7 +58,7 @@ async fn search_configuration(session: &mut Session, name: String) -> SqlResult<
         let oid = sql_functions::resolve_search_object(catalog, ty, &name)?.as_i64().unwrap_or(0);
         let id = sql_catalog::descriptor::TableId(oid as u32);
         let is_built_in = id.0 < sql_catalog::descriptor::definition::FIRST_USER_OID;
-        if is_built_in { Ok(None) } else { catalog.table_by_id(id) }
+        if is_built_in { Ok(None) } else { catalog.descriptor_by_id(id) }
     };
     let found = session.statement_context()?.bind_with(&[], find).await.map_err(|error| {
         let text =

@@ -59,7 +59,7 @@ impl Run for SetSnapshot {
         }
         snapshot::import(&engine.db, engine.database, &mut open.txn, &self.0).await?;
         // Preparing a statement may have loaded descriptors that are newer than the snapshot.
-        open.catalog.give_back();
+        open.catalog.release_all_leases();
         open.catalog.forget_read();
         Ok("SET".into())
     }

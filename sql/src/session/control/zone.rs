@@ -82,7 +82,7 @@ async fn zone_names(cx: &mut StatementContext<'_>) -> SqlResult<BTreeMap<Bytes, 
         names.insert(row::database_prefix(database.id).into(), name);
     }
     cx.open.catalog.browse(&mut cx.open.txn).await?;
-    for table in cx.open.catalog.known() {
+    for table in cx.open.catalog.known().filter_map(|object| object.relation()) {
         names.insert(row::table_span(table.place()).start, format!("TABLE {}", quoted(table)));
         for index in table.maintained() {
             let name = format!("INDEX {}.{}", quote(&table.schema), quote(&index.name));

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::system;
 use sql_parse::{Parsed, Statement};
-use sql_statement::context::{FIRST_USER_ID, StatementContext};
+use sql_statement::context::StatementContext;
 use sql_statement::sinks::Collected;
 use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -42,8 +43,8 @@ pub(in crate::session) async fn declared_types(
     let mut types = Vec::with_capacity(oids.len());
     for &oid in oids {
         let found = match (oid, parsed) {
-            (0, _) | (FIRST_USER_ID.., None) => Some(SqlType::Unknown),
-            (FIRST_USER_ID.., Some(parsed)) => Box::pin(look_up(session, parsed, oid)).await?,
+            (0, _) | (FIRST_USER_OID.., None) => Some(SqlType::Unknown),
+            (FIRST_USER_OID.., Some(parsed)) => Box::pin(look_up(session, parsed, oid)).await?,
             _ => SqlType::from_oid(oid),
         };
         types.push(found.ok_or_else(|| {
@@ -91,7 +92,7 @@ pub(super) async fn type_with_oid(
     }
     // An array type has no descriptor. Its OID follows that of its element type.
     for id in [oid, oid - 1] {
-        if let Some(found) = open.catalog.table_by_id(&mut open.txn, TableId(id)).await? {
+        if let Some(found) = open.catalog.descriptor_by_id(&mut open.txn, TableId(id)).await? {
             let ty = found.user_type().map(UserType::ty);
             return Ok(ty.and_then(|ty| if id == oid { Some(ty) } else { ty.array() }));
         }

@@ -83,7 +83,7 @@ impl State {
     }
 
     /// Releases unreferenced locks.
-    fn give_back(&mut self) -> Vec<Released> {
+    fn release_all(&mut self) -> Vec<Released> {
         self.undo.clear();
         let free: Vec<_> = self.held.extract_if(.., |_, (_, c)| *c == Counts::default()).collect();
         let Some(cluster) = &self.cluster else { return Vec::new() };
@@ -131,7 +131,7 @@ impl SessionAdvisory {
 
     /// Starts releasing unreferenced locks when a statement succeeds or fails.
     pub fn settle(&self) {
-        drop(self.state().give_back());
+        drop(self.state().release_all());
     }
 
     /// Like [`SessionAdvisory::settle`], but waits for the releases.
@@ -142,7 +142,7 @@ impl SessionAdvisory {
             if state.cluster.is_none() {
                 return;
             }
-            state.give_back()
+            state.release_all()
         };
         // A timeout needs no handling.
         let _ = clock.timeout(RELEASE, futures::future::join_all(released)).await;

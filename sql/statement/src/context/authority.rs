@@ -11,7 +11,9 @@ use sql_catalog::descriptor::roles::{
     Authority, BOOTSTRAP_NAME, MONITOR, READ_ALL_DATA, READ_ALL_STATS, ROLES, Roles,
     SIGNAL_BACKEND, WRITE_ALL_DATA, name_of_role, role_of_name,
 };
-use sql_catalog::descriptor::{ColumnId, DescriptorKind, ObjectKind, TableDescriptor};
+use sql_catalog::descriptor::{
+    ColumnId, Descriptor, ObjectDefinition, ObjectKind, TableDescriptor,
+};
 use sql_catalog::system;
 use sql_schema::store::roles_now;
 use sql_system::settings::cluster::MAX_CONNECTIONS;
@@ -204,17 +206,18 @@ pub fn denied(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text)
 }
 
-/// Returns PostgreSQL's 42501 error for a relation.
-pub fn denied_for(table: &TableDescriptor) -> SqlError {
-    denied(format!("permission denied for {} {}", noun(table), name_in_errors(table)))
+/// Returns PostgreSQL's 42501 error for an object.
+pub fn denied_for(object: impl Into<Descriptor>) -> SqlError {
+    let object = object.into();
+    denied(format!("permission denied for {} {}", noun(&object), name_in_errors(&object)))
 }
 
 /// Returns the object kind for privilege errors.
-pub fn noun(table: &TableDescriptor) -> &'static str {
+pub fn noun(table: &Descriptor) -> &'static str {
     match table.object_kind() {
         ObjectKind::Sequence => "sequence",
         ObjectKind::View => "view",
-        ObjectKind::Table if system::is_view(table) => "view",
+        ObjectKind::Table if table.relation().is_some_and(|table| system::is_view(table)) => "view",
         ObjectKind::MaterializedView => "materialized view",
         ObjectKind::Type => "type",
         ObjectKind::Routines => "function",
@@ -229,12 +232,12 @@ pub fn noun(table: &TableDescriptor) -> &'static str {
 }
 
 /// Returns an object's name as error messages show it.
-pub fn name_in_errors(table: &TableDescriptor) -> &str {
-    match table.kind {
-        DescriptorKind::Routines(_) => table.routine_name(),
-        DescriptorKind::Collation(collation) => &collation.def.name,
-        DescriptorKind::Extension(extension) => extension.name(),
-        DescriptorKind::TextSearch(_) => table.search_object().map_or("", |(name, _)| name),
+pub fn name_in_errors(table: &Descriptor) -> &str {
+    match table.definition() {
+        Some(ObjectDefinition::Routines(_)) => table.routine_name(),
+        Some(ObjectDefinition::Collation(collation)) => &collation.def.name,
+        Some(ObjectDefinition::Extension(extension)) => extension.name(),
+        Some(ObjectDefinition::TextSearch(_)) => table.search_object().map_or("", |(name, _)| name),
         _ => table.statistics_object().map_or(table.name.as_str(), |(name, _)| name),
     }
 }
@@ -242,7 +245,7 @@ pub fn name_in_errors(table: &TableDescriptor) -> &str {
 impl StatementContext<'_> {
     /// The descriptor that has the roles, if there is one.
     #[txn::boxed]
-    pub async fn roles(&mut self) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    pub async fn roles(&mut self) -> SqlResult<Option<Descriptor>> {
         if self.open.past().is_none() {
             return self.open.catalog.roles(&mut self.open.txn).await;
         }
@@ -251,6 +254,22 @@ impl StatementContext<'_> {
             Some(presence) => roles.map(|roles| presence.seen(roles)),
             None => roles,
         })
+    }
+
+    /// Updates the roles descriptor, which also holds schema and database privileges. Locks only
+    /// what `change` has changed, so a privilege check in it precedes all locks.
+    pub async fn change_roles<T>(
+        &mut self,
+        change: impl FnOnce(&mut Roles) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let stored = self.roles().await?;
+        let open = &mut *self.open;
+        let mut roles = open.catalog.roles_of(stored.as_ref());
+        let done = change(&mut roles)?;
+        Box::pin(open.catalog.change_roles(&mut open.txn, self.schema_locks, roles)).await?;
+        // Locks on roles are replicated. Return to the transaction's own kind of row lock.
+        open.set_alone(open.alone);
+        Ok(done)
     }
 
     /// Returns the schemas in which DDL looks up a name. A schema without USAGE is skipped on the
@@ -399,7 +418,8 @@ impl StatementContext<'_> {
 
     /// Fails with 42501 unless the current role owns `table`. DROP separately accepts the schema's
     /// owner.
-    pub fn check_owns(&self, table: &TableDescriptor) -> SqlResult<()> {
+    pub fn check_owns(&self, table: impl Into<Descriptor>) -> SqlResult<()> {
+        let table = &table.into();
         if table.id == ROLES || table.is_routine_group() {
             return Ok(());
         }

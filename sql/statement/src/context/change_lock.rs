@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_parse::Query;
 use sql_plan::Plan;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -17,11 +17,13 @@ impl StatementContext<'_> {
     /// Returns the descriptor on which to check privileges before a lock is requested. Returns
     /// `None` for a superuser, and for an object that has been dropped.
     #[txn::boxed]
-    pub async fn before_lock(&mut self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    pub async fn before_lock(&mut self, id: TableId) -> SqlResult<Option<Descriptor>> {
         let catalog = &mut self.open.catalog;
         match &self.current_role.bound {
             None => Ok(None),
-            Some(_) if catalog.is_changed(id) => catalog.table_by_id(&mut self.open.txn, id).await,
+            Some(_) if catalog.is_changed(id) => {
+                catalog.descriptor_by_id(&mut self.open.txn, id).await
+            }
             Some(_) => catalog.committed_descriptor(id).await,
         }
     }
@@ -48,29 +50,29 @@ impl StatementContext<'_> {
         Ok(plan)
     }
 
-    /// Acquires a table's schema lock for a change that `check` permits.
+    /// Acquires an object's schema lock for a change that `check` permits.
     pub async fn begin_checked_change(
         &mut self,
         id: TableId,
-        check: impl Fn(&Self, &TableDescriptor) -> SqlResult<()>,
-    ) -> SqlResult<Arc<TableDescriptor>> {
-        if let Some(table) = self.before_lock(id).await? {
-            check(self, &table)?;
+        check: impl Fn(&Self, &Descriptor) -> SqlResult<()>,
+    ) -> SqlResult<Descriptor> {
+        if let Some(object) = self.before_lock(id).await? {
+            check(self, &object)?;
         }
-        let table = self.follow_change(id).await?;
-        check(self, &table)?;
-        Ok(table)
+        let object = self.follow_object_change(id).await?;
+        check(self, &object)?;
+        Ok(object)
     }
 
-    /// Acquires a table's schema lock for a change and checks ownership.
+    /// Acquires an object's schema lock for a change and checks ownership.
     #[txn::boxed]
-    pub async fn begin_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
-        self.begin_checked_change(id, Self::check_owns).await
+    pub async fn begin_object_change(&mut self, id: TableId) -> SqlResult<Descriptor> {
+        self.begin_checked_change(id, |cx, object| cx.check_owns(object)).await
     }
 
-    /// Acquires the schema lock for a dependent change, without checking ownership.
+    /// Acquires an object's schema lock for a dependent change, without checking ownership.
     #[txn::boxed]
-    pub async fn follow_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
+    pub async fn follow_object_change(&mut self, id: TableId) -> SqlResult<Descriptor> {
         if self.open.constraints.triggers.are_of(id) {
             let table = self.open.catalog.known_by_id(id);
             let name = table.map_or("", |table| table.name.as_str());
@@ -81,4 +83,20 @@ impl StatementContext<'_> {
         self.open.record_temporary_use([id].into_iter());
         self.open.catalog.begin_change(&mut self.open.txn, self.schema_locks, id).await
     }
+
+    /// Like [`Self::begin_object_change`], for a relation.
+    #[txn::boxed]
+    pub async fn begin_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
+        relation(self.begin_object_change(id).await?)
+    }
+
+    /// Like [`Self::follow_object_change`], for a relation.
+    #[txn::boxed]
+    pub async fn follow_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
+        relation(self.follow_object_change(id).await?)
+    }
+}
+
+fn relation(object: Descriptor) -> SqlResult<Arc<TableDescriptor>> {
+    object.into_relation().ok_or_else(|| SqlError::internal("expected a relation"))
 }

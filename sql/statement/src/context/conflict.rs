@@ -27,7 +27,8 @@ pub fn describe(
 ) -> SqlError {
     if let Some(object) = &mut error.object
         && let Some(key) = object.conflict_key.take()
-        && let Some(table) = row::table_of_key(&key).and_then(|of| catalog.known_by_id(of.id))
+        && let Some(table) =
+            row::table_of_key(&key).and_then(|of| catalog.known_by_id(of.id)?.relation())
         && let Some(authority) = authority(catalog, connected, settings)
         && authority.may_with_columns(table, Privileges::SELECT, &BTreeSet::new())
     {

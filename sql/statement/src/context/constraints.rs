@@ -21,7 +21,9 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
+};
 use sql_exec::changes::{AffectedConstraint, ChangeLog, ConstraintChanges, Side};
 use sql_exec::exclusion::ExclusionCheck;
 use sql_parse::{Name, Statement};
@@ -286,8 +288,8 @@ impl StatementContext<'_> {
         self.open.catalog.browse(&mut self.open.txn).await?;
         let schemas = self.session.settings.present().schemas_of(name);
         for schema in schemas {
-            let tables = self.open.catalog.known().filter(|table| table.schema == schema);
-            let all = tables.flat_map(|table| {
+            let tables = self.open.catalog.known().filter_map(Descriptor::relation);
+            let all = tables.filter(|table| table.schema == schema).flat_map(|table| {
                 let indexes = table.maintained().filter(|index| index.constraint);
                 let indexes = indexes.map(|index| (&index.name, index.oid, index.deferral));
                 let keys = table.foreign_keys.iter();
@@ -306,7 +308,10 @@ impl StatementContext<'_> {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
             }
             found.extend(named.iter().map(|(_, oid, _)| *oid));
-            add_partition_constraints(self.open.catalog.known(), found);
+            add_partition_constraints(
+                self.open.catalog.known().filter_map(Descriptor::relation),
+                found,
+            );
             return Ok(());
         }
         let text = format!("constraint \"{}\" does not exist", name.name);

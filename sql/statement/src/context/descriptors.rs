@@ -11,7 +11,7 @@ use sql_exec::{Authorized, ExecContext, Execution};
 use sql_plan::{Expr, Node, Plan};
 use sql_planner::bind::Environment;
 use sql_schema::store::{Missing, QualifiedName, concurrent_change};
-use sql_schema::view::PolicyDecisions;
+use sql_system::view::PolicyDecisions;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
@@ -92,8 +92,10 @@ pub(crate) async fn bind<T>(
         for what in missing {
             cx.session.interrupt.spend(1)?;
             let exists = match &what {
-                Missing::Name((schema, name)) => catalog.table(txn, schema, name).await?.is_some(),
-                Missing::Id(id) => catalog.table_by_id(txn, *id).await?.is_some(),
+                Missing::Name((schema, name)) => {
+                    catalog.descriptor(txn, schema, name).await?.is_some()
+                }
+                Missing::Id(id) => catalog.descriptor_by_id(txn, *id).await?.is_some(),
                 Missing::Owner(_) => {
                     catalog.browse_keys(txn, &BTreeSet::from([what.clone()])).await?
                 }

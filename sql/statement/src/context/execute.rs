@@ -16,7 +16,7 @@ use sql_exec::{self as exec, Authorized, ExecContext, Execution};
 use sql_plan::{Node, Plan, node};
 use sql_rows::Row;
 use sql_schema::store::Missing;
-use sql_schema::view::StatementCatalog;
+use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::db::Txn;
@@ -103,7 +103,7 @@ impl StatementContext<'_> {
             let access = Access { scans: 1, rows_read: row.is_some().into(), ..Access::default() };
             engine.monitor.count_access(pid, engine.database, key, access);
             row.iter().try_for_each(|row| sink.row(row))?;
-            exec::let_leave(&mut self.open.txn, &mut **sink).await?;
+            exec::flush_if_full(&mut self.open.txn, &mut **sink).await?;
             return Ok(RunResult::Count(row.is_some().into()));
         }
         self.run_operators(params, plan, authorized, bound, mode).await
@@ -191,7 +191,7 @@ impl StatementContext<'_> {
             may_repeat,
         };
         let done = run_as(mode, authorized, txn, &context, &view).await;
-        sequences.give_back().await;
+        sequences.return_unused().await;
         let inner = routines.end(txn);
         open.copy_clock = open.copy_clock.max(last_time.load(Ordering::Relaxed));
         if let Some(inner) = inner {

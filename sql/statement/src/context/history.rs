@@ -9,13 +9,12 @@
 //!   policies differ, or if it calls a function that H2 counts as dropped.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::{Authority, Roles};
 use sql_catalog::descriptor::sequence::SequenceState;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::system;
 use sql_plan::RequiredPrivilege;
 use sql_schema::store::concurrent_change;
@@ -45,16 +44,18 @@ pub(super) async fn authority_then(open: &mut OpenTxn, now: &Authority) -> SqlRe
 pub(super) async fn check(
     open: &mut OpenTxn,
     need: &RequiredPrivilege,
-    old: &Arc<TableDescriptor>,
+    old: &Descriptor,
     role: &Authority,
-    is_met: impl Fn(&TableDescriptor, &Authority) -> bool,
-) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    is_met: impl Fn(&Descriptor, &Authority) -> bool,
+) -> SqlResult<Option<Descriptor>> {
     let current = open.catalog.committed_descriptor(old.id).await?;
     if open.past().is_none() {
         let is_superseded = match (need.routine, &current) {
             (Some(oid), Some(now)) => !still_exists(oid, old, now),
             (Some(_), None) => true,
-            (None, Some(now)) => restricts(now, role) && now.row_security != old.row_security,
+            (None, Some(now)) => now.relation().zip(old.relation()).is_some_and(|(now, old)| {
+                restricts(now, role) && now.row_security != old.row_security
+            }),
             (None, None) => false,
         };
         // The caller reports a missing privilege.
@@ -85,9 +86,9 @@ pub(super) async fn check(
 
 /// An old SECURITY DEFINER body could act in the present, for example by ending sessions, so a
 /// changed one counts as dropped (H2).
-fn still_exists(oid: u32, old: &TableDescriptor, current: &TableDescriptor) -> bool {
+fn still_exists(oid: u32, old: &Descriptor, current: &Descriptor) -> bool {
     let (Some(then), Some(now)) = (old.routine(oid), current.routine(oid)) else { return false };
-    let owner = |group: &TableDescriptor| group.rights.of_routine(oid).owner;
+    let owner = |group: &Descriptor| group.rights.of_routine(oid).owner;
     let is_definers =
         |options: &[String]| options.iter().any(|option| option == "SECURITY DEFINER");
     !is_definers(&then.options)
@@ -108,6 +109,7 @@ pub(super) async fn may_see_statistics(
     }
     let then = authority_then(open, role).await?;
     let current = open.catalog.committed_descriptor(old.id).await?;
+    let current = current.and_then(Descriptor::into_relation);
     Ok(old.columns.iter().all(|column| {
         let may_read = |table: &TableDescriptor, role: &Authority| {
             !restricts(table, role)

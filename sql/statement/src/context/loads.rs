@@ -20,10 +20,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
-use sql_exec::bulk::{self, BulkWriter, Load, Pages, Stager};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_exec::bulk::{self, BulkWriter, Load, Stager};
 use sql_exec::store;
 use sql_plan::{Effects, Node, Plan};
+use sql_rows::pages::{Pages, snapshot};
 use sql_rows::{OrSql, Row, row};
 use sql_schema::staging::Staging;
 use sql_values::error::{SqlError, SqlResult};
@@ -34,7 +35,7 @@ use txn::mvcc::Order;
 use txn::version::Gate;
 use txn::{Mutant, Timestamp};
 
-use super::transaction::OpenTxn;
+use super::transaction::{OpenTxn, runs_code};
 use super::{RunMode, RunResult, StatementContext};
 use crate::engine::SqlEngine;
 
@@ -219,12 +220,7 @@ async fn duplicate(
 /// Applies the pending loads of the tables that `plan` may access (L1). The plan names the old
 /// indexes, so the entries are copied.
 pub(super) async fn before_plan(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<()> {
-    // Functions and triggers may read any table.
-    let calls = |id: TableId| {
-        let table = cx.open.catalog.known_by_id(id);
-        table.is_some_and(|table| table.is_routine_group() || !table.triggers.is_empty())
-    };
-    let reads_any = plan.tables.iter().any(|(id, _)| calls(*id));
+    let reads_any = plan.tables.iter().any(|(id, _)| runs_code(&cx.open.catalog, *id));
     for (staging, ts) in cx.open.catalog.staged.loads.clone() {
         let is_used = reads_any || plan.tables.iter().any(|(id, _)| *id == staging.table.id);
         if is_used && staging.is_pending(&mut cx.open.txn).await? {
@@ -297,7 +293,7 @@ async fn copy_entries(
     staging: &Staging,
     ts: Timestamp,
 ) -> SqlResult<()> {
-    let (table, mut source) = (&*staging.table, bulk::snapshot(&cx.session.engine.db, ts));
+    let (table, mut source) = (&*staging.table, snapshot(&cx.session.engine.db, ts));
     staging.check_claimed(&mut source).await?;
     for (index, target) in table.indexes.iter().zip(&staging.replaced) {
         let [from, to] = [index.id, *target].map(|id| row::index_prefix(table.place(), id));

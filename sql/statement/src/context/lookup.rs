@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor};
 use sql_catalog::system;
 use sql_parse::Name;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::transaction::OpenTxn;
-use super::{FIRST_USER_ID, StatementContext, undefined};
+use super::{StatementContext, undefined};
 
 impl StatementContext<'_> {
     /// Resolves a name to a user or system relation.
@@ -25,8 +26,7 @@ impl StatementContext<'_> {
                 }
             } else {
                 let OpenTxn { txn, catalog, .. } = &mut *self.open;
-                let found = catalog.table(txn, &schema, &name.name).await?;
-                if let Some(table) = found.filter(|found| found.is_relation()) {
+                if let Some(table) = catalog.table(txn, &schema, &name.name).await? {
                     return Ok(Some(table));
                 }
             }
@@ -64,7 +64,7 @@ impl StatementContext<'_> {
             let text = format!("\"{}\" is not a table", table.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
         }
-        if table.id.0 < FIRST_USER_ID {
+        if table.id.0 < FIRST_USER_OID {
             let text = format!("permission denied: \"{}\" is a system catalog", table.name);
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
         }

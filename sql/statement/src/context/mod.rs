@@ -57,8 +57,8 @@ use sql_planner::bind::Arguments;
 use sql_rows::Row;
 use sql_schema::store::{Missing, SchemaLocks};
 use sql_schema::temporary::TemporarySchema;
-use sql_schema::view::{Identity, StatementCatalog};
 use sql_system::settings::{ParsedSettings, Settings};
+use sql_system::view::{Identity, StatementCatalog};
 use sql_values::error::SqlError;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
@@ -72,9 +72,6 @@ pub use names::{quote, quoted, undefined};
 use routines::Depth;
 use sequences::SessionSequences;
 use transaction::OpenTxn;
-
-/// Lower IDs belong to system objects.
-pub const FIRST_USER_ID: u32 = 16_384;
 
 /// How to run a plan.
 enum RunMode<'j> {

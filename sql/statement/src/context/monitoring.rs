@@ -4,11 +4,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::roles::{Authority, ROLES, Roles, SIGNAL_BACKEND};
 use sql_catalog::function::MonitorRequest;
 use sql_catalog::system;
+use sql_monitoring::{Command, Request, SessionInfo, Signal, Snapshot, StatementFilter};
 use sql_plan::Plan;
-use sql_schema::monitoring::{Command, Request, SessionInfo, Signal, Snapshot, StatementFilter};
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -22,7 +23,7 @@ const POLL_MILLIS: u64 = 50;
 /// Returns the request for the monitoring views that a plan reads, if it reads any.
 pub(super) fn request_of(plan: &Plan) -> Option<Request> {
     let mut request = Request::default();
-    let system_tables = plan.tables.iter().filter(|(id, _)| id.0 < super::FIRST_USER_ID);
+    let system_tables = plan.tables.iter().filter(|(id, _)| id.0 < FIRST_USER_OID);
     for table in system_tables.filter_map(|(id, _)| system::table_by_id(*id)) {
         match table.name.as_str() {
             "pg_stat_activity" => (request.sessions, request.locks) = (true, true),

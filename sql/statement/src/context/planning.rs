@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use sql_catalog::CatalogPreload;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::{Header, TableDescriptor};
 use sql_parse::{self as parse, Query};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Environment};
@@ -15,7 +16,7 @@ use txn::Mutant;
 use super::names::has_names;
 use super::plan_writes::written_tables;
 use super::transaction::OpenTxn;
-use super::{FIRST_USER_ID, StatementContext, descriptors, plan_cache};
+use super::{StatementContext, descriptors, plan_cache};
 use crate::boxed::pin_in_place;
 use crate::plan_cache::Shape;
 
@@ -93,7 +94,7 @@ impl StatementContext<'_> {
     /// Loads the catalog if the plan may display OIDs as names, and returns whether it may.
     pub(super) async fn load_names(&mut self, plan: &Plan, in_text: bool) -> SqlResult<bool> {
         let mut shows = in_text || plan.columns.iter().any(|column| column.ty.holds_names());
-        for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_ID) {
+        for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_OID) {
             let table = self.open.catalog.table_by_id(&mut self.open.txn, *id).await?;
             let view = table.as_ref().and_then(|table| table.view());
             shows |= view.is_some_and(|view| has_names(&view.query));
@@ -112,22 +113,24 @@ impl StatementContext<'_> {
     pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
         plan.types.hold();
         for (schema, name) in &plan.absent_names {
-            if Box::pin(self.open.catalog.table(&mut self.open.txn, schema, name)).await?.is_some()
+            if Box::pin(self.open.catalog.descriptor(&mut self.open.txn, schema, name))
+                .await?
+                .is_some()
             {
                 return Ok(false);
             }
         }
         let written = written_tables(plan);
         for (id, version) in &plan.tables {
-            if id.0 < FIRST_USER_ID {
+            if id.0 < FIRST_USER_OID {
                 continue;
             }
             let OpenTxn { txn, catalog, .. } = &mut *self.open;
             let table = match written.contains(id) {
-                true => catalog.table_for_writes(txn, *id).await?,
-                false => catalog.table_by_id(txn, *id).await?,
+                true => catalog.descriptor_for_writes(txn, *id).await?,
+                false => catalog.descriptor_by_id(txn, *id).await?,
             };
-            let is_same = |table: &TableDescriptor| {
+            let is_same = |table: &Header| {
                 table.version == *version
                     || self.session.engine.env.mutation(Mutant::PlanOfOldSchema)
             };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::rights::Privileges;
-use sql_catalog::descriptor::{ColumnId, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, Descriptor, TableDescriptor};
 use sql_values::error::{ErrorObject, SqlError, SqlState};
 
 use super::StatementContext;
@@ -37,7 +37,7 @@ impl StatementContext<'_> {
         let (Some(schema), Some(name)) = (&about.schema, &about.table) else { return error };
         let Ok(current_role) = self.current_role().await else { return error };
         let Some(bound) = current_role.bound else { return error };
-        let mut known = self.open.catalog.known();
+        let mut known = self.open.catalog.known().filter_map(Descriptor::relation);
         let table = known.find(|table| table.schema == *schema && table.name == *name);
         let may_read = table.is_some_and(|table| {
             // A key that is still referenced comes from a row of the referenced table.

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges, Securable};
 use sql_catalog::descriptor::roles::{Authority, READ_ALL_DATA};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_catalog::system;
 use sql_exec::{Authorized, PrivilegeCheck};
 use sql_plan::{Plan, RequiredPrivilege};
@@ -15,7 +16,7 @@ use sql_schema::store::concurrent_change;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::authority::denied_for;
-use super::{FIRST_USER_ID, StatementContext, history, row_security, unattended};
+use super::{StatementContext, history, row_security, unattended};
 
 /// Checks a plan (Q1), failing with 42501. Also returns the current role's privileges, or `None`
 /// for a superuser.
@@ -52,7 +53,8 @@ impl PrivilegeCheck for PlanCheck<'_, '_> {
         }
         let cx = &mut *self.cx;
         if !need.rights.is_empty()
-            && let Some(table) = cx.open.catalog.known_by_id(need.table)
+            && let Some(table) =
+                cx.open.catalog.known_by_id(need.table).and_then(Descriptor::relation)
             && table.is_temporary()
             && table.view().is_none()
             && !cx.exemption.covers(need)
@@ -62,12 +64,12 @@ impl PrivilegeCheck for PlanCheck<'_, '_> {
         let authority = match (need.view, need.aggregate) {
             (None, None) => self.bound.clone(),
             (None, Some((group, oid))) => {
-                let group = cx.open.catalog.table_by_id(&mut cx.open.txn, group).await?;
+                let group = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, group).await?;
                 let group = group.ok_or_else(concurrent_change)?;
                 cx.bounds_of(group.rights.of_routine(oid).owner).await?
             }
             (Some(view), _) => {
-                let view = cx.open.catalog.table_by_id(&mut cx.open.txn, view).await?;
+                let view = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, view).await?;
                 cx.bounds_of(view.map_or(BOOTSTRAP_ROLE, |view| view.rights.own.owner)).await?
             }
         };
@@ -90,7 +92,7 @@ pub(super) async fn check_need(
     need: &RequiredPrivilege,
     authority: &Authority,
 ) -> SqlResult<()> {
-    if need.table.0 < FIRST_USER_ID {
+    if need.table.0 < FIRST_USER_OID {
         // System tables are public, except those that could hold passwords.
         let secret = system::table_by_id(need.table).filter(|table| system::is_secret(table));
         let Some(table) = secret.filter(|_| !need.rights.is_empty()) else { return Ok(()) };
@@ -98,10 +100,10 @@ pub(super) async fn check_need(
             && Box::pin(history::authority_then(cx.open, authority)).await?.has_role(READ_ALL_DATA);
         return if may_read { Ok(()) } else { Err(denied_for(&table)) };
     }
-    let found = cx.open.catalog.table_by_id(&mut cx.open.txn, need.table).await?;
+    let found = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, need.table).await?;
     let Some(mut table) = found else { return Ok(()) };
     if cx.open.catalog.may_be_outdated(&cx.open.txn, table.id) {
-        let is_met = |table: &TableDescriptor, role: &Authority| is_met(need, table, role);
+        let is_met = |table: &Descriptor, role: &Authority| is_met(need, table, role);
         match Box::pin(history::check(cx.open, need, &table, authority, is_met)).await? {
             Some(current) => table = current,
             None => return Ok(()),
@@ -113,12 +115,13 @@ pub(super) async fn check_need(
     if is_met(need, &table, authority) { Ok(()) } else { Err(denied_for(&table)) }
 }
 
-fn is_met(need: &RequiredPrivilege, table: &TableDescriptor, role: &Authority) -> bool {
-    need.rights.iter().all(|(wanted, columns)| match need.routine {
-        Some(oid) => {
+fn is_met(need: &RequiredPrivilege, table: &Descriptor, role: &Authority) -> bool {
+    need.rights.iter().all(|(wanted, columns)| match (need.routine, table.relation()) {
+        (Some(oid), _) => {
             role.privileges(&table.rights.of_routine(oid), Securable::Routine).has(*wanted)
         }
-        None => role.may_with_columns(table, *wanted, columns),
+        (None, Some(table)) => role.may_with_columns(table, *wanted, columns),
+        (None, None) => role.privileges(&table.rights.own, table.securable()).has(*wanted),
     })
 }
 

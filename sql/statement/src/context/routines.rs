@@ -12,8 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::{
     Body, EvalContext, LargeObjectRequest, ParamType, SettingChange, UserFunctionCall, Volatility,
 };
@@ -25,7 +26,7 @@ use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
 use sql_rows::OrSql;
 use sql_schema::store::SchemaLocks;
-use sql_schema::view::StatementCatalog;
+use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, Names, Record, SqlType};
@@ -333,7 +334,7 @@ impl StatementContext<'_> {
             return Err(SqlError::internal("a function without statements"));
         };
         let group = TableId(written.group);
-        let group = self.open.catalog.table_by_id(&mut self.open.txn, group).await?;
+        let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, group).await?;
         if call.function.result == ParamType::Exact(SqlType::Trigger) {
             let text = "trigger functions can only be called as triggers";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
@@ -354,7 +355,7 @@ impl StatementContext<'_> {
     /// Applies a function's volatility, and returns its owner if it is SECURITY DEFINER.
     pub(crate) async fn enter_routine(
         &mut self,
-        group: &TableDescriptor,
+        group: &Descriptor,
         routine: &RoutineDescriptor,
     ) -> SqlResult<Option<Definer>> {
         self.calls.is_read_only = routine.volatility != Volatility::Volatile;
@@ -452,7 +453,7 @@ impl StatementContext<'_> {
         };
         if let SqlType::Composite(row) = result
             && let Some((id, _)) = system::table_of_row_type(row.oid())
-            && id >= super::FIRST_USER_ID
+            && id >= FIRST_USER_OID
             && let Some(table) =
                 self.open.catalog.table_by_id(&mut self.open.txn, TableId(id)).await?
         {

@@ -6,15 +6,16 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess, restricts};
 use sql_catalog::descriptor::roles::Authority;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_plan::Plan;
 use sql_schema::store::{TxnCatalog, concurrent_change};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::exemption::Exemption;
-use super::{FIRST_USER_ID, StatementContext, history};
+use super::{StatementContext, history};
 
 /// Returns the policies of an access, or `None` if the table has no row security.
 pub(super) async fn decide(
@@ -28,14 +29,15 @@ pub(super) async fn decide(
             cx.bounds_of(view.ok_or_else(concurrent_change)?.rights.own.owner).await?
         }
     };
-    let table = cx.open.catalog.table_by_id(&mut cx.open.txn, access.table).await?;
-    let table = table.ok_or_else(concurrent_change)?;
+    let table = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, access.table).await?;
+    // A plan also requires privileges on functions and types, which have no policies.
+    let Some(table) = table.ok_or_else(concurrent_change)?.into_relation() else { return Ok(None) };
     let role = role.filter(|_| cx.exemption != Exemption::NamedTables || !access.is_direct);
     let (Some(now), Some(_)) = (&role, cx.open.past()) else {
         return Ok(table.row_security.is_enabled.then(|| apply(access, table, role.as_deref())));
     };
     let current = cx.open.catalog.committed_descriptor(access.table).await?;
-    let current = current.unwrap_or_else(|| table.clone());
+    let current = current.and_then(Descriptor::into_relation).unwrap_or_else(|| table.clone());
     if !table.row_security.is_enabled && !current.row_security.is_enabled {
         return Ok(None);
     }
@@ -77,7 +79,7 @@ pub(super) async fn is_current(cx: &mut StatementContext<'_>, plan: &Plan) -> Sq
         let is_decided =
             plan.row_security.iter().any(|it| (it.access.table, it.access.view) == (table, view));
         if !is_decided
-            && table.0 >= FIRST_USER_ID
+            && table.0 >= FIRST_USER_OID
             && decide(cx, TableAccess { table, view, is_direct: false }).await?.is_some()
         {
             return Ok(false);
@@ -104,7 +106,7 @@ pub(super) fn check_setting(cx: &StatementContext<'_>, plan: &Plan) -> SqlResult
 
 /// True if policies of the table or of a loaded ancestor may hide its rows from the role.
 pub(super) fn hides_rows(catalog: &TxnCatalog, table: TableId, role: &Authority) -> bool {
-    catalog.known_by_id(table).is_some_and(|table| {
+    catalog.known_by_id(table).and_then(Descriptor::relation).is_some_and(|table| {
         restricts(table, role)
             || table.family.parents.iter().any(|parent| hides_rows(catalog, *parent, role))
     })

@@ -82,7 +82,8 @@ pub(super) async fn run(
     let cx = &mut set_config::using(cx, settings.as_deref());
     cx.session.temporary = session.ddl.new_temporary().get().or(session.temporary);
     let open = &mut *cx.open;
-    open.catalog.know_temporary(cx.session.temporary.map(|own| (own.name().clone(), own.oid())));
+    open.catalog
+        .set_temporary_schema(cx.session.temporary.map(|own| (own.name().clone(), own.oid())));
     if let Some(unwritten) = &mut open.unwritten {
         unwritten.give(&mut open.txn)?;
     }

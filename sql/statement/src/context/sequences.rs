@@ -29,7 +29,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::{Block, SequenceState};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::SequenceRequest;
 use sql_exec::Sequences;
 use sql_rows::{OrSql, from_txn};
@@ -182,7 +182,7 @@ fn missing(id: TableId) -> SqlError {
 }
 
 /// Unwraps a stored sequence, failing if it is missing or another kind.
-fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(TableDescriptor, SequenceState)> {
+fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(Descriptor, SequenceState)> {
     let Stored { table, state } = stored.ok_or_else(|| missing(id))?;
     let sequence = table.sequence().ok_or_else(|| not_a_sequence(&table))?;
     let state = state.unwrap_or_else(|| sequence.beginning());
@@ -197,7 +197,7 @@ struct ReservedBlock {
     is_cached: bool,
 }
 
-fn revision_of(table: &TableDescriptor, state: SequenceState) -> Revision {
+fn revision_of(table: &Descriptor, state: SequenceState) -> Revision {
     Revision { stamp: state.stamp, descriptor_version: table.version }
 }
 
@@ -379,7 +379,7 @@ impl<'a> StatementSequences<'a> {
         let Some(id) = id else { return Ok(()) };
         let mut table = match self.catalog.known_by_id(id) {
             Some(table) => table.clone(),
-            None => Arc::new(self.read(txn, id).await?.0),
+            None => self.read(txn, id).await?.0,
         };
         // A sequence has no history, so its current privileges apply.
         if self.catalog.may_be_outdated(txn, id) {
@@ -401,7 +401,7 @@ impl<'a> StatementSequences<'a> {
         if let Some(table) = sql_catalog::system::table_by_id(id) {
             return Err(not_a_sequence(&table));
         }
-        let indexes = self.catalog.known().flat_map(|table| &table.indexes);
+        let indexes = self.catalog.known().flat_map(Descriptor::indexes);
         match indexes.into_iter().find(|index| index.oid == id.0) {
             Some(index) => {
                 let text = format!("\"{}\" is not a sequence", index.name);
@@ -450,11 +450,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Reads a sequence's latest descriptor and state.
-    async fn read(
-        &self,
-        txn: &mut Txn,
-        id: TableId,
-    ) -> SqlResult<(TableDescriptor, SequenceState)> {
+    async fn read(&self, txn: &mut Txn, id: TableId) -> SqlResult<(Descriptor, SequenceState)> {
         let place = self.catalog.database().place(id);
         let stored = if self.is_changed(id) {
             sequence::read(txn, place).await
@@ -603,7 +599,7 @@ impl<'a> StatementSequences<'a> {
         }
         let (table, _) = self.read(txn, id).await?;
         last.ok_or_else(|| {
-            let name = table.name;
+            let name = &table.name;
             let text = format!("currval of sequence \"{name}\" is not yet defined in this session");
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
         })
@@ -623,7 +619,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Returns unused values at statement end (N2). A failure leaves a gap.
-    pub(crate) async fn give_back(&self) {
+    pub(crate) async fn return_unused(&self) {
         let taken = std::mem::take(&mut *self.taken());
         for (id, Taken { rest, last, stamp, .. }) in taken {
             if rest.is_empty() {

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::function::{Addresses, Generator, MonitorRequest, PendingValue, SessionState};
-use sql_schema::monitoring::Snapshot;
+use sql_monitoring::Snapshot;
 use sql_values::error::SqlResult;
 
 use super::SessionContext;
@@ -32,7 +32,7 @@ impl SessionState for SessionView<'_> {
             .or_else(|| self.session.settings.get(name))
     }
 
-    fn say(&self, channel: &str, payload: &str) -> SqlResult<()> {
+    fn notify(&self, channel: &str, payload: &str) -> SqlResult<()> {
         let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
         notes.notify(&self.session.engine.memory, channel.to_owned(), payload.to_owned())
     }
@@ -41,7 +41,7 @@ impl SessionState for SessionView<'_> {
         self.session.resources.listening.channels().iter().cloned().collect()
     }
 
-    fn unheard(&self) -> f64 {
+    fn queue_usage(&self) -> f64 {
         self.session.engine.hub.queue_usage()
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::Authority;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_parse::Name;
 use sql_plan::{Expr, Node, Plan};
 use sql_schema::statistics::{DEFAULT_TARGET, Record, Sampler, has_rows};
@@ -72,7 +72,7 @@ async fn tables_to_analyze(
     if names.is_empty() {
         cx.open.catalog.browse(&mut cx.open.txn).await?;
         let own_schema = cx.session.settings.present().temporary.as_deref();
-        let tables = cx.open.catalog.known().filter(|table| {
+        let tables = cx.open.catalog.known().filter_map(Descriptor::relation).filter(|table| {
             let is_visible = !table.is_temporary() || own_schema == Some(table.schema.as_str());
             has_rows(table) && is_visible && may_analyze(table)
         });
@@ -173,7 +173,9 @@ pub(super) async fn load(
     let mut shown = Shown::default();
     plan.ctes.iter().chain([&plan.root]).for_each(|node| shown.add(node, params));
     let (mut tables, mut with_columns) = (Vec::new(), BTreeSet::new());
-    for table in open.catalog.known().filter(|table| has_rows(table)) {
+    for table in
+        open.catalog.known().filter_map(Descriptor::relation).filter(|table| has_rows(table))
+    {
         if shown
             .distributions
             .iter()
@@ -187,7 +189,8 @@ pub(super) async fn load(
     }
     if let Some(role) = role {
         for id in &with_columns {
-            let Some(old) = open.catalog.known_by_id(*id).cloned() else { continue };
+            let old = open.catalog.known_by_id(*id).and_then(Descriptor::relation);
+            let Some(old) = old.cloned() else { continue };
             if !history::may_see_statistics(open, &old, role).await? {
                 tables.retain(|table| table.id != *id);
             }

@@ -5,10 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::{CatalogPreload, system};
+use sql_monitoring::Snapshot;
 use sql_plan::Plan;
 use sql_rows::OrSql;
 use sql_schema::keys;
-use sql_schema::monitoring::Snapshot;
 use sql_system::tables::SystemTables;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
-use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{AdvisoryKey, AdvisoryRequest};
 use sql_catalog::system;
 use sql_exec::AdvisoryLocks;
@@ -101,7 +101,9 @@ impl StatementContext<'_> {
             let mut left = vec![(named, self.current_role.bound.clone())];
             while let Some((id, role)) = left.pop() {
                 let OpenTxn { txn, catalog, .. } = &mut *self.open;
-                let Some(table) = catalog.read_current(txn, id).await? else { continue };
+                let Some(Descriptor::Relation(table)) = catalog.read_current(txn, id).await? else {
+                    continue;
+                };
                 if !matches!(table.object_kind(), ObjectKind::Table | ObjectKind::View) {
                     continue;
                 }
@@ -115,7 +117,8 @@ impl StatementContext<'_> {
                     })?;
                 }
                 // Use the descriptor read under the lock.
-                let table = self.open.catalog.known_by_id(id).cloned();
+                let table =
+                    self.open.catalog.known_by_id(id).and_then(Descriptor::relation).cloned();
                 let table = table.ok_or_else(|| undefined(name))?;
                 let reader = self.reader_behind(&table).await?;
                 let children = table
@@ -142,7 +145,9 @@ impl StatementContext<'_> {
             (vec![(named, self.current_role.bound.clone())], BTreeSet::new());
         while let Some((id, role)) = left.pop() {
             let OpenTxn { txn, catalog, .. } = &mut *self.open;
-            let Some(table) = catalog.read_current(txn, id).await? else { continue };
+            let Some(Descriptor::Relation(table)) = catalog.read_current(txn, id).await? else {
+                continue;
+            };
             if !matches!(table.object_kind(), ObjectKind::Table | ObjectKind::View) {
                 continue;
             }

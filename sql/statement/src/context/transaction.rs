@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{OnCommit, Persistence, TableId};
+use sql_catalog::descriptor::{Descriptor, OnCommit, Persistence, TableId};
 use sql_exec::BufferedWrites;
 use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
@@ -40,6 +40,15 @@ fn of_txn(level: IsolationLevel) -> Isolation {
         IsolationLevel::RepeatableRead => Isolation::Snapshot,
         IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted => Isolation::ReadCommitted,
     }
+}
+
+/// Returns whether a plan that uses this object may call functions or triggers, which may read any
+/// table.
+pub(super) fn runs_code(catalog: &TxnCatalog, id: TableId) -> bool {
+    catalog.known_by_id(id).is_some_and(|object| match object.relation() {
+        Some(table) => !table.triggers.is_empty(),
+        None => object.is_routine_group(),
+    })
 }
 
 /// Savepoints that a transaction may have at a time.
@@ -76,7 +85,7 @@ impl State {
     #[txn::boxed]
     pub async fn resolve_uncertainty(&mut self) -> SqlResult<()> {
         match self {
-            State::Open(open) => open.txn.make_certain().await.or_sql(),
+            State::Open(open) => open.txn.resolve_uncertainty().await.or_sql(),
             _ => Ok(()),
         }
     }
@@ -303,14 +312,10 @@ impl OpenTxn {
     /// `plan`.
     pub(crate) fn show_unwritten(&mut self, plan: &Plan) -> SqlResult<()> {
         let Some(unwritten) = &mut self.unwritten else { return Ok(()) };
-        // Further calls may read any table.
-        let calls = |id: TableId| {
-            let table = self.catalog.known_by_id(id);
-            table.is_some_and(|table| table.is_routine_group() || !table.triggers.is_empty())
-        };
         let database = self.catalog.database();
-        let concerns =
-            |id: TableId| unwritten.concerns(database.place(id), plan.writes) || calls(id);
+        let concerns = |id: TableId| {
+            unwritten.concerns(database.place(id), plan.writes) || runs_code(&self.catalog, id)
+        };
         if plan.tables.iter().any(|(id, _)| concerns(*id)) {
             unwritten.give(&mut self.txn)?;
         }
@@ -345,7 +350,7 @@ impl OpenTxn {
     /// Records written tables that have an ON COMMIT action.
     pub fn record_on_commit(&mut self, tables: impl Iterator<Item = TableId>) {
         let ends = |id: &TableId| {
-            let table = self.catalog.known_by_id(*id);
+            let table = self.catalog.known_by_id(*id).and_then(Descriptor::relation);
             table.is_some_and(|table| {
                 matches!(
                     table.persistence,
@@ -359,7 +364,7 @@ impl OpenTxn {
     /// Switches a new transaction, including its catalog, to read-only historical reads.
     pub fn look_back(&mut self, past: HistoricalRead) -> SqlResult<()> {
         self.txn.look_back(past.ts).or_sql()?;
-        self.catalog.look_back();
+        self.catalog.set_historical();
         (self.read_only, self.past) = (true, Some(past));
         Ok(())
     }
@@ -596,7 +601,7 @@ impl OpenTxn {
 
     /// After an error, rolls back to the last savepoint at once, so that others need not wait for
     /// the client, as in PostgreSQL. Without a savepoint, rolls back fully and returns true.
-    pub fn give_back(&mut self) -> bool {
+    pub fn release_after_error(&mut self) -> bool {
         self.active_tables.clear();
         match self.savepoints.last() {
             // This fails only if the transaction was aborted, which released everything.
@@ -606,7 +611,7 @@ impl OpenTxn {
             }
             None => {
                 self.txn.rollback();
-                self.catalog.give_back();
+                self.catalog.release_all_leases();
             }
         }
         self.savepoints.is_empty()

@@ -240,7 +240,7 @@ impl StatementContext<'_> {
             return suppress(firing);
         }
         let group = TableId(function.group);
-        let group = self.open.catalog.table_by_id(&mut self.open.txn, group).await?;
+        let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, group).await?;
         let found = group.as_ref().and_then(|group| Some((group, group.routine(function.oid)?)));
         let Some((group, routine)) = found else {
             let text = format!("trigger \"{}\" has no function any more", firing.trigger.name);

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::rights::{EVERYBODY, Privileges};
 use sql_catalog::descriptor::trigger::{Enabled, Event, TriggerDescriptor};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_plan::{Expr, Node, Plan};
 use sql_planner::bind::bind_trigger_condition;
 use sql_values::error::{SqlError, SqlResult};
@@ -85,7 +85,8 @@ pub(super) async fn check_plan(cx: &mut StatementContext<'_>, plan: &Plan) -> Sq
         return Ok(());
     }
     for (id, _) in &plan.tables {
-        let Some(table) = cx.open.catalog.known_by_id(*id).cloned() else { continue };
+        let table = cx.open.catalog.known_by_id(*id).and_then(Descriptor::relation);
+        let Some(table) = table.cloned() else { continue };
         for trigger in table.triggers.iter().filter(|it| it.enabled != Enabled::Disabled) {
             if events.iter().any(|event| trigger.events.has(*event)) {
                 check_condition(cx, &table, trigger).await?;
@@ -107,7 +108,7 @@ pub(super) async fn check_condition(
     let mut authors = Vec::new();
     if let Expr::Guarded(_, needs) = &condition {
         for (id, oid) in needs.iter().filter_map(|need| Some((need.table, need.routine?))) {
-            let group = cx.open.catalog.table_by_id(&mut cx.open.txn, id).await?;
+            let group = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, id).await?;
             authors.extend(group.map(|group| group.rights.of_routine(oid).owner));
         }
     }

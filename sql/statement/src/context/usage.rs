@@ -2,12 +2,13 @@
 //! the values of a type or the calls of existing functions.
 
 use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, UserType};
 
+use super::StatementContext;
 use super::authority::denied;
-use super::{FIRST_USER_ID, StatementContext};
 
 /// Fails with 42501 unless the role that changes the schema may use a type. An array has the
 /// privileges of its elements.
@@ -16,8 +17,8 @@ pub async fn check_type(cx: &mut StatementContext<'_>, ty: SqlType) -> SqlResult
     let Some(role) = cx.current_role.bound.clone() else { return Ok(()) };
     let ty = ty.uncollated();
     let ty = UserType::of(ty).or_else(|| UserType::of(ty.element()?.uncollated()));
-    let Some(ty) = ty.filter(|ty| ty.oid() >= FIRST_USER_ID) else { return Ok(()) };
-    let found = cx.open.catalog.table_by_id(&mut cx.open.txn, TableId(ty.oid())).await?;
+    let Some(ty) = ty.filter(|ty| ty.oid() >= FIRST_USER_OID) else { return Ok(()) };
+    let found = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, TableId(ty.oid())).await?;
     match found.filter(|found| found.is_type()) {
         Some(found) if role.privileges(&found.rights.own, Securable::Type).is_empty() => {
             Err(denied(format!("permission denied for type {}", ty.ty().name())))

@@ -122,7 +122,7 @@ pub(super) async fn routine_of(
 ) -> SqlResult<Option<RoutineDescriptor>> {
     let Some((call, _)) = call_of(plan) else { return Ok(None) };
     let Body::UserFunction(written) = call.function.body else { return Ok(None) };
-    let group = cx.open.catalog.table_by_id(&mut cx.open.txn, TableId(written.group)).await?;
+    let group = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, TableId(written.group)).await?;
     Ok(group.and_then(|group| group.routine(call.function.oid).cloned()))
 }
 
