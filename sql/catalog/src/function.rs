@@ -45,11 +45,11 @@ pub trait SessionState: Sync {
     /// A setting's value, as SHOW gives it.
     fn setting(&self, name: &str) -> Option<String>;
     /// Queues a notification for delivery at commit.
-    fn say(&self, channel: &str, payload: &str) -> SqlResult<()>;
+    fn notify(&self, channel: &str, payload: &str) -> SqlResult<()>;
     /// The channels on which the session listens.
     fn channels(&self) -> Vec<String>;
     /// Returns the used fraction of the notification queue, from 0 to 1.
-    fn unheard(&self) -> f64;
+    fn queue_usage(&self) -> f64;
     /// Runs a monitoring function, which may ask other nodes.
     fn monitor(&self, _: MonitorRequest) -> PendingValue<'_> {
         Box::pin(async { Err(SqlError::unsupported("a monitoring function in this context")) })
@@ -124,7 +124,7 @@ impl SessionState for NoSession {
         None
     }
 
-    fn say(&self, channel: &str, _: &str) -> SqlResult<()> {
+    fn notify(&self, channel: &str, _: &str) -> SqlResult<()> {
         Err(SqlError::internal(format!("cannot notify channel {channel} without a session")))
     }
 
@@ -132,7 +132,7 @@ impl SessionState for NoSession {
         Vec::new()
     }
 
-    fn unheard(&self) -> f64 {
+    fn queue_usage(&self) -> f64 {
         0.0
     }
 }

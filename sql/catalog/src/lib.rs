@@ -265,15 +265,15 @@ pub trait CatalogView: Send + Sync {
     fn shown_expression(&self, text: &str) -> SqlResult<String> {
         Ok(text.to_owned())
     }
-    /// Deparses an expression over a table as PostgreSQL does, or returns `None` if it cannot.
-    /// `pretty` omits redundant parentheses.
-    fn printed(&self, table: &TableDescriptor, text: &str, pretty: bool) -> Option<String> {
-        let _ = (table, text, pretty);
+    /// Deparses an expression over a table or domain as PostgreSQL does, or returns `None` if it
+    /// cannot. `pretty` omits redundant parentheses.
+    fn printed(&self, owner: &Descriptor, text: &str, pretty: bool) -> Option<String> {
+        let _ = (owner, text, pretty);
         None
     }
     /// Like `printed`, but falls back to the stored text.
-    fn shown_over(&self, table: &TableDescriptor, text: &str, pretty: bool) -> SqlResult<String> {
-        match self.printed(table, text, pretty) {
+    fn shown_over(&self, owner: &Descriptor, text: &str, pretty: bool) -> SqlResult<String> {
+        match self.printed(owner, text, pretty) {
             Some(printed) => Ok(printed),
             None => Ok(format!("({})", self.shown_expression(text)?)),
         }

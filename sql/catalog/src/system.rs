@@ -291,7 +291,7 @@ pub fn part_oids(owner: &Descriptor) -> Vec<u32> {
 }
 
 /// Returns the OID of a view's rule in `pg_rewrite`.
-pub fn rule_oid(view: &TableDescriptor) -> u32 {
+pub fn rule_oid(view: &Header) -> u32 {
     check_oid(view, DEFAULTS - 1)
 }
 

@@ -122,11 +122,11 @@ pub async fn run(
                 }
             }
             if sink.is_full() {
-                let_leave(txn, sink).await?;
+                flush_if_full(txn, sink).await?;
             }
         }
         if count > 0 {
-            let_leave(txn, sink).await?;
+            flush_if_full(txn, sink).await?;
         }
     }
     Ok(execution.affected())
@@ -173,7 +173,7 @@ pub async fn run_profiled(
 /// Flushes the sink if it is full. Resolves read uncertainty before the first flush, because the
 /// statement cannot be retried once rows have been sent.
 #[txn::boxed]
-pub async fn let_leave(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()> {
+pub async fn flush_if_full(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()> {
     if sink.is_full() && sink.can_discard() {
         Box::pin(txn.make_certain()).await.or_sql()?;
     }

@@ -10,7 +10,7 @@ use crate::batch::Batch;
 /// The cache may use the statement's memory limit divided by this number.
 const PART: usize = 8;
 /// Absolute size limit of the cache.
-const BYTES_MAX: usize = 16 << 20;
+const MAX_BYTES: usize = 16 << 20;
 /// Approximate overhead per cached batch, excluding its columns and key.
 const ENTRY_BYTES: usize = 256;
 
@@ -26,7 +26,7 @@ pub(crate) struct Materialized {
 
 impl Materialized {
     pub(crate) fn new(pool: &Pool) -> Self {
-        let bytes_max = (pool.buffer_limit() / PART).min(BYTES_MAX);
+        let bytes_max = (pool.buffer_limit() / PART).min(MAX_BYTES);
         Materialized { answers: BTreeMap::new(), held: pool.reserve(), bytes_max }
     }
 

@@ -154,7 +154,7 @@ impl Pending {
     }
 
     /// Takes back the writes that were lent, or records that the transaction has them now.
-    pub(crate) async fn take_back(&mut self, lent: BufferedWrites, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) async fn reclaim(&mut self, lent: BufferedWrites, txn: &mut Txn) -> SqlResult<()> {
         self.through = lent.through;
         let Some(keys) = lent.given else {
             self.entries = lent.entries;

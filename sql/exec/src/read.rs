@@ -96,7 +96,7 @@ async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec
     match how {
         ReadMode::Locked(lock) => run.txn.get_many_locked(keys, store::txn_lock(lock)).await,
         // A single key can take the local fast path.
-        ReadMode::Plain if matches!(keys, [key] if key.len() <= row::KEY_LEN_MAX) => {
+        ReadMode::Plain if matches!(keys, [key] if key.len() <= row::MAX_KEY_LEN) => {
             run.txn.get(keys[0].clone()).await.map(|value| vec![value])
         }
         ReadMode::Plain => run.txn.get_many(keys).await,

@@ -63,7 +63,7 @@ pub trait ResultSink: Send {
     fn row_limit(&mut self, bytes: usize) {
         let _ = bytes;
     }
-    /// A setting that clients are told about has changed.
+    /// Reports the new value of a setting (ParameterStatus).
     fn parameter(&mut self, name: &str, value: &str) -> SqlResult<()>;
     /// Starts a COPY TO STDOUT.
     fn copy_out(&mut self, columns: usize, is_binary: bool) -> SqlResult<()> {

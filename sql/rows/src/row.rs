@@ -34,6 +34,7 @@ pub use entry::EntryLayout;
 pub use key::{decode_key_datum, encode_key_datum};
 pub use ordered::steps;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
@@ -53,7 +54,7 @@ pub const DATA_PREFIX: u8 = 0x03;
 pub const DATABASES_PREFIX: u8 = 0x04;
 
 /// The first user table ID. Lower IDs belong to system tables.
-pub const FIRST_USER_TABLE: TableId = TableId(16_384);
+pub const FIRST_USER_TABLE: TableId = TableId(FIRST_USER_OID);
 
 /// A row outside of a batch.
 pub type Row = Vec<Datum>;
@@ -62,7 +63,7 @@ pub type Row = Vec<Datum>;
 pub const VALUE_VERSION: u8 = 1;
 
 /// Maximum length of an index key in bytes.
-pub const KEY_LEN_MAX: usize = 8 * 1024;
+pub const MAX_KEY_LEN: usize = 8 * 1024;
 
 fn corrupted(what: &str) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, what)
@@ -183,11 +184,11 @@ fn append_columns(
         has_null |= value.is_null() && index.sets_apart(at);
         encode_key_datum(out, ty, value, descending)?;
     }
-    if out.len() > KEY_LEN_MAX {
+    if out.len() > MAX_KEY_LEN {
         return Err(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             format!(
-                "index row size {} exceeds maximum {KEY_LEN_MAX} for index \"{}\"",
+                "index row size {} exceeds maximum {MAX_KEY_LEN} for index \"{}\"",
                 out.len(),
                 index.name
             ),

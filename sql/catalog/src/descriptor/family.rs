@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_hold_null_if_they_say_so() {
+    fn list_partitions_hold_null_only_if_it_is_listed() {
         let family = family(
             Strategy::List,
             1,

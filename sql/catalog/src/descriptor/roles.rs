@@ -258,13 +258,13 @@ impl Roles {
     /// Returns the ACL for an object that `role` creates in `schema`, or `None` if no default
     /// privileges are set.
     pub fn defaults_of(&self, role: u32, schema: &str, kind: Securable) -> Option<Vec<Grant>> {
-        let said = |wanted: Option<&str>| {
+        let defaults_in = |wanted: Option<&str>| {
             let is_it = |known: &&DefaultRights| {
                 (known.role, known.schema.as_deref(), known.kind) == (role, wanted, kind)
             };
             self.defaults.iter().find(is_it).map(|known| &known.grants)
         };
-        let (everywhere, there) = (said(None), said(Some(schema)));
+        let (everywhere, there) = (defaults_in(None), defaults_in(Some(schema)));
         if everywhere.is_none() && there.is_none() {
             return None;
         }

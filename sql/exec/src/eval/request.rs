@@ -118,7 +118,7 @@ impl Run<'_> {
         if unwritten.is_given() {
             self.shared.pending.keep_own();
         }
-        let returned = self.shared.pending.take_back(unwritten, self.txn).await;
+        let returned = self.shared.pending.reclaim(unwritten, self.txn).await;
         values.and_then(|values| returned.map(|()| values))
     }
 

@@ -34,7 +34,7 @@ fn errors_of_the_transaction_keep_their_codes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cancelled_statement_says_why() {
+async fn a_cancelled_statement_reports_the_cause() {
     for (reason, state) in [
         (Reason::User, SqlState::QUERY_CANCELED),
         (Reason::Timeout, SqlState::QUERY_CANCELED),

@@ -16,7 +16,7 @@ use crate::store::{self, Entry};
 
 /// An ON CONFLICT clause and, if rows are routed, the target leaf table.
 pub(super) struct Conflict<'c> {
-    pub(super) said: &'c OnConflict,
+    pub(super) clause: &'c OnConflict,
     pub(super) leaf: Option<(&'c Leaf, &'c Leaves)>,
 }
 
@@ -24,10 +24,10 @@ impl Run<'_> {
     /// Returns the arbiter index of the table that is written; `None` means every unique index.
     async fn arbiter(&mut self, conflict: &Conflict<'_>) -> SqlResult<Option<IndexId>> {
         let in_table = |index| conflict.leaf.map_or(index, |(leaf, _)| leaf.arbiter);
-        if conflict.said.candidates.is_empty() {
-            return Ok(in_table(conflict.said.index));
+        if conflict.clause.candidates.is_empty() {
+            return Ok(in_table(conflict.clause.index));
         }
-        for (index, condition) in &conflict.said.candidates {
+        for (index, condition) in &conflict.clause.candidates {
             if self.holds(condition, &[]).await? {
                 return Ok(in_table(Some(*index)));
             }
@@ -70,7 +70,7 @@ impl Run<'_> {
             && table.indexes.iter().any(IndexDescriptor::is_exclusion)
         {
             let named = arbiter.and_then(|id| table.index(id));
-            if conflict.said.update.is_some() && named.is_some_and(IndexDescriptor::is_exclusion) {
+            if conflict.clause.update.is_some() && named.is_some_and(IndexDescriptor::is_exclusion) {
                 let text = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
             }
@@ -131,8 +131,8 @@ impl Run<'_> {
         (rules, policies): (&WriteRules, Policies<'_>),
         conflict: &Conflict<'_>,
     ) -> SqlResult<Option<Row>> {
-        let Conflict { said, leaf } = conflict;
-        let Some(assignments) = &said.update else {
+        let Conflict { clause, leaf } = conflict;
+        let Some(assignments) = &clause.update else {
             return Ok(None);
         };
         let (key, value) = if table.holds_rows(index) {
@@ -159,7 +159,7 @@ impl Run<'_> {
             None => existing.iter().cloned().chain(proposed).collect(),
         };
         policies.at(PolicyStage::ConflictFound).check(&existing, self).await?;
-        if let Some(condition) = &said.condition
+        if let Some(condition) = &clause.condition
             && !self.holds(condition, &over).await?
         {
             return Ok(None);

@@ -149,7 +149,7 @@ impl Run<'_> {
     ) -> SqlResult<Option<Row>> {
         self.check_partition(table, row, rules).await?;
         let (leaf, placed) = self.placed(table, leaves, row).await?;
-        let conflict = on_conflict.map(|said| Conflict { said, leaf: Some((leaf, leaves)) });
+        let conflict = on_conflict.map(|clause| Conflict { clause, leaf: Some((leaf, leaves)) });
         let policies = Policies::of(table, rules, PolicyStage::Inserted).in_leaf(leaf);
         let written =
             self.insert(&leaf.table, placed, (&leaf.rules, policies), conflict.as_ref()).await?;

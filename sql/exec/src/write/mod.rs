@@ -198,7 +198,7 @@ impl Run<'_> {
         if let Some(leaves) = leaves {
             return self.insert_among(table, leaves, &row, rules, on_conflict).await;
         }
-        let conflict = on_conflict.map(|said| Conflict { said, leaf: None });
+        let conflict = on_conflict.map(|clause| Conflict { clause, leaf: None });
         let policies = Policies::of(table, rules, PolicyStage::Inserted);
         self.insert(table, row, (rules, policies), conflict.as_ref()).await
     }

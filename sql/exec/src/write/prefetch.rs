@@ -20,7 +20,7 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
     match node {
         Node::Insert(node::Insert { table, leaves: Some(leaves), on_conflict, .. }) => {
             // Ignoring the arbiter only locks a few extra keys.
-            let may_update = on_conflict.as_ref().is_some_and(|said| said.update.is_some());
+            let may_update = on_conflict.as_ref().is_some_and(|clause| clause.update.is_some());
             if may_update { Ok(()) } else { prefetch_placed(run, table, leaves, rows).await }
         }
         Node::Update(node::Update { leaves: Some(_), .. })

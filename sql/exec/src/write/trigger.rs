@@ -25,7 +25,7 @@ use crate::store;
 fn deeds(node: &Node) -> Option<(&TableDescriptor, &WriteRules, Vec<Event>)> {
     Some(match node {
         Node::Insert(node::Insert { table, rules, on_conflict, .. }) => {
-            let may_update = on_conflict.as_ref().is_some_and(|said| said.update.is_some());
+            let may_update = on_conflict.as_ref().is_some_and(|clause| clause.update.is_some());
             let events = [Event::Insert, Event::Update];
             (table, rules, events[..1 + usize::from(may_update)].to_vec())
         }
@@ -74,7 +74,7 @@ impl Run<'_> {
     async fn call(&mut self, firing: TriggerCall<'_>) -> SqlResult<Option<Vec<Datum>>> {
         let mut unwritten = self.shared.pending.lend(Some(firing.table.id));
         let given = self.ctx.routines.fire(self.txn, firing, &mut unwritten).await;
-        let back = self.shared.pending.take_back(unwritten, self.txn).await;
+        let back = self.shared.pending.reclaim(unwritten, self.txn).await;
         let given = given?;
         back.map(|()| given)
     }

@@ -18,14 +18,14 @@ use super::corrupted;
 const DIGIT_BITS: usize = 7;
 const DIGIT_MASK: u128 = 0x7f;
 /// Maximum number of digits in an integer.
-const DIGITS_MAX: usize = 10;
+const MAX_DIGITS: usize = 10;
 
 /// A negative integer of `n` digits starts with `NEGATIVE - n`.
 const NEGATIVE: u8 = 0x0f;
 /// The integer zero.
 const SMALL: u8 = 0x10;
-const SMALL_MAX: i128 = 191;
-/// An integer above `SMALL_MAX` with `n` digits starts with `LARGE + n`.
+const MAX_SMALL: i128 = 191;
+/// An integer above `MAX_SMALL` with `n` digits starts with `LARGE + n`.
 const LARGE: u8 = 0xd0;
 
 /// Appends the last `digits` digits of a number.
@@ -51,7 +51,7 @@ pub(super) fn take_digits(
 /// Appends an integer of at most 64 bits, with or without a sign.
 pub(super) fn put_integer(out: &mut Vec<u8>, value: impl Into<i128>) {
     let value = value.into();
-    if (0..=SMALL_MAX).contains(&value) {
+    if (0..=MAX_SMALL).contains(&value) {
         out.push(SMALL + value as u8);
         return;
     }
@@ -72,14 +72,14 @@ pub(super) fn take_integer(mut next: impl FnMut() -> SqlResult<u8>) -> SqlResult
         _ => (false, usize::from(first - LARGE)),
     };
     let invalid = || corrupted("a key has an integer out of range");
-    if !(1..=DIGITS_MAX).contains(&digits) {
+    if !(1..=MAX_DIGITS).contains(&digits) {
         return Err(invalid());
     }
     let value = take_digits(digits, next)? as i128;
     // Magnitudes below this would fit in fewer digits.
     let less = if digits > 1 { 1 << (DIGIT_BITS * (digits - 1)) } else { 0 };
     if !negative {
-        return if value >= less && value > SMALL_MAX { Ok(value) } else { Err(invalid()) };
+        return if value >= less && value > MAX_SMALL { Ok(value) } else { Err(invalid()) };
     }
     let value = value - (1 << (DIGIT_BITS * digits));
     if value < -less { Ok(value) } else { Err(invalid()) }
@@ -90,7 +90,7 @@ pub(super) fn take_integer(mut next: impl FnMut() -> SqlResult<u8>) -> SqlResult
 pub fn steps(first: &[u8], last: &[u8]) -> Option<u64> {
     let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
     let (first, last) = (&first[common..], &last[common..]);
-    if first.len() != last.len() || first.len() >= DIGITS_MAX {
+    if first.len() != last.len() || first.len() >= MAX_DIGITS {
         return None;
     }
     let value = |digits: &[u8]| {

@@ -249,7 +249,7 @@ fn added_columns_are_absent_and_dropped_ones_skipped() {
 }
 
 #[test]
-fn spans_hold_what_their_bounds_say() {
+fn spans_hold_the_keys_within_their_bounds() {
     let table = table();
     let names = [None, Some("a"), Some("b"), Some("ba"), Some("c")];
     let text = |name: &str| Datum::text(name);

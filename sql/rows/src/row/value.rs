@@ -18,7 +18,7 @@ pub use self::encoded::Encoded;
 use super::{VALUE_VERSION, corrupted};
 
 /// Maximum nesting depth of stored arrays and records.
-const DEPTH_MAX: u8 = 8;
+const MAX_DEPTH: u8 = 8;
 
 const NULL: u8 = 0;
 const FALSE: u8 = 1;
@@ -72,7 +72,7 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
     out.put_u8(VALUE_VERSION);
     for (column, value) in table.columns.iter().zip(row) {
         put_varint(&mut out, u64::from(table.layout.stored(column.id).0));
-        put_datum(&mut out, value, DEPTH_MAX)?;
+        put_datum(&mut out, value, MAX_DEPTH)?;
     }
     Ok(out.freeze())
 }
@@ -81,7 +81,7 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
 pub fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<Bytes> {
     let mut out = BytesMut::from(row);
     put_varint(&mut out, u64::from(column.0));
-    put_datum(&mut out, value, DEPTH_MAX)?;
+    put_datum(&mut out, value, MAX_DEPTH)?;
     Ok(out.freeze())
 }
 
@@ -141,7 +141,7 @@ impl<'c> Projection<'c> {
             let start = rest;
             match encoded::skip(rest) {
                 Some(after) => rest = after,
-                None => drop(get_datum(&mut rest, DEPTH_MAX)?),
+                None => drop(get_datum(&mut rest, MAX_DEPTH)?),
             }
             if self.mask & 1 << (id % 64) == 0 {
                 continue;
@@ -219,13 +219,13 @@ pub fn missing(table: &TableDescriptor, column: ColumnId) -> Datum {
 /// Encodes a single datum in the row format.
 pub fn encode_datum(value: &Datum) -> SqlResult<Bytes> {
     let mut out = BytesMut::new();
-    put_datum(&mut out, value, DEPTH_MAX)?;
+    put_datum(&mut out, value, MAX_DEPTH)?;
     Ok(out.freeze())
 }
 
 /// See [`encode_datum`].
 pub fn decode_datum(mut bytes: &[u8]) -> SqlResult<Datum> {
-    let value = get_datum(&mut bytes, DEPTH_MAX)?;
+    let value = get_datum(&mut bytes, MAX_DEPTH)?;
     if bytes.is_empty() { Ok(value) } else { Err(corrupted("value has trailing bytes")) }
 }
 
@@ -319,7 +319,7 @@ fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
             put_bytes(out, bytes);
         }
         // Inside an untyped record, the value must carry its enum type. Stored rows never use this.
-        Datum::Enum(value) if (DEPTH_MAX + 1..u8::MAX).contains(&left) => {
+        Datum::Enum(value) if (MAX_DEPTH + 1..u8::MAX).contains(&left) => {
             out.put_u8(LABELLED);
             put_signed(out, SqlType::Enum(value.ty()).number());
             put_bytes(out, value.place());
@@ -342,11 +342,11 @@ fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
         }
         Datum::Range(range) => put_range(out, range, left)?,
         Datum::Record(record) => {
-            if let Some(pattern) = record.pattern().filter(|_| left > DEPTH_MAX) {
+            if let Some(pattern) = record.pattern().filter(|_| left > MAX_DEPTH) {
                 out.put_u8(PATTERNED);
                 put_datum(out, pattern, left)?;
             }
-            if left > DEPTH_MAX && !record.declared().is_empty() {
+            if left > MAX_DEPTH && !record.declared().is_empty() {
                 out.put_u8(DECLARED);
                 put_varint(out, record.declared().len() as u64);
                 for (at, oid) in record.declared() {
@@ -355,7 +355,7 @@ fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
                 }
             }
             // Stored records omit field names: readers take the current names from the type.
-            if let Some(names) = record.names().filter(|_| left > DEPTH_MAX) {
+            if let Some(names) = record.names().filter(|_| left > MAX_DEPTH) {
                 out.put_u8(NAMED);
                 put_varint(out, names.len() as u64);
                 names.iter().for_each(|name| put_bytes(out, name.as_bytes()));
@@ -517,7 +517,7 @@ fn get_datum(rest: &mut &[u8], left: u8) -> SqlResult<Datum> {
             let ty = ty.ok_or_else(|| corrupted("a row has a value of an unknown type"))?;
             Datum::Packed(ty, get_bytes(rest)?.into())
         }
-        LABELLED if left > DEPTH_MAX => {
+        LABELLED if left > MAX_DEPTH => {
             let ty = SqlType::numbered(get_signed(rest)?);
             let ty = ty.ok_or_else(|| corrupted("a value has an unknown enum"))?;
             ty.adopt(Datum::Packed(TypeId::Enum, get_bytes(rest)?.into()))
@@ -537,14 +537,14 @@ fn get_datum(rest: &mut &[u8], left: u8) -> SqlResult<Datum> {
         }
         RANGE => get_range(rest, left)?.into(),
         RECORD => Datum::record(get_values(rest, left)?),
-        PATTERNED if left > DEPTH_MAX => {
+        PATTERNED if left > MAX_DEPTH => {
             let pattern = get_datum(rest, left)?;
             let Datum::Record(record) = get_datum(rest, left)? else {
                 return Err(corrupted("row has a comparison pattern for a non-record"));
             };
             Datum::Record(Arc::new(Arc::unwrap_or_clone(record).with_pattern(pattern)))
         }
-        DECLARED if left > DEPTH_MAX => {
+        DECLARED if left > MAX_DEPTH => {
             let count = get_varint(rest)?;
             let field = |_| Ok((get_fitting(rest)?, get_fitting(rest)?));
             let declared = (0..count).map(field).collect::<SqlResult<_>>()?;
@@ -558,7 +558,7 @@ fn get_datum(rest: &mut &[u8], left: u8) -> SqlResult<Datum> {
             let name = |_| Ok(String::from_utf8_lossy(get_bytes(rest)?).into());
             let names = (0..count).map(name).collect::<SqlResult<Vec<Arc<str>>>>()?;
             match get_datum(rest, left)? {
-                Datum::Record(values) if left <= DEPTH_MAX => Datum::Record(values),
+                Datum::Record(values) if left <= MAX_DEPTH => Datum::Record(values),
                 Datum::Record(values) => {
                     Datum::Record(Arc::new(Record::named(values.to_vec(), Some(names.into()))))
                 }

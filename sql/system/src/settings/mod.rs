@@ -27,7 +27,7 @@ use sql_values::types::TextStyle;
 
 use list::{KNOWN, Kind, SettingDef, Unit};
 use newer::NEWER;
-use value::{AMOUNT_MAX, LEVELS};
+use value::{MAX_AMOUNT, LEVELS};
 use values::{Value, Values};
 
 pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, is_for_superusers};
@@ -175,7 +175,7 @@ pub fn on_or_off(value: bool) -> &'static str {
 
 impl ParsedSettings {
     /// Resolves `pg_temp` to the session's temporary schema.
-    pub fn schema_said<'s>(&'s self, schema: &'s str) -> &'s str {
+    pub fn resolve_temporary<'s>(&'s self, schema: &'s str) -> &'s str {
         match &self.temporary {
             Some(own) if schema == TEMPORARY_SCHEMA => own,
             _ => schema,
@@ -185,7 +185,7 @@ impl ParsedSettings {
     /// The schemas in which a name is looked up.
     pub fn schemas_of(&self, name: &Name) -> Vec<String> {
         match &name.schema {
-            Some(schema) => vec![self.schema_said(schema).to_owned()],
+            Some(schema) => vec![self.resolve_temporary(schema).to_owned()],
             None => search_order(&self.search_path, &name.name).cloned().collect(),
         }
     }
@@ -432,9 +432,9 @@ impl Settings {
                 .and_then(|name| Encoding::named(&name))
                 .unwrap_or_default(),
             keepalive: Keepalive::from_settings(|name| self.get(name)),
-            session_role: self.said("session_authorization"),
+            session_role: self.assigned_shared("session_authorization"),
             role: self
-                .said("role")
+                .assigned_shared("role")
                 .or_else(|| self.default_role())
                 .filter(|role| **role != *"none"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
@@ -465,7 +465,7 @@ impl Settings {
     }
 
     /// Returns a value explicitly set since the session began.
-    fn said(&self, key: &str) -> Option<Arc<str>> {
+    fn assigned_shared(&self, key: &str) -> Option<Arc<str>> {
         self.assigned(key).map(|value| value.as_str().into())
     }
 
@@ -622,8 +622,8 @@ impl Settings {
         let (vartype, range, values): (_, _, &[&str]) = match known.kind {
             Kind::Bool | Kind::Only(_) => ("bool", None, &[]),
             Kind::Integer(min, max) => ("integer", Some((min, max)), &[]),
-            Kind::Amount(_, min) => ("integer", Some((min, AMOUNT_MAX)), &[]),
-            Kind::SocketOption(_) => ("integer", Some((0, AMOUNT_MAX)), &[]),
+            Kind::Amount(_, min) => ("integer", Some((min, MAX_AMOUNT)), &[]),
+            Kind::SocketOption(_) => ("integer", Some((0, MAX_AMOUNT)), &[]),
             Kind::Real(..) => ("real", None, &[]),
             Kind::OneOf(all) | Kind::Switch(all) => ("enum", None, all),
             Kind::Isolation => ("enum", None, LEVELS),
@@ -740,8 +740,8 @@ mod tests {
         let mut settings = settings();
         let change = settings.set("timezone", Some("Europe/Berlin"), false).unwrap();
         assert_eq!(change, Some(("TimeZone".into(), "Europe/Berlin".into())));
-        let told = settings.end_transaction(false);
-        assert_eq!(told, [("TimeZone".to_owned(), "UTC".to_owned())]);
+        let reported = settings.end_transaction(false);
+        assert_eq!(reported, [("TimeZone".to_owned(), "UTC".to_owned())]);
         settings.set("work_mem", Some("1MB"), true).unwrap();
         assert_eq!(settings.get("work_mem").unwrap(), "1MB");
         settings.end_transaction(true);

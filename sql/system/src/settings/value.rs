@@ -45,7 +45,7 @@ pub(super) fn check(known: &SettingDef, value: &str, present: &str) -> SqlResult
         Kind::SocketOption(unit) => {
             let number = match unit {
                 Some(unit) => in_base(unit, &amount(known, unit, 0, &lower, &invalid)?),
-                None => lower.parse().ok().filter(|count| *count <= AMOUNT_MAX as u64),
+                None => lower.parse().ok().filter(|count| *count <= MAX_AMOUNT as u64),
             };
             Ok(match number.ok_or_else(invalid)? {
                 0 => known.default.into(),
@@ -166,7 +166,7 @@ fn general(max: f64) -> String {
 }
 
 /// Maximum quantity in base units.
-pub(super) const AMOUNT_MAX: i64 = i32::MAX as i64;
+pub(super) const MAX_AMOUNT: i64 = i32::MAX as i64;
 
 /// Parses a number and its unit's factor. The factor is `None` for an unknown unit.
 fn split(unit: Unit, text: &str) -> Option<(f64, Option<f64>)> {
@@ -186,7 +186,7 @@ fn split(unit: Unit, text: &str) -> Option<(f64, Option<f64>)> {
 pub(super) fn in_base(unit: Unit, text: &str) -> Option<u64> {
     let (number, factor) = split(unit, &text.trim().to_ascii_lowercase())?;
     let amount = (number * factor?).round_ties_even();
-    (amount >= 0.0 && amount <= AMOUNT_MAX as f64).then_some(amount as u64)
+    (amount >= 0.0 && amount <= MAX_AMOUNT as f64).then_some(amount as u64)
 }
 
 fn amount(
@@ -199,11 +199,11 @@ fn amount(
     let (number, factor) = split(unit, lower).ok_or_else(invalid)?;
     let Some(factor) = factor else { return Err(invalid().hint(unit.hint())) };
     let base = (number * factor).round_ties_even();
-    if base > AMOUNT_MAX as f64 {
+    if base > MAX_AMOUNT as f64 {
         return Err(invalid().hint("Value exceeds integer range."));
     }
     let name = unit.base();
-    check_range(known.name, &format!(" {name}"), base, min, AMOUNT_MAX)?;
+    check_range(known.name, &format!(" {name}"), base, min, MAX_AMOUNT)?;
     Ok(if base < 0.0 { base.to_string() } else { shown(unit, base as u64) })
 }
 

@@ -2,10 +2,11 @@
 
 use sql_catalog::descriptor::cast::PG_CAST;
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, Site, map_oid_constants, references};
+use sql_catalog::descriptor::extension::installed_by;
 use sql_catalog::descriptor::policy::PG_POLICY;
 use sql_catalog::descriptor::statistics_object::PG_STATISTIC_EXT;
 use sql_catalog::descriptor::text_search::{PG_TS_CONFIG, PG_TS_DICT};
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableDescriptor};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{check_oid, default_oid, row_type, rule_oid};
 use sql_values::error::SqlResult;
@@ -50,7 +51,7 @@ fn depends_on_types(
 }
 
 /// Adds the dependencies of a function's overloads, other than those of bodies and defaults.
-fn routine_dependencies(rows: &mut Builder<'_>, group: &TableDescriptor, schema: ObjectAddress) {
+fn routine_dependencies(rows: &mut Builder<'_>, group: &Descriptor, schema: ObjectAddress) {
     for routine in group.routines() {
         let own: ObjectAddress = (oids::PG_PROC, routine.oid, 0);
         depends(rows, own, schema, 'n');
@@ -86,29 +87,29 @@ fn type_dependencies(rows: &mut Builder<'_>, ty: UserType, schema: ObjectAddress
 /// Adds the dependencies of a descriptor's object and of its parts.
 pub(super) fn dependencies(
     rows: &mut Builder<'_>,
-    table: &TableDescriptor,
+    descriptor: &Descriptor,
     ctx: &EvalContext<'_>,
 ) -> SqlResult<()> {
-    structural_dependencies(rows, table);
-    if let Some((_, object)) = table.statistics_object()
+    structural_dependencies(rows, descriptor);
+    if let Some((_, object)) = descriptor.statistics_object()
         && let Some(described) = ctx.catalog.table_by_id(object.table)?
     {
-        let own = (PG_STATISTIC_EXT, table.id.0, 0);
-        let schema = rows.schemas.get(&table.schema).copied().unwrap_or_default();
+        let own = (PG_STATISTIC_EXT, descriptor.id.0, 0);
+        let schema = rows.schemas.get(&descriptor.schema).copied().unwrap_or_default();
         depends(rows, own, (oids::PG_NAMESPACE, schema, 0), 'n');
         let whole = object.columns.is_empty().then_some(0);
         for column in column_numbers(object, &described).into_iter().chain(whole) {
             depends(rows, own, (oids::PG_CLASS, described.id.0, i32::from(column)), 'a');
         }
     }
-    for (site, text) in table.definitions() {
-        let Some(own) = owner_of(table, site) else { continue };
+    for (site, text) in descriptor.definitions() {
+        let Some(own) = owner_of(descriptor, site) else { continue };
         for object in references(text) {
-            let Some(found) = ctx.catalog.table_by_id(object.descriptor)? else { continue };
-            let on = match (object.routine, &found.kind) {
+            let Some(found) = ctx.catalog.descriptor_by_id(object.descriptor)? else { continue };
+            let on = match (object.routine, found.definition()) {
                 (Some(oid), _) => (oids::PG_PROC, oid, 0),
-                (None, DescriptorKind::Type(ty)) => (oids::PG_TYPE, ty.oid(), 0),
-                (None, DescriptorKind::Collation(collation)) => {
+                (None, Some(ObjectDefinition::Type(ty))) => (oids::PG_TYPE, ty.oid(), 0),
+                (None, Some(ObjectDefinition::Collation(collation))) => {
                     (PG_COLLATION, collation.def.oid, 0)
                 }
                 (None, _) if matches!(site, Site::Body(_)) => (oids::PG_CLASS, found.id.0, 0),
@@ -130,13 +131,13 @@ pub(super) fn dependencies(
         });
     }
     for name in
-        table.view().into_iter().flat_map(|view| &view.names).filter(|name| name.needs_primary_key)
+        descriptor.view().into_iter().flat_map(|view| &view.names).filter(|name| name.needs_primary_key)
     {
         let grouped = ctx.catalog.table_by_id(name.table)?;
         if let Some(key) = grouped.as_ref().and_then(|grouped| grouped.primary_key()) {
             depends(
                 rows,
-                (oids::PG_REWRITE, rule_oid(table), 0),
+                (oids::PG_REWRITE, rule_oid(descriptor), 0),
                 (oids::PG_CONSTRAINT, key.oid, 0),
                 'n',
             );
@@ -146,42 +147,42 @@ pub(super) fn dependencies(
 }
 
 /// Returns the catalog object that a definition belongs to, unless users cannot see it.
-fn owner_of(table: &TableDescriptor, site: Site) -> Option<ObjectAddress> {
+fn owner_of(descriptor: &Descriptor, site: Site) -> Option<ObjectAddress> {
     let (class, oid) = match site {
-        Site::Default(at) | Site::Generated(at) => match &table.columns[at] {
-            column if column.hidden => (oids::PG_CLASS, table.index_computing(column.id)?.oid),
-            column => {
+        Site::Default(at) | Site::Generated(at) => match (&descriptor.columns()[at], descriptor.relation()?) {
+            (column, table) if column.hidden => (oids::PG_CLASS, table.index_computing(column.id)?.oid),
+            (column, table) => {
                 (oids::PG_ATTRDEF, shown_default(column).map(|_| default_oid(table, column.id))?)
             }
         },
-        Site::Check(at) => (oids::PG_CONSTRAINT, check_oid(table, at)),
-        Site::Policy(at, _) => (PG_POLICY, table.row_security.policies[at].oid),
-        Site::Trigger(at) => (PG_TRIGGER, table.triggers[at].oid),
-        Site::PartitionKey(_) => (oids::PG_CLASS, table.id.0),
-        Site::Statistics(_) => (PG_STATISTIC_EXT, table.id.0),
-        Site::View => (oids::PG_REWRITE, rule_oid(table)),
-        Site::DomainDefault => (oids::PG_TYPE, table.id.0),
-        Site::DomainCheck(at) => match table.user_type()? {
+        Site::Check(at) => (oids::PG_CONSTRAINT, check_oid(descriptor, at)),
+        Site::Policy(at, _) => (PG_POLICY, descriptor.relation()?.row_security.policies[at].oid),
+        Site::Trigger(at) => (PG_TRIGGER, descriptor.relation()?.triggers[at].oid),
+        Site::PartitionKey(_) => (oids::PG_CLASS, descriptor.id.0),
+        Site::Statistics(_) => (PG_STATISTIC_EXT, descriptor.id.0),
+        Site::View => (oids::PG_REWRITE, rule_oid(descriptor)),
+        Site::DomainDefault => (oids::PG_TYPE, descriptor.id.0),
+        Site::DomainCheck(at) => match descriptor.user_type()? {
             UserType::Domain(domain) => (oids::PG_CONSTRAINT, domain.get().checks[at].oid),
             _ => return None,
         },
-        Site::Argument(at, _) | Site::Body(at) => (oids::PG_PROC, table.routines()[at].oid),
+        Site::Argument(at, _) | Site::Body(at) => (oids::PG_PROC, descriptor.routines()[at].oid),
     };
     Some((class, oid, 0))
 }
 
-fn structural_dependencies(rows: &mut Builder<'_>, table: &TableDescriptor) {
-    let schema = rows.schemas.get(&table.schema).copied().unwrap_or_default();
+fn structural_dependencies(rows: &mut Builder<'_>, descriptor: &Descriptor) {
+    let schema = rows.schemas.get(&descriptor.schema).copied().unwrap_or_default();
     let schema: ObjectAddress = (oids::PG_NAMESPACE, schema, 0);
-    if table.is_routine_group() {
-        return routine_dependencies(rows, table, schema);
+    if descriptor.is_routine_group() {
+        return routine_dependencies(rows, descriptor, schema);
     }
-    if let Some(ty) = table.user_type() {
+    if let Some(ty) = descriptor.user_type() {
         return type_dependencies(rows, ty, schema);
     }
     let is_users = |oid: &u32| *oid >= FIRST_USER_OID;
-    if let Some(cast) = table.cast() {
-        let own = (PG_CAST, table.id.0, 0);
+    if let Some(cast) = descriptor.cast() {
+        let own = (PG_CAST, descriptor.id.0, 0);
         for ty in cast.types.into_iter().filter(is_users) {
             depends(rows, own, (oids::PG_TYPE, ty, 0), 'n');
         }
@@ -189,23 +190,26 @@ fn structural_dependencies(rows: &mut Builder<'_>, table: &TableDescriptor) {
             depends(rows, own, (oids::PG_PROC, function, 0), 'n');
         }
     }
-    if let Some((_, object)) = table.search_object() {
-        let own = (object.class(), table.id.0, 0);
+    if let Some((_, object)) = descriptor.search_object() {
+        let own = (object.class(), descriptor.id.0, 0);
         depends(rows, own, schema, 'n');
         for dictionary in object.parts().into_iter().filter(is_users) {
             depends(rows, own, (PG_TS_DICT, dictionary, 0), 'n');
         }
     }
-    if let DescriptorKind::Extension(extension) = table.kind {
-        let own = (PG_EXTENSION, table.id.0, 0);
+    if let Some(extension) = installed_by(descriptor) {
+        let own = (PG_EXTENSION, descriptor.id.0, 0);
         depends(rows, own, schema, 'n');
         for (class, oid) in members(extension) {
             depends(rows, (class, oid, 0), own, 'e');
         }
     }
-    if !table.is_relation() {
-        return;
+    if let Some(table) = descriptor.relation() {
+        relation_dependencies(rows, table, schema);
     }
+}
+
+fn relation_dependencies(rows: &mut Builder<'_>, table: &TableDescriptor, schema: ObjectAddress) {
     let relation: ObjectAddress = (oids::PG_CLASS, table.id.0, 0);
     depends(rows, relation, schema, 'n');
     if table.sequence().is_none() {

@@ -1,9 +1,8 @@
 //! System table rows for extensions and their members.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::extension::descriptor_name;
 use sql_catalog::descriptor::text_search::{PG_TS_DICT, UNACCENT_TEMPLATE};
 use sql_catalog::function::EvalContext;
@@ -23,7 +22,7 @@ const PG_TS_TEMPLATE: u32 = 3_764;
 fn installation(
     ctx: &EvalContext<'_>,
     extension: Extension,
-) -> SqlResult<Option<Arc<TableDescriptor>>> {
+) -> SqlResult<Option<Descriptor>> {
     let name = descriptor_name(extension);
     let mut schemas = ctx.catalog.schemas().into_iter();
     schemas

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_virtual_schema, table_of_row_type};
 use sql_values::error::SqlResult;
@@ -12,7 +12,7 @@ use sql_values::types::{CollationDef, Datum, NAME_MAX};
 
 use super::Builder;
 
-type Descriptors = Vec<Arc<TableDescriptor>>;
+type Descriptors = Vec<Descriptor>;
 
 /// Returns at least the descriptors, of any kind, from which the wanted rows are made.
 pub(super) fn descriptors(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Descriptors> {
@@ -27,14 +27,14 @@ pub(super) fn descriptors(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
     schemas.sort_by_key(|(schema, _)| !is_virtual_schema(schema));
     let mut all = Vec::new();
     for (schema, _) in schemas {
-        all.extend(ctx.catalog.tables(&schema)?);
+        all.extend(ctx.catalog.descriptors(&schema)?);
     }
     Ok(all)
 }
 
 /// Like [`descriptors`], but only relations.
-pub(super) fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Descriptors> {
-    Ok(descriptors(rows, ctx)?.into_iter().filter(|table| table.is_relation()).collect())
+pub(super) fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    Ok(descriptors(rows, ctx)?.into_iter().filter_map(Descriptor::into_relation).collect())
 }
 
 /// Returns at least the wanted collations, with their owners.
@@ -60,7 +60,7 @@ fn by_key(
     value: &Datum,
     ctx: &EvalContext<'_>,
 ) -> SqlResult<Option<Descriptors>> {
-    let by_id = |id: u32| ctx.catalog.table_by_id(TableId(id));
+    let by_id = |id: u32| ctx.catalog.descriptor_by_id(TableId(id));
     let mut found: Descriptors = Vec::new();
     match (rows.table.name.as_str(), column, value) {
         // Zero means "none" in these columns, and many rows have it.

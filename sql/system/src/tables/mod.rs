@@ -30,11 +30,12 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::{Authority, READ_ALL_STATS};
 use sql_catalog::descriptor::sequence::SequenceState;
-use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, Descriptor, Header, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{PostgresVersion, is_virtual_schema};
-use sql_exec::{Row, ScanHints, VirtualTables};
+use sql_exec::{ScanHints, VirtualTables};
 use sql_monitoring::Snapshot;
+use sql_rows::Row;
 use sql_schema::statistics::{Record, Summary};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, Numeric, UserType};
@@ -103,8 +104,8 @@ fn all_tables(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     all.extend(version.tables("information_schema"));
     for (schema, _) in ctx.catalog.schemas() {
         if !is_virtual_schema(&schema) {
-            let stored = ctx.catalog.tables(&schema)?.into_iter();
-            all.extend(stored.filter(|table| table.is_relation()));
+            let stored = ctx.catalog.descriptors(&schema)?.into_iter();
+            all.extend(stored.filter_map(Descriptor::into_relation));
         }
     }
     Ok(all)
@@ -127,7 +128,7 @@ fn all_types(ctx: &EvalContext<'_>) -> SqlResult<Vec<UserType>> {
     let mut all = Vec::new();
     for (schema, _) in ctx.catalog.schemas() {
         if !is_virtual_schema(&schema) {
-            let tables = ctx.catalog.tables(&schema)?;
+            let tables = ctx.catalog.descriptors(&schema)?;
             all.extend(tables.iter().filter_map(|table| table.user_type()));
         }
     }
@@ -166,9 +167,9 @@ impl<'t> Builder<'t> {
         self.table.columns.iter().filter_map(zero).collect()
     }
 
-    /// The oid of the schema that a table is in.
-    fn schema_of(&self, table: &TableDescriptor) -> Datum {
-        Datum::Oid(self.schemas.get(&table.schema).copied().unwrap_or_default())
+    /// The oid of the schema that an object is in.
+    fn schema_of(&self, object: &Header) -> Datum {
+        Datum::Oid(self.schemas.get(&object.schema).copied().unwrap_or_default())
     }
 
     /// Returns a table's size, as far as it is known.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::method::IndexMethod;
-use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastContext, CastMethod, EvalContext, Function};
 use sql_catalog::system::{ZONE_LABEL, is_view};
 use sql_functions::{io, registry};
@@ -57,12 +57,12 @@ fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     let tables = super::lookup::descriptors(rows, ctx)?;
     for made in tables.iter().filter_map(|table| table.user_type()) {
         let schema = rows.schemas.get(&made.schema()).copied().unwrap_or_default();
-        let table = ctx.catalog.table_by_id(TableId(made.oid()))?;
+        let table = ctx.catalog.descriptor_by_id(TableId(made.oid()))?;
         let owner = table.map_or(oids::OWNER, |table| table.rights.own.owner);
         let ty = made.ty();
         types(rows, ctx, [ty].into_iter().chain(ty.array()), schema, owner);
     }
-    for table in tables.iter().filter(|table| table.is_relation() && table.sequence().is_none()) {
+    for table in tables.iter().filter_map(Descriptor::relation).filter(|it| it.sequence().is_none()) {
         relations::row_types(rows, table);
     }
     Ok(())
@@ -402,7 +402,7 @@ fn types(
         let def = ty.def();
         let collation = ty.collation_oid();
         let made =
-            UserType::of(ty).and_then(|ty| ctx.catalog.table_by_id(TableId(ty.oid())).ok()?);
+            UserType::of(ty).and_then(|ty| ctx.catalog.descriptor_by_id(TableId(ty.oid())).ok()?);
         let acl = made.map_or(Datum::Null, |made| rows.known.grants(&made.rights.own));
         rows.add(&[
             ("typacl", acl),

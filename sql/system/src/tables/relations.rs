@@ -7,8 +7,7 @@ use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, Deferral, Identity, IndexDescriptor, Persistence, TableDescriptor,
-    TableId,
+    ColumnDescriptor, ColumnId, Deferral, Descriptor, Identity, IndexDescriptor, Persistence, RelationKind, TableDescriptor,
 };
 use sql_catalog::function::EvalContext;
 use sql_catalog::partition::bound_text;
@@ -67,7 +66,7 @@ impl SystemTables<'_> {
         ctx: &EvalContext<'_>,
     ) -> SqlResult<bool> {
         let add: fn(&mut Builder<'_>, &TableDescriptor) = match rows.table.name.as_str() {
-            "pg_class" => class,
+            "pg_class" => |rows, table| class_row(rows, table, None),
             "pg_attribute" => attributes,
             "pg_attrdef" => defaults,
             "pg_index" => indexes,
@@ -82,45 +81,48 @@ impl SystemTables<'_> {
             "pg_policies" => return super::policies::view(rows, ctx).map(|()| true),
             _ => return Ok(false),
         };
-        let mut tables = lookup::descriptors(rows, ctx)?;
-        let types: Vec<UserType> = tables.iter().filter_map(|table| table.user_type()).collect();
-        tables.retain(|table| table.is_relation() && rows.may_want(table));
+        let all = lookup::descriptors(rows, ctx)?;
+        let mut tables: Vec<_> = all.iter().filter_map(Descriptor::relation).collect();
+        tables.retain(|table| rows.may_want(table));
         for id in tables.iter().flat_map(|table| &table.family.parents) {
             if let Some(parent) = ctx.catalog.table_by_id(*id)? {
                 rows.families.insert(*id, parent);
             }
         }
-        if matches!(rows.table.name.as_str(), "pg_class" | "pg_attribute") {
-            tables.extend(composites(&types, ctx)?);
-        }
         for table in tables {
-            add(rows, &table);
+            add(rows, table);
             if rows.table.name == "pg_class" {
-                index_classes(rows, &table, ctx);
+                index_classes(rows, table, ctx);
             }
         }
-        if rows.table.name == "pg_constraint" {
-            types.into_iter().for_each(|ty| domain_constraints(rows, ty));
+        for descriptor in &all {
+            match (rows.table.name.as_str(), descriptor.user_type()) {
+                ("pg_class", Some(ty @ UserType::Composite(_))) => {
+                    class_row(rows, &as_relation(descriptor), Some(ty));
+                }
+                ("pg_attribute", Some(UserType::Composite(_))) => {
+                    attributes(rows, &as_relation(descriptor));
+                }
+                ("pg_constraint", Some(ty)) => domain_constraints(rows, ty),
+                _ => {}
+            }
         }
         Ok(true)
     }
 }
 
-/// Returns the composite types as relations whose columns are their attributes.
-fn composites(types: &[UserType], ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
-    let mut all = Vec::new();
-    for ty in types {
-        let UserType::Composite(ty) = ty else { continue };
-        let ty = ty.get();
-        let Some(found) = ctx.catalog.table_by_id(TableId(ty.identity.oid))? else { continue };
-        let columns = ty
-            .fields
-            .iter()
-            .zip(1..)
-            .map(|(field, id)| ColumnDescriptor::new(ColumnId(id), &*field.name, field.ty));
-        all.push(Arc::new(Arc::unwrap_or_clone(found).with_columns(columns.collect())));
+/// Returns a composite type as a relation without storage, whose columns are its attributes.
+fn as_relation(composite: &Descriptor) -> TableDescriptor {
+    let mut columns = Vec::new();
+    if let Some(UserType::Composite(ty)) = composite.user_type() {
+        for (field, id) in ty.get().fields.iter().zip(1..) {
+            columns.push(ColumnDescriptor::new(ColumnId(id), &*field.name, field.ty));
+        }
     }
-    Ok(all)
+    let (id, kind) = (composite.id, RelationKind::Virtual);
+    let mut table = TableDescriptor::new(id, &composite.schema, &composite.name, kind);
+    table.rights = composite.rights.clone();
+    table.with_columns(columns)
 }
 
 /// Returns the highest `attnum`.
@@ -131,10 +133,6 @@ fn last_attribute(table: &TableDescriptor) -> u16 {
 fn option_array(options: &[(String, String)]) -> Datum {
     let all = options.iter().map(|(name, value)| text(format!("{name}={value}")));
     if options.is_empty() { Datum::Null } else { Datum::Array(all.collect()) }
-}
-
-fn is_stored(table: &TableDescriptor) -> bool {
-    table.is_stored()
 }
 
 /// `typstorage`: how long values would be stored.
@@ -182,7 +180,8 @@ pub(super) fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDe
     table.columns.iter().filter(|column| !column.hidden)
 }
 
-fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
+/// Adds a `pg_class` row. `composite` is the type for which `table` stands, if any.
+fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<UserType>) {
     let parents = rows.parents(table);
     let bound = parents.first().and_then(|parent| {
         let by = parent.family.partitioning.as_ref()?;
@@ -191,7 +190,7 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let is_view = is_view(table);
     let is_sequence = table.sequence().is_some();
     let kind = match () {
-        () if table.is_type() => 'c',
+        () if composite.is_some() => 'c',
         () if is_sequence => 'S',
         () if is_view => 'v',
         () if table.view().is_some() => 'm',
@@ -213,14 +212,14 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
             Datum::Oid(if is_sequence {
                 0
             } else {
-                table.user_type().map_or(row_type(table), UserType::oid)
+                composite.map_or(row_type(table), UserType::oid)
             }),
         ),
         ("relowner", Datum::Oid(table.rights.own.owner)),
         ("relacl", rows.known.grants(&table.rights.own)),
         (
             "relam",
-            Datum::Oid(match is_view || is_sequence || table.is_partitioned() || table.is_type() {
+            Datum::Oid(match is_view || is_sequence || table.is_partitioned() || composite.is_some() {
                 true => 0,
                 false => oids::HEAP,
             }),
@@ -248,7 +247,7 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("relispopulated", Datum::Bool(table.view().is_none_or(|view| view.populated))),
         (
             "relreplident",
-            letter(if is_stored(table) { table.replica_identity.unwrap_or('d') } else { 'n' }),
+            letter(if table.is_stored() { table.replica_identity.unwrap_or('d') } else { 'n' }),
         ),
         ("relhassubclass", Datum::Bool(table.has_family())),
         ("relispartition", Datum::Bool(table.family.is_partition)),
@@ -636,7 +635,7 @@ fn column_numbers(columns: &[ColumnId]) -> Datum {
 }
 
 fn tables_view(rows: &mut Builder<'_>, table: &TableDescriptor) {
-    let is_table = is_stored(table) || table.is_virtual() && !is_view(table);
+    let is_table = table.is_stored() || table.is_virtual() && !is_view(table);
     if !is_table || table.view().is_some() {
         return;
     }

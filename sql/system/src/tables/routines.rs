@@ -1,8 +1,6 @@
 //! User-defined routines in `pg_proc` and `pg_aggregate`.
 
-use std::sync::Arc;
-
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::routine::{
     BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor,
 };
@@ -16,11 +14,11 @@ use super::{Builder, letter, oids, text};
 /// Visits each user-defined routine with its descriptor.
 pub(super) fn each(
     ctx: &EvalContext<'_>,
-    mut show: impl FnMut(&Arc<TableDescriptor>, &RoutineDescriptor),
+    mut show: impl FnMut(&Descriptor, &RoutineDescriptor),
 ) -> SqlResult<()> {
     for (schema, _) in ctx.catalog.schemas() {
         if !is_virtual_schema(&schema) {
-            for group in ctx.catalog.tables(&schema)? {
+            for group in ctx.catalog.descriptors(&schema)? {
                 group.routines().iter().for_each(|own| show(&group, own));
             }
         }
@@ -56,7 +54,7 @@ pub(super) fn is_wanted(rows: &Builder<'_>, oid: u32, name: &str) -> bool {
 /// Adds a user-defined function's `pg_proc` row.
 pub(super) fn written(
     rows: &mut Builder<'_>,
-    group: &TableDescriptor,
+    group: &Descriptor,
     routine: &RoutineDescriptor,
 ) {
     if !is_wanted(rows, routine.oid, group.routine_name()) {
@@ -68,7 +66,7 @@ pub(super) fn written(
     let all = &routine.parameters;
     let inputs = types(&mut routine.inputs());
     let is_plain = all.iter().all(|parameter| parameter.mode == ParameterMode::In);
-    let array = |values: Vec<Datum>, is_said: bool| match is_said {
+    let array = |values: Vec<Datum>, is_needed: bool| match is_needed {
         true => Datum::Array(values.into()),
         false => Datum::Null,
     };

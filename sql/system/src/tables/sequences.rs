@@ -134,12 +134,12 @@ impl SystemTables<'_> {
                 }
             }
             "pg_depend" => {
-                for cast in ctx.catalog.tables(sql_catalog::descriptor::unscoped::NO_SCHEMA)? {
+                for cast in ctx.catalog.descriptors(sql_catalog::descriptor::unscoped::NO_SCHEMA)? {
                     dependencies(rows, &cast, ctx)?;
                 }
                 for (schema, _) in ctx.catalog.schemas() {
                     if !is_virtual_schema(&schema) {
-                        let all = ctx.catalog.tables(&schema)?;
+                        let all = ctx.catalog.descriptors(&schema)?;
                         all.iter().try_for_each(|table| dependencies(rows, table, ctx))?;
                     }
                 }

@@ -18,7 +18,7 @@ pub(super) fn column_numbers(object: &StatisticsObject, table: &TableDescriptor)
 
 pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for (schema, namespace) in ctx.catalog.schemas() {
-        for descriptor in ctx.catalog.tables(&schema)? {
+        for descriptor in ctx.catalog.descriptors(&schema)? {
             let Some((name, object)) = descriptor.statistics_object() else { continue };
             let Some(table) = ctx.catalog.table_by_id(object.table)? else { continue };
             let keys = column_numbers(object, &table).into_iter().map(|id| Datum::Int2(id as i16));
@@ -48,7 +48,7 @@ pub(super) fn data(
     ctx: &EvalContext<'_>,
 ) -> SqlResult<()> {
     for (schema, _) in ctx.catalog.schemas() {
-        for descriptor in ctx.catalog.tables(&schema)? {
+        for descriptor in ctx.catalog.descriptors(&schema)? {
             let Some((name, object)) = descriptor.statistics_object() else { continue };
             let Some(record) = system.analyses.get(&object.table) else { continue };
             let Some(table) = ctx.catalog.table_by_id(object.table)? else { continue };

@@ -1,8 +1,6 @@
 //! The system tables of text search.
 
-use std::sync::Arc;
-
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::text_search::{SearchDictionary, SearchObject, TEMPLATES};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::is_virtual_schema;
@@ -17,11 +15,11 @@ use super::{Builder, oids, text};
 /// An object's OID, name, schema and owner.
 type Identity<'n> = (u32, &'n str, Datum, u32);
 
-fn user_objects(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+fn user_objects(ctx: &EvalContext<'_>) -> SqlResult<Vec<Descriptor>> {
     let mut all = Vec::new();
     for (schema, _) in ctx.catalog.schemas().iter().filter(|(it, _)| !is_virtual_schema(it)) {
         all.extend(
-            ctx.catalog.tables(schema)?.into_iter().filter(|it| it.search_object().is_some()),
+            ctx.catalog.descriptors(schema)?.into_iter().filter(|it| it.search_object().is_some()),
         );
     }
     Ok(all)

@@ -9,7 +9,7 @@ use sql_values::types::Datum;
 use super::{Builder, letter};
 
 pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    for table in ctx.catalog.tables(NO_SCHEMA)? {
+    for table in ctx.catalog.descriptors(NO_SCHEMA)? {
         let Some(cast) = table.cast() else { continue };
         let (function, method) = match cast.conversion {
             Conversion::Function(function) => (function.oid, 'f'),

@@ -1,6 +1,6 @@
 //! The rows and columns that system tables have in PostgreSQL 18 but not in 15.
 
-use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, DescriptorKind, TableDescriptor};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, Descriptor, RelationKind};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{not_null_name, not_null_oid};
 use sql_values::error::SqlResult;
@@ -30,11 +30,12 @@ pub(super) fn not_null_constraints(rows: &mut Builder<'_>, ctx: &EvalContext<'_>
             let own = [("contypid", Datum::Oid(owner.id.0)), ("conislocal", Datum::Bool(true))];
             not_null(rows, &owner, ColumnId(0), "", &own);
         }
-        if !matches!(owner.kind, DescriptorKind::Table) || !rows.may_want(&owner) {
+        let Some(table) = owner.relation() else { continue };
+        if !matches!(table.kind, RelationKind::Table) || !rows.may_want(table) {
             continue;
         }
-        let parents = rows.parents(&owner);
-        for column in owner.columns.iter().filter(|column| column.not_null && !column.hidden) {
+        let parents = rows.parents(table);
+        for column in table.columns.iter().filter(|column| column.not_null && !column.hidden) {
             let above = parents.iter().filter(|parent| {
                 parent.columns.iter().any(|own| own.name == column.name && own.not_null)
             });
@@ -53,7 +54,7 @@ pub(super) fn not_null_constraints(rows: &mut Builder<'_>, ctx: &EvalContext<'_>
 
 fn not_null(
     rows: &mut Builder<'_>,
-    owner: &TableDescriptor,
+    owner: &Descriptor,
     column: ColumnId,
     name: &str,
     own: &[(&str, Datum)],

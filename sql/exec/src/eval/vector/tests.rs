@@ -146,7 +146,7 @@ fn functions(ty: SqlType) -> Vec<(&'static Function, [SqlType; 2])> {
 }
 
 #[test]
-fn a_batch_is_what_its_rows_are() {
+fn batch_evaluation_matches_row_evaluation() {
     let session = Session::default();
     let context = session.context();
     let evaluator = Evaluator::new(&context, &[]);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, UserType};
@@ -43,12 +43,12 @@ pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<(
     if rows.table.name == "check_constraints" {
         for ty in all_types(ctx)? {
             let UserType::Domain(domain) = ty else { continue };
-            let Some(table) = ctx.catalog.table_by_id(TableId(ty.oid()))? else { continue };
+            let Some(owner) = ctx.catalog.descriptor_by_id(TableId(ty.oid()))? else { continue };
             for known in domain.get().checks.iter() {
                 check(
                     rows,
                     named!("constraint", ctx, ty.schema(), known.name),
-                    shown(ctx, &table, &known.expr)?,
+                    shown(ctx, &owner, &known.expr)?,
                 );
             }
         }
@@ -204,8 +204,8 @@ fn used_tables(
     }
 }
 
-fn shown(ctx: &EvalContext<'_>, table: &TableDescriptor, condition: &str) -> SqlResult<String> {
-    Ok(format!("({})", ctx.catalog.shown_over(table, condition, false)?))
+fn shown(ctx: &EvalContext<'_>, owner: &Descriptor, condition: &str) -> SqlResult<String> {
+    Ok(format!("({})", ctx.catalog.shown_over(owner, condition, false)?))
 }
 
 fn check(rows: &mut Builder<'_>, mut values: Values, condition: String) {
@@ -213,9 +213,9 @@ fn check(rows: &mut Builder<'_>, mut values: Values, condition: String) {
     rows.add(&values);
 }
 
-fn checks(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, table: &TableDescriptor) -> SqlResult<()> {
+fn checks(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, table: &Arc<TableDescriptor>) -> SqlResult<()> {
     for known in &table.checks {
-        check(rows, constraint(ctx, table, &known.name), shown(ctx, table, &known.expr)?);
+        check(rows, constraint(ctx, table, &known.name), shown(ctx, &table.into(), &known.expr)?);
     }
     for (name, condition) in not_null(rows, table) {
         check(rows, constraint(ctx, table, &name), condition);

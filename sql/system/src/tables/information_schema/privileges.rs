@@ -92,9 +92,9 @@ pub(super) fn on_columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRe
         for column in visible(&table) {
             let mut rights = table.rights.own.clone();
             let part = table.rights.parts.get(&column.id.0.into());
-            for said in part.iter().flat_map(|part| part.present(Securable::Column)) {
-                for (privileges, option) in [(said.privileges, false), (said.options, true)] {
-                    rights.grant(Securable::Table, said.grantee, said.grantor, privileges, option);
+            for grant in part.iter().flat_map(|part| part.present(Securable::Column)) {
+                for (privileges, option) in [(grant.privileges, false), (grant.options, true)] {
+                    rights.grant(Securable::Table, grant.grantee, grant.grantor, privileges, option);
                 }
             }
             let mut thing = named!("table", ctx, table.schema, table.name);
@@ -119,7 +119,7 @@ pub(super) fn on_routines(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlR
 }
 
 fn rights_of(ctx: &EvalContext<'_>, ty: UserType) -> SqlResult<Rights> {
-    let found = ctx.catalog.table_by_id(TableId(ty.oid()))?;
+    let found = ctx.catalog.descriptor_by_id(TableId(ty.oid()))?;
     Ok(found.map(|found| found.rights.own.clone()).unwrap_or_default())
 }
 

@@ -59,12 +59,12 @@ pub(super) fn columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
                 _ if rows.table.name == "column_domain_usage" => continue,
                 _ => {}
             }
-            let shown = |said: Option<&str>| match said.filter(|said| *said != "NULL") {
-                Some(said) => ctx.catalog.shown_expression(said).map(text),
+            let shown = |stored: Option<&str>| match stored.filter(|stored| *stored != "NULL") {
+                Some(stored) => ctx.catalog.shown_expression(stored).map(text),
                 None => Ok(Datum::Null),
             };
             let generated =
-                column.generated.as_deref().map(|said| ctx.catalog.shown_over(table, said, false));
+                column.generated.as_deref().map(|stored| ctx.catalog.shown_over(&table.into(), stored, false));
             let is_never_null = column.not_null
                 || matches!(column.ty.uncollated(), SqlType::Domain(domain) if domain.get().not_null);
             let can_update = match table.view() {

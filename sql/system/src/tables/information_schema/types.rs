@@ -13,7 +13,7 @@ pub(super) fn domains(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
     for ty in all_types(ctx)? {
         let UserType::Domain(domain) = ty else { continue };
         let domain = domain.get();
-        let default = domain.default.as_deref().map(|said| ctx.catalog.shown_expression(said));
+        let default = domain.default.as_deref().map(|stored| ctx.catalog.shown_expression(stored));
         let own = vec![
             ("domain_default", default.transpose()?.map_or(Datum::Null, text)),
             ("dtd_identifier", text("1")),

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::definition::{ObjectRef, references};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::relations_in;
-use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ObjectKind, Descriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_functions::specific_name;
 use sql_planner::bind::{ConstantMode, Environment, bind_body};
@@ -25,7 +25,7 @@ fn own_routines(
     let mut found = Vec::new();
     for object in objects {
         if let Some(oid) = object.routine
-            && let Some(group) = ctx.catalog.table_by_id(object.descriptor)?
+            && let Some(group) = ctx.catalog.descriptor_by_id(object.descriptor)?
             && rows.known.own.owns(&group.rights.of_routine(oid))
         {
             found.push((group.schema.clone(), specific_name(group.routine_name(), oid)));
@@ -83,7 +83,7 @@ pub(super) fn of_routines(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlR
 fn of_routine(
     rows: &mut Builder<'_>,
     ctx: &EvalContext<'_>,
-    group: &TableDescriptor,
+    group: &Descriptor,
     routine: &RoutineDescriptor,
 ) -> SqlResult<()> {
     let name = group.routine_name();
@@ -122,7 +122,7 @@ fn of_routine(
     }
     for object in objects.into_iter().filter(|object| object.routine.is_none()) {
         let Some(used) = ctx.catalog.table_by_id(object.descriptor)? else { continue };
-        if !used.is_relation() || !rows.known.own.owns(&used.rights.own) {
+        if !rows.known.own.owns(&used.rights.own) {
             continue;
         }
         let table = [caller.clone(), named!("table", ctx, used.schema, used.name)].concat();
