@@ -175,7 +175,7 @@ pub async fn run_profiled(
 #[txn::boxed]
 pub async fn flush_if_full(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()> {
     if sink.is_full() && sink.can_discard() {
-        Box::pin(txn.make_certain()).await.or_sql()?;
+        Box::pin(txn.resolve_uncertainty()).await.or_sql()?;
     }
     sink.ready().await
 }
@@ -320,9 +320,9 @@ impl Execution {
 
     /// Returns the next `max` rows, or fewer at the end. A statement that writes first runs to
     /// completion and applies its writes to the transaction.
-    pub(crate) async fn next_rows(
+    pub async fn next_rows(
         &mut self,
-        plan: &Plan,
+        Authorized(plan): Authorized<'_>,
         txn: &mut Txn,
         ctx: &ExecContext<'_>,
         max: usize,
@@ -361,7 +361,7 @@ impl Execution {
         max: usize,
     ) -> SqlResult<Vec<Row>> {
         if plan.writes {
-            return self.next_rows(plan, txn, ctx, max).await;
+            return self.next_rows(Authorized(plan), txn, ctx, max).await;
         }
         while self.ready.is_empty() && !matches!(self.state, State::Ended) {
             let rows = self.advance(plan, txn, ctx).await?.into_rows()?;

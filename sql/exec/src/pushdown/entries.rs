@@ -44,7 +44,7 @@ impl EntryReader {
         let columns = columns.collect::<Option<_>>()?;
         let program = WireProgram { version: VERSION, columns, ..WireProgram::default() };
         let span = (self.unread.start.clone(), self.unread.end.clone());
-        let rows = ScanStream::chunk_rows(run.txn);
+        let rows = run.txn.scan_chunk_rows();
         Some(Box::new(ScanStream::new(span, program.encode_to_vec().into(), rows)))
     }
 

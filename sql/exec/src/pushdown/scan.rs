@@ -77,7 +77,7 @@ impl PushedScan {
         if !is_possible {
             return None;
         }
-        let rows = ScanStream::chunk_rows(run.txn);
+        let rows = run.txn.scan_chunk_rows();
         let (chunk_rows, wait_rows) = match &*run.ctx.eval.session.setting("scan_pushdown")? {
             "always" => (TINY_CHUNK_ROWS, 0),
             "on" if scan.limit.is_some() => (rows, rows),

@@ -110,7 +110,7 @@ impl FoundRows {
             } else {
                 if self.rows.is_empty() {
                     let keys = self.next_keys(scan)?;
-                    self.rows = txn::db::fetch_rows(run.txn, keys).await.or_sql()?;
+                    self.rows = run.txn.fetch_rows(keys).await.or_sql()?;
                     self.fetch = next_count(self.fetch, &self.rows, MAX_ROWS);
                 }
                 let source = (&*scan.table, &self.columns[..]);

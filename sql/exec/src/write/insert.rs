@@ -70,7 +70,8 @@ impl Run<'_> {
             && table.indexes.iter().any(IndexDescriptor::is_exclusion)
         {
             let named = arbiter.and_then(|id| table.index(id));
-            if conflict.clause.update.is_some() && named.is_some_and(IndexDescriptor::is_exclusion) {
+            if conflict.clause.update.is_some() && named.is_some_and(IndexDescriptor::is_exclusion)
+            {
                 let text = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
             }

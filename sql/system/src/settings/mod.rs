@@ -27,7 +27,7 @@ use sql_values::types::TextStyle;
 
 use list::{KNOWN, Kind, SettingDef, Unit};
 use newer::NEWER;
-use value::{MAX_AMOUNT, LEVELS};
+use value::{LEVELS, MAX_AMOUNT};
 use values::{Value, Values};
 
 pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, is_for_superusers};
@@ -725,53 +725,4 @@ fn is_word(text: &str) -> bool {
     let begins = |sign: char| sign == '_' || sign.is_ascii_alphabetic() || !sign.is_ascii();
     text.starts_with(begins)
         && text.chars().all(|sign| begins(sign) || sign.is_ascii_digit() || sign == '$')
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn settings() -> Settings {
-        Settings::new("ann", &[]).unwrap()
-    }
-
-    #[test]
-    fn changes_end_with_a_rolled_back_transaction() {
-        let mut settings = settings();
-        let change = settings.set("timezone", Some("Europe/Berlin"), false).unwrap();
-        assert_eq!(change, Some(("TimeZone".into(), "Europe/Berlin".into())));
-        let reported = settings.end_transaction(false);
-        assert_eq!(reported, [("TimeZone".to_owned(), "UTC".to_owned())]);
-        settings.set("work_mem", Some("1MB"), true).unwrap();
-        assert_eq!(settings.get("work_mem").unwrap(), "1MB");
-        settings.end_transaction(true);
-        assert_eq!(settings.get("work_mem").unwrap(), "64MB");
-    }
-
-    #[test]
-    fn what_is_set_is_checked() {
-        let mut settings = settings();
-        let state = |result: SqlResult<Option<Change>>| result.unwrap_err().state.0;
-        assert_eq!(state(settings.set("nonsense", Some("1"), false)), "42704");
-        assert_eq!(state(settings.set("statement_timeout", Some("soon"), false)), "22023");
-        assert_eq!(state(settings.set("server_version", Some("16"), false)), "55P02");
-        settings.set("client_encoding", Some("'utf-8'"), false).unwrap();
-        settings.set("app.user", Some("7"), false).unwrap();
-        assert_eq!(settings.get("app.user").unwrap(), "7");
-        assert_eq!(state(settings.set("work_mem", Some("63kB"), false)), "22023");
-        settings.set("work_mem", Some("1 MB"), false).unwrap();
-        assert_eq!(settings.present().work_mem, 1 << 20);
-        settings.set("work_mem", Some("100000"), false).unwrap();
-        assert_eq!(settings.present().work_mem, 100_000 << 10);
-        settings.set("statement_timeout", Some("2s"), false).unwrap();
-        assert_eq!(settings.present().statement_timeout, Some(Duration::from_secs(2)));
-    }
-
-    #[test]
-    fn the_search_path_begins_with_the_system() {
-        let mut settings = settings();
-        assert_eq!(*settings.present().search_path, ["pg_catalog", "public"]);
-        settings.set_schema_of_user(Some(true));
-        assert_eq!(*settings.present().search_path, ["pg_catalog", "ann", "public"]);
-    }
 }

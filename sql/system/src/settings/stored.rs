@@ -39,8 +39,8 @@ impl Settings {
 
     /// The role that the session assumes by default, as long as it is the user that connected.
     pub(super) fn default_role(&self) -> Option<Arc<str>> {
-        let applies =
-            self.sources.contains_key("role") && self.assigned_shared("session_authorization").is_none();
+        let applies = self.sources.contains_key("role")
+            && self.assigned_shared("session_authorization").is_none();
         self.start.get("role").filter(|_| applies).map(|role| role.as_str().into())
     }
 }

@@ -130,8 +130,11 @@ pub(super) fn dependencies(
             None
         });
     }
-    for name in
-        descriptor.view().into_iter().flat_map(|view| &view.names).filter(|name| name.needs_primary_key)
+    for name in descriptor
+        .view()
+        .into_iter()
+        .flat_map(|view| &view.names)
+        .filter(|name| name.needs_primary_key)
     {
         let grouped = ctx.catalog.table_by_id(name.table)?;
         if let Some(key) = grouped.as_ref().and_then(|grouped| grouped.primary_key()) {
@@ -149,12 +152,17 @@ pub(super) fn dependencies(
 /// Returns the catalog object that a definition belongs to, unless users cannot see it.
 fn owner_of(descriptor: &Descriptor, site: Site) -> Option<ObjectAddress> {
     let (class, oid) = match site {
-        Site::Default(at) | Site::Generated(at) => match (&descriptor.columns()[at], descriptor.relation()?) {
-            (column, table) if column.hidden => (oids::PG_CLASS, table.index_computing(column.id)?.oid),
-            (column, table) => {
-                (oids::PG_ATTRDEF, shown_default(column).map(|_| default_oid(table, column.id))?)
+        Site::Default(at) | Site::Generated(at) => {
+            match (&descriptor.columns()[at], descriptor.relation()?) {
+                (column, table) if column.hidden => {
+                    (oids::PG_CLASS, table.index_computing(column.id)?.oid)
+                }
+                (column, table) => (
+                    oids::PG_ATTRDEF,
+                    shown_default(column).map(|_| default_oid(table, column.id))?,
+                ),
             }
-        },
+        }
         Site::Check(at) => (oids::PG_CONSTRAINT, check_oid(descriptor, at)),
         Site::Policy(at, _) => (PG_POLICY, descriptor.relation()?.row_security.policies[at].oid),
         Site::Trigger(at) => (PG_TRIGGER, descriptor.relation()?.triggers[at].oid),

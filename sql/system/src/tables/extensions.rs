@@ -19,10 +19,7 @@ const PG_OPERATOR: u32 = 2_617;
 const PG_TS_TEMPLATE: u32 = 3_764;
 
 /// Finds an extension's descriptor without loading the whole catalog.
-fn installation(
-    ctx: &EvalContext<'_>,
-    extension: Extension,
-) -> SqlResult<Option<Descriptor>> {
+fn installation(ctx: &EvalContext<'_>, extension: Extension) -> SqlResult<Option<Descriptor>> {
     let name = descriptor_name(extension);
     let mut schemas = ctx.catalog.schemas().into_iter();
     schemas

@@ -33,7 +33,10 @@ pub(super) fn descriptors(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
 }
 
 /// Like [`descriptors`], but only relations.
-pub(super) fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+pub(super) fn relations(
+    rows: &Builder<'_>,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     Ok(descriptors(rows, ctx)?.into_iter().filter_map(Descriptor::into_relation).collect())
 }
 

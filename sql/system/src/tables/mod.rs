@@ -30,7 +30,9 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::{Authority, READ_ALL_STATS};
 use sql_catalog::descriptor::sequence::SequenceState;
-use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, Descriptor, Header, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnDescriptor, ColumnId, Descriptor, Header, TableDescriptor, TableId,
+};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{PostgresVersion, is_virtual_schema};
 use sql_exec::{ScanHints, VirtualTables};

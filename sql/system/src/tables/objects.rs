@@ -62,7 +62,8 @@ fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
         let ty = made.ty();
         types(rows, ctx, [ty].into_iter().chain(ty.array()), schema, owner);
     }
-    for table in tables.iter().filter_map(Descriptor::relation).filter(|it| it.sequence().is_none()) {
+    for table in tables.iter().filter_map(Descriptor::relation).filter(|it| it.sequence().is_none())
+    {
         relations::row_types(rows, table);
     }
     Ok(())

@@ -34,7 +34,8 @@ pub(super) fn view(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<(
         for policy in &table.row_security.policies {
             let printed = |clause| {
                 let tree = policy.node_tree(clause);
-                let printed = tree.and_then(|tree| ctx.catalog.printed(&table, &tree, false));
+                let printed =
+                    tree.and_then(|tree| ctx.catalog.printed(&(&table).into(), &tree, false));
                 printed.map_or(Datum::Null, text)
             };
             let name = |role: &u32| match *role {

@@ -7,7 +7,8 @@ use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, Deferral, Descriptor, Identity, IndexDescriptor, Persistence, RelationKind, TableDescriptor,
+    ColumnDescriptor, ColumnId, Deferral, Descriptor, Identity, IndexDescriptor, Persistence,
+    RelationKind, TableDescriptor,
 };
 use sql_catalog::function::EvalContext;
 use sql_catalog::partition::bound_text;
@@ -219,10 +220,12 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
         ("relacl", rows.known.grants(&table.rights.own)),
         (
             "relam",
-            Datum::Oid(match is_view || is_sequence || table.is_partitioned() || composite.is_some() {
-                true => 0,
-                false => oids::HEAP,
-            }),
+            Datum::Oid(
+                match is_view || is_sequence || table.is_partitioned() || composite.is_some() {
+                    true => 0,
+                    false => oids::HEAP,
+                },
+            ),
         ),
         ("relfilenode", Datum::Oid(table.id.0)),
         ("reltuples", Datum::Float4(tuples)),

@@ -52,11 +52,7 @@ pub(super) fn is_wanted(rows: &Builder<'_>, oid: u32, name: &str) -> bool {
 }
 
 /// Adds a user-defined function's `pg_proc` row.
-pub(super) fn written(
-    rows: &mut Builder<'_>,
-    group: &Descriptor,
-    routine: &RoutineDescriptor,
-) {
+pub(super) fn written(rows: &mut Builder<'_>, group: &Descriptor, routine: &RoutineDescriptor) {
     if !is_wanted(rows, routine.oid, group.routine_name()) {
         return;
     }

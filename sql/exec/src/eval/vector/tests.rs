@@ -7,13 +7,12 @@ use sql_plan::Expr;
 use sql_rows::Row;
 use sql_values::memory::Pool;
 use sql_values::types::{EnumType, Label};
-use txn::testing::TestRng;
+use txn_testing::TestRng;
 
 use super::*;
 use crate::batch::BatchBuilder;
 use crate::batch::column;
-use crate::tests::columns::{batch_of, samples};
-use crate::tests::support::Session;
+use crate::tests::{Session, batch_of, samples};
 
 const TYPES: [SqlType; 14] = [
     SqlType::Numeric(None),

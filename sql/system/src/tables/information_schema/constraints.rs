@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
+};
 use sql_catalog::function::EvalContext;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, UserType};
@@ -213,7 +215,11 @@ fn check(rows: &mut Builder<'_>, mut values: Values, condition: String) {
     rows.add(&values);
 }
 
-fn checks(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, table: &Arc<TableDescriptor>) -> SqlResult<()> {
+fn checks(
+    rows: &mut Builder<'_>,
+    ctx: &EvalContext<'_>,
+    table: &Arc<TableDescriptor>,
+) -> SqlResult<()> {
     for known in &table.checks {
         check(rows, constraint(ctx, table, &known.name), shown(ctx, &table.into(), &known.expr)?);
     }

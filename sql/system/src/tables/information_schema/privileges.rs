@@ -94,7 +94,13 @@ pub(super) fn on_columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRe
             let part = table.rights.parts.get(&column.id.0.into());
             for grant in part.iter().flat_map(|part| part.present(Securable::Column)) {
                 for (privileges, option) in [(grant.privileges, false), (grant.options, true)] {
-                    rights.grant(Securable::Table, grant.grantee, grant.grantor, privileges, option);
+                    rights.grant(
+                        Securable::Table,
+                        grant.grantee,
+                        grant.grantor,
+                        privileges,
+                        option,
+                    );
                 }
             }
             let mut thing = named!("table", ctx, table.schema, table.name);

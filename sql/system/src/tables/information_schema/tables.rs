@@ -63,8 +63,10 @@ pub(super) fn columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
                 Some(stored) => ctx.catalog.shown_expression(stored).map(text),
                 None => Ok(Datum::Null),
             };
-            let generated =
-                column.generated.as_deref().map(|stored| ctx.catalog.shown_over(&table.into(), stored, false));
+            let generated = column
+                .generated
+                .as_deref()
+                .map(|stored| ctx.catalog.shown_over(&table.into(), stored, false));
             let is_never_null = column.not_null
                 || matches!(column.ty.uncollated(), SqlType::Domain(domain) if domain.get().not_null);
             let can_update = match table.view() {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::definition::{ObjectRef, references};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::relations_in;
-use sql_catalog::descriptor::{ObjectKind, Descriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
 use sql_catalog::function::EvalContext;
 use sql_functions::specific_name;
 use sql_planner::bind::{ConstantMode, Environment, bind_body};

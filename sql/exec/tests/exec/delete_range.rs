@@ -8,7 +8,7 @@ use sql_plan::{IndexSpan, KeyBound, Node, WriteRules, node};
 use sql_rows::{Row, from_txn};
 use sql_values::error::SqlState;
 use txn::db::{Config, Db, Txn, TxnOptions};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::support::*;
 

@@ -1,6 +1,7 @@
 //! Runs SQL text end to end, with both batch and direct operators.
 
 use sql_catalog::CatalogView;
+use sql_exec::Execution;
 use sql_parse::{Statement, parse};
 use sql_plan::Plan;
 use sql_planner::bind::Environment;
@@ -10,8 +11,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::{Datum, TextFormat};
 use txn::db::Txn;
 
-use super::support::Session;
-use crate::Execution;
+use super::support::{Session, authorized};
 
 pub(super) fn planned(text: &str) -> SqlResult<Plan> {
     let catalog = TestCatalog::new();
@@ -39,7 +39,7 @@ async fn ask_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String> {
         let mut context = session.context();
         context.eval.catalog = &catalog as &dyn CatalogView;
         let mut execution = Execution::new(&plan, &session.memory);
-        let rows = execution.next_rows(&plan, txn, &context, usize::MAX).await?;
+        let rows = execution.next_rows(authorized(&plan), txn, &context, usize::MAX).await?;
         let mut lines = Vec::new();
         for row in rows {
             let cell = |(value, column): (&Datum, &sql_plan::OutputColumn)| match value {
@@ -50,7 +50,7 @@ async fn ask_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String> {
             lines.push(cells.join("|"));
         }
         if plan.columns.is_empty() {
-            lines.push(crate::tag(&plan, execution.affected()));
+            lines.push(sql_exec::tag(&plan, execution.affected()));
         }
         Ok(lines)
     };

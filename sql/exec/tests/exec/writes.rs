@@ -1,4 +1,5 @@
 use sql_catalog::descriptor::IndexId;
+use sql_exec::{Execution, tag};
 use sql_plan::{Expr, Node, OnConflict, WriteRules, node};
 use sql_rows::{Row, from_txn};
 use sql_values::error::SqlState;
@@ -6,7 +7,6 @@ use sql_values::types::{Datum, SqlType};
 use txn::db::{Txn, TxnOptions};
 
 use super::support::*;
-use crate::{Execution, tag};
 
 fn update(input: Node, assignments: Vec<(usize, Expr)>) -> Node {
     Node::Update(node::Update {
@@ -247,10 +247,12 @@ async fn a_portal_over_a_write_has_written_before_its_first_row() {
     let plan = plan(node);
     let session = Session::default();
     let mut execution = Execution::new(&plan, &session.memory);
-    let first = execution.next_rows(&plan, &mut txn, &session.context(), 1).await.unwrap();
+    let first =
+        execution.next_rows(authorized(&plan), &mut txn, &session.context(), 1).await.unwrap();
     assert_eq!((first, execution.is_done()), (vec![vec![Datum::text("a")]], false));
     assert_eq!(contents(&mut txn).await.len(), 2);
-    let rest = execution.next_rows(&plan, &mut txn, &session.context(), 5).await.unwrap();
+    let rest =
+        execution.next_rows(authorized(&plan), &mut txn, &session.context(), 5).await.unwrap();
     assert_eq!((rest, execution.is_done()), (vec![vec![Datum::text("b")]], true));
     assert_eq!(tag(&plan, execution.affected()), "INSERT 0 2");
 }

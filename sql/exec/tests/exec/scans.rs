@@ -1,6 +1,8 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{ColumnId, FIRST_INDEX, IndexId};
+use sql_exec::sink::{Notice, ResultSink};
+use sql_exec::{Execution, run};
 use sql_plan::RowLock;
 use sql_plan::{Expr, IndexSpan, JoinKind, KeyBound, Node, OutputColumn, node};
 use sql_values::error::SqlResult;
@@ -8,8 +10,6 @@ use sql_values::types::{Datum, SqlType};
 use txn::db::Txn;
 
 use super::support::*;
-use crate::sink::{Notice, ResultSink};
-use crate::{Authorized, Execution, run};
 
 async fn filled(count: i32) -> Txn {
     let mut txn = begin();
@@ -94,7 +94,7 @@ async fn a_point_read_means_the_same_both_ways() {
                     Node::Filter(node::Filter { input: Box::new(base), predicate: condition });
                 let exprs = vec![call(ADD, slot(0), slot(1)), Expr::Slot(2, SqlType::Text)];
                 let plan = plan(Node::Project(node::Project { input: Box::new(filter), exprs }));
-                assert!(crate::direct::is_direct(&plan.root));
+                assert!(sql_exec::is_single_row(&plan));
                 let one = operators.run(&mut txn, &plan).await.unwrap();
                 let other = Session::default().run(&mut txn, &plan).await.unwrap();
                 assert_eq!(one, other);
@@ -123,7 +123,8 @@ async fn a_portal_gives_rows_in_batches() {
     let mut execution = Execution::new(&plan, &session.memory);
     let mut batches = Vec::new();
     while !execution.is_done() {
-        let rows = execution.next_rows(&plan, &mut txn, &session.context(), 17).await.unwrap();
+        let rows =
+            execution.next_rows(authorized(&plan), &mut txn, &session.context(), 17).await.unwrap();
         batches.push(rows.len());
     }
     assert_eq!(batches, [17, 17, 6]);
@@ -207,17 +208,17 @@ async fn rows_leave_batch_by_batch_as_the_sink_takes_them() {
     let session = Session::default();
     let mut sink = Sink::default();
     let count =
-        run(Authorized(&plan(all())), &mut txn, &session.context(), &mut sink).await.unwrap();
+        run(authorized(&plan(all())), &mut txn, &session.context(), &mut sink).await.unwrap();
     assert_eq!((count, sink.rows), (100, 100));
     assert_eq!(sink.pauses, [16, 48, 100]);
     let mut sink = Sink::default();
     let count =
-        run(Authorized(&plan(point(7))), &mut txn, &session.context(), &mut sink).await.unwrap();
+        run(authorized(&plan(point(7))), &mut txn, &session.context(), &mut sink).await.unwrap();
     assert_eq!((count, sink.pauses), (1, vec![1]));
     let mut sink = Sink::default();
     let node = insert(&[(1_000, None, None), (1_001, None, None)]);
     let count =
-        run(Authorized(&plan(node)), &mut txn, &session.context(), &mut sink).await.unwrap();
+        run(authorized(&plan(node)), &mut txn, &session.context(), &mut sink).await.unwrap();
     assert_eq!((count, sink.rows), (2, 0));
     assert_eq!(contents(&mut txn).await.len(), 102);
 }

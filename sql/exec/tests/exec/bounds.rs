@@ -1,14 +1,14 @@
 //! Tests that every operator accounts for its work and memory on unbounded input.
 
+use sql_exec::Execution;
 use sql_rows::Row;
 use sql_values::error::{SqlResult, SqlState};
 use sql_values::interrupt::{Interrupt, Reason};
 use sql_values::memory::Pool;
 use sql_values::types::Datum;
 
-use super::support::{Session, begin};
+use super::support::{Session, authorized, begin};
 use super::texts::planned;
-use crate::Execution;
 
 /// An effectively infinite input.
 const MANY: &str = "generate_series(1, 1000000000000)";
@@ -19,7 +19,7 @@ async fn run(session: &Session, text: &str) -> SqlResult<Vec<Row>> {
     let plan = planned(text)?;
     let mut execution = Execution::new(&plan, &session.memory);
     let mut txn = begin();
-    execution.next_rows(&plan, &mut txn, &session.context(), usize::MAX).await
+    execution.next_rows(authorized(&plan), &mut txn, &session.context(), usize::MAX).await
 }
 
 fn within(memory: usize, work: u32) -> Session {
@@ -135,7 +135,8 @@ async fn long_values_stream() {
     let mut txn = begin();
     let mut given = 0;
     while !execution.is_done() {
-        let rows = execution.next_rows(&plan, &mut txn, &session.context(), 1).await.unwrap();
+        let rows =
+            execution.next_rows(authorized(&plan), &mut txn, &session.context(), 1).await.unwrap();
         given += rows.len();
         assert!(rows.iter().all(|row| matches!(&row[0], Datum::Text(x) if x.len() == 1_000_000)));
     }
@@ -158,7 +159,8 @@ async fn writes_of_many_rows_need_little_memory() {
     ] {
         let plan = planned(text).unwrap();
         let mut execution = Execution::new(&plan, &session.memory);
-        let done = execution.next_rows(&plan, &mut txn, &session.context(), usize::MAX).await;
+        let done =
+            execution.next_rows(authorized(&plan), &mut txn, &session.context(), usize::MAX).await;
         done.unwrap_or_else(|error| panic!("{text}: {error}"));
         assert_eq!(execution.affected(), rows, "{text}");
     }

@@ -1,13 +1,14 @@
 //! Runs explicitly constructed plans on real transactions.
 
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
 mod bounds;
-pub(crate) mod columns;
 mod delete_range;
 mod errors;
 mod queries;
 mod scans;
 mod shapes;
 mod spill;
-pub(crate) mod support;
+mod support;
 mod texts;
 mod writes;

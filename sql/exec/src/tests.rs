@@ -1,17 +1,61 @@
 //! Compares keys, flat accumulators and column decoding with their row-by-row definitions.
 
 use arrow_array::Array;
-use sql_catalog::function::{Body, ParamType};
+use sql_catalog::function::{Body, EvalContext, NoSession, ParamType};
 use sql_rows::row::{Encoded, encode_datum};
-use sql_values::memory::Pool;
-use sql_values::types::{Datum, Form, SqlType, TextFormat};
+use sql_testing::TestCatalog;
+use sql_values::interrupt::Interrupt;
+use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
+use sql_values::types::{Datum, Form, SqlType, TextFormat, TextStyle};
 
-use super::support::Session;
 use crate::accumulators::group_states;
 use crate::batch::column::{self, ColumnBuilder};
 use crate::batch::{Batch, next_batch};
+use crate::changes::ChangeLog;
 use crate::key_encoder::KeyEncoder;
 use crate::keys::compare;
+use crate::{ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables};
+
+/// Owns what an [`ExecContext`] borrows.
+pub(crate) struct Session(TestCatalog, Interrupt, Pool, ChangeLog);
+
+impl Default for Session {
+    fn default() -> Self {
+        let memory = Pool::new(DEFAULT_STATEMENT_BYTES);
+        let changes = ChangeLog::new(&memory);
+        Session(TestCatalog::new(), Interrupt::bounded(u32::MAX), memory, changes)
+    }
+}
+
+impl Session {
+    pub(crate) fn context(&self) -> ExecContext<'_> {
+        let Session(catalog, interrupt, memory, changes) = self;
+        let eval = EvalContext {
+            statement_time: 0,
+            transaction_time: 0,
+            clock: &|| 0,
+            random: &|| 4,
+            time_zone: "UTC",
+            style: TextStyle::DEFAULT,
+            catalog,
+            functions: sql_functions::registry(),
+            session: &NoSession,
+            backend_pid: 0,
+            interrupt,
+            memory,
+        };
+        ExecContext {
+            eval,
+            params: &[],
+            virtual_tables: &NoVirtualTables,
+            sequences: &NoSequences,
+            routines: &NoRoutines,
+            locks: &NoAdvisoryLocks,
+            changes,
+            may_repeat: false,
+        }
+    }
+}
 
 /// Returns ordinary and extreme values of a type, and NULL.
 pub(crate) fn samples(ty: SqlType) -> Vec<Datum> {

@@ -11,7 +11,7 @@ use sql_testing::TestCatalog;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::db::Txn;
-use txn::testing::TestRng;
+use txn_testing::TestRng;
 
 use super::support::Session;
 use super::texts::planned;

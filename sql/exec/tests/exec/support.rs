@@ -2,23 +2,26 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Descriptor, FIRST_INDEX, IndexDescriptor, IndexId, RelationKind,
     TableDescriptor, TableId,
 };
 use sql_catalog::function::{EvalContext, Function, NoSession};
-use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, WriteRules, node};
+use sql_exec::changes::ChangeLog;
+use sql_exec::{
+    Authorized, ExecContext, Execution, NoAdvisoryLocks, NoSequences, NoVirtualTables,
+    PrivilegeCheck,
+};
+use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RequiredPrivilege, WriteRules, node};
 use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
 use sql_values::types::{Datum, SqlType};
 use txn::db::{Config, Db, Txn, TxnOptions};
-use txn::testing::LocalCluster;
-
-use crate::changes::ChangeLog;
-use crate::{ExecContext, Execution, NoAdvisoryLocks, NoSequences, NoVirtualTables};
+use txn_testing::LocalCluster;
 
 pub(crate) const EQ: u32 = 65;
 pub(crate) const LT: u32 = 66;
@@ -53,6 +56,18 @@ impl CatalogView for NoCatalog {
     fn type_named(&self, text: &str) -> SqlResult<SqlType> {
         sql_parse::parse_type(text)
     }
+}
+
+struct Superuser;
+
+impl PrivilegeCheck for Superuser {
+    async fn check(&mut self, _: &RequiredPrivilege) -> SqlResult<()> {
+        Ok(())
+    }
+}
+
+pub(crate) fn authorized(plan: &Plan) -> Authorized<'_> {
+    Authorized::check(plan, &mut Superuser).now_or_never().unwrap().unwrap()
 }
 
 /// The execution context of test statements.
@@ -100,7 +115,7 @@ impl Session {
             params: &self.params,
             virtual_tables: &NoVirtualTables,
             sequences: &NoSequences,
-            routines: &crate::NoRoutines,
+            routines: &sql_exec::NoRoutines,
             locks: &NoAdvisoryLocks,
             changes: &self.changes,
             may_repeat: self.may_repeat,
@@ -113,7 +128,7 @@ impl Session {
         let plan = &mut plan.clone();
         plan.in_batches = self.by_operators;
         let mut execution = Execution::new(plan, &self.memory);
-        let rows = execution.next_rows(plan, txn, &context, usize::MAX).await?;
+        let rows = execution.next_rows(authorized(plan), txn, &context, usize::MAX).await?;
         assert!(execution.is_done());
         Ok((rows, execution.affected()))
     }
