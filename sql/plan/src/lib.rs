@@ -239,6 +239,3 @@ impl OnConflict {
         self.index.is_none_or(|id| id == index)
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -23,7 +23,7 @@ use sql_values::types::SqlType;
 
 use bind::{Environment, QueryDescription, Writable};
 use optimize::StatisticsSource;
-pub use optimize::{Estimate, Estimates, estimates};
+pub use optimize::{Estimate, Estimates, check_slots, estimates, prune_columns};
 
 /// Binds and optimizes a query.
 pub fn plan(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
@@ -138,6 +138,3 @@ pub fn rows_of_view(view: &Arc<TableDescriptor>, environment: &Environment<'_>) 
     optimize::optimize(&mut plan, environment)?;
     Ok(plan)
 }
-
-#[cfg(test)]
-mod golden;

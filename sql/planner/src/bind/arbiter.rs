@@ -23,49 +23,136 @@ use super::{Binder, Environment};
 /// The `index` and the `candidates` of a [`sql_plan::OnConflict`].
 type Arbiter = (Option<IndexId>, Vec<(IndexId, Expr)>);
 
-/// Infers the arbiter; `None` means any unique index. `item` gives the target's name or alias.
-pub(super) fn infer_arbiter(
-    binder: &mut Binder<'_>,
-    target: &Target,
-    item: &Item,
-    conflict: Option<&ast::ConflictTarget>,
-) -> SqlResult<Arbiter> {
-    let table: &Arc<TableDescriptor> = target;
-    let conflict = conflict.map(|target| syntax::conflict_target(target, &binder.source_map));
-    let index = match conflict {
-        None if table.indexes.iter().any(|index| index.deferral != Deferral::Never) => {
-            Err(no_arbiter())
-        }
-        None => Ok(None),
-        Some(ConflictTarget::Columns(columns)) => {
-            index_on_columns(binder, target, columns).map(Some)
-        }
-        Some(ConflictTarget::Key(key)) => return index_on_expressions(binder, target, item, &key),
-        Some(ConflictTarget::Constraint(constraint)) => {
-            let name = name::object(constraint, &binder.source_map)?;
-            let found = table.indexes.iter().find(|i| i.constraint && i.name == name.name);
-            if found.is_some_and(|index| index.deferral != Deferral::Never) {
-                return Err(no_arbiter());
+impl Binder<'_> {
+    /// Infers the arbiter; `None` means any unique index. `item` gives the target's name or alias.
+    pub(super) fn infer_arbiter(
+        &mut self,
+        target: &Target,
+        item: &Item,
+        conflict: Option<&ast::ConflictTarget>,
+    ) -> SqlResult<Arbiter> {
+        let table: &Arc<TableDescriptor> = target;
+        let conflict =
+            conflict.map(|target| syntax::conflict_target(target, &self.origin.source_map));
+        let index = match conflict {
+            None if table.indexes.iter().any(|index| index.deferral != Deferral::Never) => {
+                Err(no_arbiter())
             }
-            found.map(|index| Some(index.id)).ok_or_else(|| {
-                let (name, table) = (&name.name, &table.name);
-                let text = format!("constraint \"{name}\" for table \"{table}\" does not exist");
-                SqlError::new(SqlState::UNDEFINED_OBJECT, text)
-            })
+            None => Ok(None),
+            Some(ConflictTarget::Columns(columns)) => {
+                index_on_columns(&self.origin.source_map, target, columns).map(Some)
+            }
+            Some(ConflictTarget::Key(key)) => return self.index_on_expressions(target, item, &key),
+            Some(ConflictTarget::Constraint(constraint)) => {
+                let name = name::object(constraint, &self.origin.source_map)?;
+                let found = table.indexes.iter().find(|i| i.constraint && i.name == name.name);
+                if found.is_some_and(|index| index.deferral != Deferral::Never) {
+                    return Err(no_arbiter());
+                }
+                found.map(|index| Some(index.id)).ok_or_else(|| {
+                    let (name, table) = (&name.name, &table.name);
+                    let text =
+                        format!("constraint \"{name}\" for table \"{table}\" does not exist");
+                    SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+                })
+            }
+        };
+        Ok((index?, Vec::new()))
+    }
+
+    /// Finds the unique index on exactly these columns and expressions whose predicate the given
+    /// condition implies.
+    fn index_on_expressions(
+        &mut self,
+        target: &Target,
+        item: &Item,
+        key: &ConflictKey,
+    ) -> SqlResult<Arbiter> {
+        let parse = match self.origin.is_in_bound_sql() {
+            true => sql_parse::parse_expression,
+            false => sql_parse::parse_written_expression,
+        };
+        let mut bind = |text: &String| self.bind_over_target(target, item, &parse(text)?);
+        let parts = key.parts.iter().map(&mut bind).collect::<SqlResult<Vec<_>>>()?;
+        let given = key.condition.as_ref().map(bind);
+        let given = given.transpose()?.unwrap_or(Expr::And(Vec::new()));
+        let table: &Arc<TableDescriptor> = target;
+        let (mut fitting, mut candidates) = (Vec::new(), Vec::new());
+        for index in table.indexes.iter().filter(|index| index.demands_unique()) {
+            let mut columns = Vec::with_capacity(index.key.len());
+            for (id, _) in &index.key {
+                columns.push(self.bind_index_column(table, *id)?);
+            }
+            let condition = if index.partial { columns.pop().and_then(condition_of) } else { None };
+            if !columns.iter().all(|column| parts.contains(column))
+                || !parts.iter().all(|part| columns.contains(part))
+            {
+                continue;
+            }
+            match condition.map(|wanted| {
+                implies(&given, &wanted, self.resolver.functions, self.resolver.catalog)
+            }) {
+                None | Some(Expr::Const(Datum::Bool(true), _)) => fitting.push(index),
+                Some(Expr::Const(..)) => {}
+                Some(test) => candidates.push((index.id, test)),
+            }
         }
-    };
-    Ok((index?, Vec::new()))
+        match (fitting.is_empty(), candidates.as_slice()) {
+            (true, [_, _, ..]) if table.is_partitioned() => Err(SqlError::unsupported(
+                "choosing among the partial indexes of a partitioned table by a parameter",
+            )),
+            (true, [(first, _), ..]) => Ok((Some(*first), candidates)),
+            _ => Ok((Some(one_of(fitting.into_iter())?), Vec::new())),
+        }
+    }
+
+    /// An expression that a statement writes over its target's columns.
+    fn bind_over_target(
+        &mut self,
+        target: &Target,
+        item: &Item,
+        expression: &Expression,
+    ) -> SqlResult<Expr> {
+        let level = Level::new(target.scope(item.clone()), Clause::Index);
+        let source_map =
+            std::mem::replace(&mut self.origin.source_map, expression.source_map.clone());
+        let bound = self.within(level, |binder| binder.expr(&expression.ast));
+        self.origin.source_map = source_map;
+        let (mut expr, _) = bound?;
+        // A cast to text means the same whether it is written or implied.
+        expr.change(0, &mut |part, _| {
+            if let Expr::Cast { ty: SqlType::Text, explicit, .. } = part {
+                *explicit = false;
+            }
+            true
+        });
+        Ok(expr)
+    }
+
+    /// Binds an index column as an expression over the table's columns.
+    fn bind_index_column(&mut self, table: &Arc<TableDescriptor>, id: ColumnId) -> SqlResult<Expr> {
+        let at =
+            table.position(id).ok_or_else(|| SqlError::internal("index key column not found"))?;
+        let column = &table.columns[at];
+        match column.generated.as_ref().filter(|_| column.hidden) {
+            None => Ok(Expr::Slot(at, column.ty)),
+            Some(text) => {
+                let plain = Target::of(table.clone());
+                self.bind_over_target(&plain, &plain.item(), &sql_parse::parse_expression(text)?)
+            }
+        }
+    }
 }
 
 /// The unique index over exactly these columns.
 fn index_on_columns(
-    binder: &Binder<'_>,
+    source_map: &SourceMap,
     target: &Target,
     columns: &[ast::Ident],
 ) -> SqlResult<IndexId> {
     let mut wanted = Vec::new();
     for ident in columns {
-        let position = binder.source_map.of_ident(ident);
+        let position = source_map.of_ident(ident);
         let name = name::fold(ident);
         let at = target.find(&name).ok_or_else(|| {
             let text = format!("column \"{name}\" does not exist");
@@ -83,89 +170,6 @@ fn index_on_columns(
     one_of(target.indexes.iter().filter(fits))
 }
 
-/// Finds the unique index on exactly these columns and expressions whose predicate the given
-/// condition implies.
-fn index_on_expressions(
-    binder: &mut Binder<'_>,
-    target: &Target,
-    item: &Item,
-    key: &ConflictKey,
-) -> SqlResult<Arbiter> {
-    let parse = match binder.is_in_bound_sql() {
-        true => sql_parse::parse_expression,
-        false => sql_parse::parse_written_expression,
-    };
-    let mut bind = |text: &String| bind_over_target(binder, target, item, &parse(text)?);
-    let parts = key.parts.iter().map(&mut bind).collect::<SqlResult<Vec<_>>>()?;
-    let given = key.condition.as_ref().map(bind);
-    let given = given.transpose()?.unwrap_or(Expr::And(Vec::new()));
-    let table: &Arc<TableDescriptor> = target;
-    let (mut fitting, mut candidates) = (Vec::new(), Vec::new());
-    for index in table.indexes.iter().filter(|index| index.demands_unique()) {
-        let mut columns = Vec::with_capacity(index.key.len());
-        for (id, _) in &index.key {
-            columns.push(bind_index_column(binder, table, *id)?);
-        }
-        let condition = if index.partial { columns.pop().and_then(condition_of) } else { None };
-        if !columns.iter().all(|column| parts.contains(column))
-            || !parts.iter().all(|part| columns.contains(part))
-        {
-            continue;
-        }
-        match condition.map(|wanted| implies(&given, &wanted, binder.functions, binder.catalog)) {
-            None | Some(Expr::Const(Datum::Bool(true), _)) => fitting.push(index),
-            Some(Expr::Const(..)) => {}
-            Some(test) => candidates.push((index.id, test)),
-        }
-    }
-    match (fitting.is_empty(), candidates.as_slice()) {
-        (true, [_, _, ..]) if table.is_partitioned() => Err(SqlError::unsupported(
-            "choosing among the partial indexes of a partitioned table by a parameter",
-        )),
-        (true, [(first, _), ..]) => Ok((Some(*first), candidates)),
-        _ => Ok((Some(one_of(fitting.into_iter())?), Vec::new())),
-    }
-}
-
-/// An expression that a statement writes over its target's columns.
-fn bind_over_target(
-    binder: &mut Binder<'_>,
-    target: &Target,
-    item: &Item,
-    expression: &Expression,
-) -> SqlResult<Expr> {
-    let level = Level::new(target.scope(item.clone()), Clause::Index);
-    let source_map = std::mem::replace(&mut binder.source_map, expression.source_map.clone());
-    let bound = binder.within(level, |binder| binder.expr(&expression.ast));
-    binder.source_map = source_map;
-    let (mut expr, _) = bound?;
-    // A cast to text means the same whether it is written or implied.
-    expr.change(0, &mut |part, _| {
-        if let Expr::Cast { ty: SqlType::Text, explicit, .. } = part {
-            *explicit = false;
-        }
-        true
-    });
-    Ok(expr)
-}
-
-/// Binds an index column as an expression over the table's columns.
-fn bind_index_column(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-    id: ColumnId,
-) -> SqlResult<Expr> {
-    let at = table.position(id).ok_or_else(|| SqlError::internal("index key column not found"))?;
-    let column = &table.columns[at];
-    match column.generated.as_ref().filter(|_| column.hidden) {
-        None => Ok(Expr::Slot(at, column.ty)),
-        Some(text) => {
-            let plain = Target::of(table.clone());
-            bind_over_target(binder, &plain, &plain.item(), &sql_parse::parse_expression(text)?)
-        }
-    }
-}
-
 /// Binds an index column over the table's columns, if possible. Also returns whether it calls a
 /// user-defined function.
 pub(crate) fn indexed(
@@ -174,12 +178,12 @@ pub(crate) fn indexed(
     environment: &Environment<'_>,
 ) -> Option<(Expr, bool)> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    let expr = bind_index_column(&mut binder, table, id).ok()?;
+    let expr = binder.bind_index_column(table, id).ok()?;
     let is_routine = |(id, _): &(TableId, u64)| {
         let found = environment.catalog.table_by_id(*id);
         found.is_ok_and(|found| found.is_some_and(|found| found.is_routine_group()))
     };
-    Some((expr, binder.tables.iter().any(is_routine)))
+    Some((expr, binder.resolver.tables.iter().any(is_routine)))
 }
 
 /// Extracts a partial index's predicate from its last column.

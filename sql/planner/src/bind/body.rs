@@ -75,8 +75,8 @@ fn qualified(text: &str, keeps_stars: bool, environment: &Environment<'_>) -> Sq
     let Some(query) = query_in(text)? else { return Ok(text.to_owned()) };
     let mut binder = Binder::new(environment, query.source_map.clone());
     binder.statement(&query)?;
-    binder.spelled.retain(|start, (end, _)| !keeps_stars || *start == *end);
-    let new = sql_parse::edited(text, &binder.spelled);
+    binder.origin.spelled.retain(|start, (end, _)| !keeps_stars || *start == *end);
+    let new = sql_parse::edited(text, &binder.origin.spelled);
     let binds =
         query_in(&new).ok().flatten().is_some_and(|query| super::bind(&query, environment).is_ok());
     Ok(if binds { new } else { text.to_owned() })
@@ -92,12 +92,12 @@ fn bind_statement(
         return Ok(BoundDefinition { text, ..BoundDefinition::default() });
     };
     let mut binder = recording(environment, &query.source_map, reading);
-    binder.arguments = environment.arguments;
+    binder.parameters.arguments = environment.arguments;
     binder.statement(&query)?;
     // A function may outlive a temporary table, so it keeps finding one by name.
-    for (name, table) in std::mem::take(&mut binder.named) {
+    for (name, table) in std::mem::take(&mut binder.origin.named) {
         if !table.is_temporary() {
-            binder.record_object(name.position, &table);
+            binder.origin.record_object(name.position, &table);
         }
     }
     let mut bound = binder.finish_definition(text, &*query.ast, false)?;
@@ -122,7 +122,7 @@ pub fn bind_body(
     let mut arguments = Arguments { function: name.to_owned(), ..Arguments::default() };
     let mut types = Vec::new();
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    let present = refresh_input_types(&mut binder, routine)?;
+    let present = refresh_input_types(&mut binder.resolver, routine)?;
     for input in present.inputs() {
         let ParamType::Exact(ty) = input.ty else {
             return Err(SqlError::unsupported("binding the body of a polymorphic function"));

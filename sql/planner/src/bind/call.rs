@@ -20,27 +20,16 @@ use super::coerce::relabelled;
 use super::collate::{
     agreed, bind_collation_for, collated_min_max, derivation_of, in_collation, with_collation,
 };
-use super::comparable::{normalize_operands, normalize_values};
 use super::definition::SPECIAL_FORMS;
-use super::domain::with_domain_checks;
 use super::fold::fold_constant;
 use super::function_columns::{described, reads_rows, set_types};
-use super::group::bind_grouping_call;
-use super::inline::inline_scalar;
-use super::level::{AGGREGATES, GROUPINGS, SETS, WINDOWS};
-use super::ordered_set::{bind_ordered_set, set_in_aggregate};
-use super::overloads::{
-    Signature, expects_aggregate, has_rivals, overloads, resolves_to_aggregate, rival_takes,
-};
+use super::level::{AGGREGATES, GROUPINGS, Levels, SETS, WINDOWS};
+use super::ordered_set::set_in_aggregate;
+use super::overloads::Signature;
 use super::scope::WholeRows;
-use super::set_returning::{forbid_set_calls, register_set_call};
-use super::subquery::{array_subquery, scalar_subquery};
-use super::udf::{
-    Callee, record_user_call, refresh_row_type, user_function_columns, user_functions,
-};
-use super::user_aggregate::bind_user_aggregate;
-use super::window::bind_window_call;
-use super::{Binder, LocatedExpr};
+use super::set_returning::register_set_call;
+use super::udf::{Callee, refresh_row_type, user_function_columns, user_functions};
+use super::{Binder, LocatedExpr, Resolver};
 
 /// The conditional expressions that look like calls.
 const CONDITIONALS: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
@@ -48,70 +37,69 @@ const CONDITIONALS: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
 impl Binder<'_> {
     /// Binds a call or function-like expression.
     pub(crate) fn call(&mut self, call: &ast::Function) -> SqlResult<Expr> {
-        let position = self.source_map.of_name(&call.name);
-        let callee = function_name(&call.name, self.catalog.database())
+        let position = self.origin.source_map.of_name(&call.name);
+        let callee = function_name(&call.name, self.resolver.catalog.database())
             .map_err(|error| error.at_if(position))?;
         let name = callee.name.clone();
         let list = match &call.args {
             FunctionArguments::None => return self.special(&name, position),
             FunctionArguments::Subquery(query) if name == "array" => {
-                return array_subquery(self, query);
+                return self.array_subquery(query);
             }
             FunctionArguments::Subquery(query) => {
                 // f((SELECT …)) with one pair of parentheses lost.
-                let arg = (scalar_subquery(self, query)?, position);
+                let arg = (self.scalar_subquery(query)?, position);
                 return self.invoke(&name, vec![arg], position);
             }
             FunctionArguments::List(list) => list,
         };
-        if let Some(json) = super::sql_json::syntax_of(self, &callee, &list.args, position) {
-            return super::json_query::bind_call(self, &name, &json, call, position);
+        if let Some(json) = self.json_syntax_of(&callee, &list.args, position) {
+            return self.bind_json_query_call(&name, &json, call, position);
         }
         if !call.within_group.is_empty() {
-            return bind_ordered_set(self, &name, call, list, position);
+            return self.bind_ordered_set(&name, call, list, position);
         }
         if name == "merge_action"
-            && let Some(action) = super::merge_action::bind(self, call, list)
+            && let Some(action) = self.bind_merge_action_call(call, list)
         {
             return Ok(action);
         }
         if name == "grouping" {
-            return bind_grouping_call(self, list, position);
+            return self.bind_grouping_call(list, position);
         }
         if let Some(over) = &call.over {
-            return bind_window_call(self, &callee, call, list, over, position);
+            return self.bind_window_call(&callee, call, list, over, position);
         }
         // A qualified or quoted name is no keyword, so it can mean a user's function.
         let is_keyword = matches!(call.name.0.as_slice(),
             [ast::ObjectNamePart::Identifier(word)] if word.quote_style.is_none());
         let is_syntax = SPECIAL_FORMS.contains(&name.as_str())
             && !callee.is_elsewhere()
-            && (is_keyword || !has_rivals(self, &callee));
+            && (is_keyword || !self.has_rivals(&callee));
         let has_star =
             matches!(list.args.as_slice(), [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
-        let is_expected = !is_syntax && expects_aggregate(self, &callee, &list.args)?;
-        if has_star && !is_expected && !has_rivals(self, &callee) && !callee.is_elsewhere() {
+        let is_expected = !is_syntax && self.expects_aggregate(&callee, &list.args)?;
+        if has_star && !is_expected && !self.has_rivals(&callee) && !callee.is_elsewhere() {
             return Err(star_without_aggregate(&name, position));
         }
         let reads = self.levels.last().map_or(0, |level| level.reads.len());
-        let mut is_within = is_expected && self.enter_aggregate()?;
+        let mut is_within = is_expected && self.levels.enter_aggregate()?;
         let given = match name.as_str() {
-            "coalesce" if is_syntax => {
-                forbid_set_calls(self, "COALESCE", |b| b.arguments(&name, &list.args, position))?
-                    .into()
-            }
+            "coalesce" if is_syntax => self
+                .forbid_set_calls("COALESCE", |b| b.arguments(&name, &list.args, position))?
+                .into(),
             _ => self.arguments_of(&callee, &list.args, position)?,
         };
         let aggregate =
-            !is_syntax && resolves_to_aggregate(self, &callee, &given)?.unwrap_or(is_expected);
+            !is_syntax && self.resolves_to_aggregate(&callee, &given)?.unwrap_or(is_expected);
         let given = match (is_expected, aggregate) {
             (true, false) => {
                 // The arguments are plain columns and constants, which GROUP BY must now check.
-                set_in_aggregate(self, is_within);
+                set_in_aggregate(&mut self.levels, is_within);
                 self.rebind(|binder| binder.arguments_of(&callee, &list.args, position))?
             }
             (false, true) => {
-                is_within = self.enter_late_aggregate(&given, reads, position)?;
+                is_within = self.levels.enter_late_aggregate(&given, reads, position)?;
                 given
             }
             _ => given,
@@ -122,7 +110,7 @@ impl Binder<'_> {
         if aggregate {
             self.require_star(&callee, list, position)?;
             let noted = self.aggregate(&callee, call, list, given, position)?;
-            set_in_aggregate(self, is_within);
+            set_in_aggregate(&mut self.levels, is_within);
             // A nested aggregate is allowed if it belongs to an outer query.
             return match noted {
                 Expr::Slot(..) if is_within => Err(nested_aggregate(position)),
@@ -143,11 +131,15 @@ impl Binder<'_> {
         let args = given.args;
         match name.as_str() {
             name if CONDITIONALS.contains(&name) => self.conditional(name, args, position),
-            "pg_collation_for" if args.len() == 1 => bind_collation_for(self, &args[0].0),
+            "pg_collation_for" if args.len() == 1 => {
+                bind_collation_for(&mut self.resolver, &args[0].0)
+            }
             "pg_typeof" if args.len() == 1 => {
                 let oid = args.first().map_or(SqlType::Unknown, |(expr, _)| expr.ty()).oid();
-                if oid == SqlType::Record.oid() && self.whole_rows == WholeRows::Anonymous {
-                    self.whole_rows = WholeRows::TypeWanted;
+                if oid == SqlType::Record.oid()
+                    && self.hidden_columns.whole_rows == WholeRows::Anonymous
+                {
+                    self.hidden_columns.whole_rows = WholeRows::TypeWanted;
                 }
                 Ok(Expr::Const(Datum::Oid(oid), SqlType::RegType))
             }
@@ -176,28 +168,6 @@ impl Binder<'_> {
         }
     }
 
-    /// Enters an aggregate whose arguments were bound as those of a function. `reads` counts the
-    /// level's ungrouped columns before them. Returns true if already inside an aggregate.
-    fn enter_late_aggregate(
-        &mut self,
-        given: &CallArguments,
-        reads: usize,
-        position: Option<u32>,
-    ) -> SqlResult<bool> {
-        let (state, calls) = match given.args.iter().flat_map(|(arg, _)| arg.slots()).max() {
-            Some(SETS..WINDOWS) => (SqlState::FEATURE_NOT_SUPPORTED, "set-returning"),
-            Some(WINDOWS..GROUPINGS) => (SqlState::GROUPING_ERROR, "window"),
-            _ => {
-                if let Some(level) = self.levels.last_mut() {
-                    level.reads.truncate(reads);
-                }
-                return self.enter_aggregate();
-            }
-        };
-        let text = format!("aggregate function calls cannot contain {calls} function calls");
-        Err(SqlError::new(state, text).at_if(position))
-    }
-
     /// Fails with 42809 if an aggregate without parameters is called without `*`.
     pub(super) fn require_star(
         &mut self,
@@ -206,10 +176,10 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<()> {
         // Earlier releases stored `count()`.
-        if !list.args.is_empty() || self.is_in_bound_sql() {
+        if !list.args.is_empty() || self.origin.is_in_bound_sql() {
             return Ok(());
         }
-        let all = overloads(self, callee, Signature::positional(&[]))?;
+        let all = self.overloads(callee, Signature::positional(&[]))?;
         if all.iter().all(|function| !function.args.is_empty()) {
             return Ok(());
         }
@@ -271,18 +241,24 @@ impl Binder<'_> {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => args.push(self.located(expr)?),
                 // `*` in a zero-argument aggregate.
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard)
-                    if name == "count" || self.functions.functions(name).is_empty() => {}
+                    if name == "count" || self.resolver.functions.functions(name).is_empty() => {}
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
-                    let table = name::object(table, &self.source_map)?;
+                    let table = name::object(table, &self.origin.source_map)?;
                     let row = self.starred(&table.name, table.position)?;
-                    match row_fields(self, &row).filter(|_| name == "row") {
+                    match row_fields(&self.levels, &row).filter(|_| name == "row") {
                         Some(fields) => {
                             for (at, (_, ty)) in fields.into_iter().enumerate() {
-                                args.push((field_at(self, &row, at, ty)?, table.position));
+                                args.push((
+                                    field_at(&mut self.budget, &row, at, ty)?,
+                                    table.position,
+                                ));
                             }
                         }
                         None if name == "row_to_json" => {
-                            args.push((self.scalar_as_row(&table.name, row), table.position));
+                            args.push((
+                                self.levels.scalar_as_row(&table.name, row),
+                                table.position,
+                            ));
                         }
                         None => args.push((row, table.position)),
                     }
@@ -312,11 +288,11 @@ impl Binder<'_> {
                 }
             }
         }
-        let has_order = super::extension::has_built_in_arguments(self, callee)
-            && (self.functions.argument_names(name).is_some() && !named.is_empty()
-                || self.functions.defaults(name).is_some());
+        let has_order = super::extension::has_built_in_arguments(&self.resolver, callee)
+            && (self.resolver.functions.argument_names(name).is_some() && !named.is_empty()
+                || self.resolver.functions.defaults(name).is_some());
         let arranged =
-            has_order.then(|| in_order(name, args.clone(), named.clone(), self.functions));
+            has_order.then(|| in_order(name, args.clone(), named.clone(), self.resolver.functions));
         let (names, more): (Vec<_>, Vec<_>) = named.into_iter().unzip();
         args.extend(more);
         let given = CallArguments { args, names };
@@ -325,7 +301,7 @@ impl Binder<'_> {
         };
         let call = Signature { types: &given.types(), names: &given.names, is_variadic: false };
         let types = arranged.as_ref().ok().map(CallArguments::types);
-        match rival_takes(self, callee, call, types.as_deref())? {
+        match self.rival_takes(callee, call, types.as_deref())? {
             true => Ok(given),
             false => arranged.map_err(|error| error.at_if(position)),
         }
@@ -353,40 +329,30 @@ impl Binder<'_> {
         let (function, args, ty) = self.any_function(callee, given, position)?;
         match function.body {
             Body::UserFunction(written) => {
-                record_user_call(self, function, written, false, position)?;
-                let ty = refresh_row_type(self, ty)?;
+                self.record_user_call(function, written, false, position)?;
+                let ty = refresh_row_type(&mut self.resolver, ty)?;
                 if written.is_set {
-                    return register_set_call(self, function, args, ty, position);
+                    return register_set_call(&mut self.levels, function, args, ty, position);
                 }
-                let inlined = inline_scalar(self, function, written, &args, ty);
+                let inlined = self.inline_scalar(function, written, &args, ty);
                 let derivation = args.iter().find_map(derivation_of);
                 with_collation(inlined.unwrap_or(Expr::Call { function, args, ty }), derivation)
             }
             Body::Scalar(_) | Body::Request(_) => {
-                let (function, args) = in_collation(self, function, args)?;
-                let call = fold_constant(self, Expr::Call { function, args, ty }, position)?;
-                if function.with_type { with_domain_checks(self, call, ty) } else { Ok(call) }
+                let (function, args) = in_collation(&self.resolver, function, args)?;
+                let call =
+                    fold_constant(&self.resolver, Expr::Call { function, args, ty }, position)?;
+                if function.with_type { self.with_domain_checks(call, ty) } else { Ok(call) }
             }
             Body::Aggregate(_) | Body::UserAggregate(_) => {
                 Err(SqlError::internal("unexpected aggregate in a scalar call"))
             }
             Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(function, position)),
             Body::Set(..) => {
-                let call = register_set_call(self, function, args, ty, position)?;
-                if function.with_type { with_domain_checks(self, call, ty) } else { Ok(call) }
+                let call = register_set_call(&mut self.levels, function, args, ty, position)?;
+                if function.with_type { self.with_domain_checks(call, ty) } else { Ok(call) }
             }
         }
-    }
-
-    /// Returns whether a user-defined function `name` takes this row type. `row.name` then means
-    /// `name(row)` if no such column exists.
-    pub(crate) fn is_computed(&mut self, rows: u32, name: &str) -> SqlResult<bool> {
-        let callee = Callee::bare(name);
-        let takes_row = |function: &&Function| match function.args {
-            [ParamType::Exact(SqlType::Composite(ty))] => ty.oid() == rows,
-            _ => false,
-        };
-        Ok(user_functions(self, &callee)?.iter().any(takes_row))
     }
 
     /// Binds `row.name` as `name(row)`.
@@ -413,14 +379,14 @@ impl Binder<'_> {
             return Ok(None);
         }
         if sql_values::types::geometry::has_name(&callee.name) {
-            return super::geometry::type_called(self, callee, arg.ty());
+            return super::geometry::type_called(&mut self.resolver, callee, arg.ty());
         }
         let name = callee.name.as_str();
-        let known = self.functions.functions(name);
+        let known = self.resolver.functions.functions(name);
         // As in PostgreSQL, a function for exactly this type comes before a cast.
         if SqlType::from_name(name).is_some()
-            && has_rivals(self, callee)
-            && user_functions(self, callee)?.iter().any(|own| {
+            && self.has_rivals(callee)
+            && user_functions(&mut self.resolver, callee)?.iter().any(|own| {
                 [arg.ty(), arg.ty().base()].iter().any(|ty| own.args == [ParamType::Exact(*ty)])
             })
         {
@@ -430,31 +396,31 @@ impl Binder<'_> {
             && let Some(ty) = SqlType::from_name(name)
             && (known.is_empty()
                 || arg.ty() == SqlType::Unknown
-                || is_plain_cast(self, name, arg.ty().base(), ty))
-            && !(is_recent(ty) && self.catalog.has_routines(None, name))
+                || is_plain_cast(&self.resolver, name, arg.ty().base(), ty))
+            && !(is_recent(ty) && self.resolver.catalog.has_routines(None, name))
         {
             return Ok(Some(ty));
         }
-        let members = self.functions.extension_functions(name);
+        let members = self.resolver.functions.extension_functions(name);
         let is_cast = members.iter().all(|member| member.args.len() != 1) || arg.ty().is_text();
         if is_cast
             && known.is_empty()
-            && let Some(ty) = super::extension::type_called(self, callee)?
+            && let Some(ty) = super::extension::type_called(&mut self.resolver, callee)?
         {
             return Ok(Some(ty));
         }
         // Only a user's type can make this a cast. Looking for functions would prevent caching.
         if !members.is_empty()
-            && self.catalog.type_descriptor(callee.schema.as_deref(), name)?.is_none()
+            && self.resolver.catalog.type_descriptor(callee.schema.as_deref(), name)?.is_none()
         {
             return Ok(None);
         }
-        if !known.is_empty() || !user_functions(self, callee)?.is_empty() {
+        if !known.is_empty() || !user_functions(&mut self.resolver, callee)?.is_empty() {
             return Ok(None);
         }
-        let found = self.catalog.type_descriptor(callee.schema.as_deref(), name)?;
+        let found = self.resolver.catalog.type_descriptor(callee.schema.as_deref(), name)?;
         if let Some(found) = &found {
-            self.depend(found);
+            self.resolver.depend(found);
         }
         Ok(found.and_then(|found| found.user_type()).map(UserType::ty))
     }
@@ -508,18 +474,18 @@ impl Binder<'_> {
         let value = self.settle_like(value, &right.0, place)?;
         let own = value.ty();
         let has_modifier = own.underlying() == own && own.base() != own;
-        let modified = has_modifier.then(|| self.copy(&value)).transpose()?;
+        let modified = has_modifier.then(|| self.budget.copy(&value)).transpose()?;
         let (operands, derivation) = agreed(vec![(value, place), right])?;
         let (equals, sides, ty) = self.resolve_operator("=", operands, position)?;
-        let equals = self.functions.function_of(&equals)?;
+        let equals = self.resolver.functions.function_of(&equals)?;
         // The result is the coerced left operand: `NULLIF(1, 2.5)` is numeric.
         let value = match (sides.first(), modified) {
             // Keep the type modifier, which the comparison drops.
             (Some(side), Some(modified)) if side.ty() == own.base() => modified,
             (Some(Expr::Cast { input, ty, explicit: false }), _) if input.ty().base() == *ty => {
-                self.copy(input)?
+                self.budget.copy(input)?
             }
-            (Some(value), _) => self.copy(value)?,
+            (Some(value), _) => self.budget.copy(value)?,
             (None, _) => Expr::Const(Datum::Null, ty),
         };
         let same = match derivation {
@@ -527,8 +493,8 @@ impl Binder<'_> {
                 self.operator("=", sides.into_iter().map(|side| (side, None)).collect(), position)?
             }
             None => fold_constant(
-                self,
-                Expr::Call { function: equals, args: normalize_operands(self, equals, sides)?, ty },
+                &self.resolver,
+                Expr::Call { function: equals, args: self.normalize_operands(equals, sides)?, ty },
                 position,
             )?,
         };
@@ -555,12 +521,12 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let (args, places): (Vec<_>, Vec<_>) = args.into_iter().unzip();
         let (mut args, ty) = self.unify(args, &places, &name.to_ascii_uppercase())?;
-        if let Some(call) = collated_min_max(self, name, &mut args, ty)? {
+        if let Some(call) = collated_min_max(&self.resolver, name, &mut args, ty)? {
             return Ok(call);
         }
         let beats = if name == "greatest" { ">" } else { "<" };
-        let operator = self.find_operator(beats, &[ty, ty], position)?;
-        Ok(Expr::Extreme { args, beats: self.functions.function_of(&operator)?, ty })
+        let operator = self.resolver.find_operator(beats, &[ty, ty], position)?;
+        Ok(Expr::Extreme { args, beats: self.resolver.functions.function_of(&operator)?, ty })
     }
 
     /// Returns the error for a missing WITHIN GROUP or OVER clause.
@@ -573,14 +539,6 @@ impl Binder<'_> {
             _ => format!("window function {name} requires an OVER clause"),
         };
         SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position)
-    }
-
-    /// Enters an aggregate's arguments. Returns true if already inside one.
-    pub(crate) fn enter_aggregate(&mut self) -> SqlResult<bool> {
-        let Some(level) = self.levels.last_mut() else {
-            return Err(SqlError::internal("an expression outside of a query"));
-        };
-        Ok(std::mem::replace(&mut level.in_aggregate, true))
     }
 
     /// Binds an aggregate, registers it with its query and returns its slot.
@@ -612,7 +570,7 @@ impl Binder<'_> {
         }
         let distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
         let (function, args, ty) = self.any_function(callee, given, position)?;
-        let fold = bind_user_aggregate(self, function, &args)?;
+        let fold = self.bind_user_aggregate(function, &args)?;
         for (key, place) in order.iter_mut().zip(places).filter(|_| distinct) {
             // Ignore implicit casts when matching. A polymorphic argument also loses its modifier.
             let own = key.expr.ty();
@@ -646,58 +604,10 @@ impl Binder<'_> {
             && fold.is_none()
             && order.is_empty()
             && matches!(args.as_slice(), [Expr::Row(..)]);
-        let args = if counts_rows { normalize_values(self, args)? } else { args };
-        let (function, args) = in_collation(self, function, args)?;
+        let args = if counts_rows { self.normalize_values(args)? } else { args };
+        let (function, args) = in_collation(&self.resolver, function, args)?;
         let call = AggregateCall { function, args, distinct, filter, order, ty, fold };
-        self.note_aggregate(call, position)
-    }
-
-    /// Registers an aggregate and returns its slot. If it reads only outer columns, it belongs to
-    /// the nearest query that supplies one, and that query's placement rules apply.
-    pub(crate) fn note_aggregate(
-        &mut self,
-        mut call: AggregateCall,
-        position: Option<u32>,
-    ) -> SqlResult<Expr> {
-        let ty = call.ty;
-        let out = query_of(call.args.iter().chain(&call.filter));
-        let parts = call.args.iter_mut().chain(&mut call.filter);
-        for part in parts.chain(call.order.iter_mut().map(|key| &mut key.expr)) {
-            part.lower(out);
-        }
-        let whose = self.levels.len().checked_sub(1 + out);
-        let Some(level) = whose.and_then(|whose| self.levels.get_mut(whose)) else {
-            return Err(SqlError::internal("an expression outside of a query"));
-        };
-        if !level.clause.aggregates() {
-            let clause = level.clause.name();
-            let text = format!("aggregate functions are not allowed in {clause}");
-            return Err(SqlError::new(SqlState::GROUPING_ERROR, text).at_if(position));
-        }
-        // Detect a nested aggregate already registered with the same query.
-        let mut inner = None;
-        let parts = call.args.iter().chain(&call.filter);
-        for part in parts.chain(call.order.iter().map(|key| &key.expr)) {
-            part.look(&mut |e, depth| {
-                if let Some((slot @ AGGREGATES..SETS, _)) = own_slot(e, depth) {
-                    inner = Some(slot - AGGREGATES);
-                }
-            });
-        }
-        if let Some(inner) = inner {
-            let place = level.aggregate_places.get(inner).copied().flatten();
-            return Err(nested_aggregate(place.or(position)));
-        }
-        let shared = level.clause.repeats() || !call.is_volatile();
-        let known = level.aggregates.iter().position(|known| shared && *known == call);
-        let index = known.unwrap_or_else(|| {
-            level.aggregates.push(call);
-            level.aggregate_places.push(position);
-            level.aggregates.len() - 1
-        });
-        let mut slot = Expr::Slot(AGGREGATES + index, ty);
-        slot.lift(out);
-        Ok(slot)
+        self.levels.note_aggregate(call, position)
     }
 
     /// Binds a function in FROM. A scalar function is treated as a one-row set. Sets `row` to the
@@ -712,22 +622,22 @@ impl Binder<'_> {
     ) -> SqlResult<TableFunction> {
         let name = callee.name.as_str();
         if CONDITIONALS.contains(&name)
-            && !(self.is_call || callee.schema.is_some() || given.args.is_empty())
-            && !self.catalog.has_routines(None, name)
+            && !(self.mode.is_call || callee.schema.is_some() || given.args.is_empty())
+            && !self.resolver.catalog.has_routines(None, name)
         {
-            self.record_newer_write();
+            self.origin.record_newer_write();
             let value = self.conditional(name, given.args, position)?;
             let columns = vec![(name.to_owned(), value.ty())];
             return Ok((None, vec![value], columns));
         }
-        let shown = self.is_call.then(|| given.shown(name));
+        let shown = self.mode.is_call.then(|| given.shown(name));
         let (function, mut args, ty) = self.any_function(callee, given, position)?;
         if let Some(shown) = shown.filter(|_| !matches!(function.body, Body::UserFunction(_))) {
             let text = format!("{shown} is not a procedure");
             let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
             return Err(error.hint("To call a function, use SELECT.").at_if(position));
         }
-        *row = refresh_row_type(self, ty)?;
+        *row = refresh_row_type(&mut self.resolver, ty)?;
         let returns_anything = ty == SqlType::Record && function.columns.is_empty();
         if written.is_some() && !returns_anything {
             let text = match ty {
@@ -739,8 +649,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
         }
         if let Body::UserFunction(of_user) = function.body {
-            let is_call = std::mem::take(&mut self.is_call);
-            record_user_call(self, function, of_user, is_call, position)?;
+            let is_call = std::mem::take(&mut self.mode.is_call);
+            self.record_user_call(function, of_user, is_call, position)?;
             let columns = user_function_columns(function, of_user, *row, written);
             return Ok((Some(function), args, columns.map_err(|error| error.at_if(position))?));
         }
@@ -757,7 +667,7 @@ impl Binder<'_> {
                     "a column definition list is required for functions returning \"record\"";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
             };
-            let fields = args.first().and_then(|row| row_fields(self, row));
+            let fields = args.first().and_then(|row| row_fields(&self.levels, row));
             match fields.filter(|_| function.with_type) {
                 // The row argument already has named fields.
                 Some(fields) => check_row(&fields, &columns)?,
@@ -813,23 +723,116 @@ impl Binder<'_> {
         };
         let field = Expr::Field(Box::new(Expr::Call { function, args, ty }), 0, *only);
         let field =
-            if reads_rows(function) { with_domain_checks(self, field, *only)? } else { field };
+            if reads_rows(function) { self.with_domain_checks(field, *only)? } else { field };
         Ok((None, vec![field], columns))
+    }
+}
+
+impl Levels {
+    /// Enters an aggregate whose arguments were bound as those of a function. `reads` counts the
+    /// level's ungrouped columns before them. Returns true if already inside an aggregate.
+    fn enter_late_aggregate(
+        &mut self,
+        given: &CallArguments,
+        reads: usize,
+        position: Option<u32>,
+    ) -> SqlResult<bool> {
+        let (state, calls) = match given.args.iter().flat_map(|(arg, _)| arg.slots()).max() {
+            Some(SETS..WINDOWS) => (SqlState::FEATURE_NOT_SUPPORTED, "set-returning"),
+            Some(WINDOWS..GROUPINGS) => (SqlState::GROUPING_ERROR, "window"),
+            _ => {
+                if let Some(level) = self.last_mut() {
+                    level.reads.truncate(reads);
+                }
+                return self.enter_aggregate();
+            }
+        };
+        let text = format!("aggregate function calls cannot contain {calls} function calls");
+        Err(SqlError::new(state, text).at_if(position))
+    }
+
+    /// Enters an aggregate's arguments. Returns true if already inside one.
+    pub(crate) fn enter_aggregate(&mut self) -> SqlResult<bool> {
+        let Some(level) = self.last_mut() else {
+            return Err(SqlError::internal("an expression outside of a query"));
+        };
+        Ok(std::mem::replace(&mut level.in_aggregate, true))
+    }
+
+    /// Registers an aggregate and returns its slot. If it reads only outer columns, it belongs to
+    /// the nearest query that supplies one, and that query's placement rules apply.
+    pub(crate) fn note_aggregate(
+        &mut self,
+        mut call: AggregateCall,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let ty = call.ty;
+        let out = query_of(call.args.iter().chain(&call.filter));
+        let parts = call.args.iter_mut().chain(&mut call.filter);
+        for part in parts.chain(call.order.iter_mut().map(|key| &mut key.expr)) {
+            part.lower(out);
+        }
+        let whose = self.len().checked_sub(1 + out);
+        let Some(level) = whose.and_then(|whose| self.get_mut(whose)) else {
+            return Err(SqlError::internal("an expression outside of a query"));
+        };
+        if !level.clause.aggregates() {
+            let clause = level.clause.name();
+            let text = format!("aggregate functions are not allowed in {clause}");
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, text).at_if(position));
+        }
+        // Detect a nested aggregate already registered with the same query.
+        let mut inner = None;
+        let parts = call.args.iter().chain(&call.filter);
+        for part in parts.chain(call.order.iter().map(|key| &key.expr)) {
+            part.look(&mut |e, depth| {
+                if let Some((slot @ AGGREGATES..SETS, _)) = own_slot(e, depth) {
+                    inner = Some(slot - AGGREGATES);
+                }
+            });
+        }
+        if let Some(inner) = inner {
+            let place = level.aggregate_places.get(inner).copied().flatten();
+            return Err(nested_aggregate(place.or(position)));
+        }
+        let shared = level.clause.repeats() || !call.is_volatile();
+        let known = level.aggregates.iter().position(|known| shared && *known == call);
+        let index = known.unwrap_or_else(|| {
+            level.aggregates.push(call);
+            level.aggregate_places.push(position);
+            level.aggregates.len() - 1
+        });
+        let mut slot = Expr::Slot(AGGREGATES + index, ty);
+        slot.lift(out);
+        Ok(slot)
+    }
+}
+
+impl Resolver<'_> {
+    /// Returns whether a user-defined function `name` takes this row type. `row.name` then means
+    /// `name(row)` if no such column exists.
+    pub(crate) fn is_computed(&mut self, rows: u32, name: &str) -> SqlResult<bool> {
+        let callee = Callee::bare(name);
+        let takes_row = |function: &&Function| match function.args {
+            [ParamType::Exact(SqlType::Composite(ty))] => ty.oid() == rows,
+            _ => false,
+        };
+        Ok(user_functions(self, &callee)?.iter().any(takes_row))
     }
 }
 
 /// Returns whether `name(value)` is a cast without a function, although other casts to the type
 /// have functions of that name.
-fn is_plain_cast(binder: &Binder<'_>, name: &str, from: SqlType, to: SqlType) -> bool {
-    let needs_no_function = match binder.functions.cast(from, to.base()) {
+fn is_plain_cast(resolver: &Resolver<'_>, name: &str, from: SqlType, to: SqlType) -> bool {
+    let needs_no_function = match resolver.functions.cast(from, to.base()) {
         _ if from == to.base() => true,
         Some(cast) => !matches!(cast.method, CastMethod::Function(_)),
-        None => from.form() != Form::Record && binder.can_coerce(from, to, CastContext::Explicit),
+        None => from.form() != Form::Record && resolver.can_coerce(from, to, CastContext::Explicit),
     };
     // `"char"(x)` names another type than SQL's `char`.
     needs_no_function
         && name != "char"
-        && binder.functions.functions(name).iter().all(|it| it.args != [ParamType::Exact(from)])
+        && resolver.functions.functions(name).iter().all(|it| it.args != [ParamType::Exact(from)])
 }
 
 fn star_without_aggregate(name: &str, position: Option<u32>) -> SqlError {

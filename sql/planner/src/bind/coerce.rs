@@ -9,53 +9,14 @@ use sql_values::types::{
 };
 
 use super::collate::{derivation_of, labelled, together, with_collation};
-use super::domain::{cast_row, with_domain_checks};
 use super::fold::fold_constant;
 use super::user_cast::{self, Route};
-use super::{Binder, search_object};
+use super::{Binder, Resolver, search_object};
 
 /// A day and a second, in microseconds: changes both the date and the time of day.
 pub(super) const CLOCK_PROBE: i64 = 86_401_000_000;
 
 impl Binder<'_> {
-    /// Returns whether a cast exists in `context`, ignoring type modifiers.
-    pub(crate) fn can_coerce(&self, from: SqlType, to: SqlType, context: CastContext) -> bool {
-        self.has_built_in_cast(from, to, context)
-            || !self.ignores_user_casts.get() && user_cast::exists(self, from, to, context)
-    }
-
-    /// Like [`Self::can_coerce`], without user-defined casts.
-    pub(super) fn has_built_in_cast(
-        &self,
-        from: SqlType,
-        to: SqlType,
-        context: CastContext,
-    ) -> bool {
-        let (from, to) = (from.base(), to.base());
-        if from == to || from == SqlType::Unknown {
-            return true;
-        }
-        if let Some(cast) = self.functions.cast(from, to) {
-            return cast.context <= context;
-        }
-        match (from, to) {
-            (SqlType::Composite(_), SqlType::Record) | (SqlType::Record, SqlType::Composite(_)) => {
-                return true;
-            }
-            (SqlType::Composite(_), SqlType::Composite(_)) => return false,
-            _ => {}
-        }
-        if let (Some(from), SqlType::Array(to)) = (from.element(), to) {
-            let to = to.scalar();
-            return from != SqlType::Unknown && self.has_built_in_cast(from, to, context);
-        }
-        // I/O casts are assignment casts to strings, and explicit casts from strings.
-        if is_string(to) {
-            return context >= CastContext::Assignment;
-        }
-        is_string(from) && context == CastContext::Explicit
-    }
-
     /// Coerces `expr` to `to`, or returns `None` if `context` has no such cast. Keeps the collation
     /// unless `to` has one.
     pub(crate) fn try_coerce(
@@ -73,10 +34,10 @@ impl Binder<'_> {
             true => Some(expr),
             false => self.coerce_value(expr, to.uncollated(), context, position)?,
         };
-        let is_said = matches!(own, Some(Derivation::Explicit(_)));
+        let is_explicit = matches!(own, Some(Derivation::Explicit(_)));
         let labelled = |value: Expr| match to {
             SqlType::Collated(_) => Ok(labelled(value, to)),
-            _ if to.derivation().is_some() && !is_said => Ok(value),
+            _ if to.derivation().is_some() && !is_explicit => Ok(value),
             _ => with_collation(value, own),
         };
         value.map(labelled).transpose()
@@ -97,45 +58,45 @@ impl Binder<'_> {
         }
         if matches!(to, SqlType::Domain(_)) {
             let value = self.try_coerce(expr, to.underlying(), context, position)?;
-            return value.map(|value| with_domain_checks(self, value, to)).transpose();
+            return value.map(|value| self.with_domain_checks(value, to)).transpose();
         }
         if from == SqlType::Unknown {
             let value = self.decide(expr, to, explicit, position)?;
-            return with_domain_checks(self, value, to).map(Some);
+            return self.with_domain_checks(value, to).map(Some);
         }
-        let converted = match user_cast::route(self, from, to, context)? {
-            Route::BuiltIn if self.has_built_in_cast(from, to, context) => Err(expr),
+        let converted = match self.cast_route(from, to, context)? {
+            Route::BuiltIn if self.resolver.has_built_in_cast(from, to, context) => Err(expr),
             Route::BuiltIn | Route::Refused => return Ok(None),
             Route::Function(function) => {
-                Ok(user_cast::call(self, function, (expr, position), to, explicit)?)
+                Ok(self.call_cast_function(function, (expr, position), to, explicit)?)
             }
-            Route::InOut => Ok(user_cast::through_text(self, expr, to.base())),
+            Route::InOut => Ok(user_cast::through_text(&mut self.resolver, expr, to.base())),
         };
         let expr = match converted {
-            Ok(value) if to == to.base() => return with_domain_checks(self, value, to).map(Some),
+            Ok(value) if to == to.base() => return self.with_domain_checks(value, to).map(Some),
             Ok(value) => return self.coerce_value(value, to, context, position),
             Err(unconverted) => unconverted,
         };
         if is_string(from) || is_string(to) {
-            search_object::note_type(self, from);
-            search_object::note_type(self, to);
+            search_object::note_type(&mut self.resolver, from);
+            search_object::note_type(&mut self.resolver, to);
         }
         if to.holds_names() && is_string(from) || from.holds_names() && is_string(to) {
-            self.look_up(CatalogPreload::Objects);
+            self.resolver.look_up(CatalogPreload::Objects);
         }
         let (from_base, to_base) = (from.base(), to.base());
         match (from_base, to_base) {
             (SqlType::Record, SqlType::Composite(ty)) => {
-                return cast_row(self, expr, ty, context, position).map(Some);
+                return self.cast_row(expr, ty, context, position).map(Some);
             }
             (SqlType::Composite(_), SqlType::Record) => return Ok(Some(expr)),
             _ => {}
         }
         let takes_modifier =
-            |function| self.functions.function(function).is_some_and(|f| f.args.len() > 1);
+            |function| self.resolver.functions.function(function).is_some_and(|f| f.args.len() > 1);
         if from_base != to_base
             && let Some(CastMethod::Function(function)) =
-                self.functions.cast(from_base, to_base).map(|cast| cast.method)
+                self.resolver.functions.cast(from_base, to_base).map(|cast| cast.method)
             && takes_modifier(function)
         {
             return Ok(Some(Expr::Cast { input: Box::new(expr), ty: to, explicit }));
@@ -146,7 +107,7 @@ impl Binder<'_> {
             return Ok(Some(relabelled(expr, to)));
         }
         if from_base != to_base {
-            expr = match (expr, self.functions.cast(from_base, to_base)) {
+            expr = match (expr, self.resolver.functions.cast(from_base, to_base)) {
                 (Expr::Const(Datum::Null, _), _) => Expr::Const(Datum::Null, to_base),
                 (Expr::Const(datum @ Datum::Text(_), _), Some(cast))
                     if cast.method == CastMethod::Binary && to_base.is_text() =>
@@ -155,7 +116,7 @@ impl Binder<'_> {
                 }
                 (expr, Some(cast)) => match cast.method {
                     CastMethod::Function(oid)
-                        if let Some(function) = self.functions.function(oid)
+                        if let Some(function) = self.resolver.functions.function(oid)
                             && function.args.len() == 1
                             // PostgreSQL's smallint-to-oid cast reuses a function that returns
                             // integer.
@@ -166,7 +127,11 @@ impl Binder<'_> {
                         if function.with_type {
                             args.push(Expr::Const(Datum::Int8(to_base.number()), SqlType::Int8));
                         }
-                        fold_constant(self, Expr::Call { function, args, ty: to_base }, position)?
+                        fold_constant(
+                            &self.resolver,
+                            Expr::Call { function, args, ty: to_base },
+                            position,
+                        )?
                     }
                     _ => Expr::Cast { input: Box::new(expr), ty: to_base, explicit },
                 },
@@ -180,8 +145,8 @@ impl Binder<'_> {
                 expr => Expr::Cast { input: Box::new(expr), ty: to, explicit },
             };
         }
-        let value = fold_constant(self, expr, position)?;
-        with_domain_checks(self, value, to).map(Some)
+        let value = fold_constant(&self.resolver, expr, position)?;
+        self.with_domain_checks(value, to).map(Some)
     }
 
     /// Resolves an untyped literal or parameter to type `to`.
@@ -195,15 +160,15 @@ impl Binder<'_> {
         match expr {
             Expr::Const(Datum::Null, _) => Ok(Expr::Const(Datum::Null, to)),
             Expr::Const(Datum::Text(text), _) => {
-                self.record_constant(&text, to);
+                self.origin.record_constant(&text, to);
                 self.literal(&text, to, explicit).map_err(|error| error.at_if(position))
             }
             Expr::Param(index, _) => {
                 let base = to.base();
                 if base.holds_names() {
-                    self.look_up(CatalogPreload::Objects);
+                    self.resolver.look_up(CatalogPreload::Objects);
                 }
-                let known = self.set_parameter(index, base, position)?;
+                let known = self.parameters.set_parameter(index, base, position)?;
                 let expr = super::param(index, known);
                 if known == to || (known == base && to == base) {
                     return Ok(expr);
@@ -222,7 +187,7 @@ impl Binder<'_> {
             return Ok(Expr::Const(Datum::text(text), ty));
         }
         if ty.is_search_object() {
-            return Ok(Expr::Const(search_object::constant(self, text, ty)?, ty));
+            return Ok(Expr::Const(search_object::constant(&mut self.resolver, text, ty)?, ty));
         }
         let later = || {
             let input = Box::new(Expr::Const(Datum::text(text), SqlType::Text));
@@ -230,7 +195,7 @@ impl Binder<'_> {
         };
         let figures = text.trim();
         let number = !figures.is_empty() && figures.bytes().all(|b| b.is_ascii_digit());
-        match (ty == SqlType::RegClass).then(|| self.sequence_named(text)) {
+        match (ty == SqlType::RegClass).then(|| self.resolver.sequence_named(text)) {
             Some(Ok(Some(sequence))) => {
                 if !number {
                     self.require_named(&sequence);
@@ -241,7 +206,7 @@ impl Binder<'_> {
                 return Err(error);
             }
             // The relation may exist by the time that a cached plan runs again.
-            Some(Err(_)) if !number => self.look_up(CatalogPreload::Objects),
+            Some(Err(_)) if !number => self.resolver.look_up(CatalogPreload::Objects),
             _ => {}
         }
         if ty.holds_names() && !number {
@@ -276,8 +241,9 @@ impl Binder<'_> {
                 Ok(modified(one, read_as, ty, explicit))
             }
             _ => {
-                let (zone, style) = (self.catalog.time_zone(), self.catalog.style());
-                if let Some((zone, style)) = self.source_map.earlier_format(zone, style) {
+                let (zone, style) =
+                    (self.resolver.catalog.time_zone(), self.resolver.catalog.style());
+                if let Some((zone, style)) = self.origin.source_map.earlier_format(zone, style) {
                     let at = |now| {
                         let format = TextFormat::new(zone, now).with_style(*style);
                         Datum::parse_text(read_as, text, &format)
@@ -362,6 +328,96 @@ impl Binder<'_> {
         }
     }
 
+    /// Coerces an expression to the common type.
+    pub(crate) fn common(
+        &mut self,
+        expr: Expr,
+        to: SqlType,
+        what: &str,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let from = expr.ty();
+        match self.try_coerce(expr, to, CastContext::Implicit, position)? {
+            Some(expr) => Ok(expr),
+            None => Err(SqlError::new(
+                SqlState::CANNOT_COERCE,
+                format!("{what} could not convert type {} to {}", from.name(), to.name()),
+            )
+            .at_if(position)),
+        }
+    }
+
+    /// Coerces all expressions to their common type.
+    pub(crate) fn unify(
+        &mut self,
+        exprs: Vec<Expr>,
+        positions: &[Option<u32>],
+        what: &str,
+    ) -> SqlResult<(Vec<Expr>, SqlType)> {
+        let place = |index: usize| positions.get(index).copied().flatten();
+        let own = |expr: &Expr| match expr.ty() {
+            ty @ SqlType::Collated(_) => ty.collated(derivation_of(expr)),
+            ty => Ok(ty),
+        };
+        let types = exprs.iter().enumerate().map(|(i, e)| Ok((own(e)?, place(i))));
+        let types = types.collect::<SqlResult<Vec<_>>>()?;
+        let ty = self.resolver.common_type(&types, what)?;
+        let exprs = exprs
+            .into_iter()
+            .enumerate()
+            .map(|(index, expr)| self.common(expr, ty, what, place(index)))
+            .collect::<SqlResult<Vec<_>>>()?;
+        Ok((exprs, ty))
+    }
+
+    /// An output whose type is still unknown becomes text.
+    pub(crate) fn settle(&mut self, expr: Expr, position: Option<u32>) -> SqlResult<Expr> {
+        if expr.ty() != SqlType::Unknown {
+            return Ok(expr);
+        }
+        self.decide(expr, SqlType::Text, false, position)
+    }
+}
+
+impl Resolver<'_> {
+    /// Returns whether a cast exists in `context`, ignoring type modifiers.
+    pub(crate) fn can_coerce(&self, from: SqlType, to: SqlType, context: CastContext) -> bool {
+        self.has_built_in_cast(from, to, context)
+            || !self.ignores_user_casts.get() && user_cast::exists(self, from, to, context)
+    }
+
+    /// Like [`Self::can_coerce`], without user-defined casts.
+    pub(super) fn has_built_in_cast(
+        &self,
+        from: SqlType,
+        to: SqlType,
+        context: CastContext,
+    ) -> bool {
+        let (from, to) = (from.base(), to.base());
+        if from == to || from == SqlType::Unknown {
+            return true;
+        }
+        if let Some(cast) = self.functions.cast(from, to) {
+            return cast.context <= context;
+        }
+        match (from, to) {
+            (SqlType::Composite(_), SqlType::Record) | (SqlType::Record, SqlType::Composite(_)) => {
+                return true;
+            }
+            (SqlType::Composite(_), SqlType::Composite(_)) => return false,
+            _ => {}
+        }
+        if let (Some(from), SqlType::Array(to)) = (from.element(), to) {
+            let to = to.scalar();
+            return from != SqlType::Unknown && self.has_built_in_cast(from, to, context);
+        }
+        // I/O casts are assignment casts to strings, and explicit casts from strings.
+        if is_string(to) {
+            return context >= CastContext::Assignment;
+        }
+        is_string(from) && context == CastContext::Explicit
+    }
+
     /// Resolves the common type and collation for UNION, CASE, VALUES, etc. As in PostgreSQL, the
     /// first known type wins unless it has a one-way implicit cast to a later type of its category.
     pub(crate) fn common_type(
@@ -413,56 +469,6 @@ impl Binder<'_> {
             }
         }
         Ok(candidate)
-    }
-
-    /// Coerces an expression to the common type.
-    pub(crate) fn common(
-        &mut self,
-        expr: Expr,
-        to: SqlType,
-        what: &str,
-        position: Option<u32>,
-    ) -> SqlResult<Expr> {
-        let from = expr.ty();
-        match self.try_coerce(expr, to, CastContext::Implicit, position)? {
-            Some(expr) => Ok(expr),
-            None => Err(SqlError::new(
-                SqlState::CANNOT_COERCE,
-                format!("{what} could not convert type {} to {}", from.name(), to.name()),
-            )
-            .at_if(position)),
-        }
-    }
-
-    /// Coerces all expressions to their common type.
-    pub(crate) fn unify(
-        &mut self,
-        exprs: Vec<Expr>,
-        positions: &[Option<u32>],
-        what: &str,
-    ) -> SqlResult<(Vec<Expr>, SqlType)> {
-        let place = |index: usize| positions.get(index).copied().flatten();
-        let own = |expr: &Expr| match expr.ty() {
-            ty @ SqlType::Collated(_) => ty.collated(derivation_of(expr)),
-            ty => Ok(ty),
-        };
-        let types = exprs.iter().enumerate().map(|(i, e)| Ok((own(e)?, place(i))));
-        let types = types.collect::<SqlResult<Vec<_>>>()?;
-        let ty = self.common_type(&types, what)?;
-        let exprs = exprs
-            .into_iter()
-            .enumerate()
-            .map(|(index, expr)| self.common(expr, ty, what, place(index)))
-            .collect::<SqlResult<Vec<_>>>()?;
-        Ok((exprs, ty))
-    }
-
-    /// An output whose type is still unknown becomes text.
-    pub(crate) fn settle(&mut self, expr: Expr, position: Option<u32>) -> SqlResult<Expr> {
-        if expr.ty() != SqlType::Unknown {
-            return Ok(expr);
-        }
-        self.decide(expr, SqlType::Text, false, position)
     }
 }
 

@@ -16,7 +16,7 @@ use sqlparser::ast;
 
 use super::comparable::{constant, internal_function};
 use super::fold::fold_constant;
-use super::{Binder, LocatedExpr};
+use super::{Binder, LocatedExpr, Resolver};
 
 /// The function that gives a text's sort key.
 pub(crate) const KEY: &str = "collation_key";
@@ -144,53 +144,118 @@ fn order_for(operator: &str, derivation: Derivation) -> SqlResult<Option<&'stati
     Ok(collation.order.as_ref().filter(|order| orders || !order.is_deterministic))
 }
 
-fn told(order: &str) -> Expr {
+fn order_argument(order: &str) -> Expr {
     Expr::Const(Datum::text(order), SqlType::Text)
 }
 
-/// `value COLLATE name`.
-pub(super) fn bind_collate(
-    binder: &mut Binder<'_>,
-    value: &ast::Expr,
-    written: &ast::ObjectName,
-) -> SqlResult<Expr> {
-    let (value, place) = binder.located(value)?;
-    let (value, name) = (binder.settle(value, place)?, name::object(written, &binder.source_map)?);
-    if !value.ty().is_collatable() {
-        return Err(sql_parse::not_collatable(value.ty()).at_if(name.position));
-    }
-    name.within(binder.catalog.database())?;
-    let found = binder.catalog.collation(name.schema.as_deref(), &name.name)?;
-    let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(&name))?;
-    if let Some(made) = made {
-        binder.depend(&made);
-    }
-    with_collation(value, Some(Derivation::Explicit(collation)))
-}
-
-/// Reads `'…' COLLATE name` as an array if the context calls for one. The constant has no type of
-/// its own, although [`bind_collate`] has made it text.
-pub(super) fn as_collated_array(
-    binder: &mut Binder<'_>,
-    written: &ast::Expr,
-    (bound, place): LocatedExpr,
-    wanted: SqlType,
-) -> SqlResult<LocatedExpr> {
-    let is_constant =
-        matches!(written, ast::Expr::Collate { expr, .. } if matches!(**expr, ast::Expr::Value(_)));
-    match bound {
-        Expr::Const(value, own) if is_constant && wanted.element().is_some() => {
-            binder.record_newer_write();
-            let literal = Expr::Const(value, SqlType::Unknown);
-            let array = binder.explicit_cast(literal, wanted.base(), place, place)?;
-            Ok((with_collation(array, own.derivation())?, place))
+impl Binder<'_> {
+    /// `value COLLATE name`.
+    pub(super) fn bind_collate(
+        &mut self,
+        value: &ast::Expr,
+        written: &ast::ObjectName,
+    ) -> SqlResult<Expr> {
+        let (value, place) = self.located(value)?;
+        let (value, name) =
+            (self.settle(value, place)?, name::object(written, &self.origin.source_map)?);
+        if !value.ty().is_collatable() {
+            return Err(sql_parse::not_collatable(value.ty()).at_if(name.position));
         }
-        bound => Ok((bound, place)),
+        name.within(self.resolver.catalog.database())?;
+        let found = self.resolver.catalog.collation(name.schema.as_deref(), &name.name)?;
+        let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(&name))?;
+        if let Some(made) = made {
+            self.resolver.depend(&made);
+        }
+        with_collation(value, Some(Derivation::Explicit(collation)))
+    }
+
+    /// Reads `'…' COLLATE name` as an array if the context calls for one. The constant has no type
+    /// of its own, although [`Binder::bind_collate`] has made it text.
+    pub(super) fn as_collated_array(
+        &mut self,
+        written: &ast::Expr,
+        (bound, place): LocatedExpr,
+        wanted: SqlType,
+    ) -> SqlResult<LocatedExpr> {
+        let is_constant = matches!(written, ast::Expr::Collate { expr, .. } if matches!(**expr, ast::Expr::Value(_)));
+        match bound {
+            Expr::Const(value, own) if is_constant && wanted.element().is_some() => {
+                self.origin.record_newer_write();
+                let literal = Expr::Const(value, SqlType::Unknown);
+                let array = self.explicit_cast(literal, wanted.base(), place, place)?;
+                Ok((with_collation(array, own.derivation())?, place))
+            }
+            bound => Ok((bound, place)),
+        }
+    }
+
+    /// Returns the operands with their common collation, or their sort keys if the operator needs
+    /// those. With `is_quantified`, the second operand is an ANY/ALL array.
+    pub(super) fn collated_operands(
+        &mut self,
+        operator: &str,
+        operands: Vec<LocatedExpr>,
+        is_quantified: bool,
+    ) -> SqlResult<(Vec<LocatedExpr>, Option<Derivation>)> {
+        let (operands, derivation) = agreed(operands)?;
+        let folded = operands.iter().map(|(expr, _)| expr.ty()).find(|ty| ty.ignores_case());
+        if derivation.is_none() && folded.is_none() {
+            return Ok((operands, None));
+        }
+        let compared = |(at, (expr, place)): (usize, &LocatedExpr)| match expr.ty().element() {
+            Some(element) if is_quantified && at == 1 => (element.base(), *place),
+            _ => (expr.ty().base(), *place),
+        };
+        let types: Vec<_> = operands.iter().enumerate().map(compared).collect();
+        let are_texts = types.iter().all(|(ty, _)| *ty == SqlType::Unknown || ty.category() == 'S');
+        if are_texts {
+            check_searchable(operator, derivation)?;
+        }
+        // Any other string type on either side makes this a comparison of `text`.
+        let folded = folded.filter(|_| {
+            matches!(operator, "=" | "<>" | "<" | "<=" | ">" | ">=")
+                && types.iter().all(|(ty, _)| matches!(ty, SqlType::Citext | SqlType::Unknown))
+        });
+        let order = match (folded, derivation) {
+            (Some(ty), _) => ty.text_order(),
+            (None, Some(known)) => order_for(operator, known)?,
+            (None, None) => None,
+        };
+        let Some(order) = order.filter(|_| are_texts) else {
+            return Ok((operands, derivation));
+        };
+        // A literal compared with `character` takes that type and ignores trailing blanks.
+        let is_padded = |(ty, _): &(SqlType, _)| matches!(ty, SqlType::Char(_) | SqlType::Unknown);
+        let steps: &[TypeId] = if folded.is_some() {
+            &[TypeId::Citext, TypeId::Text]
+        } else if types.iter().all(is_padded) {
+            &[TypeId::Char, TypeId::Text]
+        } else {
+            &[TypeId::Text]
+        };
+        let mut keys = Vec::with_capacity(operands.len());
+        for (at, (mut expr, place)) in operands.into_iter().enumerate() {
+            let is_array = is_quantified && at == 1;
+            let of = |id: TypeId| if is_array { id.array() } else { id.def().ty };
+            for step in steps {
+                expr = self.common(expr, of(*step), operator, place)?;
+            }
+            let function =
+                internal_function(&self.resolver, if is_array { "collation_keys" } else { KEY })?;
+            let call = Expr::Call {
+                function,
+                args: vec![expr, order_argument(order.text())],
+                ty: of(TypeId::Bytea),
+            };
+            keys.push((fold_constant(&self.resolver, call, place)?, place));
+        }
+        Ok((keys, None))
     }
 }
 
 /// `pg_collation_for`: the name of an expression's collation.
-pub(super) fn bind_collation_for(binder: &mut Binder<'_>, expr: &Expr) -> SqlResult<Expr> {
+pub(super) fn bind_collation_for(resolver: &mut Resolver<'_>, expr: &Expr) -> SqlResult<Expr> {
     let ty = expr.ty();
     let name = match (ty.derivation(), ty.collation()) {
         _ if ty == SqlType::Unknown => None,
@@ -198,69 +263,10 @@ pub(super) fn bind_collation_for(binder: &mut Binder<'_>, expr: &Expr) -> SqlRes
         (None, _) if ty.collation_oid() == DEFAULT_COLLATION => Some("\"default\"".to_owned()),
         (None, _) => Some("\"C\"".to_owned()),
         (_, collation) => {
-            collation.map(|known| binder.catalog.collation_called(&known.def)).transpose()?
+            collation.map(|known| resolver.catalog.collation_called(&known.def)).transpose()?
         }
     };
     Ok(Expr::Const(name.map_or(Datum::Null, Datum::text), SqlType::Text))
-}
-
-/// Returns the operands with their common collation, or their sort keys if the operator needs
-/// those. With `is_quantified`, the second operand is an ANY/ALL array.
-pub(super) fn collated_operands(
-    binder: &mut Binder<'_>,
-    operator: &str,
-    operands: Vec<LocatedExpr>,
-    is_quantified: bool,
-) -> SqlResult<(Vec<LocatedExpr>, Option<Derivation>)> {
-    let (operands, derivation) = agreed(operands)?;
-    let folded = operands.iter().map(|(expr, _)| expr.ty()).find(|ty| ty.ignores_case());
-    if derivation.is_none() && folded.is_none() {
-        return Ok((operands, None));
-    }
-    let compared = |(at, (expr, place)): (usize, &LocatedExpr)| match expr.ty().element() {
-        Some(element) if is_quantified && at == 1 => (element.base(), *place),
-        _ => (expr.ty().base(), *place),
-    };
-    let types: Vec<_> = operands.iter().enumerate().map(compared).collect();
-    let are_texts = types.iter().all(|(ty, _)| *ty == SqlType::Unknown || ty.category() == 'S');
-    if are_texts {
-        check_searchable(operator, derivation)?;
-    }
-    // Any other string type on either side makes this a comparison of `text`.
-    let folded = folded.filter(|_| {
-        matches!(operator, "=" | "<>" | "<" | "<=" | ">" | ">=")
-            && types.iter().all(|(ty, _)| matches!(ty, SqlType::Citext | SqlType::Unknown))
-    });
-    let order = match (folded, derivation) {
-        (Some(ty), _) => ty.text_order(),
-        (None, Some(known)) => order_for(operator, known)?,
-        (None, None) => None,
-    };
-    let Some(order) = order.filter(|_| are_texts) else {
-        return Ok((operands, derivation));
-    };
-    // A literal compared with `character` takes that type and ignores trailing blanks.
-    let is_padded = |(ty, _): &(SqlType, _)| matches!(ty, SqlType::Char(_) | SqlType::Unknown);
-    let steps: &[TypeId] = if folded.is_some() {
-        &[TypeId::Citext, TypeId::Text]
-    } else if types.iter().all(is_padded) {
-        &[TypeId::Char, TypeId::Text]
-    } else {
-        &[TypeId::Text]
-    };
-    let mut keys = Vec::with_capacity(operands.len());
-    for (at, (mut expr, place)) in operands.into_iter().enumerate() {
-        let is_array = is_quantified && at == 1;
-        let of = |id: TypeId| if is_array { id.array() } else { id.def().ty };
-        for step in steps {
-            expr = binder.common(expr, of(*step), operator, place)?;
-        }
-        let function = internal_function(binder, if is_array { "collation_keys" } else { KEY })?;
-        let call =
-            Expr::Call { function, args: vec![expr, told(order.text())], ty: of(TypeId::Bytea) };
-        keys.push((fold_constant(binder, call, place)?, place));
-    }
-    Ok((keys, None))
 }
 
 /// Returns the rules for letters and their case under the operands' collation. `name` has the
@@ -302,7 +308,7 @@ pub(super) fn case_argument(
 
 /// Returns the function that implements ILIKE or a regular expression operator under `rules`.
 pub(super) fn matching_function(
-    binder: &Binder<'_>,
+    resolver: &Resolver<'_>,
     function: &'static Function,
     rules: CaseRules,
     pattern: Option<&Expr>,
@@ -332,12 +338,12 @@ pub(super) fn matching_function(
         CaseRules::Lithuanian if !is_regex => "lithuanian",
         _ => "icu",
     };
-    internal_function(binder, &format!("{prefix}_text{operation}"))
+    internal_function(resolver, &format!("{prefix}_text{operation}"))
 }
 
 /// Substitutes a built-in function's collation-aware variant if its argument needs one.
 pub(super) fn in_collation(
-    binder: &Binder<'_>,
+    resolver: &Resolver<'_>,
     function: &'static Function,
     mut args: Vec<Expr>,
 ) -> SqlResult<(&'static Function, Vec<Expr>)> {
@@ -357,12 +363,12 @@ pub(super) fn in_collation(
         _ => return Ok((function, args)),
     };
     args.push(more);
-    Ok((internal_function(binder, &format!("collated_{name}"))?, args))
+    Ok((internal_function(resolver, &format!("collated_{name}"))?, args))
 }
 
 /// GREATEST or LEAST of values of one type, if its collation matters.
 pub(super) fn collated_min_max(
-    binder: &Binder<'_>,
+    resolver: &Resolver<'_>,
     name: &str,
     args: &mut Vec<Expr>,
     ty: SqlType,
@@ -375,6 +381,6 @@ pub(super) fn collated_min_max(
         return Ok(None);
     }
     args.insert(0, constant(pattern));
-    let function = internal_function(binder, &format!("collated_{name}"))?;
+    let function = internal_function(resolver, &format!("collated_{name}"))?;
     Ok(Some(Expr::Call { function, args: std::mem::take(args), ty }))
 }

@@ -9,9 +9,10 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::pattern::{of_fields, pattern_of};
 use sql_values::types::{Datum, SqlType};
 
-use super::Binder;
 use super::access::row_fields;
 use super::fold::fold_constant;
+use super::level::Levels;
+use super::{Binder, Resolver};
 
 /// Functions of arrays that only compare their first two arguments.
 const SEARCHES: [&str; 2] = ["array_position", "array_positions"];
@@ -37,80 +38,85 @@ pub(super) fn constant(pattern: Datum) -> Expr {
     Expr::Const(pattern, SqlType::Record)
 }
 
-fn comparison_pattern(binder: &Binder<'_>, expr: &Expr) -> Datum {
+fn comparison_pattern(levels: &Levels, expr: &Expr) -> Datum {
     match expr {
-        Expr::Row(parts, _) => of_fields(parts.iter().map(|part| comparison_pattern(binder, part))),
+        Expr::Row(parts, _) => of_fields(parts.iter().map(|part| comparison_pattern(levels, part))),
         Expr::Array(items, ty) if ty.element() == Some(SqlType::Record) => {
-            common_pattern(binder, items)
+            common_pattern(levels, items)
         }
         _ if expr.ty() == SqlType::Record => {
-            let fields = row_fields(binder, expr).unwrap_or_default();
+            let fields = row_fields(levels, expr).unwrap_or_default();
             of_fields(fields.into_iter().map(|(_, ty)| pattern_of(ty)))
         }
         _ => pattern_of(expr.ty()),
     }
 }
 
-fn common_pattern(binder: &Binder<'_>, exprs: &[Expr]) -> Datum {
-    exprs.iter().map(|expr| comparison_pattern(binder, expr)).fold(Datum::Null, of_both)
+fn common_pattern(levels: &Levels, exprs: &[Expr]) -> Datum {
+    exprs.iter().map(|expr| comparison_pattern(levels, expr)).fold(Datum::Null, of_both)
 }
 
 /// Looks up an internal helper function.
-pub(super) fn internal_function(binder: &Binder<'_>, name: &str) -> SqlResult<&'static Function> {
-    let found = binder.functions.functions(name).first().copied();
+pub(super) fn internal_function(
+    resolver: &Resolver<'_>,
+    name: &str,
+) -> SqlResult<&'static Function> {
+    let found = resolver.functions.functions(name).first().copied();
     found.ok_or_else(|| SqlError::internal(format!("no function {name}")))
 }
 
-/// Normalizes values so that they compare without type information.
-pub(super) fn normalize_values(binder: &Binder<'_>, exprs: Vec<Expr>) -> SqlResult<Vec<Expr>> {
-    let pattern = common_pattern(binder, &exprs);
-    if pattern.is_null() {
-        return Ok(exprs);
+impl Binder<'_> {
+    /// Normalizes values so that they compare without type information.
+    pub(super) fn normalize_values(&self, exprs: Vec<Expr>) -> SqlResult<Vec<Expr>> {
+        let pattern = common_pattern(&self.levels, &exprs);
+        if pattern.is_null() {
+            return Ok(exprs);
+        }
+        let function = internal_function(&self.resolver, "comparable_form")?;
+        let made = |expr: Expr| {
+            let ty = expr.ty().base();
+            fold_constant(
+                &self.resolver,
+                Expr::Call { function, args: vec![expr, constant(pattern.clone())], ty },
+                None,
+            )
+        };
+        exprs.into_iter().map(made).collect()
     }
-    let function = internal_function(binder, "comparable_form")?;
-    let made = |expr: Expr| {
-        let ty = expr.ty().base();
-        fold_constant(
-            binder,
-            Expr::Call { function, args: vec![expr, constant(pattern.clone())], ty },
-            None,
-        )
-    };
-    exprs.into_iter().map(made).collect()
-}
 
-/// Normalizes the operands of an array or row comparison.
-pub(super) fn normalize_operands(
-    binder: &Binder<'_>,
-    function: &Function,
-    exprs: Vec<Expr>,
-) -> SqlResult<Vec<Expr>> {
-    let takes_parts = matches!(
-        function.args,
-        [ParamType::AnyArray, ParamType::AnyArray]
-            | [ParamType::Exact(SqlType::Record), ParamType::Exact(SqlType::Record)]
-    );
-    // Record image operators compare the stored values.
-    let compares = function.result == ParamType::Exact(SqlType::Bool)
-        && !function.name.starts_with("record_image");
-    if takes_parts && compares { normalize_values(binder, exprs) } else { Ok(exprs) }
-}
+    /// Normalizes the operands of an array or row comparison.
+    pub(super) fn normalize_operands(
+        &self,
+        function: &Function,
+        exprs: Vec<Expr>,
+    ) -> SqlResult<Vec<Expr>> {
+        let takes_parts = matches!(
+            function.args,
+            [ParamType::AnyArray, ParamType::AnyArray]
+                | [ParamType::Exact(SqlType::Record), ParamType::Exact(SqlType::Record)]
+        );
+        // Record image operators compare the stored values.
+        let compares = function.result == ParamType::Exact(SqlType::Bool)
+            && !function.name.starts_with("record_image");
+        if takes_parts && compares { self.normalize_values(exprs) } else { Ok(exprs) }
+    }
 
-/// Adapts the arguments of a function that searches an array.
-pub(super) fn normalize_search_arguments(
-    binder: &Binder<'_>,
-    function: &Function,
-    mut args: Vec<Expr>,
-) -> SqlResult<Vec<Expr>> {
-    if binder.functions.function(function.oid).is_none() {
-        return Ok(args);
+    /// Adapts the arguments of a function that searches an array.
+    pub(super) fn normalize_search_arguments(
+        &self,
+        function: &Function,
+        mut args: Vec<Expr>,
+    ) -> SqlResult<Vec<Expr>> {
+        if self.resolver.functions.function(function.oid).is_none() {
+            return Ok(args);
+        }
+        if SEARCHES.contains(&function.name) {
+            return self.normalize_values(args);
+        }
+        if CHANGES.contains(&function.name) {
+            let pattern = common_pattern(&self.levels, &args);
+            args.extend((!pattern.is_null()).then(|| constant(pattern)));
+        }
+        Ok(args)
     }
-    if SEARCHES.contains(&function.name) {
-        return normalize_values(binder, args);
-    }
-    if CHANGES.contains(&function.name) {
-        let pattern = common_pattern(binder, &args);
-        args.extend((!pattern.is_null()).then(|| constant(pattern)));
-    }
-    Ok(args)
 }

@@ -6,8 +6,6 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 use super::access::{field_at, row_fields};
-use super::collate::collated_operands;
-use super::comparable::normalize_operands;
 use super::{Binder, LocatedExpr};
 
 /// Returns whether a CASE is a nullable whole-row reference (`scope::whole_row`), which is NULL
@@ -31,263 +29,267 @@ fn written_parts(expr: &Expr) -> Option<&[Expr]> {
     }
 }
 
-/// Binds an operator. Two row constructors compare field by field. A whole-row reference
-/// compares as one value, with NULL fields equal.
-pub(super) fn compare_or_call(
-    binder: &mut Binder<'_>,
-    name: &str,
-    left: LocatedExpr,
-    right: LocatedExpr,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    match (left, right) {
-        ((Expr::Row(left, _), l), (Expr::Row(right, _), r))
-            if name.eq_ignore_ascii_case("overlaps") =>
-        {
-            let (left, right) = (left.into_iter(), right.into_iter());
-            let args = left.map(|part| (part, l)).chain(right.map(|part| (part, r)));
-            binder.invoke("overlaps", args.collect(), position)
-        }
-        ((Expr::Row(left, None), l), (Expr::Row(right, None), r)) => {
-            compare_rows(binder, name, (left, l), (right, r), position)
-        }
-        (left, right) => binder.operator(name, vec![left, right], position),
-    }
-}
-
-fn compare_rows(
-    binder: &mut Binder<'_>,
-    name: &str,
-    left: (Vec<Expr>, Option<u32>),
-    right: (Vec<Expr>, Option<u32>),
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    if left.0.len() != right.0.len() {
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            "unequal number of entries in row expressions",
-        )
-        .at_if(position));
-    }
-    let pairs: Vec<(LocatedExpr, LocatedExpr)> =
-        left.0.into_iter().zip(right.0).map(|(a, b)| ((a, left.1), (b, right.1))).collect();
-    match name {
-        "=" => {
-            let parts = compare_fields(binder, "=", pairs, position)?;
-            Ok(Expr::And(parts))
-        }
-        "<>" => {
-            let parts = compare_fields(binder, "<>", pairs, position)?;
-            Ok(Expr::Or(parts))
-        }
-        "<" | "<=" | ">" | ">=" => lexicographic(binder, name, pairs, position),
-        _ => Err(SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            format!("could not determine interpretation of row comparison operator {name}"),
-        )
-        .at_if(position)),
-    }
-}
-
-fn compare_fields(
-    binder: &mut Binder<'_>,
-    name: &str,
-    pairs: Vec<(LocatedExpr, LocatedExpr)>,
-    position: Option<u32>,
-) -> SqlResult<Vec<Expr>> {
-    pairs
-        .into_iter()
-        .map(|(left, right)| compare_or_call(binder, name, left, right, position))
-        .collect()
-}
-
-/// `(a, b) < (c, d)`: the first pair that is not equal decides.
-fn lexicographic(
-    binder: &mut Binder<'_>,
-    name: &str,
-    pairs: Vec<(LocatedExpr, LocatedExpr)>,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let strict = name.trim_end_matches('=').to_owned();
-    let mut result: Option<Expr> = None;
-    for (left, right) in pairs.into_iter().rev() {
-        let Some(rest) = result.take() else {
-            result = Some(compare_or_call(binder, name, left, right, position)?);
-            continue;
-        };
-        let (one, other) = (binder.copy_located(&left)?, binder.copy_located(&right)?);
-        let before = compare_or_call(binder, &strict, one, other, position)?;
-        let same = compare_or_call(binder, "=", left, right, position)?;
-        result = Some(Expr::Or(vec![before, Expr::And(vec![same, rest])]));
-    }
-    result.ok_or_else(|| {
-        SqlError::new(SqlState::SYNTAX_ERROR, "cannot compare rows of zero length").at_if(position)
-    })
-}
-
-/// Resolves the equality function and coerces both operands for it.
-pub(super) fn resolve_equality(
-    binder: &mut Binder<'_>,
-    left: LocatedExpr,
-    right: LocatedExpr,
-    position: Option<u32>,
-) -> SqlResult<(&'static Function, Expr, Expr)> {
-    let (operands, _) = collated_operands(binder, "=", vec![left, right], false)?;
-    let (operator, exprs, _) = binder.resolve_operator("=", operands, position)?;
-    let equals = binder.functions.function_of(&operator)?;
-    let mut exprs = normalize_operands(binder, equals, exprs)?.into_iter();
-    match (exprs.next(), exprs.next()) {
-        (Some(left), Some(right)) => Ok((equals, left, right)),
-        _ => Err(SqlError::internal("an operator without operands")),
-    }
-}
-
-/// `IS [NOT] DISTINCT FROM`.
-pub(super) fn bind_distinct_from(
-    binder: &mut Binder<'_>,
-    left: LocatedExpr,
-    right: LocatedExpr,
-    negated: bool,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let is_null = |expr: &Expr| matches!(expr, Expr::Const(Datum::Null, SqlType::Unknown));
-    let distinct = match (left, right) {
-        // Against NULL it is IS NOT NULL, whatever the type.
-        ((expr, _), (null, _)) | ((null, _), (expr, _)) if is_null(&null) => {
-            Expr::Not(Box::new(Expr::IsNull(Box::new(expr))))
-        }
-        ((Expr::Row(left, _), l), (Expr::Row(right, _), r)) if left.len() == right.len() => {
-            let mut parts = Vec::new();
-            for (a, b) in left.into_iter().zip(right) {
-                parts.push(bind_distinct_from(binder, (a, l), (b, r), false, position)?);
+impl Binder<'_> {
+    /// Binds an operator. Two row constructors compare field by field. A whole-row reference
+    /// compares as one value, with NULL fields equal.
+    pub(super) fn compare_or_call(
+        &mut self,
+        name: &str,
+        left: LocatedExpr,
+        right: LocatedExpr,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        match (left, right) {
+            ((Expr::Row(left, _), l), (Expr::Row(right, _), r))
+                if name.eq_ignore_ascii_case("overlaps") =>
+            {
+                let (left, right) = (left.into_iter(), right.into_iter());
+                let args = left.map(|part| (part, l)).chain(right.map(|part| (part, r)));
+                self.invoke("overlaps", args.collect(), position)
             }
-            Expr::Or(parts)
-        }
-        (left, right) => {
-            let (equals, left, right) = resolve_equality(binder, left, right, position)?;
-            Expr::IsDistinct { equals, sides: Box::new((left, right)) }
-        }
-    };
-    Ok(if negated { Expr::Not(Box::new(distinct)) } else { distinct })
-}
-
-/// Binds IS NULL or IS NOT NULL. For a row, tests every field.
-pub(super) fn bind_null_test(
-    binder: &mut Binder<'_>,
-    expr: Expr,
-    negated: bool,
-) -> SqlResult<Expr> {
-    let one = |expr: Expr| {
-        let test = Expr::IsNull(Box::new(expr));
-        if negated { Expr::Not(Box::new(test)) } else { test }
-    };
-    Ok(match expr {
-        Expr::Row(parts, _) => {
-            let mut tests = Vec::new();
-            for part in parts {
-                tests.push(one(binder.settle(part, None)?));
+            ((Expr::Row(left, None), l), (Expr::Row(right, None), r)) => {
+                self.compare_rows(name, (left, l), (right, r), position)
             }
-            Expr::And(tests)
+            (left, right) => self.operator(name, vec![left, right], position),
         }
-        // A nullable whole-row reference is tested like any other row.
-        Expr::Case { branches, otherwise: Some(row), ty: SqlType::Record }
-            if is_absent_row(&branches, &row) =>
-        {
-            bind_null_test(binder, *row, negated)?
-        }
-        // A row IS NULL if all fields are NULL, and IS NOT NULL if none is.
-        expr if matches!(expr.ty().underlying(), SqlType::Composite(_)) => {
-            let fields = row_fields(binder, &expr).unwrap_or_default();
-            let mut tests = Vec::with_capacity(fields.len());
-            for (at, (_, ty)) in fields.into_iter().enumerate() {
-                tests.push(one(field_at(binder, &expr, at, ty)?));
-            }
-            Expr::And(tests)
-        }
-        expr => one(binder.settle(expr, None)?),
-    })
-}
+    }
 
-/// IN (list).
-pub(super) fn bind_in_list(
-    binder: &mut Binder<'_>,
-    input: LocatedExpr,
-    list: Vec<LocatedExpr>,
-    negated: bool,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let negate = |expr: Expr| if negated { Expr::Not(Box::new(expr)) } else { expr };
-    let (mut list, _) =
-        collated_operands(binder, "=", [input].into_iter().chain(list).collect(), false)?;
-    let input = list.remove(0);
-    let is_row = written_parts(&input.0).is_some() || matches!(input.0, Expr::Row(..));
-    let mut types = vec![(input.0.ty(), input.1)];
-    types.extend(list.iter().map(|(expr, place)| (expr.ty(), *place)));
-    // With a common type, keep the list so that it can become index spans.
-    let common = if is_row { None } else { binder.common_type(&types, "IN").ok() };
-    // PostgreSQL turns the list into an array, except that it compares arrays one by one.
-    let is_one = types.iter().all(|(ty, _)| Some(*ty) == common || *ty == SqlType::Unknown);
-    let stays = |ty: &SqlType| is_one || !matches!(ty, SqlType::Array(_));
-    if let Some(common) =
-        common.filter(|ty| *ty != SqlType::Record && !ty.is_geometric() && stays(ty))
-    {
-        let fits = types.iter().all(|(ty, _)| {
-            binder.can_coerce(*ty, common, sql_catalog::function::CastContext::Implicit)
-        });
-        if fits {
-            let operator = binder.find_operator("=", &[common, common], position)?;
-            let to = match operator.right {
-                sql_catalog::function::ParamType::Exact(ty) => ty,
-                _ => common,
+    fn compare_rows(
+        &mut self,
+        name: &str,
+        left: (Vec<Expr>, Option<u32>),
+        right: (Vec<Expr>, Option<u32>),
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        if left.0.len() != right.0.len() {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "unequal number of entries in row expressions",
+            )
+            .at_if(position));
+        }
+        let pairs: Vec<(LocatedExpr, LocatedExpr)> =
+            left.0.into_iter().zip(right.0).map(|(a, b)| ((a, left.1), (b, right.1))).collect();
+        match name {
+            "=" => {
+                let parts = self.compare_fields("=", pairs, position)?;
+                Ok(Expr::And(parts))
+            }
+            "<>" => {
+                let parts = self.compare_fields("<>", pairs, position)?;
+                Ok(Expr::Or(parts))
+            }
+            "<" | "<=" | ">" | ">=" => self.compare_lexicographically(name, pairs, position),
+            _ => Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("could not determine interpretation of row comparison operator {name}"),
+            )
+            .at_if(position)),
+        }
+    }
+
+    fn compare_fields(
+        &mut self,
+        name: &str,
+        pairs: Vec<(LocatedExpr, LocatedExpr)>,
+        position: Option<u32>,
+    ) -> SqlResult<Vec<Expr>> {
+        pairs
+            .into_iter()
+            .map(|(left, right)| self.compare_or_call(name, left, right, position))
+            .collect()
+    }
+
+    /// `(a, b) < (c, d)`: the first pair that is not equal decides.
+    fn compare_lexicographically(
+        &mut self,
+        name: &str,
+        pairs: Vec<(LocatedExpr, LocatedExpr)>,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let strict = name.trim_end_matches('=').to_owned();
+        let mut result: Option<Expr> = None;
+        for (left, right) in pairs.into_iter().rev() {
+            let Some(rest) = result.take() else {
+                result = Some(self.compare_or_call(name, left, right, position)?);
+                continue;
             };
-            let input = binder.common(input.0, to, "IN", input.1)?;
-            let mut items = Vec::with_capacity(list.len());
-            // Several literals are read as names of objects, and compared as OIDs.
-            let are_names = common.holds_names() && list.len() > 1;
-            for (expr, place) in list {
-                let expr = if are_names { binder.common(expr, common, "IN", place)? } else { expr };
-                items.push(binder.common(expr, to, "IN", place)?);
-            }
-            let equals = binder.functions.function_of(&operator)?;
-            items.push(input);
-            let mut list = normalize_operands(binder, equals, items)?;
-            let input =
-                Box::new(list.pop().ok_or_else(|| SqlError::internal("IN without its left side"))?);
-            return Ok(negate(Expr::InList { input, list, equals }));
+            let (one, other) =
+                (self.budget.copy_located(&left)?, self.budget.copy_located(&right)?);
+            let before = self.compare_or_call(&strict, one, other, position)?;
+            let same = self.compare_or_call("=", left, right, position)?;
+            result = Some(Expr::Or(vec![before, Expr::And(vec![same, rest])]));
         }
+        result.ok_or_else(|| {
+            SqlError::new(SqlState::SYNTAX_ERROR, "cannot compare rows of zero length")
+                .at_if(position)
+        })
     }
-    // PostgreSQL compares several same-typed rows that read no column as whole values in an
-    // array. It compares other row constructors field by field, regardless of casts.
-    let reads = |item: &Expr| binder.levels.last().is_some_and(|level| level.is_read_by(item));
-    let fixed: Vec<bool> = list.iter().map(|(item, _)| !reads(item)).collect();
-    let has_array = fixed.iter().filter(|is| **is).count() > 1 && input.0.ty() != SqlType::Record;
-    let mut tests = Vec::new();
-    for (item, is_fixed) in list.into_iter().zip(fixed) {
-        let mut input = binder.copy_located(&input)?;
-        let mut item = item;
-        if !(has_array && is_fixed)
-            && let (Some(left), Some(right)) = (written_parts(&input.0), written_parts(&item.0))
-        {
-            (input.0, item.0) = (Expr::Row(left.to_vec(), None), Expr::Row(right.to_vec(), None));
-        }
-        tests.push(compare_or_call(binder, "=", input, item, position)?);
-    }
-    Ok(negate(Expr::Or(tests)))
-}
 
-/// BETWEEN.
-pub(super) fn bind_between(
-    binder: &mut Binder<'_>,
-    value: LocatedExpr,
-    low: LocatedExpr,
-    high: LocatedExpr,
-    negated: bool,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let (first, second) = if negated { ("<", ">") } else { (">=", "<=") };
-    let again = binder.copy_located(&value)?;
-    let above = compare_or_call(binder, first, again, low, position)?;
-    let below = compare_or_call(binder, second, value, high, position)?;
-    let both = vec![above, below];
-    Ok(if negated { Expr::Or(both) } else { Expr::And(both) })
+    /// Resolves the equality function and coerces both operands for it.
+    pub(super) fn resolve_equality(
+        &mut self,
+        left: LocatedExpr,
+        right: LocatedExpr,
+        position: Option<u32>,
+    ) -> SqlResult<(&'static Function, Expr, Expr)> {
+        let (operands, _) = self.collated_operands("=", vec![left, right], false)?;
+        let (operator, exprs, _) = self.resolve_operator("=", operands, position)?;
+        let equals = self.resolver.functions.function_of(&operator)?;
+        let mut exprs = self.normalize_operands(equals, exprs)?.into_iter();
+        match (exprs.next(), exprs.next()) {
+            (Some(left), Some(right)) => Ok((equals, left, right)),
+            _ => Err(SqlError::internal("an operator without operands")),
+        }
+    }
+
+    /// `IS [NOT] DISTINCT FROM`.
+    pub(super) fn bind_distinct_from(
+        &mut self,
+        left: LocatedExpr,
+        right: LocatedExpr,
+        negated: bool,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let is_null = |expr: &Expr| matches!(expr, Expr::Const(Datum::Null, SqlType::Unknown));
+        let distinct = match (left, right) {
+            // Against NULL it is IS NOT NULL, whatever the type.
+            ((expr, _), (null, _)) | ((null, _), (expr, _)) if is_null(&null) => {
+                Expr::Not(Box::new(Expr::IsNull(Box::new(expr))))
+            }
+            ((Expr::Row(left, _), l), (Expr::Row(right, _), r)) if left.len() == right.len() => {
+                let mut parts = Vec::new();
+                for (a, b) in left.into_iter().zip(right) {
+                    parts.push(self.bind_distinct_from((a, l), (b, r), false, position)?);
+                }
+                Expr::Or(parts)
+            }
+            (left, right) => {
+                let (equals, left, right) = self.resolve_equality(left, right, position)?;
+                Expr::IsDistinct { equals, sides: Box::new((left, right)) }
+            }
+        };
+        Ok(if negated { Expr::Not(Box::new(distinct)) } else { distinct })
+    }
+
+    /// Binds IS NULL or IS NOT NULL. For a row, tests every field.
+    pub(super) fn bind_null_test(&mut self, expr: Expr, negated: bool) -> SqlResult<Expr> {
+        let one = |expr: Expr| {
+            let test = Expr::IsNull(Box::new(expr));
+            if negated { Expr::Not(Box::new(test)) } else { test }
+        };
+        Ok(match expr {
+            Expr::Row(parts, _) => {
+                let mut tests = Vec::new();
+                for part in parts {
+                    tests.push(one(self.settle(part, None)?));
+                }
+                Expr::And(tests)
+            }
+            // A nullable whole-row reference is tested like any other row.
+            Expr::Case { branches, otherwise: Some(row), ty: SqlType::Record }
+                if is_absent_row(&branches, &row) =>
+            {
+                self.bind_null_test(*row, negated)?
+            }
+            // A row IS NULL if all fields are NULL, and IS NOT NULL if none is.
+            expr if matches!(expr.ty().underlying(), SqlType::Composite(_)) => {
+                let fields = row_fields(&self.levels, &expr).unwrap_or_default();
+                let mut tests = Vec::with_capacity(fields.len());
+                for (at, (_, ty)) in fields.into_iter().enumerate() {
+                    tests.push(one(field_at(&mut self.budget, &expr, at, ty)?));
+                }
+                Expr::And(tests)
+            }
+            expr => one(self.settle(expr, None)?),
+        })
+    }
+
+    /// IN (list).
+    pub(super) fn bind_in_list(
+        &mut self,
+        input: LocatedExpr,
+        list: Vec<LocatedExpr>,
+        negated: bool,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let negate = |expr: Expr| if negated { Expr::Not(Box::new(expr)) } else { expr };
+        let (mut list, _) =
+            self.collated_operands("=", [input].into_iter().chain(list).collect(), false)?;
+        let input = list.remove(0);
+        let is_row = written_parts(&input.0).is_some() || matches!(input.0, Expr::Row(..));
+        let mut types = vec![(input.0.ty(), input.1)];
+        types.extend(list.iter().map(|(expr, place)| (expr.ty(), *place)));
+        // With a common type, keep the list so that it can become index spans.
+        let common = if is_row { None } else { self.resolver.common_type(&types, "IN").ok() };
+        // PostgreSQL turns the list into an array, except that it compares arrays one by one.
+        let is_one = types.iter().all(|(ty, _)| Some(*ty) == common || *ty == SqlType::Unknown);
+        let stays = |ty: &SqlType| is_one || !matches!(ty, SqlType::Array(_));
+        if let Some(common) =
+            common.filter(|ty| *ty != SqlType::Record && !ty.is_geometric() && stays(ty))
+        {
+            let fits = types.iter().all(|(ty, _)| {
+                self.resolver.can_coerce(*ty, common, sql_catalog::function::CastContext::Implicit)
+            });
+            if fits {
+                let operator = self.resolver.find_operator("=", &[common, common], position)?;
+                let to = match operator.right {
+                    sql_catalog::function::ParamType::Exact(ty) => ty,
+                    _ => common,
+                };
+                let input = self.common(input.0, to, "IN", input.1)?;
+                let mut items = Vec::with_capacity(list.len());
+                // Several literals are read as names of objects, and compared as OIDs.
+                let are_names = common.holds_names() && list.len() > 1;
+                for (expr, place) in list {
+                    let expr =
+                        if are_names { self.common(expr, common, "IN", place)? } else { expr };
+                    items.push(self.common(expr, to, "IN", place)?);
+                }
+                let equals = self.resolver.functions.function_of(&operator)?;
+                items.push(input);
+                let mut list = self.normalize_operands(equals, items)?;
+                let input = Box::new(
+                    list.pop().ok_or_else(|| SqlError::internal("IN without its left side"))?,
+                );
+                return Ok(negate(Expr::InList { input, list, equals }));
+            }
+        }
+        // PostgreSQL compares several same-typed rows that read no column as whole values in an
+        // array. It compares other row constructors field by field, regardless of casts.
+        let reads = |item: &Expr| self.levels.last().is_some_and(|level| level.is_read_by(item));
+        let fixed: Vec<bool> = list.iter().map(|(item, _)| !reads(item)).collect();
+        let has_array =
+            fixed.iter().filter(|is| **is).count() > 1 && input.0.ty() != SqlType::Record;
+        let mut tests = Vec::new();
+        for (item, is_fixed) in list.into_iter().zip(fixed) {
+            let mut input = self.budget.copy_located(&input)?;
+            let mut item = item;
+            if !(has_array && is_fixed)
+                && let (Some(left), Some(right)) = (written_parts(&input.0), written_parts(&item.0))
+            {
+                (input.0, item.0) =
+                    (Expr::Row(left.to_vec(), None), Expr::Row(right.to_vec(), None));
+            }
+            tests.push(self.compare_or_call("=", input, item, position)?);
+        }
+        Ok(negate(Expr::Or(tests)))
+    }
+
+    /// BETWEEN.
+    pub(super) fn bind_between(
+        &mut self,
+        value: LocatedExpr,
+        low: LocatedExpr,
+        high: LocatedExpr,
+        negated: bool,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let (first, second) = if negated { ("<", ">") } else { (">=", "<=") };
+        let again = self.budget.copy_located(&value)?;
+        let above = self.compare_or_call(first, again, low, position)?;
+        let below = self.compare_or_call(second, value, high, position)?;
+        let both = vec![above, below];
+        Ok(if negated { Expr::Or(both) } else { Expr::And(both) })
+    }
 }

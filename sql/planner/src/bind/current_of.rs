@@ -12,38 +12,42 @@ use super::level::Clause;
 use super::scope::Scope;
 use super::target::Target;
 
-/// Binds a DML WHERE clause. CURRENT OF becomes a primary key match.
-pub(super) fn bind_dml_where(
-    binder: &mut Binder<'_>,
-    target: &Target,
-    condition: Option<&ast::Expr>,
-) -> SqlResult<Option<Expr>> {
-    let said = condition.and_then(|condition| binder.source_map.current_of_at(condition));
-    let Some(first) = said.map(|current_of| current_of.parameters) else {
-        return bind_where(binder, condition);
-    };
-    // In a function, the key follows the variables.
-    let first = first.max(binder.arguments.map_or(0, |arguments| arguments.names.len()));
-    let primary =
-        target.primary().ok_or_else(|| SqlError::internal("table has no primary index"))?;
-    let mut parts = Vec::new();
-    for ((id, _), index) in primary.key.iter().zip(first..) {
-        let at = target.position(*id).unwrap_or_default();
-        let ty = target.columns[at].ty;
-        binder.parameter(index, None)?;
-        binder.set_parameter(index, ty, None)?;
-        let sides = vec![(Expr::Slot(at, ty), None), (Expr::Param(index, ty), None)];
-        parts.push(binder.operator("=", sides, None)?);
+impl Binder<'_> {
+    /// Binds a DML WHERE clause. CURRENT OF becomes a primary key match.
+    pub(super) fn bind_dml_where(
+        &mut self,
+        target: &Target,
+        condition: Option<&ast::Expr>,
+    ) -> SqlResult<Option<Expr>> {
+        let clause =
+            condition.and_then(|condition| self.origin.source_map.current_of_at(condition));
+        let Some(first) = clause.map(|current_of| current_of.parameters) else {
+            return self.bind_where(condition);
+        };
+        // In a function, the key follows the variables.
+        let first =
+            first.max(self.parameters.arguments.map_or(0, |arguments| arguments.names.len()));
+        let primary =
+            target.primary().ok_or_else(|| SqlError::internal("table has no primary index"))?;
+        let mut parts = Vec::new();
+        for ((id, _), index) in primary.key.iter().zip(first..) {
+            let at = target.position(*id).unwrap_or_default();
+            let ty = target.columns[at].ty;
+            self.parameters.parameter(index, None)?;
+            self.parameters.set_parameter(index, ty, None)?;
+            let sides = vec![(Expr::Slot(at, ty), None), (Expr::Param(index, ty), None)];
+            parts.push(self.operator("=", sides, None)?);
+        }
+        Ok(Some(if parts.len() == 1 { parts.remove(0) } else { Expr::And(parts) }))
     }
-    Ok(Some(if parts.len() == 1 { parts.remove(0) } else { Expr::And(parts) }))
-}
 
-/// Binds WHERE in the current scope.
-fn bind_where(binder: &mut Binder<'_>, condition: Option<&ast::Expr>) -> SqlResult<Option<Expr>> {
-    binder.clause(Clause::Where);
-    let Some(condition) = condition else { return Ok(None) };
-    let (condition, place) = binder.located(condition)?;
-    Ok(Some(binder.boolean(condition, "WHERE", place)?))
+    /// Binds WHERE in the current scope.
+    fn bind_where(&mut self, condition: Option<&ast::Expr>) -> SqlResult<Option<Expr>> {
+        self.clause(Clause::Where);
+        let Some(condition) = condition else { return Ok(None) };
+        let (condition, place) = self.located(condition)?;
+        Ok(Some(self.boolean(condition, "WHERE", place)?))
+    }
 }
 
 /// Returns the primary key slots if FROM is a single table.

@@ -26,7 +26,7 @@ use super::extension::{self, are_text_search};
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
 use super::udf::Callee;
-use super::{Binder, Environment, fold, table};
+use super::{Binder, Environment, Origin, Resolver, fold, table};
 
 /// The role of a definition, which determines the names in its scope and its type.
 #[derive(Clone, Copy)]
@@ -98,6 +98,236 @@ pub(crate) struct Recorder {
 }
 
 impl Binder<'_> {
+    /// True in a view or stored expression, unless it is being bound for the first time.
+    pub(crate) fn is_in_stored_definition(&mut self) -> bool {
+        match self.origin.recorder() {
+            Some(recorder) => matches!(recorder.reading, ConstantMode::Stored(_)),
+            None => self.origin.view.is_some() || self.levels.is_in_stored_clause(),
+        }
+    }
+
+    /// Records the overload that a call resolved to. Most built-in functions need no qualifier,
+    /// because a bare name in bound SQL means them.
+    pub(crate) fn record_call(&mut self, position: Option<u32>, name: &str, function: &Function) {
+        let group = match function.body {
+            Body::UserFunction(written) => written.group,
+            Body::UserAggregate(folded) => folded.group,
+            _ if self.origin.recorder.is_none() => return,
+            // The constructor of a user's range type, which `record_syntax` qualifies.
+            _ if function.oid >= FIRST_USER_OID && geometry::has_name(name) => return,
+            _ => {
+                let (provider, core) =
+                    (Provider::of_oid(function.oid), self.resolver.functions.functions(name));
+                if provider != Provider::Core
+                    || are_text_search(core)
+                    || extension::yields_to_users(name)
+                    || sql_catalog::function::newer::contains(name, function.oid)
+                {
+                    self.origin.record(position, || {
+                        Resolution::Function(provider.qualifier(), name.to_owned())
+                    });
+                }
+                return;
+            }
+        };
+        let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
+        self.origin.record(position, || Resolution::Function(object.qualifier(), name.to_owned()));
+    }
+
+    /// Keeps the column names of a FROM item on their columns when the row type of one of its
+    /// functions changes. `rows` has each function's result type and first column.
+    pub(crate) fn record_alias(
+        &mut self,
+        mut alias: FunctionAlias,
+        rows: &[(SqlType, usize)],
+        scope: &mut Scope,
+    ) {
+        let depth = self.budget.queries;
+        let Some(recorder) = self.origin.recorder() else { return };
+        let joins = recorder.joins.at(depth);
+        let ConstantMode::Stored(Some(UserType::Composite(new))) = recorder.reading else { return };
+        let mut is_needed = false;
+        for (row, start) in rows.iter().rev() {
+            let SqlType::Composite(old) = row.underlying() else { continue };
+            let (old, new) = (old.get(), new.get());
+            let end = start + old.fields.len();
+            if old.identity.oid != new.identity.oid || end > alias.columns.len() {
+                continue;
+            }
+            for (at, field) in new.fields.iter().enumerate().skip(old.fields.len()).rev() {
+                let mut name = field.name.to_string();
+                // The new column must neither join by its name nor make another one ambiguous.
+                if joins.is_natural || joins.has_alias {
+                    name = format!("added_{}_{}", alias.position, start + at);
+                }
+                for count in 1..=alias.columns.len() {
+                    if alias.columns.contains(&name) {
+                        name = format!("column_{count}");
+                    }
+                }
+                is_needed |= end < alias.columns.len() || name != field.name;
+                if joins.has_alias {
+                    joins::add_column(scope, end, &name);
+                }
+                alias.columns.insert(end, name);
+            }
+            for (at, (old, new)) in old.fields.iter().zip(new.fields.iter()).enumerate().rev() {
+                is_needed |= old.name != new.name;
+                if new.name.is_empty() {
+                    alias.columns.remove(start + at);
+                    if joins.has_alias {
+                        joins::drop_column(scope, start + at);
+                    }
+                }
+            }
+        }
+        if is_needed && !alias.columns.is_empty() {
+            recorder.aliases.push(alias);
+        }
+    }
+
+    /// Records the decisions that need no context: collations, interval constants, and calls that
+    /// name a type. In an expression over one table, also drops the table's name from its columns.
+    fn record_syntax(&mut self, expr: &ast::Expr, is_one_table: bool) -> SqlResult<()> {
+        match expr {
+            ast::Expr::Collate { collation, .. } => {
+                let name = name::object(collation, &self.origin.source_map)?;
+                let found = self.resolver.catalog.collation(name.schema.as_deref(), &name.name)?;
+                if let Some((_, Some(found))) = found {
+                    self.origin.record_object(name.position, &found);
+                }
+            }
+            ast::Expr::Interval(interval) => {
+                let ty = self.expr(expr)?.ty();
+                if let Expr::Const(Datum::Text(text), _) = self.expr(&interval.value)? {
+                    self.origin.record_constant(&text, ty);
+                }
+            }
+            ast::Expr::Function(call) if matches!(call.args, ast::FunctionArguments::List(_)) => {
+                let name = name::object(&call.name, &self.origin.source_map)?;
+                let is_built_in = !self.resolver.functions.functions(&name.name).is_empty()
+                    || SqlType::from_name(&name.name).is_some()
+                    || SPECIAL_FORMS.contains(&name.name.as_str());
+                let is_geometric = geometry::has_name(&name.name);
+                if (!is_built_in || is_geometric)
+                    && let Some(ty) =
+                        self.resolver.catalog.type_descriptor(name.schema.as_deref(), &name.name)?
+                {
+                    self.origin.record_object(name.position, &ty);
+                }
+                if is_geometric {
+                    self.origin.record_provider(name.position, Provider::Core);
+                }
+                let callee = Callee { schema: name.schema, ..Callee::bare(&name.name) };
+                if let Some(ty) = extension::type_called(&mut self.resolver, &callee)? {
+                    self.origin.record_provider(name.position, Provider::of_oid(ty.oid()));
+                }
+            }
+            ast::Expr::CompoundIdentifier(_) if is_one_table => {
+                self.origin.record(self.pos(expr), || Resolution::Column);
+            }
+            ast::Expr::CompoundFieldAccess { root, access_chain }
+                if is_one_table
+                    && matches!(**root, ast::Expr::Identifier(_))
+                    && matches!(access_chain.first(), Some(AccessExpr::Dot(_))) =>
+            {
+                self.origin.record(self.pos(expr), || Resolution::Column);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the session-independent form of a constant, or `None` to leave it as written.
+    fn resolve_constant(
+        &mut self,
+        text: &str,
+        types: &[SqlType],
+        reading: &ConstantMode,
+        result: &mut BoundDefinition,
+    ) -> SqlResult<Option<Resolution>> {
+        let (format, new_type) = match reading {
+            ConstantMode::Session(format) => (format.clone(), None),
+            ConstantMode::Stored(new_type) => (TextFormat::UTC, *new_type),
+        };
+        let mut longest: Option<String> = None;
+        for &ty in types {
+            if ty.is_search_object()
+                && let Datum::Oid(oid @ FIRST_USER_OID..) =
+                    super::search_object::constant(&mut self.resolver, text, ty)?
+            {
+                return Ok(Some(Resolution::Oid(oid, ty.base().name())));
+            }
+            if ty.is_named() {
+                let oid = fold::constant_cast(
+                    Datum::text(text),
+                    ty,
+                    self.resolver.functions,
+                    self.resolver.catalog,
+                );
+                // CREATE TABLE may name the table that it is creating; it binds such names later.
+                return Ok(match oid {
+                    Ok(Datum::Oid(oid @ FIRST_USER_OID..)) => Some(Resolution::Oid(oid, ty.name())),
+                    _ => None,
+                });
+            }
+            if ty.holds_names() {
+                return Ok(self.resolver.resolve_names(text, ty));
+            }
+            let ty = if matches!(ty, SqlType::Interval(_)) { ty } else { ty.base() };
+            let value = Datum::parse_text(ty, text, &format)?;
+            if !matches!(self.literal(text, ty, true)?, Expr::Const(..)) {
+                let later = TextFormat { now: format.now + CLOCK_PROBE, ..format.clone() };
+                if Datum::parse_text(ty, text, &later)? != value {
+                    if matches!(reading, ConstantMode::Stored(_)) {
+                        return Ok(None);
+                    }
+                    result.read_clock = true;
+                }
+                result.depended_on_session = true;
+            }
+            let (ty, value) = match new_type {
+                Some(new) => ty.with_type(new).map(|ty| (ty, ty.renewed(value)))?,
+                None => (ty, value),
+            };
+            // Local time with an offset also yields the right date and the right local timestamp.
+            let output = match types.iter().all(|other| other.base() == types[0].base()) {
+                true => TextFormat::UTC,
+                false => format.clone().with_style(TextFormat::UTC.style),
+            };
+            longest =
+                longest.into_iter().chain([value.to_text(ty, &output)]).max_by_key(String::len);
+        }
+        Ok(longest.map(Resolution::Constant))
+    }
+
+    pub(super) fn finish_definition(
+        mut self,
+        text: &str,
+        tree: &impl walk::Tree,
+        is_one_table: bool,
+    ) -> SqlResult<BoundDefinition> {
+        let visited = walk::expressions(tree, |expr| {
+            self.record_syntax(expr, is_one_table)
+                .map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        });
+        if let ControlFlow::Break(error) = visited {
+            return Err(error);
+        }
+        let recorder =
+            self.origin.recorder.take().ok_or_else(|| SqlError::internal("missing recorder"))?;
+        let Recorder { reading, constants, mut resolutions, aliases, mut result, .. } = *recorder;
+        for (position, (text, types)) in constants {
+            let resolution = self.resolve_constant(&text, &types, &reading, &mut result)?;
+            resolutions.extend(resolution.map(|resolution| (position, resolution)));
+        }
+        result.required_privileges = std::mem::take(&mut self.access.required_privileges);
+        result.text = sql_parse::with_resolutions(text, &resolutions, &aliases)?;
+        Ok(result)
+    }
+}
+
+impl Origin {
     fn recorder(&mut self) -> Option<&mut Recorder> {
         self.recorder
             .as_deref_mut()
@@ -108,14 +338,6 @@ impl Binder<'_> {
     pub(crate) fn record_newer_write(&mut self) {
         if let Some(recorder) = self.recorder() {
             recorder.result.has_newer_writes = true;
-        }
-    }
-
-    /// True in a view or stored expression, unless it is being bound for the first time.
-    pub(crate) fn is_in_stored_definition(&mut self) -> bool {
-        match self.recorder() {
-            Some(recorder) => matches!(recorder.reading, ConstantMode::Stored(_)),
-            None => self.view.is_some() || self.is_in_stored_clause(),
         }
     }
 
@@ -163,34 +385,6 @@ impl Binder<'_> {
         self.record(position, || Resolution::Object(provider.qualifier()));
     }
 
-    /// Records the overload that a call resolved to. Most built-in functions need no qualifier,
-    /// because a bare name in bound SQL means them.
-    pub(crate) fn record_call(&mut self, position: Option<u32>, name: &str, function: &Function) {
-        let group = match function.body {
-            Body::UserFunction(written) => written.group,
-            Body::UserAggregate(folded) => folded.group,
-            _ if self.recorder.is_none() => return,
-            // The constructor of a user's range type, which `record_syntax` qualifies.
-            _ if function.oid >= FIRST_USER_OID && geometry::has_name(name) => return,
-            _ => {
-                let (provider, core) =
-                    (Provider::of_oid(function.oid), self.functions.functions(name));
-                if provider != Provider::Core
-                    || are_text_search(core)
-                    || extension::yields_to_users(name)
-                    || sql_catalog::function::newer::contains(name, function.oid)
-                {
-                    self.record(position, || {
-                        Resolution::Function(provider.qualifier(), name.to_owned())
-                    });
-                }
-                return;
-            }
-        };
-        let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
-        self.record(position, || Resolution::Function(object.qualifier(), name.to_owned()));
-    }
-
     /// Records that a call is built-in syntax, which a user's function could hide.
     pub(crate) fn record_core_call(&mut self, position: Option<u32>, name: &str) {
         self.record(position, || Resolution::Function(Provider::Core.qualifier(), name.to_owned()));
@@ -234,58 +428,6 @@ impl Binder<'_> {
         }
     }
 
-    /// Keeps the column names of a FROM item on their columns when the row type of one of its
-    /// functions changes. `rows` has each function's result type and first column.
-    pub(crate) fn record_alias(
-        &mut self,
-        mut alias: FunctionAlias,
-        rows: &[(SqlType, usize)],
-        scope: &mut Scope,
-    ) {
-        let depth = self.queries;
-        let Some(recorder) = self.recorder() else { return };
-        let joins = recorder.joins.at(depth);
-        let ConstantMode::Stored(Some(UserType::Composite(new))) = recorder.reading else { return };
-        let mut is_needed = false;
-        for (row, start) in rows.iter().rev() {
-            let SqlType::Composite(old) = row.underlying() else { continue };
-            let (old, new) = (old.get(), new.get());
-            let end = start + old.fields.len();
-            if old.identity.oid != new.identity.oid || end > alias.columns.len() {
-                continue;
-            }
-            for (at, field) in new.fields.iter().enumerate().skip(old.fields.len()).rev() {
-                let mut name = field.name.to_string();
-                // The new column must neither join by its name nor make another one ambiguous.
-                if joins.is_natural || joins.has_alias {
-                    name = format!("added_{}_{}", alias.position, start + at);
-                }
-                for count in 1..=alias.columns.len() {
-                    if alias.columns.contains(&name) {
-                        name = format!("column_{count}");
-                    }
-                }
-                is_needed |= end < alias.columns.len() || name != field.name;
-                if joins.has_alias {
-                    joins::add_column(scope, end, &name);
-                }
-                alias.columns.insert(end, name);
-            }
-            for (at, (old, new)) in old.fields.iter().zip(new.fields.iter()).enumerate().rev() {
-                is_needed |= old.name != new.name;
-                if new.name.is_empty() {
-                    alias.columns.remove(start + at);
-                    if joins.has_alias {
-                        joins::drop_column(scope, start + at);
-                    }
-                }
-            }
-        }
-        if is_needed && !alias.columns.is_empty() {
-            recorder.aliases.push(alias);
-        }
-    }
-
     /// Records that the definition applies a user-defined cast.
     pub(crate) fn record_cast(&mut self, cast: TableId) {
         if let Some(recorder) = self.recorder() {
@@ -310,59 +452,9 @@ impl Binder<'_> {
             }
         }
     }
+}
 
-    /// Records the decisions that need no context: collations, interval constants, and calls that
-    /// name a type. In an expression over one table, also drops the table's name from its columns.
-    fn record_syntax(&mut self, expr: &ast::Expr, is_one_table: bool) -> SqlResult<()> {
-        match expr {
-            ast::Expr::Collate { collation, .. } => {
-                let name = name::object(collation, &self.source_map)?;
-                let found = self.catalog.collation(name.schema.as_deref(), &name.name)?;
-                if let Some((_, Some(found))) = found {
-                    self.record_object(name.position, &found);
-                }
-            }
-            ast::Expr::Interval(interval) => {
-                let ty = self.expr(expr)?.ty();
-                if let Expr::Const(Datum::Text(text), _) = self.expr(&interval.value)? {
-                    self.record_constant(&text, ty);
-                }
-            }
-            ast::Expr::Function(call) if matches!(call.args, ast::FunctionArguments::List(_)) => {
-                let name = name::object(&call.name, &self.source_map)?;
-                let is_built_in = !self.functions.functions(&name.name).is_empty()
-                    || SqlType::from_name(&name.name).is_some()
-                    || SPECIAL_FORMS.contains(&name.name.as_str());
-                let is_geometric = geometry::has_name(&name.name);
-                if (!is_built_in || is_geometric)
-                    && let Some(ty) =
-                        self.catalog.type_descriptor(name.schema.as_deref(), &name.name)?
-                {
-                    self.record_object(name.position, &ty);
-                }
-                if is_geometric {
-                    self.record_provider(name.position, Provider::Core);
-                }
-                let callee = Callee { schema: name.schema, ..Callee::bare(&name.name) };
-                if let Some(ty) = extension::type_called(self, &callee)? {
-                    self.record_provider(name.position, Provider::of_oid(ty.oid()));
-                }
-            }
-            ast::Expr::CompoundIdentifier(_) if is_one_table => {
-                self.record(self.pos(expr), || Resolution::Column);
-            }
-            ast::Expr::CompoundFieldAccess { root, access_chain }
-                if is_one_table
-                    && matches!(**root, ast::Expr::Identifier(_))
-                    && matches!(access_chain.first(), Some(AccessExpr::Dot(_))) =>
-            {
-                self.record(self.pos(expr), || Resolution::Column);
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
+impl Resolver<'_> {
     /// Resolves a constant array of a `reg` type, if it names an object of a user.
     fn resolve_names(&self, text: &str, ty: SqlType) -> Option<Resolution> {
         let element = ty.base().element()?.base();
@@ -373,89 +465,6 @@ impl Binder<'_> {
         oids.iter().any(|oid| matches!(oid, Datum::Oid(FIRST_USER_OID..))).then(|| {
             Resolution::Oids(value.to_text(TypeId::Oid.array(), &TextFormat::UTC), element.name())
         })
-    }
-
-    /// Returns the session-independent form of a constant, or `None` to leave it as written.
-    fn resolve_constant(
-        &mut self,
-        text: &str,
-        types: &[SqlType],
-        reading: &ConstantMode,
-        result: &mut BoundDefinition,
-    ) -> SqlResult<Option<Resolution>> {
-        let (format, new_type) = match reading {
-            ConstantMode::Session(format) => (format.clone(), None),
-            ConstantMode::Stored(new_type) => (TextFormat::UTC, *new_type),
-        };
-        let mut longest: Option<String> = None;
-        for &ty in types {
-            if ty.is_search_object()
-                && let Datum::Oid(oid @ FIRST_USER_OID..) =
-                    super::search_object::constant(self, text, ty)?
-            {
-                return Ok(Some(Resolution::Oid(oid, ty.base().name())));
-            }
-            if ty.is_named() {
-                let oid = fold::constant_cast(Datum::text(text), ty, self.functions, self.catalog);
-                // CREATE TABLE may name the table that it is creating; it binds such names later.
-                return Ok(match oid {
-                    Ok(Datum::Oid(oid @ FIRST_USER_OID..)) => Some(Resolution::Oid(oid, ty.name())),
-                    _ => None,
-                });
-            }
-            if ty.holds_names() {
-                return Ok(self.resolve_names(text, ty));
-            }
-            let ty = if matches!(ty, SqlType::Interval(_)) { ty } else { ty.base() };
-            let value = Datum::parse_text(ty, text, &format)?;
-            if !matches!(self.literal(text, ty, true)?, Expr::Const(..)) {
-                let later = TextFormat { now: format.now + CLOCK_PROBE, ..format.clone() };
-                if Datum::parse_text(ty, text, &later)? != value {
-                    if matches!(reading, ConstantMode::Stored(_)) {
-                        return Ok(None);
-                    }
-                    result.read_clock = true;
-                }
-                result.depended_on_session = true;
-            }
-            let (ty, value) = match new_type {
-                Some(new) => ty.with_type(new).map(|ty| (ty, ty.renewed(value)))?,
-                None => (ty, value),
-            };
-            // Local time with an offset also yields the right date and the right local timestamp.
-            let output = match types.iter().all(|other| other.base() == types[0].base()) {
-                true => TextFormat::UTC,
-                false => format.clone().with_style(TextFormat::UTC.style),
-            };
-            longest =
-                longest.into_iter().chain([value.to_text(ty, &output)]).max_by_key(String::len);
-        }
-        Ok(longest.map(Resolution::Constant))
-    }
-
-    pub(super) fn finish_definition(
-        mut self,
-        text: &str,
-        tree: &impl walk::Tree,
-        is_one_table: bool,
-    ) -> SqlResult<BoundDefinition> {
-        let visited = walk::expressions(tree, |expr| {
-            self.record_syntax(expr, is_one_table)
-                .map_or_else(ControlFlow::Break, ControlFlow::Continue)
-        });
-        if let ControlFlow::Break(error) = visited {
-            return Err(error);
-        }
-        let recorder =
-            self.recorder.take().ok_or_else(|| SqlError::internal("missing recorder"))?;
-        let Recorder { reading, constants, mut resolutions, aliases, mut result, .. } = *recorder;
-        for (position, (text, types)) in constants {
-            let resolution = self.resolve_constant(&text, &types, &reading, &mut result)?;
-            resolutions.extend(resolution.map(|resolution| (position, resolution)));
-        }
-        result.required_privileges = std::mem::take(&mut self.required_privileges);
-        result.text = sql_parse::with_resolutions(text, &resolutions, &aliases)?;
-        Ok(result)
     }
 }
 
@@ -470,8 +479,8 @@ pub(super) fn recording<'a>(
 ) -> Binder<'a> {
     let mut binder =
         Binder::new(&Environment { arguments: None, ..*environment }, source_map.clone());
-    binder.keeps_calls = true;
-    binder.recorder = Some(Box::new(Recorder {
+    binder.mode.keeps_calls = true;
+    binder.origin.recorder = Some(Box::new(Recorder {
         source_map: source_map.clone(),
         reading: reading.clone(),
         strings: BTreeMap::new(),
@@ -508,7 +517,7 @@ fn bind_placed(
         Usage::View(view) => {
             let query = sql_parse::parse_written_query(text)?;
             let mut binder = recording(environment, &query.source_map, reading);
-            binder.view = Some(view.clone());
+            binder.origin.view = Some(view.clone());
             binder.statement(&query)?;
             return binder.finish_definition(text, &*query.ast, false);
         }

@@ -12,170 +12,169 @@ use super::Binder;
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
 
-/// Wraps a value, already in the representation of `ty`, in that type's domain checks.
-pub(super) fn with_domain_checks(
-    binder: &mut Binder<'_>,
-    value: Expr,
-    ty: SqlType,
-) -> SqlResult<Expr> {
-    let is_made =
-        |ty: SqlType| matches!(ty.uncollated(), SqlType::Domain(_) | SqlType::Composite(_));
-    if !is_made(ty) && !ty.element().is_some_and(is_made) {
-        return Ok(value);
-    }
-    let rule = constraints_of_type(binder, ty)?;
-    match (rule, ty) {
-        (None, SqlType::Domain(_)) => Ok(Expr::Checked { input: Box::new(value), rule: None, ty }),
-        (None, _) => Ok(value),
-        (Some(rule), _) => {
-            Ok(Expr::Checked { input: Box::new(value), rule: Some(Arc::new(rule)), ty })
+impl Binder<'_> {
+    /// Wraps a value, already in the representation of `ty`, in that type's domain checks.
+    pub(super) fn with_domain_checks(&mut self, value: Expr, ty: SqlType) -> SqlResult<Expr> {
+        let is_made =
+            |ty: SqlType| matches!(ty.uncollated(), SqlType::Domain(_) | SqlType::Composite(_));
+        if !is_made(ty) && !ty.element().is_some_and(is_made) {
+            return Ok(value);
+        }
+        let rule = self.constraints_of_type(ty)?;
+        match (rule, ty) {
+            (None, SqlType::Domain(_)) => {
+                Ok(Expr::Checked { input: Box::new(value), rule: None, ty })
+            }
+            (None, _) => Ok(value),
+            (Some(rule), _) => {
+                Ok(Expr::Checked { input: Box::new(value), rule: Some(Arc::new(rule)), ty })
+            }
         }
     }
-}
 
-/// Binds a type's domain constraints, if it has any.
-fn constraints_of_type(
-    binder: &mut Binder<'_>,
-    ty: SqlType,
-) -> SqlResult<Option<DomainConstraints>> {
-    binder.deeper(|binder| match ty.uncollated() {
-        SqlType::Domain(domain) => constraints_of_domain(binder, domain),
-        SqlType::Array(_) => {
-            let Some(element) = ty.element() else { return Ok(None) };
-            Ok(constraints_of_type(binder, element)?
-                .map(|rule| DomainConstraints::Elements(Box::new(rule))))
-        }
-        SqlType::Composite(ty) => {
-            let ty = ty.get();
-            let rules = ty.fields.iter().map(|field| constraints_of_type(binder, field.ty));
-            let rules = rules.collect::<SqlResult<Vec<_>>>()?;
-            Ok(rules.iter().any(Option::is_some).then_some(DomainConstraints::Fields(rules)))
-        }
-        _ => Ok(None),
-    })
-}
+    /// Binds a type's domain constraints, if it has any.
+    fn constraints_of_type(&mut self, ty: SqlType) -> SqlResult<Option<DomainConstraints>> {
+        self.deeper(|binder| match ty.uncollated() {
+            SqlType::Domain(domain) => binder.constraints_of_domain(domain),
+            SqlType::Array(_) => {
+                let Some(element) = ty.element() else { return Ok(None) };
+                Ok(binder
+                    .constraints_of_type(element)?
+                    .map(|rule| DomainConstraints::Elements(Box::new(rule))))
+            }
+            SqlType::Composite(ty) => {
+                let ty = ty.get();
+                let rules = ty.fields.iter().map(|field| binder.constraints_of_type(field.ty));
+                let rules = rules.collect::<SqlResult<Vec<_>>>()?;
+                Ok(rules.iter().any(Option::is_some).then_some(DomainConstraints::Fields(rules)))
+            }
+            _ => Ok(None),
+        })
+    }
 
-fn constraints_of_domain(
-    binder: &mut Binder<'_>,
-    domain: Handle<DomainType>,
-) -> SqlResult<Option<DomainConstraints>> {
-    let (mut not_null, mut checks, mut levels) = (false, Vec::new(), Vec::new());
-    let mut over = SqlType::Domain(domain);
-    while let SqlType::Domain(next) = over {
-        let next = next.get();
-        over = next.over.uncollated();
-        levels.push(next);
-    }
-    // Check base domains first.
-    for level in levels.into_iter().rev() {
-        not_null |= level.not_null;
-        let mut conditions: Vec<_> = level.checks.iter().collect();
-        conditions.sort_by(|a, b| a.name.cmp(&b.name));
-        for check in conditions {
-            let expression = sql_parse::parse_expression(&check.expr)?;
-            checks.push((check.name.to_string(), bind_domain_check(binder, &expression, over)?));
+    fn constraints_of_domain(
+        &mut self,
+        domain: Handle<DomainType>,
+    ) -> SqlResult<Option<DomainConstraints>> {
+        let (mut not_null, mut checks, mut levels) = (false, Vec::new(), Vec::new());
+        let mut over = SqlType::Domain(domain);
+        while let SqlType::Domain(next) = over {
+            let next = next.get();
+            over = next.over.uncollated();
+            levels.push(next);
         }
+        // Check base domains first.
+        for level in levels.into_iter().rev() {
+            not_null |= level.not_null;
+            let mut conditions: Vec<_> = level.checks.iter().collect();
+            conditions.sort_by(|a, b| a.name.cmp(&b.name));
+            for check in conditions {
+                let expression = sql_parse::parse_expression(&check.expr)?;
+                checks.push((check.name.to_string(), self.bind_domain_check(&expression, over)?));
+            }
+        }
+        let within = self.constraints_of_type(over)?.map(Box::new);
+        if !not_null && checks.is_empty() && within.is_none() {
+            return Ok(None);
+        }
+        let identity = domain.get().identity.clone();
+        Ok(Some(DomainConstraints::Domain { identity, not_null, checks, within }))
     }
-    let within = constraints_of_type(binder, over)?.map(Box::new);
-    if !not_null && checks.is_empty() && within.is_none() {
-        return Ok(None);
-    }
-    let identity = domain.get().identity.clone();
-    Ok(Some(DomainConstraints::Domain { identity, not_null, checks, within }))
-}
 
-/// Binds a domain check, with the value as the only slot.
-fn bind_domain_check(
-    binder: &mut Binder<'_>,
-    expression: &sql_parse::Expression,
-    ty: SqlType,
-) -> SqlResult<Expr> {
-    let mut scope = Scope::default();
-    scope.add(Item::derived(String::new()), [(VALUE.to_owned(), ty, None, false)]);
-    let source_map = std::mem::replace(&mut binder.source_map, expression.source_map.clone());
-    let mut level = Level::new(scope, Clause::Check);
-    level.closed = false;
-    // The enclosing query's names are not in scope.
-    let around = std::mem::take(&mut binder.levels);
-    let result = binder.within(level, |binder| {
-        let expr = binder.expr(&expression.ast)?;
-        binder.boolean(expr, "CHECK", None)
-    });
-    binder.levels = around;
-    binder.source_map = source_map;
-    let (expr, _) = result?;
-    if expr.has_subquery() {
-        let text = "cannot use subquery in check constraint";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+    /// Binds a domain check, with the value as the only slot.
+    fn bind_domain_check(
+        &mut self,
+        expression: &sql_parse::Expression,
+        ty: SqlType,
+    ) -> SqlResult<Expr> {
+        let mut scope = Scope::default();
+        scope.add(Item::derived(String::new()), [(VALUE.to_owned(), ty, None, false)]);
+        let source_map =
+            std::mem::replace(&mut self.origin.source_map, expression.source_map.clone());
+        let mut level = Level::new(scope, Clause::Check);
+        level.closed = false;
+        // The enclosing query's names are not in scope.
+        let around = std::mem::take(&mut self.levels);
+        let result = self.within(level, |binder| {
+            let expr = binder.expr(&expression.ast)?;
+            binder.boolean(expr, "CHECK", None)
+        });
+        self.levels = around;
+        self.origin.source_map = source_map;
+        let (expr, _) = result?;
+        if expr.has_subquery() {
+            let text = "cannot use subquery in check constraint";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        }
+        if expr.waits() && !self.mode.keeps_calls {
+            return Err(SqlError::unsupported(
+                "a domain check that uses a sequence or a function that cannot be inlined",
+            ));
+        }
+        Ok(expr)
     }
-    if expr.waits() && !binder.keeps_calls {
-        return Err(SqlError::unsupported(
-            "a domain check that uses a sequence or a function that cannot be inlined",
-        ));
-    }
-    Ok(expr)
-}
 
-/// Casts a row constructor to a composite type, field by field. Other records are rejected.
-pub(super) fn cast_row(
-    binder: &mut Binder<'_>,
-    row: Expr,
-    ty: Handle<CompositeType>,
-    context: CastContext,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let refused = |detail: String| {
-        let text = format!("cannot cast type record to {}", SqlType::Composite(ty).name());
-        let error = SqlError::new(SqlState::CANNOT_COERCE, text);
-        match detail.is_empty() {
-            true => error.at_if(position),
-            false => error.detail(detail).at_if(position),
+    /// Casts a row constructor to a composite type, field by field. Other records are rejected.
+    pub(super) fn cast_row(
+        &mut self,
+        row: Expr,
+        ty: Handle<CompositeType>,
+        context: CastContext,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let refused = |detail: String| {
+            let text = format!("cannot cast type record to {}", SqlType::Composite(ty).name());
+            let error = SqlError::new(SqlState::CANNOT_COERCE, text);
+            match detail.is_empty() {
+                true => error.at_if(position),
+                false => error.detail(detail).at_if(position),
+            }
+        };
+        let Expr::Row(mut parts, _) = row else { return Err(refused(String::new())) };
+        let definition = ty.get();
+        // A stored constructor lacks the fields that were added to the type later.
+        if self.is_in_stored_definition() {
+            let added = definition.fields.iter().skip(parts.len());
+            parts.extend(added.map(|field| Expr::Const(Datum::Null, field.ty)));
         }
-    };
-    let Expr::Row(mut parts, _) = row else { return Err(refused(String::new())) };
-    let definition = ty.get();
-    // A stored constructor lacks the fields that were added to the type later.
-    if binder.is_in_stored_definition() {
-        let added = definition.fields.iter().skip(parts.len());
-        parts.extend(added.map(|field| Expr::Const(Datum::Null, field.ty)));
+        if parts.len() != definition.fields.len() {
+            let many = if parts.len() < definition.fields.len() { "few" } else { "many" };
+            return Err(refused(format!("Input has too {many} columns.")));
+        }
+        let mut fields = Vec::with_capacity(parts.len());
+        for ((part, field), number) in parts.into_iter().zip(definition.fields.iter()).zip(1..) {
+            let from = part.ty();
+            let part = self.try_coerce(part, field.ty, context, position)?;
+            fields.push(part.ok_or_else(|| {
+                refused(format!(
+                    "Cannot cast type {} to {} in column {number}.",
+                    from.name(),
+                    field.ty.name()
+                ))
+            })?);
+        }
+        let (input, ty) = (Box::new(Expr::Row(fields, None)), SqlType::Composite(ty));
+        Ok(Expr::Cast { input, ty, explicit: false })
     }
-    if parts.len() != definition.fields.len() {
-        let many = if parts.len() < definition.fields.len() { "few" } else { "many" };
-        return Err(refused(format!("Input has too {many} columns.")));
-    }
-    let mut fields = Vec::with_capacity(parts.len());
-    for ((part, field), number) in parts.into_iter().zip(definition.fields.iter()).zip(1..) {
-        let from = part.ty();
-        let part = binder.try_coerce(part, field.ty, context, position)?;
-        fields.push(part.ok_or_else(|| {
-            refused(format!(
-                "Cannot cast type {} to {} in column {number}.",
-                from.name(),
-                field.ty.name()
-            ))
-        })?);
-    }
-    let (input, ty) = (Box::new(Expr::Row(fields, None)), SqlType::Composite(ty));
-    Ok(Expr::Cast { input, ty, explicit: false })
-}
 
-/// Returns a type's default: that of the nearest domain with one, or NULL.
-pub(super) fn default_of_type(binder: &mut Binder<'_>, ty: SqlType) -> SqlResult<Expr> {
-    let ty = ty.uncollated();
-    let mut level = ty;
-    while let SqlType::Domain(domain) = level {
-        let domain = domain.get();
-        if let Some(text) = &domain.default {
-            let expression = sql_parse::parse_expression(text)?;
-            return binder.stored_expression(&expression, None, ty);
+    /// Returns a type's default: that of the nearest domain with one, or NULL.
+    pub(super) fn default_of_type(&mut self, ty: SqlType) -> SqlResult<Expr> {
+        let ty = ty.uncollated();
+        let mut level = ty;
+        while let SqlType::Domain(domain) = level {
+            let domain = domain.get();
+            if let Some(text) = &domain.default {
+                let expression = sql_parse::parse_expression(text)?;
+                return self.stored_expression(&expression, None, ty);
+            }
+            level = domain.over.uncollated();
         }
-        level = domain.over.uncollated();
-    }
-    match ty {
-        SqlType::Domain(_) => {
-            let null = Expr::Const(Datum::Null, ty.underlying());
-            with_domain_checks(binder, null, ty)
+        match ty {
+            SqlType::Domain(_) => {
+                let null = Expr::Const(Datum::Null, ty.underlying());
+                self.with_domain_checks(null, ty)
+            }
+            _ => Ok(Expr::Const(Datum::Null, ty)),
         }
-        _ => Ok(Expr::Const(Datum::Null, ty)),
     }
 }

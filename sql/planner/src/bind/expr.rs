@@ -8,14 +8,7 @@ use sql_values::types::{Bits, Datum, Numeric, SqlType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
-use super::collate::as_collated_array;
-use super::compare::compare_or_call;
-use super::extension::provided_type;
-use super::qualify::qualify_type;
 use super::resolve::operator_name;
-use super::set_returning::forbid_set_calls;
-use super::special_forms::bind_special_form;
-use super::subquery::{bind_exists, compared_subquery, in_subquery, scalar_subquery};
 
 impl Binder<'_> {
     /// Binds an expression. Its type may still be unknown.
@@ -31,7 +24,7 @@ impl Binder<'_> {
     fn expr_here(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
         match expr {
             ast::Expr::Identifier(ident) => {
-                let (name, position) = (name::fold(ident), self.source_map.of_ident(ident));
+                let (name, position) = (name::fold(ident), self.origin.source_map.of_ident(ident));
                 match name.as_str() {
                     "current_role" | "current_schema" if ident.quote_style.is_none() => {
                         self.special(&name, position)
@@ -58,41 +51,40 @@ impl Binder<'_> {
                 let position = self.pos(expr);
                 self.explicit_cast(literal, ty, position, position)
             }
-            ast::Expr::Case { operand, conditions, else_result, .. } => {
-                forbid_set_calls(self, "CASE", |binder| {
+            ast::Expr::Case { operand, conditions, else_result, .. } => self
+                .forbid_set_calls("CASE", |binder| {
                     binder.case(operand.as_deref(), conditions, else_result.as_deref())
-                })
-            }
-            ast::Expr::Exists { subquery, negated } => bind_exists(self, subquery, *negated),
-            ast::Expr::Subquery(query) => scalar_subquery(self, query),
+                }),
+            ast::Expr::Exists { subquery, negated } => self.bind_exists(subquery, *negated),
+            ast::Expr::Subquery(query) => self.scalar_subquery(query),
             ast::Expr::InSubquery { expr, subquery, negated } => {
-                in_subquery(self, expr, subquery, *negated)
+                self.in_subquery(expr, subquery, *negated)
             }
             ast::Expr::Tuple(exprs) => {
                 let exprs = exprs.iter().map(|e| self.expr(e)).collect::<SqlResult<Vec<_>>>()?;
                 self.row(exprs)
             }
             ast::Expr::Array(array) => self.array(array, None),
-            other => bind_special_form(self, other),
+            other => self.bind_special_form(other),
         }
     }
 
     /// ROW(…): parts of unknown type become text only when nothing else decides them.
     pub(crate) fn row(&mut self, exprs: Vec<Expr>) -> SqlResult<Expr> {
         if exprs.iter().any(|expr| expr.ty().is_named()) {
-            self.look_up(sql_catalog::CatalogPreload::Objects);
+            self.resolver.look_up(sql_catalog::CatalogPreload::Objects);
         }
         Ok(Expr::Row(exprs, None))
     }
 
     pub(crate) fn compound(&mut self, idents: &[ast::Ident]) -> SqlResult<Expr> {
-        let position = idents.first().and_then(|ident| self.source_map.of_ident(ident));
+        let position = idents.first().and_then(|ident| self.origin.source_map.of_ident(ident));
         let parts: Vec<String> = idents.iter().map(name::fold).collect();
         match parts.as_slice() {
             [table, column] => self.qualified_column(None, table, column, position),
             [schema, table, column] => self.qualified_column(Some(schema), table, column, position),
             [database, schema, table, column] => {
-                if database != self.catalog.database() {
+                if database != self.resolver.catalog.database() {
                     return Err(
                         name::cross_database(&[database, schema, table, column]).at_if(position)
                     );
@@ -109,20 +101,20 @@ impl Binder<'_> {
     }
 
     fn value(&mut self, value: &ast::ValueWithSpan) -> SqlResult<Expr> {
-        let position = self.source_map.of_span(value.span);
+        let position = self.origin.source_map.of_span(value.span);
         match &value.value {
             Value::Number(digits, _) => number(digits).map_err(|error| error.at_if(position)),
             Value::SingleQuotedString(s)
             | Value::EscapedStringLiteral(s)
             | Value::UnicodeStringLiteral(s)
-            | Value::NationalStringLiteral(s) => Ok(self.string(s, position)),
-            Value::DollarQuotedString(s) => Ok(self.string(&s.value, position)),
+            | Value::NationalStringLiteral(s) => Ok(self.origin.string(s, position)),
+            Value::DollarQuotedString(s) => Ok(self.origin.string(&s.value, position)),
             Value::Boolean(value) => Ok(Expr::Const(Datum::Bool(*value), SqlType::Bool)),
             Value::Null => Ok(Expr::Const(Datum::Null, SqlType::Unknown)),
             Value::Placeholder(name) => {
                 let index = name.strip_prefix('$').and_then(|n| n.parse::<usize>().ok());
                 match index {
-                    Some(index) if index > 0 => self.parameter(index - 1, position),
+                    Some(index) if index > 0 => self.parameters.parameter(index - 1, position),
                     _ => Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,
                         format!("syntax error at or near \"{name}\""),
@@ -161,18 +153,18 @@ impl Binder<'_> {
         }
         let (mut expr, mut place) = self.located(first)?;
         for (op, right) in spine.into_iter().rev() {
-            let (written, position) = (right, self.source_map.operator_before(right));
+            let (written, position) = (right, self.origin.source_map.operator_before(right));
             let right = match (&expr, bare(right)) {
                 (Expr::Row(parts, None), ast::Expr::Subquery(query)) => {
-                    (compared_subquery(self, query, parts.len(), position)?, self.pos(right))
+                    (self.compared_subquery(query, parts.len(), position)?, self.pos(right))
                 }
                 _ => self.located(right)?,
             };
             // `||` also takes an element, and earlier releases read the constant as one.
             let (mut left, mut right) = ((expr, place), right);
             if !matches!(op, BinaryOperator::Custom(name) if name == "||") {
-                right = as_collated_array(self, bare(written), right, left.0.ty())?;
-                left = as_collated_array(self, bare(first), left, right.0.ty())?;
+                right = self.as_collated_array(bare(written), right, left.0.ty())?;
+                left = self.as_collated_array(bare(first), left, right.0.ty())?;
             }
             expr = self.operate(op, left, right, position)?;
             place = position;
@@ -188,7 +180,7 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let name = operator_name(op);
-        compare_or_call(self, &name, left, right, position)
+        self.compare_or_call(&name, left, right, position)
     }
 
     /// Binds a chain of AND or OR as one list.
@@ -221,7 +213,7 @@ impl Binder<'_> {
     }
 
     fn unary(&mut self, op: &UnaryOperator, operand: &ast::Expr) -> SqlResult<Expr> {
-        let position = self.source_map.operator_before(operand);
+        let position = self.origin.source_map.operator_before(operand);
         if let (UnaryOperator::Minus, Some((negative, digits))) = (op, literal(operand)) {
             // Fold the sign so that the minimum integer keeps its type.
             let sign = if negative { "" } else { "-" };
@@ -246,22 +238,22 @@ impl Binder<'_> {
 
     /// Resolves a type name. A user-defined type becomes a plan dependency.
     pub(crate) fn type_of(&mut self, ty: &ast::DataType) -> SqlResult<SqlType> {
-        let (known, named) = types::resolve_or_name(ty, &self.source_map)?;
+        let (known, named) = types::resolve_or_name(ty, &self.origin.source_map)?;
         let Some(named) = named else { return Ok(known) };
         let name = &named.name;
-        name.within(self.catalog.database())?;
+        name.within(self.resolver.catalog.database())?;
         let schema = name.schema.as_deref();
         if !named.may_be_user_defined() {
-            return provided_type(self, &named);
+            return self.provided_type(&named);
         }
-        let found = match self.catalog.type_descriptor(schema, &name.name)? {
+        let found = match self.resolver.catalog.type_descriptor(schema, &name.name)? {
             Some(found) => found,
             // A table name denotes its row type.
-            None if let Some(table) = self.catalog.table(schema, &name.name)? => table,
-            None => return provided_type(self, &named),
+            None if let Some(table) = self.resolver.catalog.table(schema, &name.name)? => table,
+            None => return self.provided_type(&named),
         };
-        self.depend(&found);
-        qualify_type(self, ty, &found);
+        self.resolver.depend(&found);
+        self.qualify_type(ty, &found);
         let ty = match found.user_type() {
             Some(ty) => ty.ty(),
             None => system::type_of_rows(&found)?,
@@ -278,7 +270,7 @@ impl Binder<'_> {
         ty: &ast::DataType,
     ) -> SqlResult<Expr> {
         let position = match kind {
-            ast::CastKind::DoubleColon => self.source_map.operator_after(input),
+            ast::CastKind::DoubleColon => self.origin.source_map.operator_after(input),
             _ => self.pos(whole),
         };
         let ty = match self.type_of(ty) {
@@ -296,7 +288,7 @@ impl Binder<'_> {
             // Describe reports the domain. The cast still checks its constraints.
             let index = *index;
             let cast = self.explicit_cast(expr, ty, place, position)?;
-            self.parameters[index] = ty;
+            self.parameters.types[index] = ty;
             return Ok(cast);
         }
         self.explicit_cast(expr, ty, place, position)
@@ -316,8 +308,8 @@ impl Binder<'_> {
             whens.push(match &operand {
                 None => self.boolean(when, "CASE/WHEN", place)?,
                 Some((value, at)) => {
-                    let value = (self.copy(value)?, *at);
-                    compare_or_call(self, "=", value, (when, place), place)?
+                    let value = (self.budget.copy(value)?, *at);
+                    self.compare_or_call("=", value, (when, place), place)?
                 }
             });
             let (result, place) = self.located(&branch.result)?;

@@ -17,7 +17,7 @@ use sql_values::extension::Extension;
 use sql_values::types::{SqlType, geometry};
 
 use super::udf::{Callee, user_functions};
-use super::{Binder, LocatedExpr};
+use super::{Binder, LocatedExpr, Resolver};
 
 const RESET_STATEMENTS: &str = "pg_stat_statements_reset";
 /// The administration functions that an earlier release did not have.
@@ -59,30 +59,39 @@ pub fn find_provided_type(
     Ok((named.applied_to(ty)?, installation))
 }
 
-/// Like [`find_provided_type`], and records the plan's dependency.
-pub(super) fn provided_type(binder: &mut Binder<'_>, named: &NamedType) -> SqlResult<SqlType> {
-    let (ty, installation) = find_provided_type(binder.catalog, named)?;
-    if let Some(installation) = installation {
-        binder.depend(&installation);
+impl Binder<'_> {
+    /// Like [`find_provided_type`], and records the plan's dependency.
+    pub(super) fn provided_type(&mut self, named: &NamedType) -> SqlResult<SqlType> {
+        let (ty, installation) = find_provided_type(self.resolver.catalog, named)?;
+        if let Some(installation) = installation {
+            self.resolver.depend(&installation);
+        }
+        self.origin.record_provider(named.name.position, Provider::of_oid(ty.oid()));
+        Ok(ty)
     }
-    binder.record_provider(named.name.position, Provider::of_oid(ty.oid()));
-    Ok(ty)
 }
 
-fn is_visible(binder: &mut Binder<'_>, callee: &Callee, extension: Extension) -> SqlResult<bool> {
+fn is_visible(
+    resolver: &mut Resolver<'_>,
+    callee: &Callee,
+    extension: Extension,
+) -> SqlResult<bool> {
     let schema = callee.schema.as_deref();
     if let Some(provider) = schema.and_then(Provider::parse) {
         return Ok(provider == Provider::Extension(extension));
     }
-    let found = binder.catalog.extension(schema, extension)?;
-    Ok(found.inspect(|found| binder.depend(found)).is_some())
+    let found = resolver.catalog.extension(schema, extension)?;
+    Ok(found.inspect(|found| resolver.depend(found)).is_some())
 }
 
 /// Returns the extension type that a function-style cast such as `citext(name)` names.
-pub(super) fn type_called(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<Option<SqlType>> {
+pub(super) fn type_called(
+    resolver: &mut Resolver<'_>,
+    callee: &Callee,
+) -> SqlResult<Option<SqlType>> {
     let ty = SqlType::from_any_name(&callee.name);
     let Some(extension) = ty.and_then(SqlType::extension) else { return Ok(None) };
-    Ok(if is_visible(binder, callee, extension)? { ty } else { None })
+    Ok(if is_visible(resolver, callee, extension)? { ty } else { None })
 }
 
 fn has_type_of(extension: Extension, types: &[SqlType]) -> bool {
@@ -116,13 +125,13 @@ pub(super) fn yields_to_users(name: &str) -> bool {
 
 /// True if a call that a user wrote resolves by the search path, although the function has special
 /// rules in bound SQL. Those keep the meaning of definitions that are older than the function.
-pub(super) fn follows_search_path(binder: &Binder<'_>, callee: &Callee) -> bool {
+pub(super) fn follows_search_path(resolver: &Resolver<'_>, callee: &Callee) -> bool {
     let name = callee.name.as_str();
     let is_established = match ADMINISTRATION.contains(&name) {
         true => ESTABLISHED.contains(&name),
         false => {
             name.starts_with("lo") && yields_to_users(name)
-                || are_text_search(binder.functions.functions(name))
+                || are_text_search(resolver.functions.functions(name))
         }
     };
     is_established && callee.schema.is_none()
@@ -134,37 +143,37 @@ pub(super) fn built_in_qualifier(name: &str) -> Option<String> {
 }
 
 /// Returns whether a call takes the argument names and defaults of the built-in function.
-pub(super) fn has_built_in_arguments(binder: &Binder<'_>, callee: &Callee) -> bool {
+pub(super) fn has_built_in_arguments(resolver: &Resolver<'_>, callee: &Callee) -> bool {
     let schema = callee.schema.as_deref();
     let is_newer = sql_catalog::function::newer::overloads(&callee.name).is_some()
-        && binder.functions.argument_names(&callee.name).is_some();
+        && resolver.functions.argument_names(&callee.name).is_some();
     match is_newer || callee.name == RESET_STATEMENTS {
         true if schema.and_then(Provider::parse).is_some() || callee.is_built_in => true,
-        true if binder.catalog.has_routines(schema, &callee.name) => false,
+        true if resolver.catalog.has_routines(schema, &callee.name) => false,
         _ => !callee.is_elsewhere(),
     }
 }
 
 fn yielding_overloads(
-    binder: &mut Binder<'_>,
+    resolver: &mut Resolver<'_>,
     callee: &Callee,
 ) -> SqlResult<Vec<&'static Function>> {
-    let mut all = binder.functions.functions(&callee.name).to_vec();
+    let mut all = resolver.functions.functions(&callee.name).to_vec();
     if geometry::has_name(&callee.name) {
         if callee.is_built_in {
             return Ok(all);
         }
-        if super::geometry::user_type(binder, callee)?.is_some_and(|ty| ty.as_range().is_some()) {
-            return user_functions(binder, callee);
+        if super::geometry::user_type(resolver, callee)?.is_some_and(|ty| ty.as_range().is_some()) {
+            return user_functions(resolver, callee);
         }
     }
     match callee.schema.as_deref() {
         Some(schema) if Provider::parse(schema).is_some() => {}
         // PostgreSQL installs the extension in `public`.
-        Some(_) if callee.name == RESET_STATEMENTS && has_built_in_arguments(binder, callee) => {}
-        None if !binder.catalog.has_routines(None, &callee.name) => {}
+        Some(_) if callee.name == RESET_STATEMENTS && has_built_in_arguments(resolver, callee) => {}
+        None if !resolver.catalog.has_routines(None, &callee.name) => {}
         schema => {
-            let own = user_functions(binder, callee)?;
+            let own = user_functions(resolver, callee)?;
             all.retain(|it| schema.is_none() && own.iter().all(|own| own.args != it.args));
             all.extend(own);
         }
@@ -195,36 +204,36 @@ fn is_always_installed(function: &Function) -> bool {
 
 /// Returns all overloads for a call, or `None` if neither an extension nor text search has any.
 pub(super) fn overloads(
-    binder: &mut Binder<'_>,
+    resolver: &mut Resolver<'_>,
     callee: &Callee,
     types: &[SqlType],
 ) -> SqlResult<Option<Vec<&'static Function>>> {
     if yields_to_users(&callee.name) {
-        return yielding_overloads(binder, callee).map(Some);
+        return yielding_overloads(resolver, callee).map(Some);
     }
     let schema = callee.schema.as_deref();
     let provider = schema.and_then(Provider::parse);
-    let core = binder.functions.functions(&callee.name);
-    let members = binder.functions.extension_functions(&callee.name);
+    let core = resolver.functions.functions(&callee.name);
+    let members = resolver.functions.extension_functions(&callee.name);
     let mut all = match members.first().and_then(|member| Extension::of_oid(member.oid)) {
         Some(extension) if schema.is_none() && has_type_of(extension, types) => {
             [core, members].concat()
         }
         Some(extension)
             if (core.is_empty() || has_type_of(extension, types))
-                && is_visible(binder, callee, extension)? =>
+                && is_visible(resolver, callee, extension)? =>
         {
             members.to_vec()
         }
         // Applications qualify these with the schema in which they created the extension.
         None if callee.is_elsewhere()
             && core.first().is_some_and(|function| is_always_installed(function))
-            && !binder.catalog.has_routines(schema, &callee.name) =>
+            && !resolver.catalog.has_routines(schema, &callee.name) =>
         {
             return Ok(Some(core.to_vec()));
         }
         None if are_text_search(core) && (provider.is_some() || schema.is_none()) => core.to_vec(),
-        None if are_text_search(core) => return user_functions(binder, callee).map(Some),
+        None if are_text_search(core) => return user_functions(resolver, callee).map(Some),
         _ => return Ok(None),
     };
     // An exact match on a recent type competes with no older function of a user.
@@ -235,9 +244,9 @@ pub(super) fn overloads(
     if provider.is_none()
         && !is_decided
         && !callee.is_built_in
-        && binder.catalog.has_routines(schema, &callee.name)
+        && resolver.catalog.has_routines(schema, &callee.name)
     {
-        let mut own = user_functions(binder, callee)?;
+        let mut own = user_functions(resolver, callee)?;
         // A wrapper around the function in `pg_catalog` must not call itself.
         own.retain(|own| {
             core.iter().all(|core| (core.args, core.result) != (own.args, own.result))
@@ -268,12 +277,12 @@ pub(super) fn plain_operator<'n>(name: &'n str, operands: &[LocatedExpr]) -> &'n
 /// Returns the candidates for an operator. Bound SQL does not qualify operators, so an extension
 /// provides them whichever schema it is in.
 pub(super) fn operators(
-    binder: &Binder<'_>,
+    resolver: &Resolver<'_>,
     name: &str,
     types: &[SqlType],
 ) -> SqlResult<Vec<Operator>> {
     let bare = name.rsplit('.').next().unwrap_or(name);
-    let mut candidates = binder.functions.operators(bare);
+    let mut candidates = resolver.functions.operators(bare);
     // They must not make the operators of untyped operands ambiguous.
     if !types.iter().any(|ty| ty.is_geometric()) {
         candidates.retain(|operator| !operator.is_geometric());
@@ -291,7 +300,7 @@ pub(super) fn operators(
             _ => is_untyped && !has_core || operator.left == Some(ParamType::AnyElement),
         };
         let mut is_installed = || {
-            let found = binder.catalog.installed(extension);
+            let found = resolver.catalog.installed(extension);
             found.map_err(|error| failure = Some(error)).is_ok_and(|found| found.is_some())
         };
         may_apply && is_installed()

@@ -92,129 +92,129 @@ impl Family {
     }
 }
 
-/// Expands a table's hierarchy, if it has one. Requests all missing descriptors before failing.
-pub(super) fn expand_hierarchy(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-) -> SqlResult<Option<Family>> {
-    if !table.has_family() {
-        return Ok(None);
-    }
-    let mut members: Vec<Family> = Vec::new();
-    let mut is_whole = true;
-    if table.is_partitioned() {
-        for child in &table.family.children {
-            let Some(child) = binder.catalog.table_by_id(child.table)? else {
-                is_whole = false;
-                continue;
-            };
-            binder.depend(&child);
-            let child = table::with_xmin(binder, child);
-            let below = binder.deeper(|binder| expand_hierarchy(binder, &child))?;
-            members.push(below.unwrap_or(Family { table: child, members: Vec::new() }));
+impl Binder<'_> {
+    /// Expands a table's hierarchy, if it has one. Requests all missing descriptors before failing.
+    pub(super) fn expand_hierarchy(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+    ) -> SqlResult<Option<Family>> {
+        if !table.has_family() {
+            return Ok(None);
         }
-    } else {
-        let mut all = vec![table.clone()];
-        let mut at = 0;
-        while let Some(parent) = all.get(at).cloned() {
-            at += 1;
-            for child in &parent.family.children {
-                if all.iter().any(|known| known.id == child.table) {
+        let mut members: Vec<Family> = Vec::new();
+        let mut is_whole = true;
+        if table.is_partitioned() {
+            for child in &table.family.children {
+                let Some(child) = self.resolver.catalog.table_by_id(child.table)? else {
+                    is_whole = false;
                     continue;
-                }
-                match binder.catalog.table_by_id(child.table)? {
-                    Some(child) => all.push(table::with_xmin(binder, child)),
-                    None => is_whole = false,
+                };
+                self.resolver.depend(&child);
+                let child = table::with_xmin(&self.hidden_columns, child);
+                let below = self.deeper(|binder| binder.expand_hierarchy(&child))?;
+                members.push(below.unwrap_or(Family { table: child, members: Vec::new() }));
+            }
+        } else {
+            let mut all = vec![table.clone()];
+            let mut at = 0;
+            while let Some(parent) = all.get(at).cloned() {
+                at += 1;
+                for child in &parent.family.children {
+                    if all.iter().any(|known| known.id == child.table) {
+                        continue;
+                    }
+                    match self.resolver.catalog.table_by_id(child.table)? {
+                        Some(child) => all.push(table::with_xmin(&self.hidden_columns, child)),
+                        None => is_whole = false,
+                    }
                 }
             }
+            for child in all.into_iter().skip(1) {
+                self.resolver.depend(&child);
+                members.push(Family { table: child, members: Vec::new() });
+            }
         }
-        for child in all.into_iter().skip(1) {
-            binder.depend(&child);
-            members.push(Family { table: child, members: Vec::new() });
+        if !is_whole {
+            return Err(SqlError::internal("partition or child table not found"));
         }
+        Ok(Some(Family { table: table.clone(), members }))
     }
-    if !is_whole {
-        return Err(SqlError::internal("partition or child table not found"));
-    }
-    Ok(Some(Family { table: table.clone(), members }))
-}
 
-/// Binds the partition constraint for a direct write to a partition.
-pub(super) fn partition_condition(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-) -> SqlResult<Option<Expr>> {
-    let mut conditions = Vec::new();
-    let mut child = table.clone();
-    while child.family.is_partition {
-        let parent = child.family.parents.first();
-        let parent = parent.map(|id| binder.catalog.table_by_id(*id)).transpose()?.flatten();
-        let parent = parent.ok_or_else(|| SqlError::internal("parent of partition not found"))?;
-        binder.depend(&parent);
-        let bound = parent.family.bound_of(child.id);
-        if let Some(text) = bound.and_then(|bound| partition::condition(&parent, bound)) {
-            let expression = parse::parse_expression(&text)?;
-            let bound = binder.stored_expression(&expression, Some(table), SqlType::Bool)?;
-            conditions.push(bound);
+    /// Binds the partition constraint for a direct write to a partition.
+    pub(super) fn partition_condition(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+    ) -> SqlResult<Option<Expr>> {
+        let mut conditions = Vec::new();
+        let mut child = table.clone();
+        while child.family.is_partition {
+            let parent = child.family.parents.first();
+            let parent =
+                parent.map(|id| self.resolver.catalog.table_by_id(*id)).transpose()?.flatten();
+            let parent =
+                parent.ok_or_else(|| SqlError::internal("parent of partition not found"))?;
+            self.resolver.depend(&parent);
+            let bound = parent.family.bound_of(child.id);
+            if let Some(text) = bound.and_then(|bound| partition::condition(&parent, bound)) {
+                let expression = parse::parse_expression(&text)?;
+                let bound = self.stored_expression(&expression, Some(table), SqlType::Bool)?;
+                conditions.push(bound);
+            }
+            child = parent;
         }
-        child = parent;
+        // Check the root's constraint first.
+        conditions.reverse();
+        Ok(match conditions.len() {
+            0 | 1 => conditions.pop(),
+            _ => Some(Expr::And(conditions)),
+        })
     }
-    // Check the root's constraint first.
-    conditions.reverse();
-    Ok(match conditions.len() {
-        0 | 1 => conditions.pop(),
-        _ => Some(Expr::And(conditions)),
-    })
-}
 
-/// A part of a partition key, over the table's columns.
-pub(super) fn bind_key_part(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-    part: &KeySource,
-) -> SqlResult<Expr> {
-    match part {
-        KeySource::Column(id) => {
-            let at = table.position(*id);
-            let at = at.ok_or_else(|| SqlError::internal("partition key column not found"))?;
-            Ok(Expr::Slot(at, table.columns[at].ty))
-        }
-        KeySource::Expression(text) => {
-            let expression = parse::parse_expression(text)?;
-            let mut scope = Scope::default();
-            scope.add(Item::of(table), table::columns(table));
-            let source_map =
-                std::mem::replace(&mut binder.source_map, expression.source_map.clone());
-            let level = Level::new(scope, Clause::PartitionKey);
-            let bound = binder.within(level, |binder| binder.expr(&expression.ast));
-            binder.source_map = source_map;
-            Ok(bound?.0)
+    /// A part of a partition key, over the table's columns.
+    pub(super) fn bind_key_part(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        part: &KeySource,
+    ) -> SqlResult<Expr> {
+        match part {
+            KeySource::Column(id) => {
+                let at = table.position(*id);
+                let at = at.ok_or_else(|| SqlError::internal("partition key column not found"))?;
+                Ok(Expr::Slot(at, table.columns[at].ty))
+            }
+            KeySource::Expression(text) => {
+                let expression = parse::parse_expression(text)?;
+                let mut scope = Scope::default();
+                scope.add(Item::of(table), table::columns(table));
+                let source_map =
+                    std::mem::replace(&mut self.origin.source_map, expression.source_map.clone());
+                let level = Level::new(scope, Clause::PartitionKey);
+                let bound = self.within(level, |binder| binder.expr(&expression.ast));
+                self.origin.source_map = source_map;
+                Ok(bound?.0)
+            }
         }
     }
-}
 
-/// Returns whether an UPDATE assigns to a column that a partition key reads.
-pub(super) fn moves_rows(
-    binder: &mut Binder<'_>,
-    family: &Family,
-    assigned: &[usize],
-) -> SqlResult<bool> {
-    let table = family.table().clone();
-    for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
-        let reads = bind_key_part(binder, &table, &part.of)?.slots();
-        if reads.iter().any(|slot| assigned.contains(slot)) {
-            return Ok(true);
+    /// Returns whether an UPDATE assigns to a column that a partition key reads.
+    pub(super) fn moves_rows(&mut self, family: &Family, assigned: &[usize]) -> SqlResult<bool> {
+        let table = family.table().clone();
+        for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
+            let reads = self.bind_key_part(&table, &part.of)?.slots();
+            if reads.iter().any(|slot| assigned.contains(slot)) {
+                return Ok(true);
+            }
         }
-    }
-    for member in &family.members {
-        let root = family.table();
-        let below = |at: &usize| member.table.counterpart(&root.columns[*at]);
-        let assigned: Vec<usize> = assigned.iter().filter_map(below).collect();
-        if member.table.is_partitioned()
-            && binder.deeper(|binder| moves_rows(binder, member, &assigned))?
-        {
-            return Ok(true);
+        for member in &family.members {
+            let root = family.table();
+            let below = |at: &usize| member.table.counterpart(&root.columns[*at]);
+            let assigned: Vec<usize> = assigned.iter().filter_map(below).collect();
+            if member.table.is_partitioned()
+                && self.deeper(|binder| binder.moves_rows(member, &assigned))?
+            {
+                return Ok(true);
+            }
         }
+        Ok(false)
     }
-    Ok(false)
 }

@@ -7,7 +7,7 @@ use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 
-use super::{Binder, Functions};
+use super::{Functions, Resolver};
 
 /// Values longer than this are not kept in a plan.
 const MAX_CONSTANT: usize = 1024;
@@ -19,11 +19,11 @@ const MAX_BYTES: usize = 64 << 10;
 /// Folds an immutable call with constant arguments. A failing call is kept, since it may never
 /// be evaluated.
 pub(super) fn fold_constant(
-    binder: &Binder<'_>,
+    resolver: &Resolver<'_>,
     expr: Expr,
     _position: Option<u32>,
 ) -> SqlResult<Expr> {
-    fold_call(expr, binder.functions, binder.catalog, false)
+    fold_call(expr, resolver.functions, resolver.catalog, false)
 }
 
 /// Casts a text constant using the current catalog.

@@ -15,18 +15,13 @@ use sqlparser::ast::{
     self, FunctionArg, FunctionArgExpr, TableFactor, TableSampleKind, TableWithJoins,
 };
 
-use super::domain::with_domain_checks;
-use super::family::expand_hierarchy;
 use super::function_columns::reads_rows;
-use super::inline::inline_table_function;
-use super::join::{Source, bind_join, move_outer, pair, reads_row};
+use super::join::{Source, move_outer, pair, reads_row};
 use super::level::{Clause, Level};
-use super::policy::{protect_read, row_use};
 use super::scope::{Item, Scope};
-use super::suggest::with_lateral_hint;
 use super::udf::Callee;
-use super::view::{relation_columns, relation_rows};
-use super::with::{CteReference, resolve_cte};
+use super::view::relation_columns;
+use super::with::CteReference;
 use super::{Binder, call};
 
 impl Binder<'_> {
@@ -52,7 +47,7 @@ impl Binder<'_> {
 
     /// Cross joins two items.
     pub(crate) fn cross(&mut self, left: Source, right: Source) -> SqlResult<Source> {
-        self.joined()?;
+        self.budget.joined()?;
         let mut scope = left.scope;
         scope.append(right.scope)?;
         let node = pair(JoinKind::Inner, left.node, right.node, right.lateral, None);
@@ -105,7 +100,7 @@ impl Binder<'_> {
 
     fn joins(&mut self, mut source: Source, joins: &[ast::Join]) -> SqlResult<Source> {
         for join in joins {
-            source = self.deeper(|binder| bind_join(binder, source, join))?;
+            source = self.deeper(|binder| binder.bind_join(source, join))?;
         }
         Ok(source)
     }
@@ -124,14 +119,14 @@ impl Binder<'_> {
                 if let Some(rows) = self.shown_rows(name, alias.as_ref())? {
                     return Ok(rows);
                 }
-                if let Some(mut row) = value_function::bind(self, name, alias.as_ref())? {
+                if let Some(mut row) = self.bind_value_function_item(name, alias.as_ref())? {
                     rename(&mut row.scope, alias.as_ref())?;
                     return Ok(row);
                 }
-                let row_use = row_use(self, name, alias.as_ref());
-                let outer_use = std::mem::replace(&mut self.policies.view_use, row_use);
+                let row_use = self.row_use(name, alias.as_ref());
+                let outer_use = std::mem::replace(&mut self.access.policies.view_use, row_use);
                 let source = self.named_table(name);
-                self.policies.view_use = outer_use;
+                self.access.policies.view_use = outer_use;
                 let mut source = source?;
                 rename(&mut source.scope, alias.as_ref())?;
                 self.record_table_alias(&mut source.scope, name, alias.as_ref())?;
@@ -173,7 +168,7 @@ impl Binder<'_> {
                     }
                     source.node = self.sample(source.node, sample)?;
                 }
-                protect_read(self, &mut source.node, &source.scope, row_use)?;
+                self.protect_read(&mut source.node, &source.scope, row_use)?;
                 Ok(source)
             }
             TableFactor::Table { name, alias, args: Some(args), with_ordinality, .. } => {
@@ -214,7 +209,7 @@ impl Binder<'_> {
                         let level = Level::new(left.clone(), Clause::From);
                         self.laterally(level, |b| b.query(subquery, None))?
                     }
-                    None => with_lateral_hint(self, before, |b| b.query(subquery, None))?,
+                    None => self.with_lateral_hint(before, |b| b.query(subquery, None))?,
                 };
                 let mut scope = Scope::default();
                 scope.add(
@@ -259,20 +254,20 @@ impl Binder<'_> {
         written: &ast::ObjectName,
         alias: Option<&ast::TableAlias>,
     ) -> SqlResult<Option<Source>> {
-        let (Some(arguments), [part]) = (self.arguments, written.0.as_slice()) else {
+        let (Some(arguments), [part]) = (self.parameters.arguments, written.0.as_slice()) else {
             return Ok(None);
         };
         let Some(ident) = part.as_ident() else { return Ok(None) };
         let name = name::fold(ident);
-        let is_with = || self.withs.iter().any(|with| with.name == name);
+        let is_with = || self.subplans.withs.iter().any(|with| with.name == name);
         let found = arguments.tables.iter().find(|(known, _)| *known == name);
-        let Some((_, at)) = found.filter(|_| self.view.is_none() && !is_with()) else {
+        let Some((_, at)) = found.filter(|_| self.origin.view.is_none() && !is_with()) else {
             return Ok(None);
         };
         let parameter = ast::Expr::value(ast::Value::Placeholder(format!("${}", at + 1)));
         let rows = FunctionArg::Unnamed(FunctionArgExpr::Expr(parameter));
         let unnest = Callee::built_in("unnest");
-        let call = (unnest, vec![rows], self.source_map.of_name(written));
+        let call = (unnest, vec![rows], self.origin.source_map.of_name(written));
         let mut source = self.function_source(vec![call], Vec::new(), false, None, None, None)?;
         if let Some(item) = source.scope.items.first_mut() {
             item.name = name;
@@ -313,9 +308,9 @@ impl Binder<'_> {
 
     /// A table, or a WITH query of that name.
     fn named_table(&mut self, written: &ast::ObjectName) -> SqlResult<Source> {
-        let name = name::object(written, &self.source_map)?;
+        let name = name::object(written, &self.origin.source_map)?;
         if name.schema.is_none()
-            && let Some(CteReference { node, columns, hidden }) = resolve_cte(self, &name.name)?
+            && let Some(CteReference { node, columns, hidden }) = self.resolve_cte(&name.name)?
         {
             let mut scope = Scope::default();
             scope.add(
@@ -332,17 +327,17 @@ impl Binder<'_> {
         self.require_on(&table, Privileges::SELECT);
         let mut scope = Scope::default();
         let item = Item { name: name.name.clone(), ..Item::of(&table) };
-        scope.add(item, relation_columns(self, &table, &name));
-        let family = match self.source_map.is_only(written) {
+        scope.add(item, relation_columns(&self.origin, &table, &name));
+        let family = match self.origin.source_map.is_only(written) {
             true => None,
-            false => expand_hierarchy(self, &table)?,
+            false => self.expand_hierarchy(&table)?,
         };
         let node = match family {
             Some(family) => {
                 scope.add_more();
                 family.rows(None)
             }
-            None => relation_rows(self, &table)?,
+            None => self.relation_rows(&table)?,
         };
         Ok(Source { node, scope, lateral: false })
     }
@@ -357,17 +352,15 @@ impl Binder<'_> {
     ) -> SqlResult<Source> {
         let is_rows_from = syntax::is_rows_from(name);
         let (name, args, position) = self.written_call(name, args)?;
-        if !ordinality
-            && let Some(mut rows) = system_views::bind_call(self, &name, &args, position)?
-        {
+        if !ordinality && let Some(mut rows) = self.bind_system_view_call(&name, &args, position)? {
             rename(&mut rows.scope, alias)?;
             return Ok(rows);
         }
-        if let Some(call) = super::sql_json::syntax_of(self, &name, &args, position) {
+        if let Some(call) = self.json_syntax_of(&name, &args, position) {
             let written = sql_json::Written { name: &name.name, call, ordinality, position };
-            return sql_json::bind(self, &written, alias, left);
+            return self.bind_sql_json_item(&written, alias, left);
         }
-        let mut said = Vec::new();
+        let mut declared = Vec::new();
         let calls = match name.name.as_str() {
             // Multi-argument `unnest` zips one call per array.
             "unnest" if args.len() > 1 && name.schema.is_none() => {
@@ -387,8 +380,8 @@ impl Binder<'_> {
                     let ast::FunctionArguments::List(list) = &call.args else {
                         return Err(SqlError::unsupported("this function in ROWS FROM"));
                     };
-                    let source_map = self.source_map.clone();
-                    let columns = self.columns_said(source_map.row_columns(&call.name))?;
+                    let source_map = self.origin.source_map.clone();
+                    let columns = self.declared_columns(source_map.row_columns(&call.name))?;
                     let (name, args, position) = self.written_call(&call.name, &list.args)?;
                     let is_several =
                         name.name == "unnest" && args.len() > 1 && name.schema.is_none();
@@ -398,7 +391,7 @@ impl Binder<'_> {
                         false => vec![args],
                     };
                     for args in parts {
-                        said.push(columns.clone());
+                        declared.push(columns.clone());
                         calls.push((name.clone(), args, position));
                     }
                 }
@@ -406,22 +399,22 @@ impl Binder<'_> {
             }
             _ => vec![(name, args, position)],
         };
-        self.function_source(calls, said, ordinality, alias, left, position)
+        self.function_source(calls, declared, ordinality, alias, left, position)
     }
 
     /// Extracts a call's name, arguments and source position.
     fn written_call(&self, name: &ast::ObjectName, args: &[FunctionArg]) -> SqlResult<CallSyntax> {
-        let position = self.source_map.of_name(name);
-        let name = call::function_name(name, self.catalog.database())
+        let position = self.origin.source_map.of_name(name);
+        let name = call::function_name(name, self.resolver.catalog.database())
             .map_err(|error| error.at_if(position))?;
         Ok((name, args.to_vec(), position))
     }
 
-    /// Binds zipped function calls. `said` holds each call's ROWS FROM column definition list.
+    /// Binds zipped function calls. `declared` holds each call's ROWS FROM column definition list.
     fn function_source(
         &mut self,
         calls: Vec<CallSyntax>,
-        said: Vec<Option<Vec<(String, SqlType)>>>,
+        declared: Vec<Option<Vec<(String, SqlType)>>>,
         ordinality: bool,
         alias: Option<&ast::TableAlias>,
         left: Option<&Scope>,
@@ -431,7 +424,7 @@ impl Binder<'_> {
         let is_only = calls.len() == 1;
         let first = calls.first().map(|(name, ..)| name.name.clone()).unwrap_or_default();
         let written = match is_only {
-            true => alias.map(|alias| self.columns_said(&alias.columns)).transpose()?.flatten(),
+            true => alias.map(|alias| self.declared_columns(&alias.columns)).transpose()?.flatten(),
             false => None,
         };
         let mut rows = Vec::with_capacity(calls.len());
@@ -440,10 +433,10 @@ impl Binder<'_> {
             let mut start = 0;
             for (at, (name, args, position)) in calls.iter().enumerate() {
                 // A subquery among the arguments calls no procedure.
-                let is_call = std::mem::take(&mut binder.is_call);
+                let is_call = std::mem::take(&mut binder.mode.is_call);
                 let args = binder.arguments_of(name, args, *position)?;
-                binder.is_call = is_call;
-                let own = said.get(at).cloned().flatten().or_else(|| written.clone());
+                binder.mode.is_call = is_call;
+                let own = declared.get(at).cloned().flatten().or_else(|| written.clone());
                 let mut row = SqlType::Unknown;
                 let function = binder.table_function(name, args, own, &mut row, *position)?;
                 rows.push((row, start));
@@ -495,7 +488,7 @@ impl Binder<'_> {
         }
         let types: Vec<SqlType> = columns.iter().map(|(_, ty)| *ty).collect();
         let inlined = match set_calls.as_slice() {
-            [only] if !ordinality => inline_table_function(self, only.function, &only.args, &types),
+            [only] if !ordinality => self.inline_table_function(only.function, &only.args, &types),
             _ => None,
         };
         let node = if let Some(rows) = inlined {
@@ -510,9 +503,9 @@ impl Binder<'_> {
         let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
         scope.add(Item { is_scalar, ..Item::derived(first) }, columns);
         rename(&mut scope, alias)?;
-        let place = alias.map_or(position, |alias| self.source_map.of_ident(&alias.name));
+        let place = alias.map_or(position, |alias| self.origin.source_map.of_ident(&alias.name));
         if let (Some(position), Some(item), true) =
-            (place, scope.items.first(), self.recorder.is_some())
+            (place, scope.items.first(), self.origin.recorder.is_some())
         {
             let columns = scope.entries.iter().map(|entry| entry.name.clone()).collect();
             let (name, is_written) = (item.name.clone(), alias.is_some());
@@ -530,7 +523,7 @@ impl Binder<'_> {
         for (slot, ty) in functions.types.iter().enumerate() {
             let value = Expr::Slot(slot, *ty);
             exprs.push(if are_read.next() == Some(true) {
-                with_domain_checks(self, value, *ty)?
+                self.with_domain_checks(value, *ty)?
             } else {
                 value
             });
@@ -548,7 +541,7 @@ type CallSyntax = (Callee, Vec<FunctionArg>, Option<u32>);
 
 impl Binder<'_> {
     /// Binds a column definition list, if present.
-    fn columns_said(
+    fn declared_columns(
         &mut self,
         columns: &[ast::TableAliasColumnDef],
     ) -> SqlResult<Option<Vec<(String, SqlType)>>> {

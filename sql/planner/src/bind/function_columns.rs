@@ -7,9 +7,9 @@ use sql_values::types::{Datum, SqlType, TypeId};
 /// Returns whether the function parses rows of a caller-specified type from a document. Their
 /// fields still need domain checks.
 pub(super) fn reads_rows(function: &Function) -> bool {
-    let is_told = matches!(function.body, Body::Set(_, []))
+    let has_column_list = matches!(function.body, Body::Set(_, []))
         && function.result == ParamType::Exact(SqlType::Record);
-    function.with_type || is_told
+    function.with_type || has_column_list
 }
 
 /// Encodes a column definition list as two array arguments: names and type numbers.

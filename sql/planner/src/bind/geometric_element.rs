@@ -15,20 +15,22 @@ pub(super) fn element_of(ty: SqlType) -> Option<SqlType> {
     }
 }
 
-/// Reads an element of a `point` or `box`, or replaces it with `new`. `places` has the subscripts,
-/// two for each slice.
-pub(super) fn element(
-    binder: &mut Binder<'_>,
-    value: LocatedExpr,
-    mut places: Vec<Expr>,
-    new: Option<LocatedExpr>,
-) -> SqlResult<Expr> {
-    let (Some(index), true) = (places.pop(), places.is_empty()) else {
-        let text = "slices of fixed-length arrays not implemented";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
-    };
-    let (ty, position) = (value.0.ty().underlying().name(), value.1);
-    let name = format!("{ty}_{}element", if new.is_some() { "set_" } else { "" });
-    let args = [value, (index, position)].into_iter().chain(new);
-    binder.invoke(&name, args.collect(), position)
+impl Binder<'_> {
+    /// Reads an element of a `point` or `box`, or replaces it with `new`. `places` has the
+    /// subscripts, two for each slice.
+    pub(super) fn geometric_element(
+        &mut self,
+        value: LocatedExpr,
+        mut places: Vec<Expr>,
+        new: Option<LocatedExpr>,
+    ) -> SqlResult<Expr> {
+        let (Some(index), true) = (places.pop(), places.is_empty()) else {
+            let text = "slices of fixed-length arrays not implemented";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        };
+        let (ty, position) = (value.0.ty().underlying().name(), value.1);
+        let name = format!("{ty}_{}element", if new.is_some() { "set_" } else { "" });
+        let args = [value, (index, position)].into_iter().chain(new);
+        self.invoke(&name, args.collect(), position)
+    }
 }

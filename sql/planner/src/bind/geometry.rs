@@ -6,30 +6,33 @@ use sql_catalog::descriptor::extension::Provider;
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, UserType};
 
-use super::Binder;
+use super::Resolver;
 use super::udf::Callee;
 
 /// Returns the user's type that a call names.
-pub(super) fn user_type(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<Option<SqlType>> {
+pub(super) fn user_type(
+    resolver: &mut Resolver<'_>,
+    callee: &Callee,
+) -> SqlResult<Option<SqlType>> {
     if callee.is_built_in {
         return Ok(None);
     }
-    let found = binder.catalog.type_descriptor(callee.schema.as_deref(), &callee.name)?;
-    let found = found.inspect(|found| binder.depend(found));
+    let found = resolver.catalog.type_descriptor(callee.schema.as_deref(), &callee.name)?;
+    let found = found.inspect(|found| resolver.depend(found));
     Ok(found.and_then(|found| found.user_type()).map(UserType::ty))
 }
 
 /// Returns the target type if a call with a geometric name and one argument is a cast.
 pub(super) fn type_called(
-    binder: &mut Binder<'_>,
+    resolver: &mut Resolver<'_>,
     callee: &Callee,
     from: SqlType,
 ) -> SqlResult<Option<SqlType>> {
     let schema = callee.schema.as_deref();
-    if !callee.is_built_in && binder.catalog.has_routines(schema, &callee.name) {
+    if !callee.is_built_in && resolver.catalog.has_routines(schema, &callee.name) {
         return Ok(None);
     }
-    if let Some(own) = user_type(binder, callee)? {
+    if let Some(own) = user_type(resolver, callee)? {
         // A range type's name means its constructors.
         return Ok(own.as_range().is_none().then_some(own));
     }

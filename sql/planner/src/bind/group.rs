@@ -9,195 +9,227 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TypeId};
 use sqlparser::ast;
 
-use super::Binder;
 use super::aggregate::query_of;
 use super::bound_select::BoundSelect;
 use super::level::{AGGREGATES, GROUPINGS, Level, SETS, WINDOWS};
 use super::list::check_targets;
 use super::order_limit::ordinal;
-use super::output::Output;
-use super::output::check_ordered;
-use super::qualify::qualify_output;
+use super::output::{Output, check_ordered};
+use super::{Binder, Origin};
 
-/// Resolves an ORDER BY or DISTINCT ON key: an output name, an ordinal or an expression.
-pub(super) fn sort_target(
-    binder: &mut Binder<'_>,
-    expr: &ast::Expr,
-    parts: &mut BoundSelect,
-    clause: &str,
-) -> SqlResult<usize> {
-    let position = binder.pos(expr);
-    if let ast::Expr::Identifier(ident) = expr {
-        let name = name::fold(ident);
-        let mut found: Option<usize> = None;
-        for (index, output) in parts.outputs.iter().enumerate() {
-            if output.name != name {
-                continue;
-            }
-            match found {
-                Some(before) if parts.outputs[before].expr != output.expr => {
-                    return Err(SqlError::new(
-                        SqlState::AMBIGUOUS_COLUMN,
-                        format!("{clause} \"{name}\" is ambiguous"),
-                    )
-                    .at_if(position));
+impl Binder<'_> {
+    /// Resolves an ORDER BY or DISTINCT ON key: an output name, an ordinal or an expression.
+    pub(super) fn sort_target(
+        &mut self,
+        expr: &ast::Expr,
+        parts: &mut BoundSelect,
+        clause: &str,
+    ) -> SqlResult<usize> {
+        let position = self.pos(expr);
+        if let ast::Expr::Identifier(ident) = expr {
+            let name = name::fold(ident);
+            let mut found: Option<usize> = None;
+            for (index, output) in parts.outputs.iter().enumerate() {
+                if output.name != name {
+                    continue;
                 }
-                Some(_) => {}
-                None => found = Some(index),
+                match found {
+                    Some(before) if parts.outputs[before].expr != output.expr => {
+                        return Err(SqlError::new(
+                            SqlState::AMBIGUOUS_COLUMN,
+                            format!("{clause} \"{name}\" is ambiguous"),
+                        )
+                        .at_if(position));
+                    }
+                    Some(_) => {}
+                    None => found = Some(index),
+                }
+            }
+            if let Some(index) = found {
+                self.qualify_output(expr, parts.outputs.get(index));
+                return Ok(index);
             }
         }
-        if let Some(index) = found {
-            qualify_output(binder, expr, parts.outputs.get(index));
+        if let Some(index) = ordinal(expr, parts.outputs.len(), clause, position)? {
+            self.qualify_output(expr, parts.outputs.get(index));
             return Ok(index);
         }
-    }
-    if let Some(index) = ordinal(expr, parts.outputs.len(), clause, position)? {
-        qualify_output(binder, expr, parts.outputs.get(index));
-        return Ok(index);
-    }
-    let bound = binder.expr(expr)?;
-    let bound = binder.settle(bound, position)?;
-    if let Some(index) = parts.outputs.iter().position(|output| output.expr == bound) {
-        return Ok(index);
-    }
-    let width = parts.outputs.len();
-    if let Some(index) = parts.extras.iter().position(|extra| *extra == bound) {
-        return Ok(width + index);
-    }
-    parts.extras.push(bound);
-    check_targets(width + parts.extras.len())?;
-    Ok(width + parts.extras.len() - 1)
-}
-
-/// Binds GROUP BY as the cross product of its items' grouping sets.
-pub(super) fn bind_group_by(
-    binder: &mut Binder<'_>,
-    exprs: &[ast::Expr],
-    parts: &mut BoundSelect,
-) -> SqlResult<()> {
-    parts.is_grouped = !exprs.is_empty();
-    let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
-    let mut is_plain = true;
-    let syntax::GroupBy { is_distinct, items } = syntax::group_by(exprs);
-    let has_sets = |expr: &ast::Expr| {
-        matches!(expr, ast::Expr::Rollup(_) | ast::Expr::Cube(_) | ast::Expr::GroupingSets(_))
-    };
-    parts.output_keys = exprs.iter().any(has_sets).then(Vec::new);
-    for expr in items {
-        let (more, plain) = grouping_sets(binder, expr, parts)?;
-        is_plain &= plain;
-        check_sets(sets.len().saturating_mul(more.len()))?;
-        let mut product = Vec::with_capacity(sets.len() * more.len());
-        for set in sets {
-            product.extend(more.iter().map(|more| union(&set, more)));
+        let bound = self.expr(expr)?;
+        let bound = self.settle(bound, position)?;
+        if let Some(index) = parts.outputs.iter().position(|output| output.expr == bound) {
+            return Ok(index);
         }
-        sets = product;
+        let width = parts.outputs.len();
+        if let Some(index) = parts.extras.iter().position(|extra| *extra == bound) {
+            return Ok(width + index);
+        }
+        parts.extras.push(bound);
+        check_targets(width + parts.extras.len())?;
+        Ok(width + parts.extras.len() - 1)
     }
-    if is_distinct {
-        let mut seen = BTreeSet::new();
-        sets.retain(|set| seen.insert(set.iter().copied().collect::<BTreeSet<_>>()));
-    }
-    if !is_plain {
-        parts.sets = sets;
-    }
-    Ok(())
-}
 
-/// Expands a GROUP BY item into grouping sets, and returns whether it is a plain key.
-fn grouping_sets(
-    binder: &mut Binder<'_>,
-    expr: &ast::Expr,
-    parts: &mut BoundSelect,
-) -> SqlResult<(Vec<Vec<usize>>, bool)> {
-    use ast::Expr as E;
-    if let Some(nested) = syntax::nested_grouping(expr) {
-        return grouping_sets(binder, &nested, parts);
-    }
-    let (E::Rollup(items) | E::Cube(items) | E::GroupingSets(items)) = expr else {
-        return Ok((vec![group_key(binder, expr, parts)?], true));
-    };
-    if let E::GroupingSets(_) = expr {
-        let mut sets = Vec::new();
-        for item in items {
-            match item.as_slice() {
-                [only] => sets.extend(grouping_sets(binder, only, parts)?.0),
-                exprs => sets.push(group_keys(binder, exprs, parts)?),
+    /// Binds GROUP BY as the cross product of its items' grouping sets.
+    pub(super) fn bind_group_by(
+        &mut self,
+        exprs: &[ast::Expr],
+        parts: &mut BoundSelect,
+    ) -> SqlResult<()> {
+        parts.is_grouped = !exprs.is_empty();
+        let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
+        let mut is_plain = true;
+        let syntax::GroupBy { is_distinct, items } = syntax::group_by(exprs);
+        let has_sets = |expr: &ast::Expr| {
+            matches!(expr, ast::Expr::Rollup(_) | ast::Expr::Cube(_) | ast::Expr::GroupingSets(_))
+        };
+        parts.output_keys = exprs.iter().any(has_sets).then(Vec::new);
+        for expr in items {
+            let (more, plain) = self.grouping_sets(expr, parts)?;
+            is_plain &= plain;
+            check_sets(sets.len().saturating_mul(more.len()))?;
+            let mut product = Vec::with_capacity(sets.len() * more.len());
+            for set in sets {
+                product.extend(more.iter().map(|more| union(&set, more)));
             }
-            check_sets(sets.len())?;
+            sets = product;
         }
-        return Ok((sets, false));
+        if is_distinct {
+            let mut seen = BTreeSet::new();
+            sets.retain(|set| seen.insert(set.iter().copied().collect::<BTreeSet<_>>()));
+        }
+        if !is_plain {
+            parts.sets = sets;
+        }
+        Ok(())
     }
-    let mut keys = Vec::with_capacity(items.len());
-    for item in items {
-        keys.push(group_keys(binder, item, parts)?);
-    }
-    let of = |chosen: &dyn Fn(usize) -> bool| {
-        let chosen = keys.iter().enumerate().filter(|(at, _)| chosen(*at));
-        chosen.fold(Vec::new(), |set, (_, keys)| union(&set, keys))
-    };
-    if let E::Rollup(_) = expr {
-        check_sets(keys.len() + 1)?;
-        return Ok(((0..=keys.len()).rev().map(|count| of(&|at| at < count)).collect(), false));
-    }
-    if keys.len() > MAX_CUBE {
-        let text = format!("CUBE is limited to {MAX_CUBE} elements");
-        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
-    }
-    let count = 1usize << keys.len();
-    Ok(((0..count).rev().map(|bits| of(&|at| bits >> at & 1 == 1)).collect(), false))
-}
 
-fn group_keys(
-    binder: &mut Binder<'_>,
-    exprs: &[ast::Expr],
-    parts: &mut BoundSelect,
-) -> SqlResult<Vec<usize>> {
-    let mut keys = Vec::new();
-    for expr in exprs {
-        keys = union(&keys, &group_key(binder, expr, parts)?);
-    }
-    Ok(keys)
-}
-
-/// Resolves a GROUP BY key as an input column, output name, ordinal or expression, in that
-/// order. A row expands to its fields.
-fn group_key(
-    binder: &mut Binder<'_>,
-    expr: &ast::Expr,
-    parts: &mut BoundSelect,
-) -> SqlResult<Vec<usize>> {
-    let position = binder.pos(expr);
-    match expr {
-        ast::Expr::Tuple(exprs) => return group_keys(binder, exprs, parts),
-        ast::Expr::Nested(inner) => return group_key(binder, inner, parts),
-        ast::Expr::Identifier(ident) => {
-            let name = name::fold(ident);
-            let is_column = binder.levels.last().is_some_and(|level| {
-                level.scope.entries.iter().any(|e| !e.qualified && e.name == name)
-            });
-            let output = parts.outputs.iter().position(|output| output.name == name);
-            if let (false, Some(index)) = (is_column, output) {
-                let mut namesakes = parts.outputs.iter().filter(|output| output.name == name);
-                if namesakes.any(|other| other.expr != parts.outputs[index].expr)
-                    && !binder.is_in_bound_sql()
-                {
-                    let text = format!("GROUP BY \"{name}\" is ambiguous");
-                    return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, text).at_if(position));
+    /// Expands a GROUP BY item into grouping sets, and returns whether it is a plain key.
+    fn grouping_sets(
+        &mut self,
+        expr: &ast::Expr,
+        parts: &mut BoundSelect,
+    ) -> SqlResult<(Vec<Vec<usize>>, bool)> {
+        use ast::Expr as E;
+        if let Some(nested) = syntax::nested_grouping(expr) {
+            return self.grouping_sets(&nested, parts);
+        }
+        let (E::Rollup(items) | E::Cube(items) | E::GroupingSets(items)) = expr else {
+            return Ok((vec![self.group_key(expr, parts)?], true));
+        };
+        if let E::GroupingSets(_) = expr {
+            let mut sets = Vec::new();
+            for item in items {
+                match item.as_slice() {
+                    [only] => sets.extend(self.grouping_sets(only, parts)?.0),
+                    exprs => sets.push(self.group_keys(exprs, parts)?),
                 }
-                qualify_output(binder, expr, sole_output(parts, index));
-                return group_output(index, parts, position);
+                check_sets(sets.len())?;
             }
+            return Ok((sets, false));
         }
-        _ => {}
+        let mut keys = Vec::with_capacity(items.len());
+        for item in items {
+            keys.push(self.group_keys(item, parts)?);
+        }
+        let of = |chosen: &dyn Fn(usize) -> bool| {
+            let chosen = keys.iter().enumerate().filter(|(at, _)| chosen(*at));
+            chosen.fold(Vec::new(), |set, (_, keys)| union(&set, keys))
+        };
+        if let E::Rollup(_) = expr {
+            check_sets(keys.len() + 1)?;
+            return Ok(((0..=keys.len()).rev().map(|count| of(&|at| at < count)).collect(), false));
+        }
+        if keys.len() > MAX_CUBE {
+            let text = format!("CUBE is limited to {MAX_CUBE} elements");
+            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
+        }
+        let count = 1usize << keys.len();
+        Ok(((0..count).rev().map(|bits| of(&|at| bits >> at & 1 == 1)).collect(), false))
     }
-    if let Some(index) = ordinal(expr, parts.outputs.len(), "GROUP BY", position)? {
-        qualify_output(binder, expr, sole_output(parts, index));
-        return group_output(index, parts, position);
+
+    fn group_keys(
+        &mut self,
+        exprs: &[ast::Expr],
+        parts: &mut BoundSelect,
+    ) -> SqlResult<Vec<usize>> {
+        let mut keys = Vec::new();
+        for expr in exprs {
+            keys = union(&keys, &self.group_key(expr, parts)?);
+        }
+        Ok(keys)
     }
-    let bound = binder.expr(expr)?;
-    let bound = binder.settle(bound, position)?;
-    check_ordered(bound.ty(), "equality").map_err(|error| error.at_if(position))?;
-    key(bound, parts)
+
+    /// Resolves a GROUP BY key as an input column, output name, ordinal or expression, in that
+    /// order. A row expands to its fields.
+    fn group_key(&mut self, expr: &ast::Expr, parts: &mut BoundSelect) -> SqlResult<Vec<usize>> {
+        let position = self.pos(expr);
+        match expr {
+            ast::Expr::Tuple(exprs) => return self.group_keys(exprs, parts),
+            ast::Expr::Nested(inner) => return self.group_key(inner, parts),
+            ast::Expr::Identifier(ident) => {
+                let name = name::fold(ident);
+                let is_column = self.levels.last().is_some_and(|level| {
+                    level.scope.entries.iter().any(|e| !e.qualified && e.name == name)
+                });
+                let output = parts.outputs.iter().position(|output| output.name == name);
+                if let (false, Some(index)) = (is_column, output) {
+                    let mut namesakes = parts.outputs.iter().filter(|output| output.name == name);
+                    if namesakes.any(|other| other.expr != parts.outputs[index].expr)
+                        && !self.origin.is_in_bound_sql()
+                    {
+                        let text = format!("GROUP BY \"{name}\" is ambiguous");
+                        return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, text).at_if(position));
+                    }
+                    self.qualify_output(expr, sole_output(parts, index));
+                    return group_output(index, parts, position);
+                }
+            }
+            _ => {}
+        }
+        if let Some(index) = ordinal(expr, parts.outputs.len(), "GROUP BY", position)? {
+            self.qualify_output(expr, sole_output(parts, index));
+            return group_output(index, parts, position);
+        }
+        let bound = self.expr(expr)?;
+        let bound = self.settle(bound, position)?;
+        check_ordered(bound.ty(), "equality").map_err(|error| error.at_if(position))?;
+        key(bound, parts)
+    }
+
+    /// Binds GROUPING(…), a bit mask of the arguments absent from the row's grouping set.
+    pub(super) fn bind_grouping_call(
+        &mut self,
+        list: &ast::FunctionArgumentList,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let mut args = Vec::new();
+        for (expr, place) in self.arguments("grouping", &list.args, position)? {
+            args.push((self.settle(expr, place)?, place));
+        }
+        if args.len() > 31 {
+            let text = "GROUPING must have fewer than 32 arguments";
+            return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, text).at_if(position));
+        }
+        let out = query_of(args.iter().map(|(arg, _)| arg));
+        // As in PostgreSQL, a subquery can match only plain columns to outer group keys.
+        let is_column = |arg: &Expr| matches!(arg, Expr::Slot(..) | Expr::Outer { .. });
+        if let Some((_, place)) = args.iter().find(|(arg, _)| out > 0 && !is_column(arg)) {
+            return Err(ungrouped_argument(*place));
+        }
+        args.iter_mut().for_each(|(arg, _)| arg.lower(out));
+        let whose = self.levels.len().checked_sub(1 + out);
+        let Some(level) = whose.and_then(|whose| self.levels.get_mut(whose)) else {
+            return Err(SqlError::internal("an expression outside of a query"));
+        };
+        if !level.clause.aggregates() {
+            let clause = level.clause.name();
+            let text = format!("grouping operations are not allowed in {clause}");
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, text).at_if(position));
+        }
+        level.groupings.push(args);
+        let mut slot = Expr::Slot(GROUPINGS + level.groupings.len() - 1, SqlType::Int4);
+        slot.lift(out);
+        Ok(slot)
+    }
 }
 
 /// Returns an output, unless grouping sets must tell it from another with the same expression.
@@ -239,45 +271,9 @@ fn group_output(
     Ok(found)
 }
 
-/// Binds GROUPING(…), a bit mask of the arguments absent from the row's grouping set.
-pub(super) fn bind_grouping_call(
-    binder: &mut Binder<'_>,
-    list: &ast::FunctionArgumentList,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let mut args = Vec::new();
-    for (expr, place) in binder.arguments("grouping", &list.args, position)? {
-        args.push((binder.settle(expr, place)?, place));
-    }
-    if args.len() > 31 {
-        let text = "GROUPING must have fewer than 32 arguments";
-        return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, text).at_if(position));
-    }
-    let out = query_of(args.iter().map(|(arg, _)| arg));
-    // As in PostgreSQL, a subquery can match only plain columns to outer group keys.
-    let is_column = |arg: &Expr| matches!(arg, Expr::Slot(..) | Expr::Outer { .. });
-    if let Some((_, place)) = args.iter().find(|(arg, _)| out > 0 && !is_column(arg)) {
-        return Err(ungrouped_argument(*place));
-    }
-    args.iter_mut().for_each(|(arg, _)| arg.lower(out));
-    let whose = binder.levels.len().checked_sub(1 + out);
-    let Some(level) = whose.and_then(|whose| binder.levels.get_mut(whose)) else {
-        return Err(SqlError::internal("an expression outside of a query"));
-    };
-    if !level.clause.aggregates() {
-        let clause = level.clause.name();
-        let text = format!("grouping operations are not allowed in {clause}");
-        return Err(SqlError::new(SqlState::GROUPING_ERROR, text).at_if(position));
-    }
-    level.groupings.push(args);
-    let mut slot = Expr::Slot(GROUPINGS + level.groupings.len() - 1, SqlType::Int4);
-    slot.lift(out);
-    Ok(slot)
-}
-
 /// Adds the Aggregate node and HAVING, and rewrites the expressions above them.
 pub(super) fn add_aggregation(
-    binder: &mut Binder<'_>,
+    origin: &mut Origin,
     node: Node,
     parts: &mut BoundSelect,
     level: &mut Level,
@@ -298,7 +294,7 @@ pub(super) fn add_aggregation(
     exprs.extend(&mut direct);
     let written = keys.len();
     let keys = super::aggregate::over_groups(keys, &common, exprs, &scope, &reads, reaches_in)?;
-    binder.record_determined(&keys[written..], &scope);
+    origin.record_determined(&keys[written..], &scope);
     for (output, key) in parts.output_keys.take().unwrap_or_default() {
         parts.outputs[output].expr = Expr::Slot(key, keys[key].ty());
     }

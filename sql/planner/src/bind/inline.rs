@@ -36,148 +36,162 @@ struct BoundBody {
     columns: Vec<OutputColumn>,
 }
 
-/// Inlines a scalar call, if possible.
-pub(super) fn inline_scalar(
-    binder: &mut Binder<'_>,
-    function: &'static Function,
-    written: &UserFunction,
-    args: &[Expr],
-    ty: SqlType,
-) -> Option<Expr> {
-    let takes_row = matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record);
-    if written.is_set || takes_row || ty == SqlType::Void {
-        return None;
-    }
-    let BoundBody { root, columns } = bind_inline_body(binder, function, written, args)?;
-    let Node::Project(node::Project { input, mut exprs }) = root else { return None };
-    let is_alone = matches!(&*input, Node::Values(node::Values { rows, .. }) if rows.len() == 1);
-    let (1, 1, true, Some(mut expr)) = (columns.len(), exprs.len(), is_alone, exprs.pop()) else {
-        return None;
-    };
-    if expr.has_subquery() && function.volatility == Volatility::Volatile {
-        return None;
-    }
-    if columns[0].ty != ty {
-        expr = binder.try_coerce(expr, ty, CastContext::Assignment, None).ok()??;
-    }
-    // Applications wrap stable functions in immutable ones to use them in indexes.
-    if function.volatility == Volatility::Immutable && !expr.is_immutable() {
-        return None;
-    }
-    let mut uses = vec![0; args.len()];
-    expr.look(&mut |part, _| count(part, &mut uses));
-    if function.strict && (!is_strict(&expr) || uses.contains(&0)) {
-        // A domain's check cannot call functions, so checks test for NULL arguments themselves.
-        if binder.levels.last()?.clause != super::level::Clause::Check || expr.has_subquery() {
+impl Binder<'_> {
+    /// Inlines a scalar call, if possible.
+    pub(super) fn inline_scalar(
+        &mut self,
+        function: &'static Function,
+        written: &UserFunction,
+        args: &[Expr],
+        ty: SqlType,
+    ) -> Option<Expr> {
+        let takes_row = matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record);
+        if written.is_set || takes_row || ty == SqlType::Void {
             return None;
         }
-        let guards = args.iter().enumerate().map(|(at, arg)| {
-            (Expr::IsNull(Box::new(Expr::Param(at, arg.ty()))), Expr::Const(Datum::Null, ty))
+        let BoundBody { root, columns } = self.bind_inline_body(function, written, args)?;
+        let Node::Project(node::Project { input, mut exprs }) = root else { return None };
+        let is_alone =
+            matches!(&*input, Node::Values(node::Values { rows, .. }) if rows.len() == 1);
+        let (1, 1, true, Some(mut expr)) = (columns.len(), exprs.len(), is_alone, exprs.pop())
+        else {
+            return None;
+        };
+        if expr.has_subquery() && function.volatility == Volatility::Volatile {
+            return None;
+        }
+        if columns[0].ty != ty {
+            expr = self.try_coerce(expr, ty, CastContext::Assignment, None).ok()??;
+        }
+        // Applications wrap stable functions in immutable ones to use them in indexes.
+        if function.volatility == Volatility::Immutable && !expr.is_immutable() {
+            return None;
+        }
+        let mut uses = vec![0; args.len()];
+        expr.look(&mut |part, _| count(part, &mut uses));
+        if function.strict && (!is_strict(&expr) || uses.contains(&0)) {
+            // A domain's check cannot call functions, so checks test for NULL arguments themselves.
+            if self.levels.last()?.clause != super::level::Clause::Check || expr.has_subquery() {
+                return None;
+            }
+            let guards = args.iter().enumerate().map(|(at, arg)| {
+                (Expr::IsNull(Box::new(Expr::Param(at, arg.ty()))), Expr::Const(Datum::Null, ty))
+            });
+            if !args.is_empty() {
+                expr =
+                    Expr::Case { branches: guards.collect(), otherwise: Some(Box::new(expr)), ty };
+            }
+            uses.iter_mut().for_each(|uses| *uses += 1);
+        }
+        may_replace(args, &uses).then_some(())?;
+        self.budget.repeat(expr.size()).ok()?;
+        expr.change(0, &mut |part, depth| replace(part, depth, args));
+        Some(expr)
+    }
+
+    /// Inlines a call in FROM, if possible. The arguments read preceding items as outer rows.
+    pub(super) fn inline_table_function(
+        &mut self,
+        function: &'static Function,
+        args: &[Expr],
+        types: &[SqlType],
+    ) -> Option<Node> {
+        let Body::UserFunction(written) = function.body else { return None };
+        if !written.is_set || function.strict || function.volatility == Volatility::Volatile {
+            return None;
+        }
+        let BoundBody { mut root, columns } = self.bind_inline_body(function, written, args)?;
+        if columns.iter().map(|column| column.ty).ne(types.iter().copied()) {
+            return None;
+        }
+        let mut uses = vec![0; args.len()];
+        root.change(0, &mut |part, _| {
+            count(part, &mut uses);
+            true
         });
-        if !args.is_empty() {
-            expr = Expr::Case { branches: guards.collect(), otherwise: Some(Box::new(expr)), ty };
-        }
-        uses.iter_mut().for_each(|uses| *uses += 1);
+        // Each use may be evaluated for many rows.
+        uses.iter_mut().for_each(|uses| *uses *= 2);
+        may_replace(args, &uses).then_some(())?;
+        self.budget.repeat(root.size()).ok()?;
+        root.change(0, &mut |part, depth| replace(part, depth, args));
+        Some(root)
     }
-    may_replace(args, &uses).then_some(())?;
-    binder.repeat(expr.size()).ok()?;
-    expr.change(0, &mut |part, depth| replace(part, depth, args));
-    Some(expr)
-}
 
-/// Inlines a call in FROM, if possible. The arguments read preceding items as outer rows.
-pub(super) fn inline_table_function(
-    binder: &mut Binder<'_>,
-    function: &'static Function,
-    args: &[Expr],
-    types: &[SqlType],
-) -> Option<Node> {
-    let Body::UserFunction(written) = function.body else { return None };
-    if !written.is_set || function.strict || function.volatility == Volatility::Volatile {
-        return None;
-    }
-    let BoundBody { mut root, columns } = bind_inline_body(binder, function, written, args)?;
-    if columns.iter().map(|column| column.ty).ne(types.iter().copied()) {
-        return None;
-    }
-    let mut uses = vec![0; args.len()];
-    root.change(0, &mut |part, _| {
-        count(part, &mut uses);
-        true
-    });
-    // Each use may be evaluated for many rows.
-    uses.iter_mut().for_each(|uses| *uses *= 2);
-    may_replace(args, &uses).then_some(())?;
-    binder.repeat(root.size()).ok()?;
-    root.change(0, &mut |part, depth| replace(part, depth, args));
-    Some(root)
-}
-
-fn bind_inline_body(
-    binder: &mut Binder<'_>,
-    function: &'static Function,
-    written: &UserFunction,
-    args: &[Expr],
-) -> Option<BoundBody> {
-    let is_known = binder.inlining.contains(&function.oid);
-    let has_names = args.iter().any(|arg| arg.ty().holds_names());
-    // `written.writes` is also true for an unchecked body, as in a restored dump. Binding decides.
-    if binder.keeps_calls || written.is_procedure || is_known || has_names {
-        return None;
-    }
-    let group = binder.catalog.table_by_id(TableId(written.group)).ok()??;
-    let routine = group.routine(function.oid)?;
-    let is_sql = routine.language == Language::Sql && routine.aggregate.is_none();
-    let is_marked = routine.options.iter().any(|option| option == "SECURITY DEFINER");
-    if !is_sql || !routine.settings.is_empty() || is_marked || binder.inlining.len() >= MAX_WITHIN {
-        return None;
-    }
-    let mut statements = statements_of(routine).ok()?;
-    let (Some(only), true) = (statements.pop(), statements.is_empty()) else { return None };
-    let Statement::Query(query) = only.statement else { return None };
-    if query.kind != QueryKind::Select || only.as_of.is_some() {
-        return None;
-    }
-    let names = routine.inputs().map(|input| input.name.clone()).collect();
-    let arguments = Arguments { function: function.name.to_owned(), names, ..Arguments::default() };
-    let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
-    let catalog: &dyn CatalogView = binder.catalog;
-    let environment = Environment {
-        catalog,
-        functions: binder.functions,
-        parameters: &types,
-        arguments: Some(&arguments),
-        keeps_calls: false,
-    };
-    let mut nested = Binder::new(&environment, query.source_map.clone());
-    nested.inlining.clone_from(&binder.inlining);
-    nested.inlining.push(function.oid);
-    let (root, columns) = nested.statement(&query).ok()?;
-    if !nested.ctes.is_empty() || nested.writes || nested.parameters.len() > types.len() {
-        return None;
-    }
-    if function.volatility != Volatility::Volatile && is_volatile(&root) {
-        return None;
-    }
-    // Only a statement's plan records the policies and table versions that a read depends on.
-    if binder.is_standalone && !root.subplans().is_empty() {
-        return None;
-    }
-    binder.repeat(nested.repeated).ok()?;
-    binder.joins += nested.joins;
-    binder.policies.applied.append(&mut nested.policies.applied);
-    binder.look_up(nested.looks_up);
-    nested.required_privileges.iter_mut().for_each(|need| need.is_inlined = true);
-    merge_privileges(
-        &mut binder.required_privileges,
-        std::mem::take(&mut nested.required_privileges),
-    );
-    for entry in std::mem::take(&mut nested.tables) {
-        if !binder.tables.contains(&entry) {
-            binder.tables.push(entry);
+    fn bind_inline_body(
+        &mut self,
+        function: &'static Function,
+        written: &UserFunction,
+        args: &[Expr],
+    ) -> Option<BoundBody> {
+        let is_known = self.origin.inlining.contains(&function.oid);
+        let has_names = args.iter().any(|arg| arg.ty().holds_names());
+        // `written.writes` is also true for an unchecked body, as in a restored dump. Binding
+        // decides.
+        if self.mode.keeps_calls || written.is_procedure || is_known || has_names {
+            return None;
         }
+        let group = self.resolver.catalog.table_by_id(TableId(written.group)).ok()??;
+        let routine = group.routine(function.oid)?;
+        let is_sql = routine.language == Language::Sql && routine.aggregate.is_none();
+        let is_marked = routine.options.iter().any(|option| option == "SECURITY DEFINER");
+        if !is_sql
+            || !routine.settings.is_empty()
+            || is_marked
+            || self.origin.inlining.len() >= MAX_WITHIN
+        {
+            return None;
+        }
+        let mut statements = statements_of(routine).ok()?;
+        let (Some(only), true) = (statements.pop(), statements.is_empty()) else { return None };
+        let Statement::Query(query) = only.statement else { return None };
+        if query.kind != QueryKind::Select || only.as_of.is_some() {
+            return None;
+        }
+        let names = routine.inputs().map(|input| input.name.clone()).collect();
+        let arguments =
+            Arguments { function: function.name.to_owned(), names, ..Arguments::default() };
+        let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
+        let catalog: &dyn CatalogView = self.resolver.catalog;
+        let environment = Environment {
+            catalog,
+            functions: self.resolver.functions,
+            parameters: &types,
+            arguments: Some(&arguments),
+            keeps_calls: false,
+        };
+        let mut nested = Binder::new(&environment, query.source_map.clone());
+        nested.origin.inlining.clone_from(&self.origin.inlining);
+        nested.origin.inlining.push(function.oid);
+        let (root, columns) = nested.statement(&query).ok()?;
+        if !nested.subplans.ctes.is_empty()
+            || nested.access.writes
+            || nested.parameters.types.len() > types.len()
+        {
+            return None;
+        }
+        if function.volatility != Volatility::Volatile && is_volatile(&root) {
+            return None;
+        }
+        // Only a statement's plan records the policies and table versions that a read depends on.
+        if self.mode.is_standalone && !root.subplans().is_empty() {
+            return None;
+        }
+        self.budget.repeat(nested.budget.repeated).ok()?;
+        self.budget.joins += nested.budget.joins;
+        self.access.policies.applied.append(&mut nested.access.policies.applied);
+        self.resolver.look_up(nested.resolver.looks_up);
+        nested.access.required_privileges.iter_mut().for_each(|need| need.is_inlined = true);
+        merge_privileges(
+            &mut self.access.required_privileges,
+            std::mem::take(&mut nested.access.required_privileges),
+        );
+        for entry in std::mem::take(&mut nested.resolver.tables) {
+            if !self.resolver.tables.contains(&entry) {
+                self.resolver.tables.push(entry);
+            }
+        }
+        Some(BoundBody { root, columns })
     }
-    Some(BoundBody { root, columns })
 }
 
 /// Returns whether the plan calls a volatile function or locks rows.

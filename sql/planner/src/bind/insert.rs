@@ -6,115 +6,300 @@ use std::sync::Arc;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_parse::source_map::SourceMap;
 use sql_parse::{Overriding, name};
 use sql_plan::{Expr, Node, OnConflict, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, OnConflictAction, OnInsert, SetExpr, TableObject};
 
-use super::access::assign_to_path;
-use super::arbiter::infer_arbiter;
-use super::leaves::bind_leaves;
 use super::level::{Clause, Level};
-use super::returning::{Returning, assigned_part, bind_assignments, bind_returning, is_default};
+use super::returning::{Returning, assigned_part, is_default};
 use super::scope::{Item, Scope};
 use super::system_column::add_upsert_xmax;
-use super::target::{Target, Write, bind_target};
+use super::target::{Target, Write};
 use super::trigger::WriteEvents;
-use super::udf::fields_of_argument;
-use super::with::{pop_with, push_with};
-use super::write_policy::insert_checks;
-use super::write_rules::bind_write_rules;
+use super::with::pop_with;
 use super::{Binder, set_returning};
 
-/// Binds an INSERT.
-pub(super) fn bind_insert(
-    binder: &mut Binder<'_>,
-    insert: &ast::Insert,
-) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    let TableObject::TableName(target) = &insert.table else {
-        return Err(SqlError::unsupported("INSERT into a non-table target"));
-    };
-    let target = bind_target(binder, target, Write::Insert)?;
-    let table = &target;
-    let implicit = insert.columns.is_empty();
-    let width = match insert.source.as_deref().map(|query| &*query.body) {
-        // Without a column list, a short row leaves the last columns to their defaults.
-        Some(SetExpr::Values(values))
-            if implicit
-                && !values.rows.is_empty()
-                && insert.source.as_deref().is_some_and(is_plain) =>
-        {
-            expand_row_variables(binder, &values.rows[0].content)?.len()
-        }
-        Some(_) => usize::MAX,
-        None => 0,
-    };
-    let targets = target_columns(binder, &target, &insert.columns, width)?;
-    let written: Vec<usize> = targets.iter().take(width).map(|target| target.column).collect();
-    binder.require_written(&target, Privileges::INSERT, &written);
-    let before = match &insert.source {
-        Some(query) => push_with(binder, query.with.as_ref())?,
-        None => push_with(binder, None)?,
-    };
-    let input = match insert.source.as_deref() {
-        None => {
-            let rows = vec![default_values(binder, table)?];
-            Node::Values(node::Values { rows, types: types_of(table) })
-        }
-        Some(query) => match &*query.body {
-            SetExpr::Values(values) if is_plain(query) => {
-                insert_values(binder, table, &targets, values, implicit)?
+impl Binder<'_> {
+    /// Binds an INSERT.
+    pub(super) fn bind_insert(
+        &mut self,
+        insert: &ast::Insert,
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        let TableObject::TableName(target) = &insert.table else {
+            return Err(SqlError::unsupported("INSERT into a non-table target"));
+        };
+        let target = self.bind_target(target, Write::Insert)?;
+        let table = &target;
+        let implicit = insert.columns.is_empty();
+        let width = match insert.source.as_deref().map(|query| &*query.body) {
+            // Without a column list, a short row leaves the last columns to their defaults.
+            Some(SetExpr::Values(values))
+                if implicit
+                    && !values.rows.is_empty()
+                    && insert.source.as_deref().is_some_and(is_plain) =>
+            {
+                self.expand_row_variables(&values.rows[0].content)?.len()
             }
-            _ => insert_query(binder, table, &targets, query, implicit)?,
-        },
-    };
-    pop_with(binder, before);
-    let item = match &insert.table_alias {
-        Some(alias) => target.aliased(name::fold(&alias.alias)),
-        None => target.item(),
-    };
-    let on_conflict = match &insert.on {
-        None => None,
-        Some(OnInsert::OnConflict(conflict)) => {
-            Some(bind_on_conflict(binder, &target, &item, conflict)?)
+            Some(_) => usize::MAX,
+            None => 0,
+        };
+        let targets = target_columns(&self.origin.source_map, &target, &insert.columns, width)?;
+        let written: Vec<usize> = targets.iter().take(width).map(|target| target.column).collect();
+        self.require_written(&target, Privileges::INSERT, &written);
+        let before = match &insert.source {
+            Some(query) => self.push_with(query.with.as_ref())?,
+            None => self.push_with(None)?,
+        };
+        let input = match insert.source.as_deref() {
+            None => {
+                let rows = vec![self.default_values(table)?];
+                Node::Values(node::Values { rows, types: types_of(table) })
+            }
+            Some(query) => match &*query.body {
+                SetExpr::Values(values) if is_plain(query) => {
+                    self.insert_values(table, &targets, values, implicit)?
+                }
+                _ => self.insert_query(table, &targets, query, implicit)?,
+            },
+        };
+        pop_with(&mut self.subplans, before);
+        let item = match &insert.table_alias {
+            Some(alias) => target.aliased(name::fold(&alias.alias)),
+            None => target.item(),
+        };
+        let on_conflict = match &insert.on {
+            None => None,
+            Some(OnInsert::OnConflict(conflict)) => {
+                Some(self.bind_on_conflict(&target, &item, conflict)?)
+            }
+            Some(_) => {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "syntax error at or near \"DUPLICATE\"",
+                ));
+            }
+        };
+        let mut writes = WriteEvents::of(Event::Insert);
+        if let Some(assignments) =
+            on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref())
+        {
+            writes = writes.and(WriteEvents::update(assignments));
         }
-        Some(_) => {
+        let mut rules = self.bind_write_rules(&target, &writes)?;
+        let mut scope = target.scope(item);
+        if on_conflict.is_some() {
+            add_upsert_xmax(&mut scope);
+        }
+        let Returning { exprs: returning, columns, reads_versions } =
+            self.bind_returning(&target, insert.returning.as_deref(), scope)?;
+        rules.returns_versions = reads_versions;
+        rules.policies = self.insert_checks(&target, on_conflict.as_ref(), returning.as_deref())?;
+        let leaves = match target.family() {
+            Some(family) => {
+                let arbiter = on_conflict.as_ref().and_then(|conflict| conflict.index);
+                Some(Arc::new(self.bind_leaves(family, arbiter, true, &writes)?))
+            }
+            None => None,
+        };
+        let (table, input) = (target.into_table(), Box::new(input));
+        let insert = node::Insert { table, input, rules, leaves, on_conflict, returning };
+        Ok((Node::Insert(insert), columns))
+    }
+
+    /// The default of each column.
+    pub(super) fn default_values(&mut self, target: &Target) -> SqlResult<Vec<Expr>> {
+        let default = |(at, column): (usize, &ColumnDescriptor)| match target.inserted_default(at) {
+            None => self.default_of(column),
+            Some(text) => {
+                self.default_of(&ColumnDescriptor { default: Some(text.clone()), ..column.clone() })
+            }
+        };
+        target.columns.iter().enumerate().map(default).collect()
+    }
+
+    fn insert_values(
+        &mut self,
+        table: &Target,
+        targets: &[InsertColumn],
+        values: &ast::Values,
+        implicit: bool,
+    ) -> SqlResult<Node> {
+        let default = self.default_values(table)?;
+        let clause = if values.rows.len() == 1 { Clause::InsertedRow } else { Clause::Values };
+        let level = Level::new(Scope::default(), clause);
+        let mut width = None;
+        let (mut rows, mut level) = self.within(level, |binder| {
+            let mut rows = Vec::with_capacity(values.rows.len());
+            for row in &values.rows {
+                let row = binder.expand_row_variables(&row.content)?;
+                let row: &[ast::Expr] = &row;
+                if row.len() != *width.get_or_insert(row.len()) {
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "VALUES lists must all be the same length",
+                    )
+                    .at_if(row.first().and_then(|expr| binder.pos(expr))));
+                }
+                let mut full = default.clone();
+                binder.insert_row(table, targets, row, implicit, &mut full)?;
+                rows.push(full);
+            }
+            Ok(rows)
+        })?;
+        if let (false, [row]) = (level.sets.is_empty(), rows.as_mut_slice()) {
+            let one = Node::Values(node::Values { rows: vec![Vec::new()], types: Vec::new() });
+            let node = set_returning::expand(one, &mut level, &|_| true);
+            set_returning::place(row.iter_mut().collect(), &level);
+            let exprs = std::mem::take(row);
+            return Ok(Node::Project(node::Project { input: Box::new(node), exprs }));
+        }
+        Ok(Node::Values(node::Values { rows, types: types_of(table) }))
+    }
+
+    /// Expands row variables such as `new.*` into their fields.
+    fn expand_row_variables<'v>(
+        &mut self,
+        values: &'v [ast::Expr],
+    ) -> SqlResult<Cow<'v, [ast::Expr]>> {
+        let is_row = |value: &ast::Expr| matches!(value, ast::Expr::QualifiedWildcard(..));
+        if !values.iter().any(is_row) {
+            return Ok(Cow::Borrowed(values));
+        }
+        let mut spread = Vec::with_capacity(values.len());
+        for value in values {
+            let fields = match value {
+                ast::Expr::QualifiedWildcard(table, _) => self.fields_of_argument(table)?,
+                _ => None,
+            };
+            spread.extend(fields.unwrap_or_else(|| vec![value.clone()]));
+        }
+        Ok(Cow::Owned(spread))
+    }
+
+    /// Binds a VALUES row into `full`, which initially holds the defaults.
+    pub(super) fn insert_row(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        targets: &[InsertColumn],
+        row: &[ast::Expr],
+        implicit: bool,
+        full: &mut [Expr],
+    ) -> SqlResult<()> {
+        check_count(&self.origin.source_map, row.len(), targets, row, implicit)?;
+        for (at, (expr, target)) in row.iter().zip(targets).enumerate() {
+            if is_default(expr) {
+                target.check_no_default()?;
+                continue;
+            }
+            let Some(column) = table.columns.get(target.column) else { continue };
+            if ignores_value(&self.origin.source_map, column) {
+                continue;
+            }
+            self.check_may_insert(column)?;
+            let (bound, place) = self.located(expr)?;
+            let slot = full.get_mut(target.column);
+            let slot = slot.ok_or_else(|| SqlError::internal("target column missing from row"))?;
+            *slot = match target.part.is_empty() {
+                true => self.assign(bound, &column.name, column.ty, place)?,
+                false => {
+                    let before = first_part(&targets[..at], target, slot, column.ty);
+                    let ty = target.column_type(column.ty, &targets[at + 1..]);
+                    let column = (column.name.as_str(), ty);
+                    self.assign_to_path(column, before, &target.part, (bound, place))?
+                }
+            };
+        }
+        Ok(())
+    }
+
+    fn insert_query(
+        &mut self,
+        table: &Target,
+        targets: &[InsertColumn],
+        query: &ast::Query,
+        implicit: bool,
+    ) -> SqlResult<Node> {
+        let wanted = |target: &InsertColumn| {
+            Some(part_type(table.columns.get(target.column)?.ty, &target.part))
+        };
+        let wanted: Vec<SqlType> = targets.iter().filter_map(wanted).collect();
+        let plain = ast::Query { with: None, ..query.clone() };
+        let (node, columns) = self.query(&plain, Some(&wanted))?;
+        check_count(&self.origin.source_map, columns.len(), targets, &[], implicit)?;
+        let mut exprs = self.default_values(table)?;
+        for (slot, (output, target)) in columns.iter().zip(targets).enumerate() {
+            let Some(column) = table.columns.get(target.column) else { continue };
+            if ignores_value(&self.origin.source_map, column) {
+                continue;
+            }
+            self.check_may_insert(column)?;
+            let value = Expr::Slot(slot, output.ty);
+            let place = exprs.get_mut(target.column);
+            let place =
+                place.ok_or_else(|| SqlError::internal("target column missing from row"))?;
+            *place = match target.part.is_empty() {
+                true => self.assign(value, &column.name, column.ty, None)?,
+                false => {
+                    let before = first_part(&targets[..slot], target, place, column.ty);
+                    let ty = target.column_type(column.ty, &targets[slot + 1..]);
+                    let column = (column.name.as_str(), ty);
+                    self.assign_to_path(column, before, &target.part, (value, None))?
+                }
+            };
+        }
+        Ok(Node::Project(node::Project { input: Box::new(node), exprs }))
+    }
+
+    fn bind_on_conflict(
+        &mut self,
+        target: &Target,
+        item: &Item,
+        conflict: &ast::OnConflict,
+    ) -> SqlResult<OnConflict> {
+        let (index, candidates) =
+            self.infer_arbiter(target, item, conflict.conflict_target.as_ref())?;
+        if target.view_name().is_none() {
+            self.require_arbiter(target, index);
+        }
+        let update = match &conflict.action {
+            OnConflictAction::DoNothing => {
+                return Ok(OnConflict { index, candidates, update: None, condition: None });
+            }
+            OnConflictAction::DoUpdate(update) => update,
+        };
+        if index.is_none() {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
-                "syntax error at or near \"DUPLICATE\"",
-            ));
+                "ON CONFLICT DO UPDATE requires inference specification or constraint name",
+            )
+            .hint("For example, ON CONFLICT (column_name)."));
         }
-    };
-    let mut writes = WriteEvents::of(Event::Insert);
-    if let Some(assignments) = on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
-        writes = writes.and(WriteEvents::update(assignments));
+        let mut scope = target.scope(item.clone());
+        scope.append(target.scope(Item::derived("excluded".to_owned())))?;
+        let level = Level::new(scope, Clause::Set);
+        let ((assignments, condition), _) = self.within(level, |binder| {
+            let assignments = binder.bind_assignments(target, &update.assignments)?;
+            binder.clause(Clause::Where);
+            let condition = match &update.selection {
+                None => None,
+                Some(condition) => {
+                    let (condition, place) = binder.located(condition)?;
+                    Some(binder.boolean(condition, "WHERE", place)?)
+                }
+            };
+            Ok((assignments, condition))
+        })?;
+        Ok(OnConflict { index, candidates, update: Some(assignments), condition })
     }
-    let mut rules = bind_write_rules(binder, &target, &writes)?;
-    let mut scope = target.scope(item);
-    if on_conflict.is_some() {
-        add_upsert_xmax(&mut scope);
-    }
-    let Returning { exprs: returning, columns, reads_versions } =
-        bind_returning(binder, &target, insert.returning.as_deref(), scope)?;
-    rules.returns_versions = reads_versions;
-    rules.policies = insert_checks(binder, &target, on_conflict.as_ref(), returning.as_deref())?;
-    let leaves = match target.family() {
-        Some(family) => {
-            let arbiter = on_conflict.as_ref().and_then(|conflict| conflict.index);
-            Some(Arc::new(bind_leaves(binder, family, arbiter, true, &writes)?))
-        }
-        None => None,
-    };
-    let (table, input) = (target.into_table(), Box::new(input));
-    let insert = node::Insert { table, input, rules, leaves, on_conflict, returning };
-    Ok((Node::Insert(insert), columns))
 }
 
 /// Resolves the target column list, which defaults to all visible columns. A view's computed
 /// column ends that list if the `width` values of a row do not reach it.
 pub(super) fn target_columns(
-    binder: &Binder<'_>,
+    source_map: &SourceMap,
     target: &Target,
     names: &[ast::ObjectName],
     width: usize,
@@ -132,8 +317,8 @@ pub(super) fn target_columns(
     }
     let mut targets: Vec<InsertColumn> = Vec::new();
     for column in names {
-        let position = binder.source_map.of_name(column);
-        let (column, part) = assigned_part(binder, target, column)?;
+        let position = source_map.of_name(column);
+        let (column, part) = assigned_part(source_map, target, column)?;
         let column = name::parts(&column)?.pop().unwrap_or_default();
         let index = target.column(&column, position, Write::Insert)?;
         let is_whole = |target: &InsertColumn| target.part.is_empty() || part.is_empty();
@@ -150,119 +335,13 @@ pub(super) fn target_columns(
 }
 
 /// Returns whether OVERRIDING USER VALUE discards the value for this column.
-fn ignores_value(binder: &Binder<'_>, column: &ColumnDescriptor) -> bool {
-    column.identity.is_some() && binder.source_map.overriding() == Some(Overriding::User)
-}
-
-/// The default of each column.
-pub(super) fn default_values(binder: &mut Binder<'_>, target: &Target) -> SqlResult<Vec<Expr>> {
-    let default = |(at, column): (usize, &ColumnDescriptor)| match target.inserted_default(at) {
-        None => binder.default_of(column),
-        Some(text) => {
-            binder.default_of(&ColumnDescriptor { default: Some(text.clone()), ..column.clone() })
-        }
-    };
-    target.columns.iter().enumerate().map(default).collect()
-}
-
-fn insert_values(
-    binder: &mut Binder<'_>,
-    table: &Target,
-    targets: &[InsertColumn],
-    values: &ast::Values,
-    implicit: bool,
-) -> SqlResult<Node> {
-    let default = default_values(binder, table)?;
-    let clause = if values.rows.len() == 1 { Clause::InsertedRow } else { Clause::Values };
-    let level = Level::new(Scope::default(), clause);
-    let mut width = None;
-    let (mut rows, mut level) = binder.within(level, |binder| {
-        let mut rows = Vec::with_capacity(values.rows.len());
-        for row in &values.rows {
-            let row = expand_row_variables(binder, &row.content)?;
-            let row: &[ast::Expr] = &row;
-            if row.len() != *width.get_or_insert(row.len()) {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "VALUES lists must all be the same length",
-                )
-                .at_if(row.first().and_then(|expr| binder.pos(expr))));
-            }
-            let mut full = default.clone();
-            insert_row(binder, table, targets, row, implicit, &mut full)?;
-            rows.push(full);
-        }
-        Ok(rows)
-    })?;
-    if let (false, [row]) = (level.sets.is_empty(), rows.as_mut_slice()) {
-        let one = Node::Values(node::Values { rows: vec![Vec::new()], types: Vec::new() });
-        let node = set_returning::expand(one, &mut level, &|_| true);
-        set_returning::place(row.iter_mut().collect(), &level);
-        let exprs = std::mem::take(row);
-        return Ok(Node::Project(node::Project { input: Box::new(node), exprs }));
-    }
-    Ok(Node::Values(node::Values { rows, types: types_of(table) }))
-}
-
-/// Expands row variables such as `new.*` into their fields.
-fn expand_row_variables<'v>(
-    binder: &mut Binder<'_>,
-    values: &'v [ast::Expr],
-) -> SqlResult<Cow<'v, [ast::Expr]>> {
-    let is_row = |value: &ast::Expr| matches!(value, ast::Expr::QualifiedWildcard(..));
-    if !values.iter().any(is_row) {
-        return Ok(Cow::Borrowed(values));
-    }
-    let mut spread = Vec::with_capacity(values.len());
-    for value in values {
-        let fields = match value {
-            ast::Expr::QualifiedWildcard(table, _) => fields_of_argument(binder, table)?,
-            _ => None,
-        };
-        spread.extend(fields.unwrap_or_else(|| vec![value.clone()]));
-    }
-    Ok(Cow::Owned(spread))
-}
-
-/// Binds a VALUES row into `full`, which initially holds the defaults.
-pub(super) fn insert_row(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-    targets: &[InsertColumn],
-    row: &[ast::Expr],
-    implicit: bool,
-    full: &mut [Expr],
-) -> SqlResult<()> {
-    check_count(binder, row.len(), targets, row, implicit)?;
-    for (at, (expr, target)) in row.iter().zip(targets).enumerate() {
-        if is_default(expr) {
-            target.check_no_default()?;
-            continue;
-        }
-        let Some(column) = table.columns.get(target.column) else { continue };
-        if ignores_value(binder, column) {
-            continue;
-        }
-        binder.check_may_insert(column)?;
-        let (bound, place) = binder.located(expr)?;
-        let slot = full.get_mut(target.column);
-        let slot = slot.ok_or_else(|| SqlError::internal("target column missing from row"))?;
-        *slot = match target.part.is_empty() {
-            true => binder.assign(bound, &column.name, column.ty, place)?,
-            false => {
-                let before = first_part(&targets[..at], target, slot, column.ty);
-                let ty = target.column_type(column.ty, &targets[at + 1..]);
-                let column = (column.name.as_str(), ty);
-                assign_to_path(binder, column, before, &target.part, (bound, place))?
-            }
-        };
-    }
-    Ok(())
+fn ignores_value(source_map: &SourceMap, column: &ColumnDescriptor) -> bool {
+    column.identity.is_some() && source_map.overriding() == Some(Overriding::User)
 }
 
 /// Checks the number of values. A short row is allowed only without a column list.
 fn check_count(
-    binder: &Binder<'_>,
+    source_map: &SourceMap,
     count: usize,
     targets: &[InsertColumn],
     row: &[ast::Expr],
@@ -273,7 +352,7 @@ fn check_count(
             SqlState::SYNTAX_ERROR,
             "INSERT has more expressions than target columns",
         )
-        .at_if(row.get(targets.len()).and_then(|expr| binder.pos(expr))));
+        .at_if(row.get(targets.len()).and_then(|expr| source_map.of_expr(expr))));
     }
     if count < targets.len() && !implicit {
         return Err(SqlError::new(
@@ -283,84 +362,6 @@ fn check_count(
         .at_if(targets.get(count).and_then(|target| target.position)));
     }
     Ok(())
-}
-
-fn insert_query(
-    binder: &mut Binder<'_>,
-    table: &Target,
-    targets: &[InsertColumn],
-    query: &ast::Query,
-    implicit: bool,
-) -> SqlResult<Node> {
-    let wanted =
-        |target: &InsertColumn| Some(part_type(table.columns.get(target.column)?.ty, &target.part));
-    let wanted: Vec<SqlType> = targets.iter().filter_map(wanted).collect();
-    let plain = ast::Query { with: None, ..query.clone() };
-    let (node, columns) = binder.query(&plain, Some(&wanted))?;
-    check_count(binder, columns.len(), targets, &[], implicit)?;
-    let mut exprs = default_values(binder, table)?;
-    for (slot, (output, target)) in columns.iter().zip(targets).enumerate() {
-        let Some(column) = table.columns.get(target.column) else { continue };
-        if ignores_value(binder, column) {
-            continue;
-        }
-        binder.check_may_insert(column)?;
-        let value = Expr::Slot(slot, output.ty);
-        let place = exprs.get_mut(target.column);
-        let place = place.ok_or_else(|| SqlError::internal("target column missing from row"))?;
-        *place = match target.part.is_empty() {
-            true => binder.assign(value, &column.name, column.ty, None)?,
-            false => {
-                let before = first_part(&targets[..slot], target, place, column.ty);
-                let ty = target.column_type(column.ty, &targets[slot + 1..]);
-                let column = (column.name.as_str(), ty);
-                assign_to_path(binder, column, before, &target.part, (value, None))?
-            }
-        };
-    }
-    Ok(Node::Project(node::Project { input: Box::new(node), exprs }))
-}
-
-fn bind_on_conflict(
-    binder: &mut Binder<'_>,
-    target: &Target,
-    item: &Item,
-    conflict: &ast::OnConflict,
-) -> SqlResult<OnConflict> {
-    let (index, candidates) =
-        infer_arbiter(binder, target, item, conflict.conflict_target.as_ref())?;
-    if target.view_name().is_none() {
-        binder.require_arbiter(target, index);
-    }
-    let update = match &conflict.action {
-        OnConflictAction::DoNothing => {
-            return Ok(OnConflict { index, candidates, update: None, condition: None });
-        }
-        OnConflictAction::DoUpdate(update) => update,
-    };
-    if index.is_none() {
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            "ON CONFLICT DO UPDATE requires inference specification or constraint name",
-        )
-        .hint("For example, ON CONFLICT (column_name)."));
-    }
-    let mut scope = target.scope(item.clone());
-    scope.append(target.scope(Item::derived("excluded".to_owned())))?;
-    let level = Level::new(scope, Clause::Set);
-    let ((assignments, condition), _) = binder.within(level, |binder| {
-        let assignments = bind_assignments(binder, target, &update.assignments)?;
-        binder.clause(Clause::Where);
-        let condition = match &update.selection {
-            None => None,
-            Some(condition) => {
-                let (condition, place) = binder.located(condition)?;
-                Some(binder.boolean(condition, "WHERE", place)?)
-            }
-        };
-        Ok((assignments, condition))
-    })?;
-    Ok(OnConflict { index, candidates, update: Some(assignments), condition })
 }
 
 /// An INSERT target: a column or part of one.

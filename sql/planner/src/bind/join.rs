@@ -28,86 +28,167 @@ enum JoinSyntax {
     Full,
 }
 
-/// Joins a FROM item to `left`.
-pub(super) fn bind_join(
-    binder: &mut Binder<'_>,
-    left: Source,
-    join: &ast::Join,
-) -> SqlResult<Source> {
-    binder.joined()?;
-    let (written, constraint) = match &join.join_operator {
-        JoinOperator::Join(c) | JoinOperator::Inner(c) => (JoinSyntax::Inner, c),
-        JoinOperator::CrossJoin(_) => (JoinSyntax::Inner, &JoinConstraint::None),
-        JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinSyntax::Left, c),
-        JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinSyntax::Right, c),
-        JoinOperator::FullOuter(c) => (JoinSyntax::Full, c),
-        _ => return Err(SqlError::unsupported("this kind of join")),
-    };
-    let mut right = binder.factor(&join.relation, Some(&left.scope))?;
-    if right.lateral && matches!(written, JoinSyntax::Right | JoinSyntax::Full) {
-        if reads_row(&mut right.node) {
-            return Err(lateral_refused(right.node, &left.scope));
-        }
-        // The item reads at most those that precede the whole join.
-        move_outer(&mut right.node, -1);
-        right.lateral = false;
-        binder.record_newer_write();
-    }
-    let may_lack = |side| {
-        binder.presence_markers == PresenceMarkers::Made
-            && [side, JoinSyntax::Full].contains(&written)
-    };
-    let left = if may_lack(JoinSyntax::Right) { with_presence_markers(left) } else { left };
-    let right = if may_lack(JoinSyntax::Left) { with_presence_markers(right) } else { right };
-    // Only USING and NATURAL need the two scopes separately.
-    let merges = matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural);
-    let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
-    let (left_scope, right_scope) = sides.unwrap_or_default();
-    let (left_width, right_width) = (left.scope.width, right.scope.width);
-    let mut scope = left.scope;
-    let before = scope.items.len();
-    scope.append(right.scope)?;
-    for (at, item) in scope.items.iter_mut().enumerate() {
-        let side = if at < before { JoinSyntax::Right } else { JoinSyntax::Left };
-        item.nullable |= written == JoinSyntax::Full || written == side;
-    }
-    let condition = match constraint {
-        JoinConstraint::None => None,
-        JoinConstraint::On(on) => {
-            let level = Level::new(scope, Clause::On);
-            let (condition, level) = binder.within(level, |binder| {
-                let (condition, place) = binder.located(on)?;
-                binder.boolean(condition, "JOIN/ON", place)
-            })?;
-            scope = level.scope;
-            Some(condition)
-        }
-        JoinConstraint::Using(names) => {
-            let alias = binder.source_map.join_name(names).map(name::fold);
-            let names = names
-                .iter()
-                .map(|name| Ok(name::object(name, &binder.source_map)?.name))
-                .collect::<SqlResult<Vec<_>>>()?;
-            let condition =
-                merge_columns(binder, &names, written, &left_scope, &right_scope, &mut scope)?;
-            if let Some(alias) = alias {
-                scope.name_merged(alias, names.len())?;
+impl Binder<'_> {
+    /// Joins a FROM item to `left`.
+    pub(super) fn bind_join(&mut self, left: Source, join: &ast::Join) -> SqlResult<Source> {
+        self.budget.joined()?;
+        let (written, constraint) = match &join.join_operator {
+            JoinOperator::Join(c) | JoinOperator::Inner(c) => (JoinSyntax::Inner, c),
+            JoinOperator::CrossJoin(_) => (JoinSyntax::Inner, &JoinConstraint::None),
+            JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinSyntax::Left, c),
+            JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinSyntax::Right, c),
+            JoinOperator::FullOuter(c) => (JoinSyntax::Full, c),
+            _ => return Err(SqlError::unsupported("this kind of join")),
+        };
+        let mut right = self.factor(&join.relation, Some(&left.scope))?;
+        if right.lateral && matches!(written, JoinSyntax::Right | JoinSyntax::Full) {
+            if reads_row(&mut right.node) {
+                return Err(lateral_refused(right.node, &left.scope));
             }
-            condition
+            // The item reads at most those that precede the whole join.
+            move_outer(&mut right.node, -1);
+            right.lateral = false;
+            self.origin.record_newer_write();
         }
-        JoinConstraint::Natural => {
-            let names = common_names(&left_scope, &right_scope);
-            merge_columns(binder, &names, written, &left_scope, &right_scope, &mut scope)?
+        let may_lack = |side| {
+            self.hidden_columns.presence_markers == PresenceMarkers::Made
+                && [side, JoinSyntax::Full].contains(&written)
+        };
+        let left = if may_lack(JoinSyntax::Right) { with_presence_markers(left) } else { left };
+        let right = if may_lack(JoinSyntax::Left) { with_presence_markers(right) } else { right };
+        // Only USING and NATURAL need the two scopes separately.
+        let merges = matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural);
+        let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
+        let (left_scope, right_scope) = sides.unwrap_or_default();
+        let (left_width, right_width) = (left.scope.width, right.scope.width);
+        let mut scope = left.scope;
+        let before = scope.items.len();
+        scope.append(right.scope)?;
+        for (at, item) in scope.items.iter_mut().enumerate() {
+            let side = if at < before { JoinSyntax::Right } else { JoinSyntax::Left };
+            item.nullable |= written == JoinSyntax::Full || written == side;
         }
-    };
-    let lateral = left.lateral;
-    let node = match written {
-        JoinSyntax::Inner => pair(JoinKind::Inner, left.node, right.node, right.lateral, condition),
-        JoinSyntax::Left => pair(JoinKind::Left, left.node, right.node, right.lateral, condition),
-        JoinSyntax::Full => pair(JoinKind::Full, left.node, right.node, false, condition),
-        JoinSyntax::Right => right_join(left.node, right.node, left_width, right_width, condition),
-    };
-    Ok(Source { node, scope, lateral })
+        let condition = match constraint {
+            JoinConstraint::None => None,
+            JoinConstraint::On(on) => {
+                let level = Level::new(scope, Clause::On);
+                let (condition, level) = self.within(level, |binder| {
+                    let (condition, place) = binder.located(on)?;
+                    binder.boolean(condition, "JOIN/ON", place)
+                })?;
+                scope = level.scope;
+                Some(condition)
+            }
+            JoinConstraint::Using(names) => {
+                let alias = self.origin.source_map.join_name(names).map(name::fold);
+                let names = names
+                    .iter()
+                    .map(|name| Ok(name::object(name, &self.origin.source_map)?.name))
+                    .collect::<SqlResult<Vec<_>>>()?;
+                let condition =
+                    self.merge_columns(&names, written, &left_scope, &right_scope, &mut scope)?;
+                if let Some(alias) = alias {
+                    scope.name_merged(alias, names.len())?;
+                }
+                condition
+            }
+            JoinConstraint::Natural => {
+                let names = common_names(&left_scope, &right_scope);
+                self.merge_columns(&names, written, &left_scope, &right_scope, &mut scope)?
+            }
+        };
+        let lateral = left.lateral;
+        let node = match written {
+            JoinSyntax::Inner => {
+                pair(JoinKind::Inner, left.node, right.node, right.lateral, condition)
+            }
+            JoinSyntax::Left => {
+                pair(JoinKind::Left, left.node, right.node, right.lateral, condition)
+            }
+            JoinSyntax::Full => pair(JoinKind::Full, left.node, right.node, false, condition),
+            JoinSyntax::Right => {
+                right_join(left.node, right.node, left_width, right_width, condition)
+            }
+        };
+        Ok(Source { node, scope, lateral })
+    }
+
+    /// Binds USING: equates each pair of columns and merges it into one.
+    fn merge_columns(
+        &mut self,
+        names: &[String],
+        written: JoinSyntax,
+        left: &Scope,
+        right: &Scope,
+        scope: &mut Scope,
+    ) -> SqlResult<Option<Expr>> {
+        let mut conditions = Vec::new();
+        let mut merged = Vec::new();
+        for (at, name) in names.iter().enumerate() {
+            // A view of an earlier release may repeat a name.
+            if self.origin.view.is_none() && names[..at].contains(name) {
+                let text = format!("column name \"{name}\" appears more than once in USING clause");
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
+            }
+            let one = left_or_error(left, name, "left")?.clone();
+            let mut other = left_or_error(right, name, "right")?.clone();
+            other.expr.shift(left.width);
+            self.require_column(one.source);
+            self.require_column(other.source);
+            let operands =
+                vec![(self.budget.copy(&one.expr)?, None), (self.budget.copy(&other.expr)?, None)];
+            conditions.push(self.operator("=", operands, None)?);
+            let types = [(one.expr.ty(), None), (other.expr.ty(), None)];
+            let ty = self.resolver.common_type(&types, "JOIN/USING")?;
+            // The values are equal, so prefer the side that needs no cast, as PostgreSQL does.
+            let takes_right =
+                written == JoinSyntax::Inner && one.expr.ty() != ty && other.expr.ty() == ty;
+            let expr = match written {
+                _ if takes_right => other.expr,
+                JoinSyntax::Inner | JoinSyntax::Left => self.merged_side(one.expr, ty)?,
+                JoinSyntax::Right => self.merged_side(other.expr, ty)?,
+                JoinSyntax::Full => {
+                    let sides =
+                        vec![self.merged_side(one.expr, ty)?, self.merged_side(other.expr, ty)?];
+                    Expr::Coalesce(sides, ty)
+                }
+            };
+            let source = match written {
+                JoinSyntax::Full => None,
+                _ if takes_right => other.source,
+                JoinSyntax::Right => other.source,
+                _ => one.source,
+            };
+            for entry in scope.entries.iter_mut().filter(|entry| entry.name == *name) {
+                entry.qualified = true;
+            }
+            merged.push(Entry {
+                table: None,
+                name: name.clone(),
+                expr,
+                source,
+                qualified: false,
+                fields: None,
+            });
+        }
+        let entries = &scope.entries;
+        let hidden = |index: &usize| {
+            entries.get(*index).is_some_and(|e| e.qualified && names.contains(&e.name))
+        };
+        let mut star: Vec<usize> = (entries.len()..entries.len() + merged.len()).collect();
+        star.extend(scope.star.iter().copied().filter(|index| !hidden(index)));
+        scope.star = star;
+        scope.entries.extend(merged);
+        Ok(match conditions.len() {
+            0 => None,
+            1 => conditions.pop(),
+            _ => Some(Expr::And(conditions)),
+        })
+    }
+
+    fn merged_side(&mut self, expr: Expr, ty: SqlType) -> SqlResult<Expr> {
+        self.common(expr, ty, "JOIN/USING", None)
+    }
 }
 
 /// True iff a plan reads the row that it is applied to.
@@ -131,81 +212,6 @@ pub(super) fn move_outer(node: &mut Node, by: isize) {
         }
         true
     });
-}
-
-/// Binds USING: equates each pair of columns and merges it into one.
-fn merge_columns(
-    binder: &mut Binder<'_>,
-    names: &[String],
-    written: JoinSyntax,
-    left: &Scope,
-    right: &Scope,
-    scope: &mut Scope,
-) -> SqlResult<Option<Expr>> {
-    let mut conditions = Vec::new();
-    let mut merged = Vec::new();
-    for (at, name) in names.iter().enumerate() {
-        // A view of an earlier release may repeat a name.
-        if binder.view.is_none() && names[..at].contains(name) {
-            let text = format!("column name \"{name}\" appears more than once in USING clause");
-            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
-        }
-        let one = left_or_error(left, name, "left")?.clone();
-        let mut other = left_or_error(right, name, "right")?.clone();
-        other.expr.shift(left.width);
-        binder.require_column(one.source);
-        binder.require_column(other.source);
-        let operands = vec![(binder.copy(&one.expr)?, None), (binder.copy(&other.expr)?, None)];
-        conditions.push(binder.operator("=", operands, None)?);
-        let types = [(one.expr.ty(), None), (other.expr.ty(), None)];
-        let ty = binder.common_type(&types, "JOIN/USING")?;
-        // The values are equal, so prefer the side that needs no cast, as PostgreSQL does.
-        let takes_right =
-            written == JoinSyntax::Inner && one.expr.ty() != ty && other.expr.ty() == ty;
-        let expr = match written {
-            _ if takes_right => other.expr,
-            JoinSyntax::Inner | JoinSyntax::Left => merged_side(binder, one.expr, ty)?,
-            JoinSyntax::Right => merged_side(binder, other.expr, ty)?,
-            JoinSyntax::Full => {
-                let sides =
-                    vec![merged_side(binder, one.expr, ty)?, merged_side(binder, other.expr, ty)?];
-                Expr::Coalesce(sides, ty)
-            }
-        };
-        let source = match written {
-            JoinSyntax::Full => None,
-            _ if takes_right => other.source,
-            JoinSyntax::Right => other.source,
-            _ => one.source,
-        };
-        for entry in scope.entries.iter_mut().filter(|entry| entry.name == *name) {
-            entry.qualified = true;
-        }
-        merged.push(Entry {
-            table: None,
-            name: name.clone(),
-            expr,
-            source,
-            qualified: false,
-            fields: None,
-        });
-    }
-    let entries = &scope.entries;
-    let hidden =
-        |index: &usize| entries.get(*index).is_some_and(|e| e.qualified && names.contains(&e.name));
-    let mut star: Vec<usize> = (entries.len()..entries.len() + merged.len()).collect();
-    star.extend(scope.star.iter().copied().filter(|index| !hidden(index)));
-    scope.star = star;
-    scope.entries.extend(merged);
-    Ok(match conditions.len() {
-        0 => None,
-        1 => conditions.pop(),
-        _ => Some(Expr::And(conditions)),
-    })
-}
-
-fn merged_side(binder: &mut Binder<'_>, expr: Expr, ty: SqlType) -> SqlResult<Expr> {
-    binder.common(expr, ty, "JOIN/USING", None)
 }
 
 /// Adds a non-NULL marker slot to the nullable side of an outer join.

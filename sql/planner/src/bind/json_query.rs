@@ -15,106 +15,147 @@ use sqlparser::ast;
 
 use super::Binder;
 use super::comparable::constant;
-use super::domain::with_domain_checks;
 use super::level::Clause;
-use super::sql_json::{argument, bind_aggregate, bind_constructor, function, integer, is_plain};
+use super::sql_json::{function, integer, is_plain};
 
-/// Binds a call of an SQL/JSON function in an expression.
-pub(super) fn bind_call(
-    binder: &mut Binder<'_>,
-    name: &str,
-    call: &Call<'_>,
-    written: &ast::Function,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    if name.ends_with("agg") {
-        return bind_aggregate(binder, name, call, written, position);
-    }
-    let has_modifiers = matches!(&written.args, ast::FunctionArguments::List(list)
-        if list.duplicate_treatment.is_some() || !list.clauses.is_empty());
-    if has_modifiers
-        || written.filter.is_some()
-        || written.over.is_some()
-        || !written.within_group.is_empty()
-    {
-        let text = format!("{name} is not an aggregate function");
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
-    }
-    bind_scalar(binder, name, call, position)
-}
-
-/// Binds a call of an SQL/JSON function that is neither an aggregate nor JSON_TABLE.
-pub(super) fn bind_scalar(
-    binder: &mut Binder<'_>,
-    name: &str,
-    call: &Call<'_>,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let (operation, ty) = match name {
-        "json_exists" => (Operation::Exists, SqlType::Bool),
-        "json_value" => (Operation::Value, SqlType::Text),
-        "json_query" => (Operation::Query, SqlType::Jsonb),
-        "json_table" | "json_arrayagg" | "json_objectagg" => {
-            return Err(syntax(format!("{} is not allowed here", name.to_uppercase()), position));
+impl Binder<'_> {
+    /// Binds a call of an SQL/JSON function in an expression.
+    pub(super) fn bind_json_query_call(
+        &mut self,
+        name: &str,
+        call: &Call<'_>,
+        written: &ast::Function,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        if name.ends_with("agg") {
+            return self.bind_json_aggregate(name, call, written, position);
         }
-        _ => return bind_constructor(binder, name, call, position),
-    };
-    if operation == Operation::Value && call.output.is_formatted {
-        let text = "cannot specify FORMAT JSON in RETURNING clause of JSON_VALUE()";
-        return Err(syntax(text, position));
-    }
-    let ty = call.output.ty.map_or(Ok(ty), |ty| binder.type_of(ty))?;
-    let mut arguments = Arguments::of(binder, call, position)?;
-    let written = call.args.get(1).ok_or_else(|| SqlError::internal("missing path"))?;
-    let path = path_of(binder, written.expr)?;
-    let subject = Subject { operation, ty, column: None };
-    arguments.add_value(binder, &subject, path, &call.output)?;
-    let function = function(binder, QUERY + u32::from(arguments.is_stable))?;
-    let value = Expr::Call { function, args: arguments.list, ty: ty.underlying() };
-    with_domain_checks(binder, value, ty)
-}
-
-/// Binds JSON_TABLE. Returns its call and its columns, whose values still need domain checks.
-pub(super) fn bind_table(
-    binder: &mut Binder<'_>,
-    call: &Call<'_>,
-    position: Option<u32>,
-) -> SqlResult<(SetCall, Vec<(String, SqlType)>)> {
-    let fails_on_error = match call.output.on_error {
-        Some(Behavior::Error) => true,
-        None | Some(Behavior::EmptyArray) => false,
-        Some(_) => {
-            return Err(syntax("invalid ON ERROR behavior", position).detail(
-                "Only EMPTY [ ARRAY ] or ERROR is allowed in the top-level ON ERROR clause.",
-            ));
-        }
-    };
-    let mut names = BTreeSet::new();
-    let own = call.paths.iter().flat_map(|path| &path.columns).map(|column| &column.name);
-    if let Some(name) = call.path_names.iter().chain(own).find(|name| !names.insert(*name)) {
-        let text = format!("duplicate JSON_TABLE column or path name: {name}");
-        return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, text).at_if(position));
-    }
-    let (mut arguments, mut columns) = (Arguments::of(binder, call, position)?, Vec::new());
-    for rows in &call.paths {
-        if !matches!(rows.path, ast::Expr::Value(value) if value.value.clone().into_string().is_some())
+        let has_modifiers = matches!(&written.args, ast::FunctionArguments::List(list)
+            if list.duplicate_treatment.is_some() || !list.clauses.is_empty());
+        if has_modifiers
+            || written.filter.is_some()
+            || written.over.is_some()
+            || !written.within_group.is_empty()
         {
-            let text = "only string constants are supported in JSON_TABLE path specification";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
+            let text = format!("{name} is not an aggregate function");
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
         }
-        if rows.columns.iter().filter(|column| column.output.ty.is_none()).count() > 1 {
-            return Err(syntax("only one FOR ORDINALITY column is allowed", position));
-        }
-        let depth = u16::try_from(rows.depth).map_err(|_| sql_parse::too_complex())?;
-        let step =
-            Step { operation: Operation::Rows, fails_on_empty: false, fails_on_error, depth };
-        arguments.add_plain(step, path_of(binder, rows.path)?);
-        for column in &rows.columns {
-            columns.push((column.name.clone(), arguments.add_column(binder, column)?));
-        }
+        self.bind_json_scalar(name, call, position)
     }
-    let function = function(binder, TABLE + u32::from(arguments.is_stable))?;
-    Ok((SetCall { function, args: arguments.list, slots: columns.len() }, columns))
+
+    /// Binds a call of an SQL/JSON function that is neither an aggregate nor JSON_TABLE.
+    pub(super) fn bind_json_scalar(
+        &mut self,
+        name: &str,
+        call: &Call<'_>,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let (operation, ty) = match name {
+            "json_exists" => (Operation::Exists, SqlType::Bool),
+            "json_value" => (Operation::Value, SqlType::Text),
+            "json_query" => (Operation::Query, SqlType::Jsonb),
+            "json_table" | "json_arrayagg" | "json_objectagg" => {
+                return Err(syntax(
+                    format!("{} is not allowed here", name.to_uppercase()),
+                    position,
+                ));
+            }
+            _ => return self.bind_json_constructor(name, call, position),
+        };
+        if operation == Operation::Value && call.output.is_formatted {
+            let text = "cannot specify FORMAT JSON in RETURNING clause of JSON_VALUE()";
+            return Err(syntax(text, position));
+        }
+        let ty = call.output.ty.map_or(Ok(ty), |ty| self.type_of(ty))?;
+        let mut arguments = Arguments::of(self, call, position)?;
+        let written = call.args.get(1).ok_or_else(|| SqlError::internal("missing path"))?;
+        let path = self.json_path_of(written.expr)?;
+        let subject = Subject { operation, ty, column: None };
+        arguments.add_value(self, &subject, path, &call.output)?;
+        let function = function(&self.resolver, QUERY + u32::from(arguments.is_stable))?;
+        let value = Expr::Call { function, args: arguments.list, ty: ty.underlying() };
+        self.with_domain_checks(value, ty)
+    }
+
+    /// Binds JSON_TABLE. Returns its call and its columns, whose values still need domain checks.
+    pub(super) fn bind_json_table(
+        &mut self,
+        call: &Call<'_>,
+        position: Option<u32>,
+    ) -> SqlResult<(SetCall, Vec<(String, SqlType)>)> {
+        let fails_on_error = match call.output.on_error {
+            Some(Behavior::Error) => true,
+            None | Some(Behavior::EmptyArray) => false,
+            Some(_) => {
+                return Err(syntax("invalid ON ERROR behavior", position).detail(
+                    "Only EMPTY [ ARRAY ] or ERROR is allowed in the top-level ON ERROR clause.",
+                ));
+            }
+        };
+        let mut names = BTreeSet::new();
+        let own = call.paths.iter().flat_map(|path| &path.columns).map(|column| &column.name);
+        if let Some(name) = call.path_names.iter().chain(own).find(|name| !names.insert(*name)) {
+            let text = format!("duplicate JSON_TABLE column or path name: {name}");
+            return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, text).at_if(position));
+        }
+        let (mut arguments, mut columns) = (Arguments::of(self, call, position)?, Vec::new());
+        for rows in &call.paths {
+            if !matches!(rows.path, ast::Expr::Value(value) if value.value.clone().into_string().is_some())
+            {
+                let text = "only string constants are supported in JSON_TABLE path specification";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
+            }
+            if rows.columns.iter().filter(|column| column.output.ty.is_none()).count() > 1 {
+                return Err(syntax("only one FOR ORDINALITY column is allowed", position));
+            }
+            let depth = u16::try_from(rows.depth).map_err(|_| sql_parse::too_complex())?;
+            let step =
+                Step { operation: Operation::Rows, fails_on_empty: false, fails_on_error, depth };
+            arguments.add_plain(step, self.json_path_of(rows.path)?);
+            for column in &rows.columns {
+                columns.push((column.name.clone(), arguments.add_column(self, column)?));
+            }
+        }
+        let function = function(&self.resolver, TABLE + u32::from(arguments.is_stable))?;
+        Ok((SetCall { function, args: arguments.list, slots: columns.len() }, columns))
+    }
+
+    fn json_path_of(&mut self, written: &ast::Expr) -> SqlResult<Expr> {
+        let (path, place) = self.located(written)?;
+        let from = path.ty();
+        self.try_coerce(path, SqlType::Jsonpath, CastContext::Explicit, place)?.ok_or_else(|| {
+            let text = format!(
+                "JSON path expression must be of type jsonpath, not of type {}",
+                from.name()
+            );
+            SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place)
+        })
+    }
+
+    /// Binds a DEFAULT expression. It is evaluated with the other arguments, even if it is not
+    /// needed.
+    fn json_default(&mut self, written: &ast::Expr, ty: SqlType) -> SqlResult<Expr> {
+        let (value, place) = self.located(written)?;
+        if value.any(&mut |part| matches!(part, Expr::Slot(..) | Expr::Outer { .. }))
+            || value.has_subquery()
+        {
+            let text = "can only specify a constant, non-aggregate function, or operator expression for DEFAULT";
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place));
+        }
+        if value.waits() && value.is_volatile() {
+            return Err(
+                SqlError::unsupported("a DEFAULT with side effects in SQL/JSON").at_if(place)
+            );
+        }
+        let from = value.ty();
+        // An explicit cast would cut a string that is too long.
+        let context = if ty.is_text() { CastContext::Assignment } else { CastContext::Explicit };
+        self.try_coerce(value, ty, context, place)?.ok_or_else(|| {
+            let (from, to) = (from.name(), ty.name());
+            let text = format!("cannot cast behavior expression of type {from} to {to}");
+            SqlError::new(SqlState::CANNOT_COERCE, text).at_if(place)
+        })
+    }
 }
 
 fn syntax(text: impl Into<String>, position: Option<u32>) -> SqlError {
@@ -123,16 +164,6 @@ fn syntax(text: impl Into<String>, position: Option<u32>) -> SqlError {
 
 fn null() -> Expr {
     Expr::Const(Datum::Null, SqlType::Text)
-}
-
-fn path_of(binder: &mut Binder<'_>, written: &ast::Expr) -> SqlResult<Expr> {
-    let (path, place) = binder.located(written)?;
-    let from = path.ty();
-    binder.try_coerce(path, SqlType::Jsonpath, CastContext::Explicit, place)?.ok_or_else(|| {
-        let text =
-            format!("JSON path expression must be of type jsonpath, not of type {}", from.name());
-        SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place)
-    })
 }
 
 /// True if a path may have a datetime method, whose result can depend on the time zone.
@@ -172,12 +203,12 @@ impl Arguments {
             ast::Expr::Value(value) if !matches!(value.value, ast::Value::Placeholder(_)) => {
                 binder.expr(written.expr)?
             }
-            _ => argument(binder, written)?,
+            _ => binder.json_argument(written)?,
         };
         let document = binder.explicit_cast(document, SqlType::Jsonb, place, place)?;
         let (mut list, mut is_stable) = (vec![document, integer(call.passed.len() as i32)], false);
         for (name, value) in call.variables.iter().zip(&call.passed) {
-            let value = argument(binder, value)?;
+            let value = binder.json_argument(value)?;
             is_stable |= !is_plain(value.ty());
             list.extend([Expr::Const(Datum::text(name.as_str()), SqlType::Text), value]);
         }
@@ -202,7 +233,7 @@ impl Arguments {
         };
         let ty = binder.type_of(ty)?;
         let path = match column.path {
-            Some(path) => path_of(binder, path)?,
+            Some(path) => binder.json_path_of(path)?,
             None => {
                 let mut path = String::from("$.");
                 write_string(&column.name, &mut path);
@@ -249,7 +280,7 @@ impl Arguments {
         let step = Step { operation, fails_on_empty, fails_on_error, depth: 0 };
         let ty = subject.ty.underlying();
         if ty.holds_names() {
-            binder.look_up(sql_catalog::CatalogPreload::Objects);
+            binder.resolver.look_up(sql_catalog::CatalogPreload::Objects);
         }
         // PostgreSQL lets an index or generated column return a date, although settings affect its
         // input. The opaque constant keeps such a call on the node that knows the settings.
@@ -284,7 +315,7 @@ impl Arguments {
             None | Some(Behavior::Error) => return Ok(null()),
             Some(Behavior::Null) if !is_test => return Ok(null()),
             Some(Behavior::Truth(None)) if is_test => return Ok(null()),
-            Some(Behavior::Default(value)) if !is_test => return default(binder, value, ty),
+            Some(Behavior::Default(value)) if !is_test => return binder.json_default(value, ty),
             Some(Behavior::Truth(Some(truth))) if is_test => match ty.category() {
                 'N' => u8::from(truth).to_string(),
                 _ => truth.to_string(),
@@ -311,26 +342,4 @@ fn invalid_behavior(subject: &Subject<'_>, event: &str) -> SqlError {
     let place = if column.is_some() { columns } else { function };
     syntax(format!("invalid ON {event} behavior{}", column.unwrap_or_default()), None)
         .detail(format!("Only ERROR, {allowed} is allowed in ON {event} for {place}."))
-}
-
-/// Binds a DEFAULT expression. It is evaluated with the other arguments, even if it is not needed.
-fn default(binder: &mut Binder<'_>, written: &ast::Expr, ty: SqlType) -> SqlResult<Expr> {
-    let (value, place) = binder.located(written)?;
-    if value.any(&mut |part| matches!(part, Expr::Slot(..) | Expr::Outer { .. }))
-        || value.has_subquery()
-    {
-        let text = "can only specify a constant, non-aggregate function, or operator expression for DEFAULT";
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place));
-    }
-    if value.waits() && value.is_volatile() {
-        return Err(SqlError::unsupported("a DEFAULT with side effects in SQL/JSON").at_if(place));
-    }
-    let from = value.ty();
-    // An explicit cast would cut a string that is too long.
-    let context = if ty.is_text() { CastContext::Assignment } else { CastContext::Explicit };
-    binder.try_coerce(value, ty, context, place)?.ok_or_else(|| {
-        let (from, to) = (from.name(), ty.name());
-        let text = format!("cannot cast behavior expression of type {from} to {to}");
-        SqlError::new(SqlState::CANNOT_COERCE, text).at_if(place)
-    })
 }

@@ -1,6 +1,8 @@
 //! Per-query binder state: the current clause, and the aggregate, window and set-returning calls
 //! found so far.
 
+use std::ops::{Deref, DerefMut};
+
 use sql_catalog::function::Function;
 use sql_plan::{AggregateCall, Expr, Frame, SortKey};
 use sql_values::types::SqlType;
@@ -118,6 +120,24 @@ pub(crate) struct Level {
     pub(crate) closed: bool,
     /// The scope holds the FROM items preceding a join, visible only to LATERAL items.
     pub(crate) is_before: bool,
+}
+
+/// The queries that are being bound, with the innermost last.
+#[derive(Clone, Default)]
+pub(crate) struct Levels(Vec<Level>);
+
+impl Deref for Levels {
+    type Target = Vec<Level>;
+
+    fn deref(&self) -> &Vec<Level> {
+        &self.0
+    }
+}
+
+impl DerefMut for Levels {
+    fn deref_mut(&mut self) -> &mut Vec<Level> {
+        &mut self.0
+    }
 }
 
 /// The first placeholder slot for aggregates.

@@ -66,18 +66,18 @@ pub fn first_lock(query: &Query) -> Option<&'static str> {
 }
 
 /// Resolves a locking clause's table and mode.
-fn bind_lock_clause(binder: &Binder<'_>, clause: &ast::LockClause) -> SqlResult<Clause> {
-    let strength = strength(clause, &binder.source_map);
+fn bind_lock_clause(source_map: &SourceMap, clause: &ast::LockClause) -> SqlResult<Clause> {
+    let strength = strength(clause, source_map);
     let policy = match &clause.nonblock {
         None => WaitPolicy::Block,
         Some(ast::NonBlock::Nowait) => WaitPolicy::Error,
         Some(ast::NonBlock::SkipLocked) => WaitPolicy::Skip,
     };
     let lock = RowLock { strength, policy };
-    let of = match syntax::locked_table(clause, &binder.source_map) {
+    let of = match syntax::locked_table(clause, source_map) {
         None => None,
         Some(of) => {
-            let name = name::object(of, &binder.source_map)?;
+            let name = name::object(of, source_map)?;
             if name.schema.is_some() {
                 let text = format!("{} must specify unqualified relation names", shown(lock));
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
@@ -89,27 +89,29 @@ fn bind_lock_clause(binder: &Binder<'_>, clause: &ast::LockClause) -> SqlResult<
     Ok(Clause { of, lock })
 }
 
-/// Sets the locks for FROM: the query's own clauses, plus enclosing ones without OF.
-pub(super) fn set_locks(binder: &mut Binder<'_>, locks: &[ast::LockClause]) -> SqlResult<()> {
-    binder.locking.0.retain(|clause| clause.of.is_none());
-    for lock in locks {
-        let clause = bind_lock_clause(binder, lock)?;
-        binder.locking.0.push(clause);
+impl Binder<'_> {
+    /// Sets the locks for FROM: the query's own clauses, plus enclosing ones without OF.
+    pub(super) fn set_locks(&mut self, locks: &[ast::LockClause]) -> SqlResult<()> {
+        self.locking.0.retain(|clause| clause.of.is_none());
+        for lock in locks {
+            let clause = bind_lock_clause(&self.origin.source_map, lock)?;
+            self.locking.0.push(clause);
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Checks that every name after OF is a table in FROM.
 pub(super) fn check_locks(
-    binder: &Binder<'_>,
+    source_map: &SourceMap,
     locks: &[ast::LockClause],
     scope: &Scope,
 ) -> SqlResult<()> {
     for lock in locks {
-        let Clause { of: Some(of), lock: row_lock } = bind_lock_clause(binder, lock)? else {
+        let Clause { of: Some(of), lock: row_lock } = bind_lock_clause(source_map, lock)? else {
             continue;
         };
-        let position = lock.of.as_ref().and_then(|name| binder.source_map.of_name(name));
+        let position = lock.of.as_ref().and_then(|name| source_map.of_name(name));
         let what = shown(row_lock);
         match scope.items.iter().find(|item| item.name == of) {
             Some(item) if item.table.is_some() => {}
@@ -128,8 +130,12 @@ pub(super) fn check_locks(
 }
 
 /// Returns error 0A000 for a query whose rows do not map to lockable table rows.
-pub(super) fn not_lockable(binder: &Binder<'_>, locks: &[ast::LockClause], what: &str) -> SqlError {
-    let clause = locks.first().and_then(|lock| bind_lock_clause(binder, lock).ok());
+pub(super) fn not_lockable(
+    source_map: &SourceMap,
+    locks: &[ast::LockClause],
+    what: &str,
+) -> SqlError {
+    let clause = locks.first().and_then(|lock| bind_lock_clause(source_map, lock).ok());
     let clause = clause.map_or("FOR UPDATE", |clause| shown(clause.lock));
     let text = format!("{clause} is not allowed with {what}");
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)

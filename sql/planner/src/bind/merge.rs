@@ -13,17 +13,14 @@ use sql_values::types::SqlType;
 use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind};
 
 use super::Binder;
-use super::insert::{default_values, insert_row, target_columns};
+use super::insert::target_columns;
 use super::join::{pair, right_join, with_presence_markers};
-use super::leaves::bind_leaves;
 use super::level::{Clause, Level};
-use super::returning::{Returning, bind_assignments, bind_returning};
+use super::returning::Returning;
 use super::scope::{Item, Scope};
 use super::target::{Target, Write};
 use super::trigger::WriteEvents;
-use super::update::target_source;
-use super::write_policy::{merge_checks, protected_target, table_rows};
-use super::write_rules::bind_write_rules;
+use super::write_policy::table_rows;
 
 /// Returns the events that a MERGE can cause, in BEFORE STATEMENT trigger order.
 fn events_of(clauses: &[MergeClause]) -> WriteEvents {
@@ -35,11 +32,11 @@ fn events_of(clauses: &[MergeClause]) -> WriteEvents {
             MergeAction::Delete => event == Event::Delete,
             MergeAction::Nothing => false,
         };
-        let meant: Vec<&MergeClause> = clauses.iter().filter(does).collect();
-        if !meant.is_empty() {
+        let matching: Vec<&MergeClause> = clauses.iter().filter(does).collect();
+        if !matching.is_empty() {
             writes.events.push(event);
         }
-        for clause in meant {
+        for clause in matching {
             if let MergeAction::Update(assignments) = &clause.action {
                 writes.assigned.extend(assignments.iter().map(|(at, _)| *at));
             }
@@ -59,104 +56,215 @@ fn keeps_keys(table: &Target, action: &ast::MergeAction) -> bool {
     }
 }
 
-/// Binds a MERGE.
-pub(super) fn bind_merge(
-    binder: &mut Binder<'_>,
-    merge: &ast::Merge,
-) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    let list = match &merge.output {
-        None => None,
-        Some(ast::OutputClause::Returning { select_items, .. }) => Some(select_items.as_slice()),
-        Some(ast::OutputClause::Output { .. }) => {
-            let text = "syntax error at or near \"output\"";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-        }
-    };
-    let (mut target, table) = target_source(binder, &merge.table, Write::Update)?;
-    if let Some(view) = table.item().table
-        && view.triggers.iter().any(|trigger| trigger.timing == Timing::InsteadOf)
-    {
-        return Err(SqlError::unsupported("MERGE into a view with INSTEAD OF triggers"));
-    }
-    let has_by = |clause: &ast::MergeClause| {
-        !matches!(clause.clause_kind, MergeClauseKind::Matched | MergeClauseKind::NotMatched)
-    };
-    if list.is_some() || table.view_name().is_some() || merge.clauses.iter().any(has_by) {
-        binder.record_newer_write();
-    }
-    if merge.clauses.iter().all(|clause| keeps_keys(&table, &clause.action)) {
-        let strength = LockStrength::NoKeyUpdate;
-        target.node = table.rows(Some(RowLock { strength, ..RowLock::UPDATE }));
-    }
-    let protected = protected_target(binder, &table);
-    if let Some(protected) = &protected {
-        protected.filter(binder, table_rows(&mut target.node).0, &[PolicyCommand::Select])?;
-    }
-    let has = |case| merge.clauses.iter().any(|clause| case_of(clause) == case);
-    let mut source = binder.factor(&merge.source, None)?;
-    let width = target.scope.width;
-    let mut has_source = None;
-    if has(Case::NoSource) {
-        has_source = Some(Expr::Slot(width + source.scope.width, SqlType::Bool));
-        source = with_presence_markers(source);
-        source.scope.items.iter_mut().for_each(|item| item.nullable = true);
-    }
-    let source_width = source.scope.width;
-    let mut only_source = unreadable(&target.scope);
-    only_source.append(source.scope.clone())?;
-    let mut only_target = target.scope.clone();
-    only_target.append(unreadable(&source.scope))?;
-    let own_columns = target.scope.star.len();
-    let mut both = target.scope;
-    both.append(source.scope)?;
-    let (condition, level) = binder.within(Level::new(both, Clause::On), |binder| {
-        let (on, place) = binder.located(&merge.on)?;
-        binder.boolean(on, "JOIN/ON", place)
-    })?;
-    let (mut both, on) = (level.scope, Some(condition));
-    let node = match (has(Case::NoSource), has(Case::NoTarget)) {
-        (false, false) => pair(JoinKind::Inner, target.node, source.node, false, on),
-        (false, true) => right_join(target.node, source.node, width, source_width, on),
-        (true, false) => pair(JoinKind::Left, target.node, source.node, false, on),
-        (true, true) => pair(JoinKind::Full, target.node, source.node, false, on),
-    };
-    let mut clauses: Vec<MergeClause> = Vec::with_capacity(merge.clauses.len());
-    let mut unconditional = Vec::new();
-    for clause in &merge.clauses {
-        let case = case_of(clause);
-        if unconditional.contains(&case) {
-            let text = "unreachable WHEN clause specified after unconditional WHEN clause";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-        }
-        unconditional.extend(clause.predicate.is_none().then_some(case));
-        let scope = match case {
-            Case::Matched => both.clone(),
-            Case::NoSource => only_target.clone(),
-            Case::NoTarget => only_source.clone(),
+impl Binder<'_> {
+    /// Binds a MERGE.
+    pub(super) fn bind_merge(
+        &mut self,
+        merge: &ast::Merge,
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        let list = match &merge.output {
+            None => None,
+            Some(ast::OutputClause::Returning { select_items, .. }) => {
+                Some(select_items.as_slice())
+            }
+            Some(ast::OutputClause::Output { .. }) => {
+                let text = "syntax error at or near \"output\"";
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+            }
         };
-        let (clause, _) = binder.within(Level::new(scope, Clause::When), |binder| {
-            bind_clause(binder, &table, clause, has_source.as_ref())
+        let (mut target, table) = self.target_source(&merge.table, Write::Update)?;
+        if let Some(view) = table.item().table
+            && view.triggers.iter().any(|trigger| trigger.timing == Timing::InsteadOf)
+        {
+            return Err(SqlError::unsupported("MERGE into a view with INSTEAD OF triggers"));
+        }
+        let has_by = |clause: &ast::MergeClause| {
+            !matches!(clause.clause_kind, MergeClauseKind::Matched | MergeClauseKind::NotMatched)
+        };
+        if list.is_some() || table.view_name().is_some() || merge.clauses.iter().any(has_by) {
+            self.origin.record_newer_write();
+        }
+        if merge.clauses.iter().all(|clause| keeps_keys(&table, &clause.action)) {
+            let strength = LockStrength::NoKeyUpdate;
+            target.node = table.rows(Some(RowLock { strength, ..RowLock::UPDATE }));
+        }
+        let protected = self.protected_target(&table);
+        if let Some(protected) = &protected {
+            protected.filter(self, table_rows(&mut target.node).0, &[PolicyCommand::Select])?;
+        }
+        let has = |case| merge.clauses.iter().any(|clause| case_of(clause) == case);
+        let mut source = self.factor(&merge.source, None)?;
+        let width = target.scope.width;
+        let mut has_source = None;
+        if has(Case::NoSource) {
+            has_source = Some(Expr::Slot(width + source.scope.width, SqlType::Bool));
+            source = with_presence_markers(source);
+            source.scope.items.iter_mut().for_each(|item| item.nullable = true);
+        }
+        let source_width = source.scope.width;
+        let mut only_source = unreadable(&target.scope);
+        only_source.append(source.scope.clone())?;
+        let mut only_target = target.scope.clone();
+        only_target.append(unreadable(&source.scope))?;
+        let own_columns = target.scope.star.len();
+        let mut both = target.scope;
+        both.append(source.scope)?;
+        let (condition, level) = self.within(Level::new(both, Clause::On), |binder| {
+            let (on, place) = binder.located(&merge.on)?;
+            binder.boolean(on, "JOIN/ON", place)
         })?;
-        clauses.push(clause);
+        let (mut both, on) = (level.scope, Some(condition));
+        let node = match (has(Case::NoSource), has(Case::NoTarget)) {
+            (false, false) => pair(JoinKind::Inner, target.node, source.node, false, on),
+            (false, true) => right_join(target.node, source.node, width, source_width, on),
+            (true, false) => pair(JoinKind::Left, target.node, source.node, false, on),
+            (true, true) => pair(JoinKind::Full, target.node, source.node, false, on),
+        };
+        let mut clauses: Vec<MergeClause> = Vec::with_capacity(merge.clauses.len());
+        let mut unconditional = Vec::new();
+        for clause in &merge.clauses {
+            let case = case_of(clause);
+            if unconditional.contains(&case) {
+                let text = "unreachable WHEN clause specified after unconditional WHEN clause";
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+            }
+            unconditional.extend(clause.predicate.is_none().then_some(case));
+            let scope = match case {
+                Case::Matched => both.clone(),
+                Case::NoSource => only_target.clone(),
+                Case::NoTarget => only_source.clone(),
+            };
+            let (clause, _) = self.within(Level::new(scope, Clause::When), |binder| {
+                binder.bind_merge_clause(&table, clause, has_source.as_ref())
+            })?;
+            clauses.push(clause);
+        }
+        // `*` lists the source's columns first.
+        both.star.rotate_left(own_columns);
+        both.merge_action = Some(Expr::Slot(both.width, SqlType::Text));
+        both.width += 1;
+        let Returning { exprs: returning, columns, reads_versions } =
+            self.bind_returning(&table, list, both)?;
+        let writes = events_of(&clauses);
+        let mut rules = self.bind_write_rules(&table, &writes)?;
+        rules.returns_versions = reads_versions;
+        if let Some(protected) = &protected {
+            rules.policies = self.merge_checks(protected, &writes.events, returning.is_some())?;
+        }
+        let leaves = match table.family() {
+            Some(family) => Some(Arc::new(self.bind_leaves(family, None, true, &writes)?)),
+            None => None,
+        };
+        let (table, input) = (table.into_table(), Box::new(node));
+        Ok((Node::Merge(node::Merge { table, input, clauses, rules, leaves, returning }), columns))
     }
-    // `*` lists the source's columns first.
-    both.star.rotate_left(own_columns);
-    both.merge_action = Some(Expr::Slot(both.width, SqlType::Text));
-    both.width += 1;
-    let Returning { exprs: returning, columns, reads_versions } =
-        bind_returning(binder, &table, list, both)?;
-    let writes = events_of(&clauses);
-    let mut rules = bind_write_rules(binder, &table, &writes)?;
-    rules.returns_versions = reads_versions;
-    if let Some(protected) = &protected {
-        rules.policies = merge_checks(binder, protected, &writes.events, returning.is_some())?;
+
+    /// Binds a WHEN clause. `has_source` is true or NULL, and is given if a row may lack its
+    /// source.
+    fn bind_merge_clause(
+        &mut self,
+        table: &Target,
+        clause: &ast::MergeClause,
+        has_source: Option<&Expr>,
+    ) -> SqlResult<MergeClause> {
+        let mut condition = match &clause.predicate {
+            None => None,
+            Some(condition) => {
+                let (condition, place) = self.located(condition)?;
+                Some(self.boolean(condition, "WHEN", place)?)
+            }
+        };
+        let case = case_of(clause);
+        let applies = match case {
+            Case::Matched => has_source.cloned(),
+            Case::NoSource => has_source.map(|slot| Expr::IsNull(Box::new(slot.clone()))),
+            Case::NoTarget => None,
+        };
+        if let Some(applies) = applies {
+            // Unlike AND, CASE never evaluates the condition for the rows of the other case.
+            condition = Some(match condition {
+                Some(own) => Expr::Case {
+                    branches: vec![(applies, own)],
+                    otherwise: None,
+                    ty: SqlType::Bool,
+                },
+                None => applies,
+            });
+        }
+        let action = self.bind_merge_action(table, &clause.action)?;
+        Ok(MergeClause { matched: case != Case::NoTarget, condition, action })
     }
-    let leaves = match table.family() {
-        Some(family) => Some(Arc::new(bind_leaves(binder, family, None, true, &writes)?)),
-        None => None,
-    };
-    let (table, input) = (table.into_table(), Box::new(node));
-    Ok((Node::Merge(node::Merge { table, input, clauses, rules, leaves, returning }), columns))
+
+    fn bind_merge_action(
+        &mut self,
+        table: &Target,
+        action: &ast::MergeAction,
+    ) -> SqlResult<MergeAction> {
+        match action {
+            ast::MergeAction::DoNothing { .. } => Ok(MergeAction::Nothing),
+            ast::MergeAction::Delete { .. } => {
+                self.require_written(table, Privileges::DELETE, &[]);
+                Ok(MergeAction::Delete)
+            }
+            ast::MergeAction::Update(update) => match &update.kind {
+                MergeUpdateKind::Set(assignments)
+                    if update.update_predicate.is_none() && update.delete_predicate.is_none() =>
+                {
+                    self.clause(Clause::Set);
+                    Ok(MergeAction::Update(self.bind_assignments(table, assignments)?))
+                }
+                _ => Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "clause is not valid PostgreSQL syntax",
+                )),
+            },
+            ast::MergeAction::Insert(insert) => match &insert.kind {
+                MergeInsertKind::Values(values) if insert.insert_predicate.is_none() => {
+                    self.clause(Clause::Values);
+                    self.merged_row(table, &insert.columns, values).map(MergeAction::Insert)
+                }
+                _ => Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "clause is not valid PostgreSQL syntax",
+                )),
+            },
+        }
+    }
+
+    /// The row that a clause inserts.
+    fn merged_row(
+        &mut self,
+        table: &Target,
+        columns: &[ast::ObjectName],
+        values: &ast::Values,
+    ) -> SqlResult<Vec<Expr>> {
+        let [row] = values.rows.as_slice() else {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "MERGE INSERT requires exactly one row",
+            ));
+        };
+        let columns: Vec<ast::ObjectName> = columns
+            .iter()
+            .map(|column| {
+                let parts = name::parts(column)?;
+                match parts.as_slice() {
+                    [_] => Ok(column.clone()),
+                    _ => Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "MERGE target columns cannot be qualified",
+                    )),
+                }
+            })
+            .collect::<SqlResult<_>>()?;
+        let targets = target_columns(&self.origin.source_map, table, &columns, row.content.len())?;
+        let written: Vec<usize> =
+            targets.iter().take(row.content.len()).map(|target| target.column).collect();
+        self.require_written(table, Privileges::INSERT, &written);
+        let mut full = self.default_values(table)?;
+        self.insert_row(table, &targets, &row.content, columns.is_empty(), &mut full)?;
+        Ok(full)
+    }
 }
 
 /// The joined rows that a WHEN clause applies to.
@@ -184,103 +292,4 @@ fn unreadable(scope: &Scope) -> Scope {
         items: scope.items.iter().map(hidden).collect(),
         ..Scope::default()
     }
-}
-
-/// Binds a WHEN clause. `has_source` is true or NULL, and is given if a row may lack its source.
-fn bind_clause(
-    binder: &mut Binder<'_>,
-    table: &Target,
-    clause: &ast::MergeClause,
-    has_source: Option<&Expr>,
-) -> SqlResult<MergeClause> {
-    let mut condition = match &clause.predicate {
-        None => None,
-        Some(condition) => {
-            let (condition, place) = binder.located(condition)?;
-            Some(binder.boolean(condition, "WHEN", place)?)
-        }
-    };
-    let case = case_of(clause);
-    let applies = match case {
-        Case::Matched => has_source.cloned(),
-        Case::NoSource => has_source.map(|slot| Expr::IsNull(Box::new(slot.clone()))),
-        Case::NoTarget => None,
-    };
-    if let Some(applies) = applies {
-        // Unlike AND, CASE never evaluates the condition for the rows of the other case.
-        condition = Some(match condition {
-            Some(own) => {
-                Expr::Case { branches: vec![(applies, own)], otherwise: None, ty: SqlType::Bool }
-            }
-            None => applies,
-        });
-    }
-    let action = bind_merge_action(binder, table, &clause.action)?;
-    Ok(MergeClause { matched: case != Case::NoTarget, condition, action })
-}
-
-fn bind_merge_action(
-    binder: &mut Binder<'_>,
-    table: &Target,
-    action: &ast::MergeAction,
-) -> SqlResult<MergeAction> {
-    match action {
-        ast::MergeAction::DoNothing { .. } => Ok(MergeAction::Nothing),
-        ast::MergeAction::Delete { .. } => {
-            binder.require_written(table, Privileges::DELETE, &[]);
-            Ok(MergeAction::Delete)
-        }
-        ast::MergeAction::Update(update) => match &update.kind {
-            MergeUpdateKind::Set(assignments)
-                if update.update_predicate.is_none() && update.delete_predicate.is_none() =>
-            {
-                binder.clause(Clause::Set);
-                Ok(MergeAction::Update(bind_assignments(binder, table, assignments)?))
-            }
-            _ => {
-                Err(SqlError::new(SqlState::SYNTAX_ERROR, "clause is not valid PostgreSQL syntax"))
-            }
-        },
-        ast::MergeAction::Insert(insert) => match &insert.kind {
-            MergeInsertKind::Values(values) if insert.insert_predicate.is_none() => {
-                binder.clause(Clause::Values);
-                merged_row(binder, table, &insert.columns, values).map(MergeAction::Insert)
-            }
-            _ => {
-                Err(SqlError::new(SqlState::SYNTAX_ERROR, "clause is not valid PostgreSQL syntax"))
-            }
-        },
-    }
-}
-
-/// The row that a clause inserts.
-fn merged_row(
-    binder: &mut Binder<'_>,
-    table: &Target,
-    columns: &[ast::ObjectName],
-    values: &ast::Values,
-) -> SqlResult<Vec<Expr>> {
-    let [row] = values.rows.as_slice() else {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "MERGE INSERT requires exactly one row"));
-    };
-    let columns: Vec<ast::ObjectName> = columns
-        .iter()
-        .map(|column| {
-            let parts = name::parts(column)?;
-            match parts.as_slice() {
-                [_] => Ok(column.clone()),
-                _ => Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "MERGE target columns cannot be qualified",
-                )),
-            }
-        })
-        .collect::<SqlResult<_>>()?;
-    let targets = target_columns(binder, table, &columns, row.content.len())?;
-    let written: Vec<usize> =
-        targets.iter().take(row.content.len()).map(|target| target.column).collect();
-    binder.require_written(table, Privileges::INSERT, &written);
-    let mut full = default_values(binder, table)?;
-    insert_row(binder, table, &targets, &row.content, columns.is_empty(), &mut full)?;
-    Ok(full)
 }

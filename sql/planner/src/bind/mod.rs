@@ -4,10 +4,8 @@
 //! Each query being bound is a [`Level`]. The innermost level's row is read through [`Expr::Slot`]
 //! and the others through [`Expr::Outer`], matching the rows that the executor holds at run time.
 //!
-//! [`Binder`]'s methods are the recursive entry points (queries, FROM items, expressions and calls)
-//! and the services that all constructs share: name and overload resolution, coercion, privileges
-//! and the recording of definitions. Each statement, clause or special form is a module of free
-//! functions that take the binder.
+//! Each statement, clause or special form is a module. Code that binds nested syntax is a method of
+//! [`Binder`]; other code takes only the part that it uses, such as [`Resolver`] or [`Origin`].
 
 mod access;
 mod aggregate;
@@ -83,6 +81,7 @@ mod with;
 mod write_policy;
 mod write_rules;
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
@@ -95,12 +94,8 @@ use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 use sqlparser::ast;
 
-use delete::bind_delete;
-use insert::bind_insert;
-use level::{Clause, Level};
-use merge::bind_merge;
-use scope::{Item, Scope};
-use update::bind_update;
+use level::{Clause, Level, Levels};
+use scope::{Item, PresenceMarkers, Scope, WholeRows};
 
 pub(crate) use arbiter::indexed;
 pub use body::{Rename, bind_body};
@@ -195,9 +190,9 @@ pub(crate) fn bind_rows(
     gives_keys: bool,
 ) -> SqlResult<(Plan, Names)> {
     let mut binder = Binder::new(environment, query.source_map.clone());
-    binder.gives_keys = gives_keys;
+    binder.mode.gives_keys = gives_keys;
     let (root, columns) = binder.statement(query)?;
-    let named = std::mem::take(&mut binder.named);
+    let named = std::mem::take(&mut binder.origin.named);
     Ok((binder.finish(root, columns)?, named))
 }
 
@@ -214,160 +209,201 @@ pub(crate) fn param(index: usize, ty: SqlType) -> Expr {
 /// The state for binding one statement.
 #[derive(Clone)]
 pub(crate) struct Binder<'a> {
-    pub(crate) catalog: &'a dyn CatalogView,
-    pub(crate) functions: &'static Functions,
-    pub(crate) source_map: Arc<SourceMap>,
+    resolver: Resolver<'a>,
+    origin: Origin,
+    parameters: Parameters<'a>,
+    levels: Levels,
+    locking: lock::Locking,
+    subplans: Subplans,
+    access: Access,
+    budget: Budget,
+    hidden_columns: HiddenColumns,
+    mode: Mode,
+    /// The unresolved name behind the last error, if any.
+    missing: Option<suggest::Missing>,
+}
+
+/// Looks up types, functions, operators and casts, and records what the plan depends on.
+#[derive(Clone)]
+pub(crate) struct Resolver<'a> {
+    catalog: &'a dyn CatalogView,
+    functions: &'static Functions,
+    /// True while overload resolution tries the built-in casts alone.
+    ignores_user_casts: Cell<bool>,
+    /// See [`Plan::tables`].
+    tables: Vec<(TableId, u64)>,
+    /// See [`Plan::looks_up`].
+    looks_up: CatalogPreload,
+}
+
+/// Where the text that is being bound comes from, and what the binder records about it.
+#[derive(Clone)]
+pub(crate) struct Origin {
+    source_map: Arc<SourceMap>,
     /// The statement's own source map. `source_map` differs while a stored definition is bound.
     statement_source_map: Arc<SourceMap>,
-    /// Types of `$1`, …; unknown while undecided.
-    parameters: Vec<SqlType>,
-    tables: Vec<(TableId, u64)>,
-    required_privileges: Vec<RequiredPrivilege>,
-    policies: policy::PolicyState,
-    ctes: Vec<Node>,
-    pub(crate) levels: Vec<Level>,
     /// The view whose query is being bound.
-    pub(crate) view: Option<Arc<TableDescriptor>>,
+    view: Option<Arc<TableDescriptor>>,
+    /// OIDs of the functions currently being inlined.
+    inlining: Vec<u32>,
     /// Tables named directly, rather than through a view.
     named: Names,
     /// Text edits that expand `*` and qualify column names.
-    pub(crate) spelled: Edits,
+    spelled: Edits,
     /// Present while a definition is bound for storage.
     recorder: Option<Box<definition::Recorder>>,
-    withs: Vec<with::With>,
-    pub(crate) locking: lock::Locking,
-    depth: usize,
-    joins: usize,
-    /// The expression nesting depth within the current query.
-    around: usize,
-    /// The number of subqueries in the current top-level expression.
-    subqueries: usize,
-    /// The last ID assigned to a shared subquery.
-    shared: usize,
-    /// The nesting depth of CTEs being rebound at their references.
-    rebind_depth: usize,
-    /// The query nesting depth; at most 1 at the top level.
-    pub(crate) queries: usize,
-    /// The last ID assigned to a recursive query. `steps` counts the recursive terms being bound.
-    recursions: usize,
-    steps: usize,
-    /// Appends the primary key to the rows of a top-level single-table query.
-    pub(crate) gives_keys: bool,
-    /// True if the statement writes.
-    writes: bool,
-    repeated: usize,
-    /// See [`Plan::looks_up`].
-    pub(crate) looks_up: CatalogPreload,
-    /// The unresolved name behind the last error, if any.
-    missing: Option<suggest::Missing>,
+}
+
+/// The parameters of a statement or function body.
+#[derive(Clone)]
+pub(crate) struct Parameters<'a> {
+    /// Types of `$1`, …; unknown while undecided.
+    types: Vec<SqlType>,
     /// Parameter names, when binding a function body.
     arguments: Option<&'a Arguments>,
-    /// True while overload resolution tries the built-in casts alone.
-    ignores_user_casts: std::cell::Cell<bool>,
-    /// True in a CALL until its procedure is resolved.
-    is_call: bool,
-    /// OIDs of the functions currently being inlined.
-    inlining: Vec<u32>,
-    presence_markers: scope::PresenceMarkers,
-    whole_rows: scope::WholeRows,
+}
+
+/// WITH queries and shared subqueries.
+#[derive(Clone, Default)]
+pub(crate) struct Subplans {
+    /// See [`Plan::ctes`].
+    ctes: Vec<Node>,
+    /// The WITH queries in scope.
+    withs: Vec<with::With>,
+    /// The last ID assigned to a recursive query.
+    recursions: usize,
+    /// The number of recursive terms being bound.
+    steps: usize,
+    /// The last ID assigned to a shared subquery.
+    shared: usize,
+}
+
+/// What each execution must check before it runs the plan.
+#[derive(Clone, Default)]
+pub(crate) struct Access {
+    required_privileges: Vec<RequiredPrivilege>,
+    policies: policy::PolicyState,
+    /// True if the statement writes.
+    writes: bool,
+}
+
+/// The statement's nesting and size so far, which the `MAX_` constants limit.
+#[derive(Clone, Default)]
+pub(crate) struct Budget {
+    depth: usize,
+    /// The query nesting depth; at most 1 at the top level.
+    queries: usize,
+    /// The expression nesting depth within the current query.
+    around: usize,
+    /// The nesting depth of CTEs being rebound at their references.
+    rebind_depth: usize,
+    joins: usize,
+    /// The number of subqueries in the current top-level expression.
+    subqueries: usize,
+    repeated: usize,
+}
+
+/// The state of [`Binder::with_hidden_columns`].
+#[derive(Clone, Default)]
+pub(crate) struct HiddenColumns {
+    presence_markers: PresenceMarkers,
+    whole_rows: WholeRows,
     /// True once a reference to `xmin` has been bound.
     needs_xmin: bool,
     /// True if tables include their stored `xmin`.
     scans_xmin: bool,
+}
+
+/// What the caller binds, and for which purpose.
+#[derive(Clone, Default)]
+struct Mode {
+    /// Appends the primary key to the rows of a top-level single-table query.
+    gives_keys: bool,
+    /// See [`Environment::keeps_calls`].
     keeps_calls: bool,
     /// True for an expression outside a statement (`standalone`).
     is_standalone: bool,
+    /// True in a CALL until its procedure is resolved.
+    is_call: bool,
 }
 
 impl<'a> Binder<'a> {
     fn new(environment: &Environment<'a>, source_map: Arc<SourceMap>) -> Self {
+        let Environment { catalog, functions, parameters, arguments, keeps_calls } = *environment;
         Binder {
-            catalog: environment.catalog,
-            functions: environment.functions,
-            statement_source_map: source_map.clone(),
-            source_map,
-            parameters: environment.parameters.to_vec(),
-            tables: Vec::new(),
-            required_privileges: Vec::new(),
-            policies: policy::PolicyState::default(),
-            ctes: Vec::new(),
-            levels: Vec::new(),
-            view: None,
-            named: Vec::new(),
-            spelled: Edits::new(),
-            recorder: None,
-            withs: Vec::new(),
+            resolver: Resolver {
+                catalog,
+                functions,
+                ignores_user_casts: Cell::new(false),
+                tables: Vec::new(),
+                looks_up: CatalogPreload::Nothing,
+            },
+            origin: Origin {
+                statement_source_map: source_map.clone(),
+                source_map,
+                view: None,
+                inlining: Vec::new(),
+                named: Vec::new(),
+                spelled: Edits::new(),
+                recorder: None,
+            },
+            parameters: Parameters { types: parameters.to_vec(), arguments },
+            levels: Levels::default(),
             locking: lock::Locking::default(),
-            depth: 0,
-            joins: 0,
-            around: 0,
-            subqueries: 0,
-            shared: 0,
-            rebind_depth: 0,
-            queries: 0,
-            recursions: 0,
-            steps: 0,
-            gives_keys: false,
-            writes: false,
-            repeated: 0,
-            looks_up: CatalogPreload::Nothing,
+            subplans: Subplans::default(),
+            access: Access::default(),
+            budget: Budget::default(),
+            hidden_columns: HiddenColumns::default(),
+            mode: Mode { keeps_calls, ..Mode::default() },
             missing: None,
-            arguments: environment.arguments,
-            is_call: false,
-            ignores_user_casts: std::cell::Cell::new(false),
-            inlining: Vec::new(),
-            presence_markers: scope::PresenceMarkers::None,
-            whole_rows: scope::WholeRows::None,
-            needs_xmin: false,
-            scans_xmin: false,
-            keeps_calls: environment.keeps_calls,
-            is_standalone: false,
         }
     }
 
-    /// Runs `bind`, then reruns it from the saved state if it needs [`scope::PresenceMarkers`], the
-    /// stored `xmin` or typed [`scope::WholeRows`].
+    /// Runs `bind`, then reruns it from the saved state if it needs [`PresenceMarkers`], the
+    /// stored `xmin` or typed [`WholeRows`].
     fn with_hidden_columns<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         let mut before = self.clone();
         let mut bound = bind(self);
         let is_invalid = bound.as_ref().is_err_and(|error| error.state.0.starts_with("42"));
-        if self.whole_rows == scope::WholeRows::TypeWanted
-            || self.whole_rows == scope::WholeRows::Anonymous && is_invalid
+        if self.hidden_columns.whole_rows == WholeRows::TypeWanted
+            || self.hidden_columns.whole_rows == WholeRows::Anonymous && is_invalid
         {
-            before.whole_rows = scope::WholeRows::Typed;
+            before.hidden_columns.whole_rows = WholeRows::Typed;
             self.clone_from(&before);
             bound = bind(self);
         }
         let bound = bound?;
-        let presence_markers = match self.presence_markers {
-            scope::PresenceMarkers::Wanted => scope::PresenceMarkers::Made,
-            _ if self.needs_xmin == self.scans_xmin => return Ok(bound),
+        let HiddenColumns { presence_markers, needs_xmin, scans_xmin, .. } = self.hidden_columns;
+        before.hidden_columns.presence_markers = match presence_markers {
+            PresenceMarkers::Wanted => PresenceMarkers::Made,
+            _ if needs_xmin == scans_xmin => return Ok(bound),
             unchanged => unchanged,
         };
-        *self = Binder { presence_markers, scans_xmin: self.needs_xmin, ..before };
+        before.hidden_columns.scans_xmin = needs_xmin;
+        *self = before;
         bind(self)
     }
 
     fn statement(&mut self, query: &Query) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        self.is_call = query.kind == QueryKind::Call;
+        self.mode.is_call = query.kind == QueryKind::Call;
         let (root, columns) = self
             .with_hidden_columns(|binder| match &*query.ast {
                 ast::Statement::Query(query) => binder.query(query, None),
-                ast::Statement::Insert(insert) => bind_insert(binder, insert),
-                ast::Statement::Update(update) => bind_update(binder, update),
-                ast::Statement::Delete(delete) => bind_delete(binder, delete),
-                ast::Statement::Merge(merge) => bind_merge(binder, merge),
+                ast::Statement::Insert(insert) => binder.bind_insert(insert),
+                ast::Statement::Update(update) => binder.bind_update(update),
+                ast::Statement::Delete(delete) => binder.bind_delete(delete),
+                ast::Statement::Merge(merge) => binder.bind_merge(merge),
                 _ => Err(SqlError::internal("statement is not a query")),
             })
             .inspect_err(|_| {
-                if self.tables.len() >= prefetch::MIN_TABLES {
-                    prefetch::request_relations(query, self.catalog);
+                if self.resolver.tables.len() >= prefetch::MIN_TABLES {
+                    prefetch::request_relations(query, self.resolver.catalog);
                 }
             })?;
         match columns.as_slice() {
             // A procedure without output must still run.
             [OutputColumn { ty: SqlType::Void, .. }] if query.kind == QueryKind::Call => {
-                self.ctes.push(root);
+                self.subplans.ctes.push(root);
                 let nothing = node::Values { rows: Vec::new(), types: Vec::new() };
                 Ok((Node::Values(nothing), Vec::new()))
             }
@@ -376,25 +412,26 @@ impl<'a> Binder<'a> {
     }
 
     fn finish(mut self, root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
-        for ty in columns.iter().map(|column| column.ty).chain(self.parameters.clone()) {
-            search_object::note_type(&mut self, ty);
+        for ty in columns.iter().map(|column| column.ty).chain(self.parameters.types.clone()) {
+            search_object::note_type(&mut self.resolver, ty);
         }
-        if let Some(index) = self.parameters.iter().position(|ty| *ty == SqlType::Unknown) {
+        if let Some(index) = self.parameters.types.iter().position(|ty| *ty == SqlType::Unknown) {
             return Err(SqlError::new(
                 SqlState::INDETERMINATE_DATATYPE,
                 format!("could not determine data type of parameter ${}", index + 1),
             ));
         }
-        let mut plan = Plan::new(root, self.required_privileges);
-        (plan.columns, plan.parameters, plan.tables) = (columns, self.parameters, self.tables);
-        (plan.row_security, plan.ctes) = (self.policies.applied, self.ctes);
-        (plan.writes, plan.looks_up) = (self.writes, self.looks_up);
+        let mut plan = Plan::new(root, self.access.required_privileges);
+        (plan.columns, plan.parameters, plan.tables) =
+            (columns, self.parameters.types, self.resolver.tables);
+        (plan.row_security, plan.ctes) = (self.access.policies.applied, self.subplans.ctes);
+        (plan.writes, plan.looks_up) = (self.access.writes, self.resolver.looks_up);
         Ok(plan)
     }
 
     /// Where an expression begins.
     pub(crate) fn pos(&self, expr: &ast::Expr) -> Option<u32> {
-        self.source_map.of_expr(expr)
+        self.origin.source_map.of_expr(expr)
     }
 
     /// Recurses one level, enforcing `MAX_DEPTH`.
@@ -402,38 +439,26 @@ impl<'a> Binder<'a> {
         &mut self,
         run: impl FnOnce(&mut Self) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        if self.depth >= MAX_DEPTH {
+        if self.budget.depth >= MAX_DEPTH {
             return Err(too_complex());
         }
-        if self.rebind_depth > 0 {
-            self.repeat(1)?;
+        if self.budget.rebind_depth > 0 {
+            self.budget.repeat(1)?;
         }
-        self.depth += 1;
+        self.budget.depth += 1;
         let result = grow_stack(|| run(self));
-        self.depth -= 1;
+        self.budget.depth -= 1;
         result
-    }
-
-    /// Counts generated nodes against `MAX_REPEATED`.
-    fn repeat(&mut self, count: usize) -> SqlResult<()> {
-        self.repeated += count;
-        if self.repeated > MAX_REPEATED { Err(too_complex()) } else { Ok(()) }
-    }
-
-    /// Counts a join.
-    pub(crate) fn joined(&mut self) -> SqlResult<()> {
-        self.joins += 1;
-        if self.joins > MAX_JOINS { Err(too_complex()) } else { Ok(()) }
     }
 
     /// Binds an expression, which may be a part of another.
     pub(crate) fn part<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
-        if self.around == 0 {
-            self.subqueries = 0;
+        if self.budget.around == 0 {
+            self.budget.subqueries = 0;
         }
-        self.around += 1;
+        self.budget.around += 1;
         let result = self.deeper(run);
-        self.around -= 1;
+        self.budget.around -= 1;
         result
     }
 
@@ -442,31 +467,11 @@ impl<'a> Binder<'a> {
         &mut self,
         run: impl FnOnce(&mut Self) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        let outside = (std::mem::take(&mut self.around), self.subqueries);
+        let outside = (std::mem::take(&mut self.budget.around), self.budget.subqueries);
         let result = run(self);
-        (self.around, self.subqueries) = outside;
-        self.subqueries += 1;
-        if self.subqueries > MAX_SUBQUERIES { Err(too_complex()) } else { result }
-    }
-
-    /// Clones an expression, counting it against `MAX_REPEATED`.
-    pub(crate) fn copy(&mut self, expr: &Expr) -> SqlResult<Expr> {
-        let size = expr.size();
-        if size > SMALL {
-            self.repeat(size)?;
-        }
-        Ok(expr.clone())
-    }
-
-    /// Like `copy`, keeping the source position.
-    pub(crate) fn copy_located(&mut self, located: &LocatedExpr) -> SqlResult<LocatedExpr> {
-        Ok((self.copy(&located.0)?, located.1))
-    }
-
-    /// Clones a plan, counting it against `MAX_REPEATED`.
-    pub(crate) fn copy_plan(&mut self, plan: &Node) -> SqlResult<Node> {
-        self.repeat(plan.size())?;
-        Ok(plan.clone())
+        (self.budget.around, self.budget.subqueries) = outside;
+        self.budget.subqueries += 1;
+        if self.budget.subqueries > MAX_SUBQUERIES { Err(too_complex()) } else { result }
     }
 
     /// Rebinds a definition at a reference, counting the work against `MAX_REPEATED`.
@@ -474,9 +479,9 @@ impl<'a> Binder<'a> {
         &mut self,
         run: impl FnOnce(&mut Self) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        self.rebind_depth += 1;
+        self.budget.rebind_depth += 1;
         let result = self.deeper(run);
-        self.rebind_depth -= 1;
+        self.budget.rebind_depth -= 1;
         result
     }
 
@@ -500,59 +505,6 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// `$n`, from 0.
-    pub(crate) fn parameter(&mut self, index: usize, position: Option<u32>) -> SqlResult<Expr> {
-        if index >= MAX_PARAMETERS {
-            return Err(SqlError::new(
-                SqlState::UNDEFINED_PARAMETER,
-                format!("there is no parameter ${}", index + 1),
-            )
-            .at_if(position));
-        }
-        if self.parameters.len() <= index {
-            self.parameters.resize(index + 1, SqlType::Unknown);
-        }
-        Ok(param(index, self.parameters[index]))
-    }
-
-    /// Infers a parameter's type, or checks it against the earlier inference.
-    pub(crate) fn set_parameter(
-        &mut self,
-        index: usize,
-        ty: SqlType,
-        position: Option<u32>,
-    ) -> SqlResult<SqlType> {
-        let Some(known) = self.parameters.get_mut(index) else {
-            return Err(SqlError::internal("parameter was not registered"));
-        };
-        if *known == SqlType::Unknown {
-            *known = ty;
-        }
-        if known.base() != ty.base() {
-            return Err(SqlError::new(
-                SqlState::AMBIGUOUS_PARAMETER,
-                format!("inconsistent types deduced for parameter ${}", index + 1),
-            )
-            .detail(format!("{} versus {}", known.name(), ty.name()))
-            .at_if(position));
-        }
-        Ok(*known)
-    }
-
-    /// Notes that the plan depends on a table.
-    pub(crate) fn depend(&mut self, table: &TableDescriptor) {
-        self.look_up(CatalogPreload::of_table(table));
-        let entry = (table.id, table.version);
-        if !self.tables.contains(&entry) {
-            self.tables.push(entry);
-        }
-    }
-
-    /// Records that the plan needs this catalog data at run time.
-    pub(crate) fn look_up(&mut self, what: CatalogPreload) {
-        self.looks_up = self.looks_up.max(what);
-    }
-
     /// Binds an expression over a table's columns for assignment to `column`.
     pub(crate) fn value_over(
         &mut self,
@@ -563,12 +515,13 @@ impl<'a> Binder<'a> {
     ) -> SqlResult<Expr> {
         let mut scope = Scope::default();
         scope.add(Item::of(table), table::columns(table));
-        let source_map = std::mem::replace(&mut self.source_map, expression.source_map.clone());
+        let source_map =
+            std::mem::replace(&mut self.origin.source_map, expression.source_map.clone());
         let result = self.within(Level::new(scope, Clause::Generated), |binder| {
             let expr = binder.expr(&expression.ast)?;
             binder.assign(expr, column, ty, None)
         });
-        self.source_map = source_map;
+        self.origin.source_map = source_map;
         Ok(result?.0)
     }
 
@@ -585,7 +538,8 @@ impl<'a> Binder<'a> {
             scope.add(Item::of(table), table::columns(table));
         }
         // The statement's source map does not apply to stored text.
-        let source_map = std::mem::replace(&mut self.source_map, expression.source_map.clone());
+        let source_map =
+            std::mem::replace(&mut self.origin.source_map, expression.source_map.clone());
         let result = self.within(Level::new(scope, clause), |binder| {
             let expr = binder.expr(&expression.ast)?;
             match table {
@@ -593,10 +547,98 @@ impl<'a> Binder<'a> {
                 None => binder.assign(expr, "default", ty, None),
             }
         });
-        self.source_map = source_map;
+        self.origin.source_map = source_map;
         Ok(result?.0)
     }
 }
 
-#[cfg(test)]
-mod tests;
+impl Budget {
+    /// Counts generated nodes against `MAX_REPEATED`.
+    fn repeat(&mut self, count: usize) -> SqlResult<()> {
+        self.repeated += count;
+        if self.repeated > MAX_REPEATED { Err(too_complex()) } else { Ok(()) }
+    }
+
+    /// Counts a join.
+    pub(crate) fn joined(&mut self) -> SqlResult<()> {
+        self.joins += 1;
+        if self.joins > MAX_JOINS { Err(too_complex()) } else { Ok(()) }
+    }
+
+    /// Clones an expression, counting it against `MAX_REPEATED`.
+    pub(crate) fn copy(&mut self, expr: &Expr) -> SqlResult<Expr> {
+        let size = expr.size();
+        if size > SMALL {
+            self.repeat(size)?;
+        }
+        Ok(expr.clone())
+    }
+
+    /// Like `copy`, keeping the source position.
+    pub(crate) fn copy_located(&mut self, located: &LocatedExpr) -> SqlResult<LocatedExpr> {
+        Ok((self.copy(&located.0)?, located.1))
+    }
+
+    /// Clones a plan, counting it against `MAX_REPEATED`.
+    pub(crate) fn copy_plan(&mut self, plan: &Node) -> SqlResult<Node> {
+        self.repeat(plan.size())?;
+        Ok(plan.clone())
+    }
+}
+
+impl Parameters<'_> {
+    /// `$n`, from 0.
+    pub(crate) fn parameter(&mut self, index: usize, position: Option<u32>) -> SqlResult<Expr> {
+        if index >= MAX_PARAMETERS {
+            return Err(SqlError::new(
+                SqlState::UNDEFINED_PARAMETER,
+                format!("there is no parameter ${}", index + 1),
+            )
+            .at_if(position));
+        }
+        if self.types.len() <= index {
+            self.types.resize(index + 1, SqlType::Unknown);
+        }
+        Ok(param(index, self.types[index]))
+    }
+
+    /// Infers a parameter's type, or checks it against the earlier inference.
+    pub(crate) fn set_parameter(
+        &mut self,
+        index: usize,
+        ty: SqlType,
+        position: Option<u32>,
+    ) -> SqlResult<SqlType> {
+        let Some(known) = self.types.get_mut(index) else {
+            return Err(SqlError::internal("parameter was not registered"));
+        };
+        if *known == SqlType::Unknown {
+            *known = ty;
+        }
+        if known.base() != ty.base() {
+            return Err(SqlError::new(
+                SqlState::AMBIGUOUS_PARAMETER,
+                format!("inconsistent types deduced for parameter ${}", index + 1),
+            )
+            .detail(format!("{} versus {}", known.name(), ty.name()))
+            .at_if(position));
+        }
+        Ok(*known)
+    }
+}
+
+impl Resolver<'_> {
+    /// Notes that the plan depends on a table.
+    pub(crate) fn depend(&mut self, table: &TableDescriptor) {
+        self.look_up(CatalogPreload::of_table(table));
+        let entry = (table.id, table.version);
+        if !self.tables.contains(&entry) {
+            self.tables.push(entry);
+        }
+    }
+
+    /// Records that the plan needs this catalog data at run time.
+    pub(crate) fn look_up(&mut self, what: CatalogPreload) {
+        self.looks_up = self.looks_up.max(what);
+    }
+}

@@ -12,7 +12,7 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::candidates::{CallArguments, Choice, candidates};
 use super::udf::{Callee, user_functions};
-use super::{Binder, extension};
+use super::{Binder, Resolver, extension};
 
 /// The argument list of a call, as far as resolution needs it.
 #[derive(Clone, Copy)]
@@ -42,98 +42,189 @@ impl<'s> Signature<'s> {
 
 /// Returns the function that a call resolves to among `all`, if there is exactly one.
 pub(super) fn best(
-    binder: &Binder<'_>,
+    resolver: &Resolver<'_>,
     all: &[&'static Function],
     call: Signature<'_>,
 ) -> Option<&'static Function> {
     let fitting = candidates(all, call.types.len(), call.names, call.is_variadic);
     let params: Vec<_> = fitting.iter().map(|candidate| candidate.params.clone()).collect();
-    match binder.choose(call.types, &params) {
+    match resolver.choose(call.types, &params) {
         Choice::One(index) => Some(fitting[index].function),
         Choice::None | Choice::Many => None,
     }
 }
 
-/// Returns whether users' functions compete with the built-in ones for a call.
-pub(super) fn has_rivals(binder: &mut Binder<'_>, callee: &Callee) -> bool {
-    !callee.is_built_in
-        && !binder.is_in_bound_sql()
-        && binder.catalog.has_routines(callee.schema.as_deref(), &callee.name)
+impl Binder<'_> {
+    /// Returns whether users' functions compete with the built-in ones for a call.
+    pub(super) fn has_rivals(&mut self, callee: &Callee) -> bool {
+        !callee.is_built_in
+            && !self.origin.is_in_bound_sql()
+            && self.resolver.catalog.has_routines(callee.schema.as_deref(), &callee.name)
+    }
+
+    /// Returns the candidates for a call. Of two with the same parameter types, the first wins.
+    pub(super) fn overloads(
+        &mut self,
+        callee: &Callee,
+        call: Signature<'_>,
+    ) -> SqlResult<Vec<&'static Function>> {
+        let is_plain = !self.origin.is_in_bound_sql()
+            && extension::follows_search_path(&self.resolver, callee);
+        if !is_plain
+            && let Some(all) = extension::overloads(&mut self.resolver, callee, call.types)?
+        {
+            let older = extension::older_overloads(callee, &all, call.types);
+            return Ok(if best(&self.resolver, &older, call).is_some() { older } else { all });
+        }
+        let built_in = self.resolver.functions.functions(&callee.name);
+        if let Some(all) = around_newer(&mut self.resolver, callee, call)? {
+            return Ok(all);
+        }
+        if built_in.is_empty() || callee.is_elsewhere() {
+            return user_functions(&mut self.resolver, callee);
+        }
+        if callee.is_built_in {
+            return Ok(built_in.to_vec());
+        }
+        if self.origin.is_in_bound_sql() {
+            // A definition from before bound SQL may still name a user's function.
+            if best(&self.resolver, built_in, call).is_some() {
+                return Ok(built_in.to_vec());
+            }
+            return Ok([built_in.to_vec(), user_functions(&mut self.resolver, callee)?].concat());
+        }
+        if callee.schema.is_some() {
+            // Earlier releases found built-in functions in `public`, so they remain the fallback.
+            let own = user_functions(&mut self.resolver, callee)?;
+            let is_own = best(&self.resolver, &own, call).is_some();
+            return Ok(if is_own { own } else { [built_in.to_vec(), own].concat() });
+        }
+        // Nothing can beat an exact match in the first schema, so the catalog need not be read.
+        if built_in.iter().any(|function| call.is_exactly(function))
+            && self.resolver.catalog.schemas_before_built_ins().is_empty()
+        {
+            return Ok(built_in.to_vec());
+        }
+        on_search_path(&mut self.resolver, callee)
+    }
+
+    /// Returns whether a user's function takes a call as written, before the arguments are arranged
+    /// for the built-in function. `arranged` holds the types that they would then have.
+    pub(super) fn rival_takes(
+        &mut self,
+        callee: &Callee,
+        call: Signature<'_>,
+        arranged: Option<&[SqlType]>,
+    ) -> SqlResult<bool> {
+        if !self.has_rivals(callee) {
+            return Ok(false);
+        }
+        let own = user_functions(&mut self.resolver, callee)?;
+        let Some(rival) = best(&self.resolver, &own, call) else { return Ok(false) };
+        let built_in = self.resolver.functions.functions(&callee.name);
+        let fits =
+            arranged.and_then(|types| best(&self.resolver, built_in, Signature::positional(types)));
+        Ok(fits.is_none() || callee.schema.is_some() || call.is_exactly(rival))
+    }
+
+    /// Guesses whether a call is an aggregate before its arguments are bound. If the name has both
+    /// kinds and the arguments could contain aggregates, it guesses a function, which allows them.
+    pub(super) fn expects_aggregate(
+        &mut self,
+        callee: &Callee,
+        args: &[FunctionArg],
+    ) -> SqlResult<bool> {
+        let (schema, name) = (callee.schema.as_deref(), callee.name.as_str());
+        let built_in = self.resolver.functions.functions(name);
+        if !built_in.is_empty() && !callee.is_elsewhere() {
+            let is_plain = |arg: &FunctionArg| {
+                use ast::Expr::{CompoundIdentifier, Identifier, Value};
+                matches!(
+                    arg,
+                    FunctionArg::Unnamed(
+                        FunctionArgExpr::Wildcard
+                            | FunctionArgExpr::Expr(
+                                Identifier(_) | CompoundIdentifier(_) | Value(_)
+                            )
+                    )
+                )
+            };
+            return Ok(built_in.iter().any(|function| is_aggregate(function))
+                && (args.iter().all(is_plain)
+                    || !self.has_rivals(callee)
+                    || user_functions(&mut self.resolver, callee)?
+                        .iter()
+                        .all(|own| is_aggregate(own))));
+        }
+        if let [member, ..] = self.resolver.functions.extension_functions(name)
+            && !self.resolver.catalog.has_routines(schema, name)
+        {
+            return Ok(is_aggregate(member));
+        }
+        let own = user_functions(&mut self.resolver, callee)?;
+        Ok(!own.is_empty() && own.iter().all(|own| is_aggregate(own)))
+    }
+
+    /// Returns whether a call with bound arguments is an aggregate, or `None` if it does not
+    /// resolve.
+    pub(super) fn resolves_to_aggregate(
+        &mut self,
+        callee: &Callee,
+        given: &CallArguments,
+    ) -> SqlResult<Option<bool>> {
+        let mut types = given.types();
+        let spread = match given.args.last() {
+            Some((sql_plan::Expr::Elements(array), _)) => Some(array.ty()),
+            _ => None,
+        };
+        if let (Some(last), Some(array)) = (types.last_mut(), spread) {
+            *last = array;
+        }
+        let call = Signature { types: &types, names: &given.names, is_variadic: spread.is_some() };
+        let all = self.overloads(callee, call)?;
+        let count = all.iter().filter(|function| is_aggregate(function)).count();
+        Ok(match count {
+            _ if all.is_empty() => None,
+            0 => Some(false),
+            count if count == all.len() => Some(true),
+            _ => best(&self.resolver, &all, call).map(is_aggregate),
+        })
+    }
 }
 
 /// Returns the candidates for a call that a [newer] function fits, if they are not the usual ones.
 /// A call that fitted a user's function in an earlier release keeps its meaning.
 fn around_newer(
-    binder: &mut Binder<'_>,
+    resolver: &mut Resolver<'_>,
     callee: &Callee,
     call: Signature<'_>,
 ) -> SqlResult<Option<Vec<&'static Function>>> {
     let Some(oids) = newer::overloads(&callee.name).filter(|_| !callee.is_built_in) else {
         return Ok(None);
     };
-    let (schema, built_in) = (callee.schema.as_deref(), binder.functions.functions(&callee.name));
+    let (schema, built_in) = (callee.schema.as_deref(), resolver.functions.functions(&callee.name));
     if schema.and_then(Provider::parse) == Some(Provider::Core) {
         return Ok(Some(built_in.to_vec()));
     }
     let (recent, mut older): (Vec<&'static Function>, Vec<&'static Function>) =
         built_in.iter().copied().partition(|function| oids.contains(&function.oid));
-    let fits = |function: &&'static Function| best(binder, &[*function], call).is_some();
+    let fits = |function: &&'static Function| best(resolver, &[*function], call).is_some();
     if callee.is_elsewhere()
         || !recent.iter().any(fits)
-        || !binder.catalog.has_routines(schema, &callee.name)
+        || !resolver.catalog.has_routines(schema, &callee.name)
     {
         return Ok(None);
     }
-    older.extend(user_functions(binder, callee)?);
-    Ok(best(binder, &older, call).map(|_| older))
-}
-
-/// Returns the candidates for a call. Of two with the same parameter types, the first wins.
-pub(super) fn overloads(
-    binder: &mut Binder<'_>,
-    callee: &Callee,
-    call: Signature<'_>,
-) -> SqlResult<Vec<&'static Function>> {
-    let is_plain = !binder.is_in_bound_sql() && extension::follows_search_path(binder, callee);
-    if !is_plain && let Some(all) = extension::overloads(binder, callee, call.types)? {
-        let older = extension::older_overloads(callee, &all, call.types);
-        return Ok(if best(binder, &older, call).is_some() { older } else { all });
-    }
-    let built_in = binder.functions.functions(&callee.name);
-    if let Some(all) = around_newer(binder, callee, call)? {
-        return Ok(all);
-    }
-    if built_in.is_empty() || callee.is_elsewhere() {
-        return user_functions(binder, callee);
-    }
-    if callee.is_built_in {
-        return Ok(built_in.to_vec());
-    }
-    if binder.is_in_bound_sql() {
-        // A definition from before bound SQL may still name a user's function.
-        if best(binder, built_in, call).is_some() {
-            return Ok(built_in.to_vec());
-        }
-        return Ok([built_in.to_vec(), user_functions(binder, callee)?].concat());
-    }
-    if callee.schema.is_some() {
-        // Earlier releases found built-in functions in `public`, so they remain the fallback.
-        let own = user_functions(binder, callee)?;
-        let is_own = best(binder, &own, call).is_some();
-        return Ok(if is_own { own } else { [built_in.to_vec(), own].concat() });
-    }
-    // Nothing can beat an exact match in the first schema, so the catalog need not be read.
-    if built_in.iter().any(|function| call.is_exactly(function))
-        && binder.catalog.schemas_before_built_ins().is_empty()
-    {
-        return Ok(built_in.to_vec());
-    }
-    on_search_path(binder, callee)
+    older.extend(user_functions(resolver, callee)?);
+    Ok(best(resolver, &older, call).map(|_| older))
 }
 
 /// Returns the built-in and user-defined functions of a bare name, in search path order.
-fn on_search_path(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<Vec<&'static Function>> {
-    let (catalog, built_in) = (binder.catalog, binder.functions.functions(&callee.name));
+fn on_search_path(
+    resolver: &mut Resolver<'_>,
+    callee: &Callee,
+) -> SqlResult<Vec<&'static Function>> {
+    let (catalog, built_in) = (resolver.catalog, resolver.functions.functions(&callee.name));
     let groups = catalog.routines(None, &callee.name)?;
     if groups.is_empty() {
         return Ok(built_in.to_vec());
@@ -141,7 +232,7 @@ fn on_search_path(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<Vec<&'s
     let before = catalog.schemas_before_built_ins();
     let earlier = groups.iter().filter(|group| before.contains(&group.schema.as_str()));
     let at: usize = earlier.map(|group| group.routines().len()).sum();
-    let mut all = user_functions(binder, callee)?;
+    let mut all = user_functions(resolver, callee)?;
     all.splice(at..at, built_in.iter().copied());
     Ok(all)
 }
@@ -149,98 +240,21 @@ fn on_search_path(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<Vec<&'s
 /// Returns whether a printed call needs its schema, because the bare name would resolve to another
 /// function in this session.
 pub(super) fn is_hidden(
-    binder: &mut Binder<'_>,
+    resolver: &mut Resolver<'_>,
     function: &Function,
     call: Signature<'_>,
 ) -> SqlResult<bool> {
     let name = function.name;
-    if binder.functions.functions(name).is_empty() || !binder.catalog.has_routines(None, name) {
+    if resolver.functions.functions(name).is_empty() || !resolver.catalog.has_routines(None, name) {
         return Ok(false);
     }
-    if let Some(older) = around_newer(binder, &Callee::bare(name), call)? {
-        return Ok(best(binder, &older, call).is_none_or(|found| found.oid != function.oid));
+    if let Some(older) = around_newer(resolver, &Callee::bare(name), call)? {
+        return Ok(best(resolver, &older, call).is_none_or(|found| found.oid != function.oid));
     }
-    let all = on_search_path(binder, &Callee::bare(name))?;
-    Ok(best(binder, &all, call).is_none_or(|found| found.oid != function.oid))
-}
-
-/// Returns whether a user's function takes a call as written, before the arguments are arranged for
-/// the built-in function. `arranged` holds the types that they would then have.
-pub(super) fn rival_takes(
-    binder: &mut Binder<'_>,
-    callee: &Callee,
-    call: Signature<'_>,
-    arranged: Option<&[SqlType]>,
-) -> SqlResult<bool> {
-    if !has_rivals(binder, callee) {
-        return Ok(false);
-    }
-    let own = user_functions(binder, callee)?;
-    let Some(rival) = best(binder, &own, call) else { return Ok(false) };
-    let built_in = binder.functions.functions(&callee.name);
-    let fits = arranged.and_then(|types| best(binder, built_in, Signature::positional(types)));
-    Ok(fits.is_none() || callee.schema.is_some() || call.is_exactly(rival))
+    let all = on_search_path(resolver, &Callee::bare(name))?;
+    Ok(best(resolver, &all, call).is_none_or(|found| found.oid != function.oid))
 }
 
 fn is_aggregate(function: &Function) -> bool {
     matches!(function.body, Body::Aggregate(_) | Body::UserAggregate(_))
-}
-
-/// Guesses whether a call is an aggregate before its arguments are bound. If the name has both
-/// kinds and the arguments could contain aggregates, it guesses a function, which allows them.
-pub(super) fn expects_aggregate(
-    binder: &mut Binder<'_>,
-    callee: &Callee,
-    args: &[FunctionArg],
-) -> SqlResult<bool> {
-    let (schema, name) = (callee.schema.as_deref(), callee.name.as_str());
-    let built_in = binder.functions.functions(name);
-    if !built_in.is_empty() && !callee.is_elsewhere() {
-        let is_plain = |arg: &FunctionArg| {
-            use ast::Expr::{CompoundIdentifier, Identifier, Value};
-            matches!(
-                arg,
-                FunctionArg::Unnamed(
-                    FunctionArgExpr::Wildcard
-                        | FunctionArgExpr::Expr(Identifier(_) | CompoundIdentifier(_) | Value(_))
-                )
-            )
-        };
-        return Ok(built_in.iter().any(|function| is_aggregate(function))
-            && (args.iter().all(is_plain)
-                || !has_rivals(binder, callee)
-                || user_functions(binder, callee)?.iter().all(|own| is_aggregate(own))));
-    }
-    if let [member, ..] = binder.functions.extension_functions(name)
-        && !binder.catalog.has_routines(schema, name)
-    {
-        return Ok(is_aggregate(member));
-    }
-    let own = user_functions(binder, callee)?;
-    Ok(!own.is_empty() && own.iter().all(|own| is_aggregate(own)))
-}
-
-/// Returns whether a call with bound arguments is an aggregate, or `None` if it does not resolve.
-pub(super) fn resolves_to_aggregate(
-    binder: &mut Binder<'_>,
-    callee: &Callee,
-    given: &CallArguments,
-) -> SqlResult<Option<bool>> {
-    let mut types = given.types();
-    let spread = match given.args.last() {
-        Some((sql_plan::Expr::Elements(array), _)) => Some(array.ty()),
-        _ => None,
-    };
-    if let (Some(last), Some(array)) = (types.last_mut(), spread) {
-        *last = array;
-    }
-    let call = Signature { types: &types, names: &given.names, is_variadic: spread.is_some() };
-    let all = overloads(binder, callee, call)?;
-    let count = all.iter().filter(|function| is_aggregate(function)).count();
-    Ok(match count {
-        _ if all.is_empty() => None,
-        0 => Some(false),
-        count if count == all.len() => Some(true),
-        _ => best(binder, &all, call).map(is_aggregate),
-    })
 }

@@ -60,14 +60,14 @@ impl ProtectedTable {
         has_family: bool,
     ) -> Option<Self> {
         // A query that is only analyzed reads no rows.
-        if binder.keeps_calls || !matches!(table.kind, DescriptorKind::Table) {
+        if binder.mode.keeps_calls || !matches!(table.kind, DescriptorKind::Table) {
             return None;
         }
-        let is_direct = binder.inlining.is_empty() && binder.is_in_own_text();
+        let is_direct = binder.origin.inlining.is_empty() && binder.origin.is_in_own_text();
         let access = TableAccess { table: table.id, view, is_direct };
-        let policies = binder.catalog.applied_policies(table, access)?;
-        if !binder.policies.applied.contains(&policies) {
-            binder.policies.applied.push(policies.clone());
+        let policies = binder.resolver.catalog.applied_policies(table, access)?;
+        if !binder.access.policies.applied.contains(&policies) {
+            binder.access.policies.applied.push(policies.clone());
         }
         let table = table.clone();
         policies.positions.is_some().then_some(ProtectedTable { table, has_family, policies })
@@ -133,7 +133,7 @@ impl ProtectedTable {
     ) -> SqlResult<Option<Expr>> {
         let Some(definition) = policy.condition(clause) else { return Ok(None) };
         let view = self.policies.access.view;
-        if binder.policies.open.contains(&(policy.oid, clause, view)) {
+        if binder.access.policies.open.contains(&(policy.oid, clause, view)) {
             let name = &self.table.name;
             let text = format!("infinite recursion detected in policy for relation \"{name}\"");
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text));
@@ -145,17 +145,21 @@ impl ProtectedTable {
         let name = Name { database: None, schema, name, position: None };
 
         // No name of the statement is in scope, and the condition needs no privilege on its table.
-        let source_map = replace(&mut binder.source_map, query.source_map.clone());
-        let names = (take(&mut binder.levels), take(&mut binder.withs), binder.arguments.take());
+        let source_map = replace(&mut binder.origin.source_map, query.source_map.clone());
+        let names = (
+            take(&mut binder.levels),
+            take(&mut binder.subplans.withs),
+            binder.parameters.arguments.take(),
+        );
         let (locking, required) =
-            (take(&mut binder.locking), take(&mut binder.required_privileges));
-        let outer_view = binder.view.replace(condition_as_view(definition, view));
-        binder.policies.open.push((policy.oid, clause, view));
+            (take(&mut binder.locking), take(&mut binder.access.required_privileges));
+        let outer_view = binder.origin.view.replace(condition_as_view(definition, view));
+        binder.access.policies.open.push((policy.oid, clause, view));
 
         let mut scope = Scope::default();
         let item =
             Item { name: name.name.clone(), schema: name.schema.clone(), ..Item::of(&self.table) };
-        scope.add(item, relation_columns(binder, &self.table, &name));
+        scope.add(item, relation_columns(&binder.origin, &self.table, &name));
         if self.has_family {
             scope.add_more();
         }
@@ -164,11 +168,12 @@ impl ProtectedTable {
             binder.boolean(expr, "POLICY", None)
         });
 
-        binder.policies.open.pop();
-        (binder.view, binder.locking, binder.source_map) = (outer_view, locking, source_map);
-        (binder.levels, binder.withs, binder.arguments) = names;
-        let required = replace(&mut binder.required_privileges, required);
-        merge_privileges(&mut binder.required_privileges, required);
+        binder.access.policies.open.pop();
+        (binder.origin.view, binder.locking, binder.origin.source_map) =
+            (outer_view, locking, source_map);
+        (binder.levels, binder.subplans.withs, binder.parameters.arguments) = names;
+        let required = replace(&mut binder.access.required_privileges, required);
+        merge_privileges(&mut binder.access.required_privileges, required);
         bound.map(|(expr, _)| Some(expr)).map_err(|error| SqlError { position: None, ..error })
     }
 }
@@ -199,38 +204,41 @@ fn malformed() -> SqlError {
     SqlError::internal("malformed policy condition")
 }
 
-/// Returns the use of the FROM item with this name and alias.
-pub(super) fn row_use(
-    binder: &Binder<'_>,
-    name: &ast::ObjectName,
-    alias: Option<&ast::TableAlias>,
-) -> RowUse {
-    // The subqueries of a view's expressions only read.
-    let inherited = if binder.levels.is_empty() { binder.policies.view_use } else { RowUse::Read };
-    if inherited != RowUse::Read || binder.locking.is_empty() {
-        return inherited;
+impl Binder<'_> {
+    /// Returns the use of the FROM item with this name and alias.
+    pub(super) fn row_use(
+        &self,
+        name: &ast::ObjectName,
+        alias: Option<&ast::TableAlias>,
+    ) -> RowUse {
+        // The subqueries of a view's expressions only read.
+        let inherited =
+            if self.levels.is_empty() { self.access.policies.view_use } else { RowUse::Read };
+        if inherited != RowUse::Read || self.locking.is_empty() {
+            return inherited;
+        }
+        let ident = alias.map(|alias| &alias.name).or_else(|| name.0.last()?.as_ident());
+        let lock = ident.and_then(|ident| self.locking.of(&sql_parse::name::fold(ident)));
+        lock.map_or(RowUse::Read, |_| RowUse::Lock)
     }
-    let ident = alias.map(|alias| &alias.name).or_else(|| name.0.last()?.as_ident());
-    let lock = ident.and_then(|ident| binder.locking.of(&sql_parse::name::fold(ident)));
-    lock.map_or(RowUse::Read, |_| RowUse::Lock)
-}
 
-/// Applies policies to the rows of a FROM item.
-pub(super) fn protect_read(
-    binder: &mut Binder<'_>,
-    rows: &mut Node,
-    scope: &Scope,
-    row_use: RowUse,
-) -> SqlResult<()> {
-    let commands: &[PolicyCommand] = match row_use {
-        RowUse::Read => &[PolicyCommand::Select],
-        RowUse::Lock => &[PolicyCommand::Update, PolicyCommand::Select],
-        RowUse::Write => return Ok(()),
-    };
-    let Some(Item { table: Some(table), oid, .. }) = scope.items.first() else { return Ok(()) };
-    let view = binder.named_by();
-    match ProtectedTable::of(binder, table, view, oid.is_some()) {
-        Some(protected) => protected.filter(binder, rows, commands),
-        None => Ok(()),
+    /// Applies policies to the rows of a FROM item.
+    pub(super) fn protect_read(
+        &mut self,
+        rows: &mut Node,
+        scope: &Scope,
+        row_use: RowUse,
+    ) -> SqlResult<()> {
+        let commands: &[PolicyCommand] = match row_use {
+            RowUse::Read => &[PolicyCommand::Select],
+            RowUse::Lock => &[PolicyCommand::Update, PolicyCommand::Select],
+            RowUse::Write => return Ok(()),
+        };
+        let Some(Item { table: Some(table), oid, .. }) = scope.items.first() else { return Ok(()) };
+        let view = self.origin.named_by();
+        match ProtectedTable::of(self, table, view, oid.is_some()) {
+            Some(protected) => protected.filter(self, rows, commands),
+            None => Ok(()),
+        }
     }
 }

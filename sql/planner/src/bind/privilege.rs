@@ -7,43 +7,31 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor, TableId};
 use sql_plan::{Node, RequiredPrivilege, node};
 
-use super::Binder;
-use super::level::Clause;
+use super::level::{Clause, Levels};
 use super::target::Target;
+use super::{Access, Binder, Origin};
 
 /// The table column that a value comes from.
 type Source = Option<(TableId, ColumnId)>;
 
 impl Binder<'_> {
-    /// Returns the view whose owner accesses the relations that are being bound.
-    pub(super) fn named_by(&self) -> Option<TableId> {
-        let is_owners = |view: &&Arc<TableDescriptor>| {
-            !view.view().is_some_and(|definition| definition.is_invokers())
-        };
-        self.view.as_ref().filter(is_owners).map(|view| view.id)
-    }
-
     fn need(&mut self, need: RequiredPrivilege) -> &mut RequiredPrivilege {
-        let at = match self.required_privileges.iter().position(|known| known.is_like(&need)) {
+        let at = match self.access.required_privileges.iter().position(|known| known.is_like(&need))
+        {
             Some(at) => at,
             None => {
-                self.required_privileges.push(need);
-                self.required_privileges.len() - 1
+                self.access.required_privileges.push(need);
+                self.access.required_privileges.len() - 1
             }
         };
-        let is_named = self.is_in_own_text();
-        self.required_privileges[at].is_named |= is_named;
-        &mut self.required_privileges[at]
-    }
-
-    /// False while a view, a default or another stored definition is being bound.
-    pub(crate) fn is_in_own_text(&self) -> bool {
-        self.view.is_none() && Arc::ptr_eq(&self.source_map, &self.statement_source_map)
+        let is_named = self.origin.is_in_own_text();
+        self.access.required_privileges[at].is_named |= is_named;
+        &mut self.access.required_privileges[at]
     }
 
     /// Locking rows through a view requires its owner to have UPDATE on the tables behind it.
     pub(crate) fn require_locks_behind(&mut self, rows: &Node) {
-        let catalog = self.catalog;
+        let catalog = self.resolver.catalog;
         let is_within = |table: &TableDescriptor, id: TableId| {
             let parent =
                 |id: &TableId| catalog.table_by_id(*id).ok()??.family.parents.first().copied();
@@ -51,7 +39,7 @@ impl Binder<'_> {
         };
         // A view's entry precedes those of the relations that it reads.
         let mut locked_views = BTreeSet::new();
-        for need in self.required_privileges.iter_mut().rev().filter(|need| !need.is_named) {
+        for need in self.access.required_privileges.iter_mut().rev().filter(|need| !need.is_named) {
             let id = need.table;
             let is_locked = |node: &Node| match node {
                 Node::Scan(node::Scan { table, lock: Some(_), .. }) => is_within(table, id),
@@ -66,13 +54,13 @@ impl Binder<'_> {
 
     /// Records a reference to a relation or type.
     pub(crate) fn require_named(&mut self, table: &TableDescriptor) {
-        let need = RequiredPrivilege::new(table.id, None, self.named_by());
+        let need = RequiredPrivilege::new(table.id, None, self.origin.named_by());
         self.need(need);
     }
 
     /// Requires a privilege to read or lock a relation.
     pub(crate) fn require_on(&mut self, table: &TableDescriptor, wanted: Privileges) {
-        let need = RequiredPrivilege::new(table.id, None, self.named_by());
+        let need = RequiredPrivilege::new(table.id, None, self.origin.named_by());
         self.need(need).add(wanted, []);
     }
 
@@ -82,42 +70,18 @@ impl Binder<'_> {
         self.need(need).add(Privileges::EXECUTE, []);
     }
 
-    /// Requires EXECUTE on a support function of the owner of `aggregate`.
-    pub(crate) fn require_support(&mut self, aggregate: (TableId, u32), group: u32, routine: u32) {
-        let mut need = RequiredPrivilege::new(TableId(group), Some(routine), None);
-        need.aggregate = Some(aggregate);
-        need.add(Privileges::EXECUTE, []);
-        sql_plan::merge_privileges(&mut self.required_privileges, vec![need]);
-    }
-
-    /// True while an expression that is stored in a descriptor is being bound.
-    pub(crate) fn is_in_stored_clause(&self) -> bool {
-        let is_stored = |clause: Clause| {
-            matches!(
-                clause,
-                Clause::Check
-                    | Clause::Default
-                    | Clause::Generated
-                    | Clause::Index
-                    | Clause::PartitionKey
-                    | Clause::Trigger
-            )
-        };
-        self.levels.last().is_some_and(|level| is_stored(level.clause))
-    }
-
     /// Requires SELECT on a column, unless a stored expression reads it.
     pub(crate) fn require_column(&mut self, source: Source) {
-        self.record_column(source);
+        self.origin.record_column(source);
         let Some((table, column)) = source else { return };
-        if self.is_in_stored_clause() {
+        if self.levels.is_in_stored_clause() {
             return;
         }
-        let view = self.named_by();
+        let view = self.origin.named_by();
         let is_it = |need: &&mut RequiredPrivilege| {
             need.is_like(&RequiredPrivilege::new(table, None, view))
         };
-        if let Some(need) = self.required_privileges.iter_mut().find(is_it) {
+        if let Some(need) = self.access.required_privileges.iter_mut().find(is_it) {
             need.add(Privileges::SELECT, [column]);
         }
     }
@@ -144,7 +108,7 @@ impl Binder<'_> {
             };
             let mut need = RequiredPrivilege::new(behind.id, None, *view);
             need.add(wanted, columns);
-            sql_plan::merge_privileges(&mut self.required_privileges, vec![need]);
+            sql_plan::merge_privileges(&mut self.access.required_privileges, vec![need]);
         }
     }
 
@@ -157,5 +121,48 @@ impl Binder<'_> {
         for (id, _) in key.into_iter().filter(|(id, _)| is_visible(id)) {
             self.require_column(Some((table.id, id)));
         }
+    }
+}
+
+impl Origin {
+    /// Returns the view whose owner accesses the relations that are being bound.
+    pub(super) fn named_by(&self) -> Option<TableId> {
+        let is_owners = |view: &&Arc<TableDescriptor>| {
+            !view.view().is_some_and(|definition| definition.is_invokers())
+        };
+        self.view.as_ref().filter(is_owners).map(|view| view.id)
+    }
+
+    /// False while a view, a default or another stored definition is being bound.
+    pub(crate) fn is_in_own_text(&self) -> bool {
+        self.view.is_none() && Arc::ptr_eq(&self.source_map, &self.statement_source_map)
+    }
+}
+
+impl Access {
+    /// Requires EXECUTE on a support function of the owner of `aggregate`.
+    pub(crate) fn require_support(&mut self, aggregate: (TableId, u32), group: u32, routine: u32) {
+        let mut need = RequiredPrivilege::new(TableId(group), Some(routine), None);
+        need.aggregate = Some(aggregate);
+        need.add(Privileges::EXECUTE, []);
+        sql_plan::merge_privileges(&mut self.required_privileges, vec![need]);
+    }
+}
+
+impl Levels {
+    /// True while an expression that is stored in a descriptor is being bound.
+    pub(crate) fn is_in_stored_clause(&self) -> bool {
+        let is_stored = |clause: Clause| {
+            matches!(
+                clause,
+                Clause::Check
+                    | Clause::Default
+                    | Clause::Generated
+                    | Clause::Index
+                    | Clause::PartitionKey
+                    | Clause::Trigger
+            )
+        };
+        self.last().is_some_and(|level| is_stored(level.clause))
     }
 }

@@ -5,74 +5,73 @@ use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, Spanned};
 
+use super::level::Levels;
 use super::output::Output;
 use super::scope::Entry;
-use super::{Binder, Environment};
+use super::{Binder, Environment, Origin};
 
 /// Records the qualifier for an unqualified column.
-pub(super) fn qualify_column(
-    binder: &mut Binder<'_>,
-    position: Option<u32>,
-    table: Option<String>,
-) {
-    if let (Some(position), Some(table), None) = (position, table, &binder.view) {
-        binder.spelled.insert(position, (position, format!("{}.", quoted_identifier(&table))));
+pub(super) fn qualify_column(origin: &mut Origin, position: Option<u32>, table: Option<String>) {
+    if let (Some(position), Some(table), None) = (position, table, &origin.view) {
+        origin.spelled.insert(position, (position, format!("{}.", quoted_identifier(&table))));
     }
 }
 
-/// Records the user-defined type that a type name resolved to.
-pub(super) fn qualify_type(binder: &mut Binder<'_>, ty: &ast::DataType, found: &TableDescriptor) {
-    let mut ty = ty;
-    while let ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) = ty {
-        ty = element;
+impl Binder<'_> {
+    /// Records the user-defined type that a type name resolved to.
+    pub(super) fn qualify_type(&mut self, ty: &ast::DataType, found: &TableDescriptor) {
+        let mut ty = ty;
+        while let ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) = ty {
+            ty = element;
+        }
+        let ast::DataType::Custom(name, _) = ty else { return };
+        self.require_named(found);
+        self.origin.record_object(self.origin.source_map.of_name(name), found);
     }
-    let ast::DataType::Custom(name, _) = ty else { return };
-    binder.require_named(found);
-    binder.record_object(binder.source_map.of_name(name), found);
-}
 
-/// Notes the columns that a `*` stands for.
-pub(super) fn qualify_star(
-    binder: &mut Binder<'_>,
-    position: Option<u32>,
-    options: &ast::WildcardAdditionalOptions,
-    outputs: &[Output],
-    parentheses: usize,
-) {
-    let end = binder.source_map.end_of(options.wildcard_token.0.span);
-    let (Some(position), Some(end), None) = (position, end, &binder.view) else { return };
-    let column = |output| {
-        qualified_name(binder, output, |entry| entry.name == output.name)
-            .unwrap_or_else(|| quoted_identifier(&output.name))
-    };
-    let columns: Vec<_> = outputs.iter().map(column).collect();
-    // `(t.*)` becomes `(t.a), (t.b)`.
-    let separator = format!("{}, {}", ")".repeat(parentheses), "(".repeat(parentheses));
-    let list = columns.join(&separator);
-    // The implicit `*` of `TABLE t` has the keyword's span.
-    let star = options.wildcard_token.0.span;
-    let is_table = star.end.column > star.start.column + 1;
-    let text = if is_table { format!("SELECT {list} FROM") } else { list };
-    binder.spelled.insert(position, (end, text));
-}
+    /// Notes the columns that a `*` stands for.
+    pub(super) fn qualify_star(
+        &mut self,
+        position: Option<u32>,
+        options: &ast::WildcardAdditionalOptions,
+        outputs: &[Output],
+        parentheses: usize,
+    ) {
+        let end = self.origin.source_map.end_of(options.wildcard_token.0.span);
+        let (Some(position), Some(end), None) = (position, end, &self.origin.view) else { return };
+        let column = |output| {
+            qualified_name(&self.levels, output, |entry| entry.name == output.name)
+                .unwrap_or_else(|| quoted_identifier(&output.name))
+        };
+        let columns: Vec<_> = outputs.iter().map(column).collect();
+        // `(t.*)` becomes `(t.a), (t.b)`.
+        let separator = format!("{}, {}", ")".repeat(parentheses), "(".repeat(parentheses));
+        let list = columns.join(&separator);
+        // The implicit `*` of `TABLE t` has the keyword's span.
+        let star = options.wildcard_token.0.span;
+        let is_table = star.end.column > star.start.column + 1;
+        let text = if is_table { format!("SELECT {list} FROM") } else { list };
+        self.origin.spelled.insert(position, (end, text));
+    }
 
-/// Records the column that an output name or ordinal in a sort or group key refers to.
-pub(super) fn qualify_output(binder: &mut Binder<'_>, expr: &ast::Expr, output: Option<&Output>) {
-    let (start, end) =
-        (binder.source_map.of_span(expr.span()), binder.source_map.end_of(expr.span()));
-    let (Some(start), Some(end), None) = (start, end, &binder.view) else { return };
-    if let Some(column) = output.and_then(|output| qualified_name(binder, output, |_| true)) {
-        binder.spelled.insert(start, (end, column));
+    /// Records the column that an output name or ordinal in a sort or group key refers to.
+    pub(super) fn qualify_output(&mut self, expr: &ast::Expr, output: Option<&Output>) {
+        let (start, end) = (
+            self.origin.source_map.of_span(expr.span()),
+            self.origin.source_map.end_of(expr.span()),
+        );
+        let (Some(start), Some(end), None) = (start, end, &self.origin.view) else { return };
+        if let Some(column) =
+            output.and_then(|output| qualified_name(&self.levels, output, |_| true))
+        {
+            self.origin.spelled.insert(start, (end, column));
+        }
     }
 }
 
 /// Returns the qualified name if `output` is a plain column.
-fn qualified_name(
-    binder: &Binder<'_>,
-    output: &Output,
-    is: impl Fn(&Entry) -> bool,
-) -> Option<String> {
-    let scope = &binder.levels.last()?.scope;
+fn qualified_name(levels: &Levels, output: &Output, is: impl Fn(&Entry) -> bool) -> Option<String> {
+    let scope = &levels.last()?.scope;
     let entry = scope.entries.iter().find(|entry| entry.expr == output.expr && is(entry))?;
     let parts = [&scope.prefix_of(entry)?, &entry.name].map(|part| quoted_identifier(part));
     Some(parts.join("."))
@@ -84,5 +83,5 @@ pub(crate) fn spelled_out(text: &str, environment: &Environment<'_>) -> SqlResul
     let ast::Statement::Query(ast) = &*query.ast else { return Ok(text.to_owned()) };
     let mut binder = Binder::new(environment, query.source_map.clone());
     binder.with_hidden_columns(|binder| binder.query(ast, None))?;
-    Ok(sql_parse::edited(text, &binder.spelled))
+    Ok(sql_parse::edited(text, &binder.origin.spelled))
 }

@@ -7,17 +7,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, OrderByKind, SetExpr};
 
-use super::delete::bind_delete;
-use super::insert::bind_insert;
 use super::level::{Clause, Level};
 use super::lock::not_lockable;
-use super::merge::bind_merge;
 use super::order_limit::{Tail, limited, ordinal, sorted};
 use super::scope::Scope;
-use super::select::bind_select;
-use super::setop::bind_set_expr;
-use super::update::bind_update;
-use super::with::with_ctes;
 use super::{Binder, output};
 
 impl Binder<'_> {
@@ -27,11 +20,11 @@ impl Binder<'_> {
         query: &ast::Query,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        self.queries += 1;
+        self.budget.queries += 1;
         let result = self.deeper(|binder| {
-            with_ctes(binder, query.with.as_ref(), &mut |binder| binder.body(query, wanted))
+            binder.with_ctes(query.with.as_ref(), &mut |binder| binder.body(query, wanted))
         });
-        self.queries -= 1;
+        self.budget.queries -= 1;
         result
     }
 
@@ -69,7 +62,7 @@ impl Binder<'_> {
         }
         let tail = Tail { order, limit, offset, ties, locks: &query.locks };
         match &*query.body {
-            SetExpr::Select(select) => bind_select(self, select, tail, wanted),
+            SetExpr::Select(select) => self.bind_select(select, tail, wanted),
             SetExpr::Query(inner)
                 if tail.order.is_empty()
                     && tail.limit.is_none()
@@ -78,15 +71,19 @@ impl Binder<'_> {
             {
                 self.query(inner, wanted)
             }
-            SetExpr::Insert(ast::Statement::Insert(insert)) => bind_insert(self, insert),
-            SetExpr::Update(ast::Statement::Update(update)) => bind_update(self, update),
-            SetExpr::Delete(ast::Statement::Delete(delete)) => bind_delete(self, delete),
-            SetExpr::Merge(ast::Statement::Merge(merge)) => bind_merge(self, merge),
+            SetExpr::Insert(ast::Statement::Insert(insert)) => self.bind_insert(insert),
+            SetExpr::Update(ast::Statement::Update(update)) => self.bind_update(update),
+            SetExpr::Delete(ast::Statement::Delete(delete)) => self.bind_delete(delete),
+            SetExpr::Merge(ast::Statement::Merge(merge)) => self.bind_merge(merge),
             body => {
                 if !tail.locks.is_empty() {
-                    return Err(not_lockable(self, tail.locks, "UNION/INTERSECT/EXCEPT"));
+                    return Err(not_lockable(
+                        &self.origin.source_map,
+                        tail.locks,
+                        "UNION/INTERSECT/EXCEPT",
+                    ));
                 }
-                let (node, columns) = bind_set_expr(self, body, wanted)?;
+                let (node, columns) = self.bind_set_expr(body, wanted)?;
                 let keys = self.order_by_outputs(&columns, tail.order)?;
                 let node = sorted(node, &keys);
                 Ok((limited(node, tail, keys), columns))

@@ -10,17 +10,17 @@ use sql_values::types::{Datum, SqlType};
 use sqlparser::ast;
 
 use super::Binder;
+use super::level::Levels;
 use super::qualify::qualify_column;
 use super::scope::{PresenceMarkers, Scope, WholeRows};
 use super::suggest::{Missing, similar_column};
-use super::system_column::{bind_system_column, is_system_column};
-use super::udf::{procedural_variable, resolve_argument};
+use super::system_column::is_system_column;
 use super::view::current_row;
 
 impl Binder<'_> {
     /// An unqualified column, or a whole row by its table's name.
     pub(crate) fn column(&mut self, name: &str, position: Option<u32>) -> SqlResult<Expr> {
-        if let Some(variable) = procedural_variable(self, None, None, name, position)? {
+        if let Some(variable) = self.procedural_variable(None, None, name, position)? {
             return Ok(variable);
         }
         let mut found = None;
@@ -54,36 +54,37 @@ impl Binder<'_> {
                 "xmin" | "xmax" => expr.ty() == SqlType::Xid && source.is_none(),
                 _ => false,
             };
-            if is_selected && let Some(inner) = self.only_table(&name, level, position)? {
+            if is_selected && let Some(inner) = self.levels.only_table(&name, level, position)? {
                 return self.system_column(inner, &name, position);
             }
             self.require_column(source);
-            qualify_column(self, position, table);
-            return Ok(self.read(level, expr, name, position));
+            qualify_column(&mut self.origin, position, table);
+            return Ok(self.levels.read(level, expr, name, position));
         }
-        if let Some((level, expr)) = self.table_oid(name, position)? {
-            return Ok(self.read(level, expr, name.to_owned(), position));
+        if let Some((level, expr)) = self.levels.table_oid(name, position)? {
+            return Ok(self.levels.read(level, expr, name.to_owned(), position));
         }
-        if let Some((level, item)) = self.table_named(name) {
+        if let Some((level, item)) = self.levels.table_named(name) {
             self.check_unique_table(level, name, position)?;
             return self.row_of(level, item, position);
         }
-        if let Some(argument) = resolve_argument(self, None, name, position)? {
+        if let Some(argument) = self.resolve_argument(None, name, position)? {
             if self.levels.iter().any(|query| !query.scope.items.is_empty()) {
-                let function = self.arguments.map(|arguments| arguments.function.clone());
-                qualify_column(self, position, function);
+                let function =
+                    self.parameters.arguments.map(|arguments| arguments.function.clone());
+                qualify_column(&mut self.origin, position, function);
             }
             return Ok(argument);
         }
         if is_system_column(name)
-            && let Some(table) = self.only_table(name, usize::MAX, position)?
+            && let Some(table) = self.levels.only_table(name, usize::MAX, position)?
         {
             return self.system_column(table, name, position);
         }
         let error =
             SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
                 .at_if(position);
-        match similar_column(self, None, name) {
+        match similar_column(&self.levels, None, name) {
             Some(hint) => Err(error.hint(hint)),
             None => {
                 self.missing = Some(Missing::Column(name.to_owned()));
@@ -99,7 +100,10 @@ impl Binder<'_> {
         let mut levels = self.levels.iter().rev().skip(level);
         let own = levels.next();
         let before = levels.take_while(|query| query.is_before && !query.closed);
-        own.into_iter().chain(before).map(|query| &query.scope).filter(|_| self.view.is_none())
+        own.into_iter()
+            .chain(before)
+            .map(|query| &query.scope)
+            .filter(|_| self.origin.view.is_none())
     }
 
     /// Fails if several FROM items have the name that was found `level` levels out.
@@ -117,17 +121,6 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState("42P09"), text).at_if(position))
     }
 
-    /// Resolves the system column `tableoid`.
-    fn table_oid(&self, name: &str, position: Option<u32>) -> SqlResult<Option<(usize, Expr)>> {
-        if name != TABLE_OID {
-            return Ok(None);
-        }
-        let oid = |(level, item): (usize, usize)| {
-            (level, oid_of(&self.levels[self.levels.len() - 1 - level].scope, item))
-        };
-        Ok(self.only_table(name, usize::MAX, position)?.map(oid))
-    }
-
     /// Binds another system column of the item that is `level` levels out.
     fn system_column(
         &mut self,
@@ -136,49 +129,23 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let mut value =
-            bind_system_column(self, (level, item), name).map_err(|error| error.at_if(position))?;
+            self.bind_system_column((level, item), name).map_err(|error| error.at_if(position))?;
         // Where an outer join has no row, the NULL key already makes `ctid` NULL.
         if name != "ctid" {
             let scope = &self.levels[self.levels.len() - 1 - level].scope;
-            if scope.items[item].nullable && self.presence_markers == PresenceMarkers::None {
-                self.presence_markers = PresenceMarkers::Wanted;
+            if scope.items[item].nullable
+                && self.hidden_columns.presence_markers == PresenceMarkers::None
+            {
+                self.hidden_columns.presence_markers = PresenceMarkers::Wanted;
             }
             value = unless_absent(scope, item, value);
         }
-        Ok(self.read(level, value, name.to_owned(), position))
-    }
-
-    /// Finds the table of an unqualified system column within the innermost `levels` queries.
-    fn only_table(
-        &self,
-        name: &str,
-        levels: usize,
-        position: Option<u32>,
-    ) -> SqlResult<Option<(usize, usize)>> {
-        let queries = self.levels.iter().rev().take(levels).enumerate();
-        for (level, query) in queries.filter(|(_, query)| !query.closed) {
-            let scope = &query.scope;
-            let mut items = (0..scope.items.len())
-                .filter(|item| scope.has_oid(*item) && !scope.row_versions.contains(item));
-            match (items.next(), items.next()) {
-                (Some(_), Some(_)) => return Err(ambiguous(name).at_if(position)),
-                (Some(item), None) => return Ok(Some((level, item))),
-                _ => {}
-            }
-        }
-        Ok(None)
-    }
-
-    /// Finds a FROM item by name. Returns how many levels out it is, and its index.
-    fn table_named(&self, name: &str) -> Option<(usize, usize)> {
-        let open = self.levels.iter().rev().enumerate().filter(|(_, query)| !query.closed);
-        let mut found = open.filter_map(|(at, query)| Some((at, query.scope.item(None, name)?)));
-        found.next()
+        Ok(self.levels.read(level, value, name.to_owned(), position))
     }
 
     /// `table.*` as a value.
     pub(crate) fn starred(&mut self, name: &str, position: Option<u32>) -> SqlResult<Expr> {
-        match self.table_named(name) {
+        match self.levels.table_named(name) {
             Some((level, item)) => {
                 self.check_unique_table(level, name, position)?;
                 self.row_of(level, item, position)
@@ -203,30 +170,12 @@ impl Binder<'_> {
                 }
                 alias
             }
-            ast::Expr::QualifiedWildcard(table, _) => name::object(table, &self.source_map)?.name,
+            ast::Expr::QualifiedWildcard(table, _) => {
+                name::object(table, &self.origin.source_map)?.name
+            }
             _ => return Ok(value),
         };
-        Ok(self.scalar_as_row(&alias, value))
-    }
-
-    /// Wraps the value of a FROM item in a row if the item is a scalar function.
-    pub(crate) fn scalar_as_row(&self, alias: &str, value: Expr) -> Expr {
-        if let Some((level, item)) = self.table_named(alias)
-            && let Some(scope) = self.levels.iter().rev().nth(level).map(|query| &query.scope)
-            && scope.items[item].is_scalar
-            && !matches!(value.ty().underlying(), SqlType::Composite(_) | SqlType::Record)
-            && let Some(only) = scope.entries.iter().find(|entry| entry.table == Some(item))
-        {
-            let names = std::iter::once(Arc::<str>::from(only.name.as_str())).collect();
-            let row = Expr::Row(vec![value.clone()], Some(names));
-            if !scope.items[item].nullable {
-                return row;
-            }
-            let ty = row.ty();
-            let branches = vec![(Expr::IsNull(Box::new(value)), Expr::Const(Datum::Null, ty))];
-            return Expr::Case { branches, otherwise: Some(Box::new(row)), ty };
-        }
-        value
+        Ok(self.levels.scalar_as_row(&alias, value))
     }
 
     /// The whole row of a table.
@@ -240,27 +189,32 @@ impl Binder<'_> {
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
         let has_names = own.clone().any(|entry| entry.expr.ty().is_named());
         let mut sources: Vec<_> = own.map(|entry| entry.source).collect();
-        if let (Some(table), Some(current)) = (&called.table, current_row(self, scope, item)) {
+        if let (Some(table), Some(current)) =
+            (&called.table, current_row(&self.origin, scope, item))
+        {
             row = unless_absent(scope, item, current);
             let visible = table.columns.iter().filter(|column| !column.hidden);
             sources = visible.map(|column| Some((table.id, column.id))).collect();
         }
-        match (&called.table, self.whole_rows) {
-            (Some(_), WholeRows::None) => self.whole_rows = WholeRows::Anonymous,
+        match (&called.table, self.hidden_columns.whole_rows) {
+            (Some(_), WholeRows::None) => self.hidden_columns.whole_rows = WholeRows::Anonymous,
             (Some(table), WholeRows::Typed) => row = typed_row(row, system::type_of_rows(table)?),
             _ => {}
         }
         let stored = called.table.iter().filter(|table| table.view().is_none());
         let has_value =
             stored.flat_map(|table| &table.columns).any(|column| column.not_null && !column.hidden);
-        if called.nullable && !has_value && self.presence_markers == PresenceMarkers::None {
-            self.presence_markers = PresenceMarkers::Wanted;
+        if called.nullable
+            && !has_value
+            && self.hidden_columns.presence_markers == PresenceMarkers::None
+        {
+            self.hidden_columns.presence_markers = PresenceMarkers::Wanted;
         }
         if has_names {
-            self.look_up(sql_catalog::CatalogPreload::Objects);
+            self.resolver.look_up(sql_catalog::CatalogPreload::Objects);
         }
         sources.into_iter().for_each(|source| self.require_column(source));
-        Ok(self.read(level, row, name, position))
+        Ok(self.levels.read(level, row, name, position))
     }
 
     /// Binds `table.name` as a call of function `name` on the table's row.
@@ -274,7 +228,7 @@ impl Binder<'_> {
         let query = self.levels.iter().rev().nth(level);
         let table = query.and_then(|query| query.scope.items.get(item)?.table.as_ref());
         let Some(rows) = table.map(|table| system::row_type(table)) else { return Ok(None) };
-        if !self.is_computed(rows, name)? {
+        if !self.resolver.is_computed(rows, name)? {
             return Ok(None);
         }
         let row = self.row_of(level, item, position)?;
@@ -289,7 +243,7 @@ impl Binder<'_> {
         name: &str,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        if let Some(variable) = procedural_variable(self, schema, Some(table), name, position)? {
+        if let Some(variable) = self.procedural_variable(schema, Some(table), name, position)? {
             return Ok(variable);
         }
         let mut found = None;
@@ -318,7 +272,7 @@ impl Binder<'_> {
                     }
                     let text = format!("column {table}.{name} does not exist");
                     let error = SqlError::new(SqlState::UNDEFINED_COLUMN, text).at_if(position);
-                    return Err(match similar_column(self, Some(table), name) {
+                    return Err(match similar_column(&self.levels, Some(table), name) {
                         Some(hint) => error.hint(hint),
                         None => error,
                     });
@@ -329,29 +283,90 @@ impl Binder<'_> {
         match found {
             Some((level, expr, source)) => {
                 self.require_column(source);
-                Ok(self.read(level, expr, format!("{table}.{name}"), position))
+                Ok(self.levels.read(level, expr, format!("{table}.{name}"), position))
             }
             None => {
-                if let Some(argument) = resolve_argument(self, Some(table), name, position)? {
+                if let Some(argument) = self.resolve_argument(Some(table), name, position)? {
                     return Ok(argument);
                 }
-                if self.arguments.is_some_and(|arguments| arguments.conflict.is_some())
-                    && let Some(row) = resolve_argument(self, None, table, position)?
+                if self.parameters.arguments.is_some_and(|arguments| arguments.conflict.is_some())
+                    && let Some(row) = self.resolve_argument(None, table, position)?
                     && matches!(row.ty(), SqlType::Composite(_))
                 {
                     let text = format!("record \"{table}\" has no field \"{name}\"");
                     return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, text));
                 }
                 self.missing = Some(Missing::Table(table.to_owned()));
-                Err(self.missing_table(table).at_if(position))
+                Err(self.levels.missing_table(table).at_if(position))
             }
         }
+    }
+}
+
+impl Levels {
+    /// Resolves the system column `tableoid`.
+    fn table_oid(&self, name: &str, position: Option<u32>) -> SqlResult<Option<(usize, Expr)>> {
+        if name != TABLE_OID {
+            return Ok(None);
+        }
+        let oid = |(level, item): (usize, usize)| {
+            (level, oid_of(&self[self.len() - 1 - level].scope, item))
+        };
+        Ok(self.only_table(name, usize::MAX, position)?.map(oid))
+    }
+
+    /// Finds the table of an unqualified system column within the innermost `levels` queries.
+    fn only_table(
+        &self,
+        name: &str,
+        levels: usize,
+        position: Option<u32>,
+    ) -> SqlResult<Option<(usize, usize)>> {
+        let queries = self.iter().rev().take(levels).enumerate();
+        for (level, query) in queries.filter(|(_, query)| !query.closed) {
+            let scope = &query.scope;
+            let mut items = (0..scope.items.len())
+                .filter(|item| scope.has_oid(*item) && !scope.row_versions.contains(item));
+            match (items.next(), items.next()) {
+                (Some(_), Some(_)) => return Err(ambiguous(name).at_if(position)),
+                (Some(item), None) => return Ok(Some((level, item))),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds a FROM item by name. Returns how many levels out it is, and its index.
+    fn table_named(&self, name: &str) -> Option<(usize, usize)> {
+        let open = self.iter().rev().enumerate().filter(|(_, query)| !query.closed);
+        let mut found = open.filter_map(|(at, query)| Some((at, query.scope.item(None, name)?)));
+        found.next()
+    }
+
+    /// Wraps the value of a FROM item in a row if the item is a scalar function.
+    pub(crate) fn scalar_as_row(&self, alias: &str, value: Expr) -> Expr {
+        if let Some((level, item)) = self.table_named(alias)
+            && let Some(scope) = self.iter().rev().nth(level).map(|query| &query.scope)
+            && scope.items[item].is_scalar
+            && !matches!(value.ty().underlying(), SqlType::Composite(_) | SqlType::Record)
+            && let Some(only) = scope.entries.iter().find(|entry| entry.table == Some(item))
+        {
+            let names = std::iter::once(Arc::<str>::from(only.name.as_str())).collect();
+            let row = Expr::Row(vec![value.clone()], Some(names));
+            if !scope.items[item].nullable {
+                return row;
+            }
+            let ty = row.ty();
+            let branches = vec![(Expr::IsNull(Box::new(value)), Expr::Const(Datum::Null, ty))];
+            return Expr::Case { branches, otherwise: Some(Box::new(row)), ty };
+        }
+        value
     }
 
     /// Records a read of a column `level` levels out and lifts it to the current level.
     fn read(&mut self, level: usize, mut expr: Expr, name: String, position: Option<u32>) -> Expr {
-        let index = self.levels.len() - 1 - level;
-        let query = &mut self.levels[index];
+        let index = self.len() - 1 - level;
+        let query = &mut self[index];
         let shown = match (&expr, name.contains('.')) {
             (Expr::Slot(slot, _), false) => query
                 .scope
@@ -373,7 +388,7 @@ impl Binder<'_> {
 
     /// Returns the `missing FROM-clause entry` error, or PostgreSQL's variant for an aliased table.
     pub(crate) fn missing_table(&self, table: &str) -> SqlError {
-        for query in self.levels.iter().rev() {
+        for query in self.iter().rev() {
             for item in &query.scope.items {
                 if item.real.as_deref() == Some(table) {
                     let text =

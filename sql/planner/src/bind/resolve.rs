@@ -9,14 +9,13 @@ use sqlparser::ast::BinaryOperator;
 
 use super::access::row_fields;
 use super::candidates::{CallArguments, Candidate, Choice, candidates, repeated};
-use super::collate::{self, agreed, check_searchable, collated_operands};
-use super::comparable::{normalize_operands, normalize_search_arguments};
+use super::collate::{self, agreed, check_searchable};
 use super::fold::fold_constant;
 use super::function_columns::described;
-use super::overloads::{Signature, overloads};
+use super::overloads::Signature;
 use super::scope::WholeRows;
-use super::udf::{Callee, bind_argument_default};
-use super::{Binder, LocatedExpr, extension, search_object, user_cast};
+use super::udf::Callee;
+use super::{Binder, LocatedExpr, Resolver, extension, search_object};
 
 /// How many arguments a call may have.
 const MAX_ARGUMENTS: usize = 100;
@@ -63,6 +62,343 @@ pub(super) fn needs_type_to_print(ty: SqlType) -> bool {
 }
 
 impl Binder<'_> {
+    /// Resolves an operator and builds its call with coerced operands.
+    pub(crate) fn operator(
+        &mut self,
+        name: &str,
+        operands: Vec<(Expr, Option<u32>)>,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let name = extension::plain_operator(name, &operands);
+        let (operands, derivation) = self.collated_operands(name, operands, false)?;
+        let rules = collate::case_rules(&operands);
+        let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
+        let function = self.resolver.functions.function_of(&operator)?;
+        let function = collate::matching_function(&self.resolver, function, rules, exprs.last())?;
+        let mut exprs = self.normalize_operands(function, exprs)?;
+        search_object::note_call(&mut self.resolver, function, &exprs)?;
+        if function.with_type && ty == SqlType::Record {
+            let fields = exprs.first().and_then(|row| row_fields(&self.levels, row));
+            exprs.extend(described(&fields.unwrap_or_default()));
+        } else if function.with_type {
+            exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
+        }
+        fold_constant(
+            &self.resolver,
+            Expr::Call { function, args: exprs, ty: ty.collated(derivation)? },
+            position,
+        )
+    }
+
+    /// The operator, its operands cast, and the type of its result.
+    pub(crate) fn resolve_operator(
+        &mut self,
+        name: &str,
+        operands: Vec<(Expr, Option<u32>)>,
+        position: Option<u32>,
+    ) -> SqlResult<(Operator, Vec<Expr>, SqlType)> {
+        let types: Vec<SqlType> = operands.iter().map(|(expr, _)| expr.ty()).collect();
+        let operator = self.resolver.find_operator(name, &types, position)?;
+        if let Some(extension) = extension::required_by(&operator)
+            && let Some(found) = self.resolver.catalog.installed(extension)?
+        {
+            self.resolver.depend(&found);
+        }
+        let params = params_of(&operator);
+        let (exprs, ty) = self.fit(&params, operator.result, operands, true, position)?;
+        Ok((operator, exprs, ty))
+    }
+
+    /// Resolves a built-in function. Returns it with the coerced arguments and result type.
+    pub(crate) fn function(
+        &mut self,
+        name: &str,
+        args: Args,
+        position: Option<u32>,
+    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
+        let (args, is_variadic) = self.variadic(args)?;
+        let all = self.resolver.functions.functions(name);
+        self.function_of(all, name, args.into(), is_variadic, position)
+    }
+
+    /// Like `function`, but also considers user-defined functions.
+    pub(crate) fn any_function(
+        &mut self,
+        callee: &Callee,
+        given: CallArguments,
+        position: Option<u32>,
+    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
+        let (mut args, is_variadic) = self.variadic(given.args)?;
+        if given.names.is_empty() {
+            // JDBC passes a parameter of type void in the place of each OUT argument.
+            args.retain(|(arg, _)| !matches!(arg, Expr::Param(_, SqlType::Void)));
+        }
+        let given = CallArguments { args, ..given };
+        let types = given.types();
+        let all =
+            self.overloads(callee, Signature { types: &types, names: &given.names, is_variadic })?;
+        let name = callee.to_string();
+        let (function, args, ty) = self.function_of(&all, &name, given, is_variadic, position)?;
+        self.record_call(position, &callee.name, function);
+        // The body of a polymorphic function finds a row's fields through the argument's type.
+        if self.hidden_columns.whole_rows == WholeRows::Anonymous
+            && matches!(function.body, Body::UserFunction(_))
+            && function.args.iter().zip(&args).any(|(param, arg)| {
+                let ty = arg.ty();
+                !matches!(param, ParamType::Exact(_))
+                    && ty.element().unwrap_or(ty) == SqlType::Record
+            })
+        {
+            self.hidden_columns.whole_rows = WholeRows::TypeWanted;
+        }
+        Ok((self.resolver.with_columns(function, &args, position)?, args, ty))
+    }
+
+    /// Resolves a call among the overloads in `all`.
+    pub(crate) fn function_of(
+        &mut self,
+        all: &[&'static Function],
+        name: &str,
+        given: CallArguments,
+        is_variadic: bool,
+        position: Option<u32>,
+    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
+        if given.args.len() > MAX_ARGUMENTS {
+            let text = format!("cannot pass more than {MAX_ARGUMENTS} arguments to a function");
+            return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, text).at_if(position));
+        }
+        given.check_names()?;
+        let absent = all.is_empty().then(|| sql_values::unsupported::function(name)).flatten();
+        let types = given.types();
+        let mut fitting = candidates(all, types.len(), &given.names, is_variadic);
+        let params: Vec<Vec<ParamType>> =
+            fitting.iter().map(|candidate| candidate.params.clone()).collect();
+        let chosen = match self.resolver.choose(&types, &params) {
+            Choice::One(index) if fitting[index].is_doubled => Choice::Many,
+            chosen => chosen,
+        };
+        match chosen {
+            Choice::One(index) => self.called(fitting.swap_remove(index), given, is_variadic, position),
+            Choice::None if let Some(absent) = absent => Err(absent.at_if(position)),
+            Choice::None => Err(SqlError::new(
+                SqlState::UNDEFINED_FUNCTION,
+                format!("function {} does not exist", given.shown(name)),
+            )
+            .hint("No function matches the given name and argument types. You might need to add explicit type casts.")
+            .at_if(position)),
+            Choice::Many => Err(SqlError::new(
+                SqlState::AMBIGUOUS_FUNCTION,
+                format!("function {} is not unique", given.shown(name)),
+            )
+            .hint("Could not choose a best candidate function. You might need to add explicit type casts.")
+            .at_if(position)),
+        }
+    }
+
+    /// Builds the chosen function's argument list and result type.
+    fn called(
+        &mut self,
+        candidate: Candidate,
+        given: CallArguments,
+        is_variadic: bool,
+        position: Option<u32>,
+    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
+        let Candidate { function, mut params, places, repeats, .. } = candidate;
+        if self.resolver.functions.function(function.oid).is_some() {
+            self.resolver.look_up(CatalogPreload::of_call(function));
+            // The function may print a row's `regclass` fields.
+            let has_names = |(arg, _): &LocatedExpr| match arg.ty().element().unwrap_or(arg.ty()) {
+                SqlType::Composite(row) => row.get().fields.iter().any(|it| it.ty.is_named()),
+                _ => false,
+            };
+            if given.args.iter().any(has_names) {
+                self.resolver.look_up(CatalogPreload::Objects);
+            }
+            self.access.writes |= LargeObjectRequest::is_written_by(function.name);
+        }
+        let mut args = given.args;
+        let own = function.args.len();
+        if args.len() < own || !given.names.is_empty() {
+            // Put the arguments in parameter order and fill in defaults.
+            let mut all: Vec<Option<LocatedExpr>> = Vec::new();
+            all.resize_with(own, || None);
+            for (at, arg) in places.into_iter().zip(args) {
+                all[at] = Some(arg);
+            }
+            args = Vec::with_capacity(own);
+            for (at, arg) in all.into_iter().enumerate() {
+                args.push(match arg {
+                    Some(arg) => arg,
+                    None => (self.bind_argument_default(function, at)?, None),
+                });
+            }
+            params = function.args.to_vec();
+        }
+        if matches!(function.body, Body::UserFunction(_)) && are_unknown(&params, &args) {
+            let text = "could not determine polymorphic type because input has type unknown";
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position));
+        }
+        if let ("array_to_string" | "array_to_json", Body::Scalar(_)) =
+            (function.name, function.body)
+            && let Some((array, place)) = args.first_mut()
+            && array.ty().element().is_some_and(needs_type_to_print)
+        {
+            *array = self.explicit_cast(array.clone(), TypeId::Text.array(), *place, *place)?;
+        }
+        let args = self.json_arguments(function, args)?;
+        let first = args.first().map(|(arg, _)| arg.ty());
+        let (args, derivation) = agreed(args)?;
+        let rules = collate::case_argument(function, derivation, collate::case_rules(&args))?;
+        let is_built_in = !matches!(function.body, Body::UserFunction(_));
+        let (exprs, mut ty) = self.fit(&params, function.result, args, is_built_in, position)?;
+        if is_built_in {
+            check_searchable(function.name, derivation)?;
+            search_object::note_call(&mut self.resolver, function, &exprs)?;
+            ty = ty.collated(derivation)?;
+        }
+        let mut exprs = self.normalize_search_arguments(function, exprs)?;
+        // `hstore` of a NULL row, such as OLD in an INSERT trigger, still has the row's keys.
+        if let ("hstore", Body::Scalar(_), Some(ty @ SqlType::Composite(row))) =
+            (function.name, function.body, first)
+        {
+            exprs.push(Expr::Const(row.row(Vec::new()), ty));
+            exprs = vec![Expr::Coalesce(exprs, ty)];
+        }
+        exprs.extend(rules);
+        if function.with_values {
+            exprs.extend(exprs.first().map(|expr| values_of(expr.ty())));
+        }
+        let has_subscripts = ["array_lower", "array_upper", "generate_subscripts"];
+        if has_subscripts.contains(&function.name) && first.as_ref().is_some_and(counts_from_zero) {
+            exprs.push(Expr::Const(Datum::Int4(0), SqlType::Int4));
+        }
+        if is_variadic && repeated(function).is_none() {
+            if exprs.last().is_some_and(|last| last.ty().element().is_none()) {
+                return Err(no_array().at_if(position));
+            }
+            return Ok((function, spread(exprs), ty));
+        }
+        if repeats {
+            let items = exprs.split_off(own - 1);
+            let array = match function.args.last() {
+                Some(ParamType::Exact(array)) => Some(*array),
+                _ => items.first().and_then(|item| item.ty().array()),
+            };
+            exprs.push(Expr::Array(items, array.ok_or_else(|| no_array().at_if(position))?));
+        }
+        if function.with_type && ty == SqlType::Record {
+            let fields = exprs.first().and_then(|row| row_fields(&self.levels, row));
+            exprs.extend(described(&fields.unwrap_or_default()));
+        } else if function.with_type {
+            exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
+        }
+        Ok((function, exprs, ty))
+    }
+
+    /// Strips VARIADIC from the last argument and returns whether it was present.
+    fn variadic(&self, mut args: Args) -> SqlResult<(Args, bool)> {
+        match args.pop() {
+            Some((Expr::Elements(array), place)) => {
+                if array.ty().element().is_none() && array.ty() != SqlType::Unknown {
+                    return Err(no_array().at_if(place));
+                }
+                args.push((*array, place));
+                Ok((args, true))
+            }
+            last => {
+                args.extend(last);
+                Ok((args, false))
+            }
+        }
+    }
+
+    /// Casts arguments to parameters, and finds the result's type.
+    pub(crate) fn fit(
+        &mut self,
+        params: &[ParamType],
+        result: ParamType,
+        args: Vec<(Expr, Option<u32>)>,
+        is_built_in: bool,
+        position: Option<u32>,
+    ) -> SqlResult<(Vec<Expr>, SqlType)> {
+        let types: Vec<SqlType> = args.iter().map(|(expr, _)| expr.ty().base()).collect();
+        let actual = self.resolver.polymorphic_types(params, &types);
+        let decided = |param: ParamType| {
+            actual.stands_for(param).ok_or_else(|| {
+                let name = match param {
+                    ParamType::AnyCompatibleRange | ParamType::AnyCompatibleMultirange => {
+                        format!(" {}", param.name())
+                    }
+                    _ => String::new(),
+                };
+                let text = format!(
+                    "could not determine polymorphic type{name} because input has type unknown"
+                );
+                SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position)
+            })
+        };
+        let mut exprs = Vec::with_capacity(args.len());
+        for ((expr, place), param) in args.into_iter().zip(params) {
+            let takes_any = is_built_in
+                && matches!(param, ParamType::Any | ParamType::AnyElement | ParamType::AnyNonArray);
+            let looks_otherwise = needs_type_to_print(expr.ty());
+            // Vectors convert to JSON as arrays, but to text as space-separated numbers.
+            let is_vector = matches!(expr.ty(), SqlType::OidVector | SqlType::Int2Vector);
+            if takes_any && is_vector && result == ParamType::Exact(SqlType::Text) {
+                exprs.push(self.explicit_cast(expr, SqlType::Text, place, place)?);
+                continue;
+            }
+            if takes_any && looks_otherwise && matches!(result, ParamType::Exact(_)) {
+                // Cast to text, because the callee sees only the representation: an OID, an array
+                // of ranges or a byte.
+                let names = TypeId::Text.array();
+                let ty = if expr.ty().element().is_some() { names } else { SqlType::Text };
+                exprs.push(self.explicit_cast(expr, ty, place, place)?);
+                continue;
+            }
+            let ty = match param {
+                ParamType::AnyArray if expr.ty().element().is_some() => expr.ty().base(),
+                ParamType::Any if expr.ty() != SqlType::Unknown => expr.ty(),
+                _ => decided(*param)?,
+            };
+            let from = expr.ty();
+            match self.try_coerce(expr, ty, CastContext::Implicit, place)? {
+                Some(expr) => exprs.push(expr),
+                None => {
+                    return Err(SqlError::internal(format!(
+                        "no cast from {} to {}",
+                        from.name(),
+                        ty.name()
+                    )));
+                }
+            }
+        }
+        let ty = decided(result)?;
+        Ok((exprs, ty))
+    }
+
+    /// Calls the built-in function that implements a syntactic form.
+    pub(crate) fn invoke(
+        &mut self,
+        name: &str,
+        args: Vec<LocatedExpr>,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let found = self.function(name, args, position).map_err(|mut error| {
+            // PostgreSQL's grammar qualifies these names, except `ceil` and `floor`, which are
+            // plain calls.
+            let of_name = [SqlState::UNDEFINED_FUNCTION, SqlState::AMBIGUOUS_FUNCTION];
+            if of_name.contains(&error.state) && !matches!(name, "ceil" | "floor") {
+                error.message = error.message.replacen("function ", "function pg_catalog.", 1);
+            }
+            error
+        });
+        let (function, args, ty) = found?;
+        fold_constant(&self.resolver, Expr::Call { function, args, ty }, position)
+    }
+}
+
+impl Resolver<'_> {
     fn accepts(&self, param: ParamType, arg: SqlType) -> bool {
         match param {
             ParamType::Any | ParamType::AnyElement | ParamType::AnyCompatible => true,
@@ -252,53 +588,6 @@ impl Binder<'_> {
         }
     }
 
-    /// Resolves an operator and builds its call with coerced operands.
-    pub(crate) fn operator(
-        &mut self,
-        name: &str,
-        operands: Vec<(Expr, Option<u32>)>,
-        position: Option<u32>,
-    ) -> SqlResult<Expr> {
-        let name = extension::plain_operator(name, &operands);
-        let (operands, derivation) = collated_operands(self, name, operands, false)?;
-        let rules = collate::case_rules(&operands);
-        let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
-        let function = self.functions.function_of(&operator)?;
-        let function = collate::matching_function(self, function, rules, exprs.last())?;
-        let mut exprs = normalize_operands(self, function, exprs)?;
-        search_object::note_call(self, function, &exprs)?;
-        if function.with_type && ty == SqlType::Record {
-            let fields = exprs.first().and_then(|row| row_fields(self, row));
-            exprs.extend(described(&fields.unwrap_or_default()));
-        } else if function.with_type {
-            exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
-        }
-        fold_constant(
-            self,
-            Expr::Call { function, args: exprs, ty: ty.collated(derivation)? },
-            position,
-        )
-    }
-
-    /// The operator, its operands cast, and the type of its result.
-    pub(crate) fn resolve_operator(
-        &mut self,
-        name: &str,
-        operands: Vec<(Expr, Option<u32>)>,
-        position: Option<u32>,
-    ) -> SqlResult<(Operator, Vec<Expr>, SqlType)> {
-        let types: Vec<SqlType> = operands.iter().map(|(expr, _)| expr.ty()).collect();
-        let operator = self.find_operator(name, &types, position)?;
-        if let Some(extension) = extension::required_by(&operator)
-            && let Some(found) = self.catalog.installed(extension)?
-        {
-            self.depend(&found);
-        }
-        let params = params_of(&operator);
-        let (exprs, ty) = self.fit(&params, operator.result, operands, true, position)?;
-        Ok((operator, exprs, ty))
-    }
-
     /// Resolves an operator by name and operand types.
     pub(crate) fn find_operator(
         &self,
@@ -356,51 +645,6 @@ impl Binder<'_> {
         }
     }
 
-    /// Resolves a built-in function. Returns it with the coerced arguments and result type.
-    pub(crate) fn function(
-        &mut self,
-        name: &str,
-        args: Args,
-        position: Option<u32>,
-    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
-        let (args, is_variadic) = self.variadic(args)?;
-        let all = self.functions.functions(name);
-        self.function_of(all, name, args.into(), is_variadic, position)
-    }
-
-    /// Like `function`, but also considers user-defined functions.
-    pub(crate) fn any_function(
-        &mut self,
-        callee: &Callee,
-        given: CallArguments,
-        position: Option<u32>,
-    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
-        let (mut args, is_variadic) = self.variadic(given.args)?;
-        if given.names.is_empty() {
-            // JDBC passes a parameter of type void in the place of each OUT argument.
-            args.retain(|(arg, _)| !matches!(arg, Expr::Param(_, SqlType::Void)));
-        }
-        let given = CallArguments { args, ..given };
-        let types = given.types();
-        let all =
-            overloads(self, callee, Signature { types: &types, names: &given.names, is_variadic })?;
-        let name = callee.to_string();
-        let (function, args, ty) = self.function_of(&all, &name, given, is_variadic, position)?;
-        self.record_call(position, &callee.name, function);
-        // The body of a polymorphic function finds a row's fields through the argument's type.
-        if self.whole_rows == WholeRows::Anonymous
-            && matches!(function.body, Body::UserFunction(_))
-            && function.args.iter().zip(&args).any(|(param, arg)| {
-                let ty = arg.ty();
-                !matches!(param, ParamType::Exact(_))
-                    && ty.element().unwrap_or(ty) == SqlType::Record
-            })
-        {
-            self.whole_rows = WholeRows::TypeWanted;
-        }
-        Ok((self.with_columns(function, &args, position)?, args, ty))
-    }
-
     /// Specializes a function's polymorphic output columns for these arguments.
     fn with_columns(
         &self,
@@ -413,8 +657,8 @@ impl Binder<'_> {
             return Ok(function);
         }
         let types: Vec<SqlType> = args.iter().map(|arg| arg.ty().base()).collect();
-        let meant = self.meant(function.args, &types);
-        let columns = written.outputs.iter().map(|output| meant.stands_for(*output));
+        let actual = self.polymorphic_types(function.args, &types);
+        let columns = written.outputs.iter().map(|output| actual.stands_for(*output));
         let columns = columns.collect::<Option<Vec<SqlType>>>().ok_or_else(|| {
             let text = "could not determine polymorphic type because input has type unknown";
             SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position)
@@ -425,257 +669,14 @@ impl Binder<'_> {
         kept(content, Function { columns, ..*function })
     }
 
-    /// Resolves a call among the overloads in `all`.
-    pub(crate) fn function_of(
-        &mut self,
-        all: &[&'static Function],
-        name: &str,
-        given: CallArguments,
-        is_variadic: bool,
-        position: Option<u32>,
-    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
-        if given.args.len() > MAX_ARGUMENTS {
-            let text = format!("cannot pass more than {MAX_ARGUMENTS} arguments to a function");
-            return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, text).at_if(position));
-        }
-        given.check_names()?;
-        let absent = all.is_empty().then(|| sql_values::unsupported::function(name)).flatten();
-        let types = given.types();
-        let mut fitting = candidates(all, types.len(), &given.names, is_variadic);
-        let params: Vec<Vec<ParamType>> =
-            fitting.iter().map(|candidate| candidate.params.clone()).collect();
-        let chosen = match self.choose(&types, &params) {
-            Choice::One(index) if fitting[index].is_doubled => Choice::Many,
-            chosen => chosen,
-        };
-        match chosen {
-            Choice::One(index) => self.called(fitting.swap_remove(index), given, is_variadic, position),
-            Choice::None if let Some(absent) = absent => Err(absent.at_if(position)),
-            Choice::None => Err(SqlError::new(
-                SqlState::UNDEFINED_FUNCTION,
-                format!("function {} does not exist", given.shown(name)),
-            )
-            .hint("No function matches the given name and argument types. You might need to add explicit type casts.")
-            .at_if(position)),
-            Choice::Many => Err(SqlError::new(
-                SqlState::AMBIGUOUS_FUNCTION,
-                format!("function {} is not unique", given.shown(name)),
-            )
-            .hint("Could not choose a best candidate function. You might need to add explicit type casts.")
-            .at_if(position)),
-        }
-    }
-
-    /// Builds the chosen function's argument list and result type.
-    fn called(
-        &mut self,
-        candidate: Candidate,
-        given: CallArguments,
-        is_variadic: bool,
-        position: Option<u32>,
-    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
-        let Candidate { function, mut params, places, repeats, .. } = candidate;
-        if self.functions.function(function.oid).is_some() {
-            self.look_up(CatalogPreload::of_call(function));
-            // The function may print a row's `regclass` fields.
-            let has_names = |(arg, _): &LocatedExpr| match arg.ty().element().unwrap_or(arg.ty()) {
-                SqlType::Composite(row) => row.get().fields.iter().any(|it| it.ty.is_named()),
-                _ => false,
-            };
-            if given.args.iter().any(has_names) {
-                self.look_up(CatalogPreload::Objects);
-            }
-            self.writes |= LargeObjectRequest::is_written_by(function.name);
-        }
-        let mut args = given.args;
-        let own = function.args.len();
-        if args.len() < own || !given.names.is_empty() {
-            // Put the arguments in parameter order and fill in defaults.
-            let mut all: Vec<Option<LocatedExpr>> = Vec::new();
-            all.resize_with(own, || None);
-            for (at, arg) in places.into_iter().zip(args) {
-                all[at] = Some(arg);
-            }
-            args = Vec::with_capacity(own);
-            for (at, arg) in all.into_iter().enumerate() {
-                args.push(match arg {
-                    Some(arg) => arg,
-                    None => (bind_argument_default(self, function, at)?, None),
-                });
-            }
-            params = function.args.to_vec();
-        }
-        if matches!(function.body, Body::UserFunction(_)) && are_unknown(&params, &args) {
-            let text = "could not determine polymorphic type because input has type unknown";
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position));
-        }
-        if let ("array_to_string" | "array_to_json", Body::Scalar(_)) =
-            (function.name, function.body)
-            && let Some((array, place)) = args.first_mut()
-            && array.ty().element().is_some_and(needs_type_to_print)
-        {
-            *array = self.explicit_cast(array.clone(), TypeId::Text.array(), *place, *place)?;
-        }
-        let args = user_cast::json_arguments(self, function, args)?;
-        let first = args.first().map(|(arg, _)| arg.ty());
-        let (args, derivation) = agreed(args)?;
-        let rules = collate::case_argument(function, derivation, collate::case_rules(&args))?;
-        let is_built_in = !matches!(function.body, Body::UserFunction(_));
-        let (exprs, mut ty) = self.fit(&params, function.result, args, is_built_in, position)?;
-        if is_built_in {
-            check_searchable(function.name, derivation)?;
-            search_object::note_call(self, function, &exprs)?;
-            ty = ty.collated(derivation)?;
-        }
-        let mut exprs = normalize_search_arguments(self, function, exprs)?;
-        // `hstore` of a NULL row, such as OLD in an INSERT trigger, still has the row's keys.
-        if let ("hstore", Body::Scalar(_), Some(ty @ SqlType::Composite(row))) =
-            (function.name, function.body, first)
-        {
-            exprs.push(Expr::Const(row.row(Vec::new()), ty));
-            exprs = vec![Expr::Coalesce(exprs, ty)];
-        }
-        exprs.extend(rules);
-        if function.with_values {
-            exprs.extend(exprs.first().map(|expr| values_of(expr.ty())));
-        }
-        let has_subscripts = ["array_lower", "array_upper", "generate_subscripts"];
-        if has_subscripts.contains(&function.name) && first.as_ref().is_some_and(counts_from_zero) {
-            exprs.push(Expr::Const(Datum::Int4(0), SqlType::Int4));
-        }
-        if is_variadic && repeated(function).is_none() {
-            if exprs.last().is_some_and(|last| last.ty().element().is_none()) {
-                return Err(no_array().at_if(position));
-            }
-            return Ok((function, spread(exprs), ty));
-        }
-        if repeats {
-            let items = exprs.split_off(own - 1);
-            let array = match function.args.last() {
-                Some(ParamType::Exact(array)) => Some(*array),
-                _ => items.first().and_then(|item| item.ty().array()),
-            };
-            exprs.push(Expr::Array(items, array.ok_or_else(|| no_array().at_if(position))?));
-        }
-        if function.with_type && ty == SqlType::Record {
-            let fields = exprs.first().and_then(|row| row_fields(self, row));
-            exprs.extend(described(&fields.unwrap_or_default()));
-        } else if function.with_type {
-            exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
-        }
-        Ok((function, exprs, ty))
-    }
-
-    /// Strips VARIADIC from the last argument and returns whether it was present.
-    fn variadic(&self, mut args: Args) -> SqlResult<(Args, bool)> {
-        match args.pop() {
-            Some((Expr::Elements(array), place)) => {
-                if array.ty().element().is_none() && array.ty() != SqlType::Unknown {
-                    return Err(no_array().at_if(place));
-                }
-                args.push((*array, place));
-                Ok((args, true))
-            }
-            last => {
-                args.extend(last);
-                Ok((args, false))
-            }
-        }
-    }
-
     /// Resolves a call's polymorphic types.
-    fn meant(&self, params: &[ParamType], types: &[SqlType]) -> PolymorphicTypes {
+    fn polymorphic_types(&self, params: &[ParamType], types: &[SqlType]) -> PolymorphicTypes {
         PolymorphicTypes {
             element: element_type(params, types).unwrap_or(None),
             common: self.compatible_type(params, types).unwrap_or(None),
             range: range_of(params, types, &RANGES).unwrap_or(None),
             common_range: range_of(params, types, &COMPATIBLE_RANGES).unwrap_or(None),
         }
-    }
-
-    /// Casts arguments to parameters, and finds the result's type.
-    pub(crate) fn fit(
-        &mut self,
-        params: &[ParamType],
-        result: ParamType,
-        args: Vec<(Expr, Option<u32>)>,
-        is_built_in: bool,
-        position: Option<u32>,
-    ) -> SqlResult<(Vec<Expr>, SqlType)> {
-        let types: Vec<SqlType> = args.iter().map(|(expr, _)| expr.ty().base()).collect();
-        let meant = self.meant(params, &types);
-        let decided = |param: ParamType| {
-            meant.stands_for(param).ok_or_else(|| {
-                let name = match param {
-                    ParamType::AnyCompatibleRange | ParamType::AnyCompatibleMultirange => {
-                        format!(" {}", param.name())
-                    }
-                    _ => String::new(),
-                };
-                let text = format!(
-                    "could not determine polymorphic type{name} because input has type unknown"
-                );
-                SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position)
-            })
-        };
-        let mut exprs = Vec::with_capacity(args.len());
-        for ((expr, place), param) in args.into_iter().zip(params) {
-            let takes_any = is_built_in
-                && matches!(param, ParamType::Any | ParamType::AnyElement | ParamType::AnyNonArray);
-            let looks_otherwise = needs_type_to_print(expr.ty());
-            // Vectors convert to JSON as arrays, but to text as space-separated numbers.
-            let is_vector = matches!(expr.ty(), SqlType::OidVector | SqlType::Int2Vector);
-            if takes_any && is_vector && result == ParamType::Exact(SqlType::Text) {
-                exprs.push(self.explicit_cast(expr, SqlType::Text, place, place)?);
-                continue;
-            }
-            if takes_any && looks_otherwise && matches!(result, ParamType::Exact(_)) {
-                // Cast to text, because the callee sees only the representation: an OID, an array
-                // of ranges or a byte.
-                let names = TypeId::Text.array();
-                let ty = if expr.ty().element().is_some() { names } else { SqlType::Text };
-                exprs.push(self.explicit_cast(expr, ty, place, place)?);
-                continue;
-            }
-            let ty = match param {
-                ParamType::AnyArray if expr.ty().element().is_some() => expr.ty().base(),
-                ParamType::Any if expr.ty() != SqlType::Unknown => expr.ty(),
-                _ => decided(*param)?,
-            };
-            let from = expr.ty();
-            match self.try_coerce(expr, ty, CastContext::Implicit, place)? {
-                Some(expr) => exprs.push(expr),
-                None => {
-                    return Err(SqlError::internal(format!(
-                        "no cast from {} to {}",
-                        from.name(),
-                        ty.name()
-                    )));
-                }
-            }
-        }
-        let ty = decided(result)?;
-        Ok((exprs, ty))
-    }
-
-    /// Calls the built-in function that implements a syntactic form.
-    pub(crate) fn invoke(
-        &mut self,
-        name: &str,
-        args: Vec<LocatedExpr>,
-        position: Option<u32>,
-    ) -> SqlResult<Expr> {
-        let found = self.function(name, args, position).map_err(|mut error| {
-            // PostgreSQL's grammar qualifies these names, except `ceil` and `floor`, which are
-            // plain calls.
-            let of_name = [SqlState::UNDEFINED_FUNCTION, SqlState::AMBIGUOUS_FUNCTION];
-            if of_name.contains(&error.state) && !matches!(name, "ceil" | "floor") {
-                error.message = error.message.replacen("function ", "function pg_catalog.", 1);
-            }
-            error
-        });
-        let (function, args, ty) = found?;
-        fold_constant(self, Expr::Call { function, args, ty }, position)
     }
 }
 

@@ -2,17 +2,15 @@
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_parse::source_map::SourceMap;
 use sql_parse::{name, syntax};
 use sql_plan::{Expr, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, AssignmentTarget, SelectItem};
 
-use super::access::assign_to_path;
-use super::level::{Clause, Level};
-use super::list::bind_select_list;
+use super::level::{Clause, Level, Levels};
 use super::output::Output;
-use super::subquery::row_subquery;
 use super::target::{Target, Write};
 use super::{Binder, Scope};
 
@@ -25,56 +23,169 @@ pub(super) struct Returning {
     pub(super) reads_versions: bool,
 }
 
-/// Binds RETURNING over a scope.
-///
-/// Without WITH, the names `old` and `new` mean the row's versions only if the list cannot be bound
-/// otherwise. Variables and parameters with these names, as in trigger functions, thus keep their
-/// meaning.
-pub(super) fn bind_returning(
-    binder: &mut Binder<'_>,
-    target: &Target,
-    list: Option<&[SelectItem]>,
-    mut scope: Scope,
-) -> SqlResult<Returning> {
-    let Some(list) = list else { return Ok(Returning::default()) };
-    let syntax::ReturningClause { aliases, items } = syntax::returning(list)?;
-    let bind = |binder: &mut Binder<'_>, scope: Scope, reads_versions| -> SqlResult<Returning> {
-        let level = Level::new(scope, Clause::Returning);
-        let (outputs, _) = binder.within(level, |binder| bind_select_list(binder, items, None))?;
-        let columns = outputs.iter().map(Output::column).collect();
-        let exprs = Some(outputs.into_iter().map(|output| output.expr).collect());
-        Ok(Returning { exprs, columns, reads_versions })
-    };
-    let mut first_error = None;
-    if aliases.iter().all(Option::is_none) {
-        let before = binder.clone();
-        let unknown_name = [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_COLUMN];
-        match bind(binder, scope.clone(), false) {
-            Err(error) if unknown_name.contains(&error.state) => first_error = Some(error),
-            bound => return bound,
-        }
-        *binder = before;
-    }
-    binder.record_newer_write();
-    let aliases = aliases.map(|alias| alias.map(name::fold));
-    for (alias, default) in aliases.iter().zip(["old", "new"]) {
-        let is_taken = |name: &str| scope.item(None, name).is_some();
-        let name = match alias {
-            Some(alias) if is_taken(alias) => {
-                let text = format!("table name \"{alias}\" specified more than once");
-                return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, text));
+impl Binder<'_> {
+    /// Binds RETURNING over a scope.
+    ///
+    /// Without WITH, the names `old` and `new` mean the row's versions only if the list cannot be
+    /// bound otherwise. Variables and parameters with these names, as in trigger functions, thus
+    /// keep their meaning.
+    pub(super) fn bind_returning(
+        &mut self,
+        target: &Target,
+        list: Option<&[SelectItem]>,
+        mut scope: Scope,
+    ) -> SqlResult<Returning> {
+        let Some(list) = list else { return Ok(Returning::default()) };
+        let syntax::ReturningClause { aliases, items } = syntax::returning(list)?;
+        let bind =
+            |binder: &mut Binder<'_>, scope: Scope, reads_versions| -> SqlResult<Returning> {
+                let level = Level::new(scope, Clause::Returning);
+                let (outputs, _) =
+                    binder.within(level, |binder| binder.bind_select_list(items, None))?;
+                let columns = outputs.iter().map(Output::column).collect();
+                let exprs = Some(outputs.into_iter().map(|output| output.expr).collect());
+                Ok(Returning { exprs, columns, reads_versions })
+            };
+        let mut first_error = None;
+        if aliases.iter().all(Option::is_none) {
+            let before = self.clone();
+            let unknown_name = [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_COLUMN];
+            match bind(self, scope.clone(), false) {
+                Err(error) if unknown_name.contains(&error.state) => first_error = Some(error),
+                bound => return bound,
             }
-            Some(alias) => alias.as_str(),
-            None if is_taken(default) || aliases.iter().flatten().any(|it| it == default) => "",
-            None => default,
-        };
-        scope.row_versions.push(scope.items.len());
-        scope.append(row_version(target, name))?;
+            *self = before;
+        }
+        self.origin.record_newer_write();
+        let aliases = aliases.map(|alias| alias.map(name::fold));
+        for (alias, default) in aliases.iter().zip(["old", "new"]) {
+            let is_taken = |name: &str| scope.item(None, name).is_some();
+            let name = match alias {
+                Some(alias) if is_taken(alias) => {
+                    let text = format!("table name \"{alias}\" specified more than once");
+                    return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, text));
+                }
+                Some(alias) => alias.as_str(),
+                None if is_taken(default) || aliases.iter().flatten().any(|it| it == default) => "",
+                None => default,
+            };
+            scope.row_versions.push(scope.items.len());
+            scope.append(row_version(target, name))?;
+        }
+        bind(self, scope, true).map_err(|error| {
+            // The first error's hint does not suggest the columns of OLD and NEW.
+            first_error.filter(|first| first.message == error.message).unwrap_or(error)
+        })
     }
-    bind(binder, scope, true).map_err(|error| {
-        // The first error's hint does not suggest the columns of OLD and NEW.
-        first_error.filter(|first| first.message == error.message).unwrap_or(error)
-    })
+
+    /// Binds SET in the current scope. Returns new values by column position.
+    pub(super) fn bind_assignments(
+        &mut self,
+        table: &Target,
+        assignments: &[ast::Assignment],
+    ) -> SqlResult<Vec<(usize, Expr)>> {
+        let mut result: Vec<(usize, Expr)> = Vec::new();
+        for assignment in assignments {
+            match &assignment.target {
+                AssignmentTarget::ColumnName(name) => {
+                    let (column, chain) = assigned_part(&self.origin.source_map, table, name)?;
+                    if chain.is_empty() {
+                        let pair = self.bind_assignment(table, name, &assignment.value)?;
+                        result.push(pair);
+                        continue;
+                    }
+                    let (index, column) = assigned_column(&self.origin.source_map, table, &column)?;
+                    self.check_may_update(&column)?;
+                    // Build on any earlier assignment to the same column.
+                    let known = result.iter().position(|(known, _)| *known == index);
+                    let before = match known {
+                        Some(at) => result.remove(at).1,
+                        None => old_value(&mut self.levels, table, &column)?,
+                    };
+                    let value = self.located(&assignment.value)?;
+                    let target = (column.name.as_str(), column.ty);
+                    result.push((index, self.assign_to_path(target, before, &chain, value)?));
+                }
+                AssignmentTarget::Tuple(columns)
+                    if let ast::Expr::Subquery(query) = &assignment.value =>
+                {
+                    let position = self.pos(&assignment.value);
+                    let values = self.row_subquery(query, columns.len(), position)?;
+                    for (column, value) in columns.iter().zip(values) {
+                        let (index, column) =
+                            assigned_column(&self.origin.source_map, table, column)?;
+                        self.check_may_update(&column)?;
+                        result
+                            .push((index, self.assign(value, &column.name, column.ty, position)?));
+                    }
+                }
+                // The width of `*` is known only after binding.
+                AssignmentTarget::Tuple(columns)
+                    if let ast::Expr::Function(call) = &assignment.value
+                        && is_row(call)
+                        && has_star(call)
+                        && let Expr::Row(values, _) = self.expr(&assignment.value)?
+                        && values.len() == columns.len() =>
+                {
+                    let position = self.pos(&assignment.value);
+                    for (column, value) in columns.iter().zip(values) {
+                        let (index, column) =
+                            assigned_column(&self.origin.source_map, table, column)?;
+                        self.check_may_update(&column)?;
+                        result
+                            .push((index, self.assign(value, &column.name, column.ty, position)?));
+                    }
+                }
+                AssignmentTarget::Tuple(columns) => {
+                    let values = match &assignment.value {
+                        ast::Expr::Tuple(values) => values.clone(),
+                        ast::Expr::Nested(value) if columns.len() == 1 => vec![(**value).clone()],
+                        ast::Expr::Function(call) if is_row(call) => row_args(call),
+                        value if columns.len() == 1 => vec![value.clone()],
+                        _ => Vec::new(),
+                    };
+                    if values.len() != columns.len() {
+                        return Err(SqlError::new(
+                            SqlState::SYNTAX_ERROR,
+                            "number of columns does not match number of values",
+                        )
+                        .at_if(self.pos(&assignment.value)));
+                    }
+                    for (column, value) in columns.iter().zip(&values) {
+                        let pair = self.bind_assignment(table, column, value)?;
+                        result.push(pair);
+                    }
+                }
+            }
+        }
+        for (index, (column, _)) in result.iter().enumerate() {
+            if result[..index].iter().any(|(before, _)| before == column) {
+                let name = table.columns.get(*column).map_or("", |c| c.name.as_str());
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    format!("multiple assignments to same column \"{name}\""),
+                ));
+            }
+        }
+        let written: Vec<usize> = result.iter().map(|(column, _)| *column).collect();
+        self.require_written(table, Privileges::UPDATE, &written);
+        Ok(result)
+    }
+
+    fn bind_assignment(
+        &mut self,
+        table: &Target,
+        column: &ast::ObjectName,
+        value: &ast::Expr,
+    ) -> SqlResult<(usize, Expr)> {
+        let (index, column) = assigned_column(&self.origin.source_map, table, column)?;
+        if is_default(value) {
+            return Ok((index, self.default_of(&table.with_default(index, column))?));
+        }
+        self.check_may_update(&column)?;
+        let (expr, place) = self.located(value)?;
+        Ok((index, self.assign(expr, &column.name, column.ty, place)?))
+    }
 }
 
 /// Returns the scope of OLD or NEW.
@@ -99,103 +210,13 @@ fn row_version(target: &Target, name: &str) -> Scope {
     scope
 }
 
-/// Binds SET in the current scope. Returns new values by column position.
-pub(super) fn bind_assignments(
-    binder: &mut Binder<'_>,
-    table: &Target,
-    assignments: &[ast::Assignment],
-) -> SqlResult<Vec<(usize, Expr)>> {
-    let mut result: Vec<(usize, Expr)> = Vec::new();
-    for assignment in assignments {
-        match &assignment.target {
-            AssignmentTarget::ColumnName(name) => {
-                let (column, chain) = assigned_part(binder, table, name)?;
-                if chain.is_empty() {
-                    let pair = bind_assignment(binder, table, name, &assignment.value)?;
-                    result.push(pair);
-                    continue;
-                }
-                let (index, column) = assigned_column(binder, table, &column)?;
-                binder.check_may_update(&column)?;
-                // Build on any earlier assignment to the same column.
-                let known = result.iter().position(|(known, _)| *known == index);
-                let before = match known {
-                    Some(at) => result.remove(at).1,
-                    None => old_value(binder, table, &column)?,
-                };
-                let value = binder.located(&assignment.value)?;
-                let target = (column.name.as_str(), column.ty);
-                result.push((index, assign_to_path(binder, target, before, &chain, value)?));
-            }
-            AssignmentTarget::Tuple(columns)
-                if let ast::Expr::Subquery(query) = &assignment.value =>
-            {
-                let position = binder.pos(&assignment.value);
-                let values = row_subquery(binder, query, columns.len(), position)?;
-                for (column, value) in columns.iter().zip(values) {
-                    let (index, column) = assigned_column(binder, table, column)?;
-                    binder.check_may_update(&column)?;
-                    result.push((index, binder.assign(value, &column.name, column.ty, position)?));
-                }
-            }
-            // The width of `*` is known only after binding.
-            AssignmentTarget::Tuple(columns)
-                if let ast::Expr::Function(call) = &assignment.value
-                    && is_row(call)
-                    && has_star(call)
-                    && let Expr::Row(values, _) = binder.expr(&assignment.value)?
-                    && values.len() == columns.len() =>
-            {
-                let position = binder.pos(&assignment.value);
-                for (column, value) in columns.iter().zip(values) {
-                    let (index, column) = assigned_column(binder, table, column)?;
-                    binder.check_may_update(&column)?;
-                    result.push((index, binder.assign(value, &column.name, column.ty, position)?));
-                }
-            }
-            AssignmentTarget::Tuple(columns) => {
-                let values = match &assignment.value {
-                    ast::Expr::Tuple(values) => values.clone(),
-                    ast::Expr::Nested(value) if columns.len() == 1 => vec![(**value).clone()],
-                    ast::Expr::Function(call) if is_row(call) => row_args(call),
-                    value if columns.len() == 1 => vec![value.clone()],
-                    _ => Vec::new(),
-                };
-                if values.len() != columns.len() {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "number of columns does not match number of values",
-                    )
-                    .at_if(binder.pos(&assignment.value)));
-                }
-                for (column, value) in columns.iter().zip(&values) {
-                    let pair = bind_assignment(binder, table, column, value)?;
-                    result.push(pair);
-                }
-            }
-        }
-    }
-    for (index, (column, _)) in result.iter().enumerate() {
-        if result[..index].iter().any(|(before, _)| before == column) {
-            let name = table.columns.get(*column).map_or("", |c| c.name.as_str());
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("multiple assignments to same column \"{name}\""),
-            ));
-        }
-    }
-    let written: Vec<usize> = result.iter().map(|(column, _)| *column).collect();
-    binder.require_written(table, Privileges::UPDATE, &written);
-    Ok(result)
-}
-
 /// Splits an assignment target into its column and its subscripts or fields.
 pub(super) fn assigned_part(
-    binder: &Binder<'_>,
+    source_map: &SourceMap,
     table: &Target,
     name: &ast::ObjectName,
 ) -> SqlResult<(ast::ObjectName, Vec<ast::AccessExpr>)> {
-    let chain = binder.source_map.part(name);
+    let chain = source_map.part(name);
     if !chain.is_empty() {
         return Ok((name.clone(), chain));
     }
@@ -216,39 +237,24 @@ pub(super) fn assigned_part(
 
 /// Returns a target column's old value.
 fn old_value(
-    binder: &mut Binder<'_>,
+    levels: &mut Levels,
     table: &TableDescriptor,
     column: &ColumnDescriptor,
 ) -> SqlResult<Expr> {
     let source = Some((table.id, column.id));
-    let scope = binder.levels.last().map(|level| &level.scope);
+    let scope = levels.last().map(|level| &level.scope);
     let found = scope.and_then(|scope| scope.entries.iter().find(|e| e.source == source));
     let found = found.map(|entry| entry.expr.clone());
     found.ok_or_else(|| SqlError::unsupported("a part of a view's column as a target"))
 }
 
-fn bind_assignment(
-    binder: &mut Binder<'_>,
-    table: &Target,
-    column: &ast::ObjectName,
-    value: &ast::Expr,
-) -> SqlResult<(usize, Expr)> {
-    let (index, column) = assigned_column(binder, table, column)?;
-    if is_default(value) {
-        return Ok((index, binder.default_of(&table.with_default(index, column))?));
-    }
-    binder.check_may_update(&column)?;
-    let (expr, place) = binder.located(value)?;
-    Ok((index, binder.assign(expr, &column.name, column.ty, place)?))
-}
-
 /// The column that SET names.
 fn assigned_column(
-    binder: &Binder<'_>,
+    source_map: &SourceMap,
     table: &Target,
     column: &ast::ObjectName,
 ) -> SqlResult<(usize, ColumnDescriptor)> {
-    let position = binder.source_map.of_name(column);
+    let position = source_map.of_name(column);
     let parts = name::parts(column)?;
     let [name] = parts.as_slice() else {
         return Err(SqlError::new(

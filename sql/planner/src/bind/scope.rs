@@ -50,8 +50,9 @@ pub(crate) struct Item {
 /// Whether outer joins add a marker slot for absent rows. Markers hinder optimization, and only a
 /// whole-row reference with all-nullable columns needs one, so such statements are bound a second
 /// time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PresenceMarkers {
+    #[default]
     None,
     Wanted,
     Made,
@@ -212,9 +213,10 @@ impl Scope {
 /// They are first bound as anonymous records, which the optimizer can split into columns and which
 /// clients of earlier releases expect in results. A statement that needs the tables' row types is
 /// then bound again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum WholeRows {
     /// No reference has been bound.
+    #[default]
     None,
     /// References have the type `record`.
     Anonymous,

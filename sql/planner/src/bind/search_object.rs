@@ -12,52 +12,52 @@ use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use super::{Binder, fold};
+use super::{Resolver, fold};
 
 /// Notes that the statement may name or show any configuration or dictionary when it runs.
-fn may_use_any(binder: &mut Binder<'_>) {
-    if binder.catalog.unscoped(Marker::TextSearch.name()).is_some() {
-        binder.look_up(CatalogPreload::Objects);
+fn may_use_any(resolver: &mut Resolver<'_>) {
+    if resolver.catalog.unscoped(Marker::TextSearch.name()).is_some() {
+        resolver.look_up(CatalogPreload::Objects);
     }
 }
 
 /// Notes that the statement reads or prints values of a type.
-pub(super) fn note_type(binder: &mut Binder<'_>, ty: SqlType) {
+pub(super) fn note_type(resolver: &mut Resolver<'_>, ty: SqlType) {
     if ty.element().unwrap_or(ty).is_search_object() {
-        may_use_any(binder);
+        may_use_any(resolver);
     }
 }
 
 /// Notes the configuration or dictionary of a call to a built-in function.
 pub(super) fn note_call(
-    binder: &mut Binder<'_>,
+    resolver: &mut Resolver<'_>,
     function: &Function,
     args: &[Expr],
 ) -> SqlResult<()> {
     match args.first().filter(|first| first.ty().is_search_object()) {
-        Some(Expr::Const(value, _)) => return depend(binder, value),
+        Some(Expr::Const(value, _)) => return depend(resolver, value),
         None if !function.uses_default_configuration() => {}
-        _ => may_use_any(binder),
+        _ => may_use_any(resolver),
     }
     Ok(())
 }
 
-fn depend(binder: &mut Binder<'_>, reference: &Datum) -> SqlResult<()> {
+fn depend(resolver: &mut Resolver<'_>, reference: &Datum) -> SqlResult<()> {
     let Datum::Oid(oid @ FIRST_USER_OID..) = *reference else { return Ok(()) };
-    let Some(found) = binder.catalog.table_by_id(TableId(oid))? else { return Ok(()) };
+    let Some(found) = resolver.catalog.table_by_id(TableId(oid))? else { return Ok(()) };
     let Some((_, object)) = found.search_object() else { return Ok(()) };
-    binder.depend(&found);
+    resolver.depend(&found);
     for part in object.parts().into_iter().filter(|part| *part >= FIRST_USER_OID) {
-        if let Some(dictionary) = binder.catalog.table_by_id(TableId(part))? {
-            binder.depend(&dictionary);
+        if let Some(dictionary) = resolver.catalog.table_by_id(TableId(part))? {
+            resolver.depend(&dictionary);
         }
     }
     Ok(())
 }
 
 /// Resolves a `regconfig` or `regdictionary` literal.
-pub(super) fn constant(binder: &mut Binder<'_>, text: &str, ty: SqlType) -> SqlResult<Datum> {
+pub(super) fn constant(resolver: &mut Resolver<'_>, text: &str, ty: SqlType) -> SqlResult<Datum> {
     let value =
-        fold::constant_cast(Datum::text(text), ty.base(), binder.functions, binder.catalog)?;
-    depend(binder, &value).map(|()| value)
+        fold::constant_cast(Datum::text(text), ty.base(), resolver.functions, resolver.catalog)?;
+    depend(resolver, &value).map(|()| value)
 }

@@ -6,65 +6,149 @@ use sql_values::types::SqlType;
 use sqlparser::ast::{self, Distinct, GroupByExpr};
 
 use super::bound_select::BoundSelect;
-use super::group::{add_aggregation, bind_group_by, sort_target};
+use super::group::add_aggregation;
 use super::level::{Clause, Level};
-use super::list::bind_select_list;
-use super::lock::{check_locks, not_lockable, set_locks};
+use super::lock::{check_locks, not_lockable};
 use super::order_limit::{Tail, limited, sorted};
 use super::output::{self, Output};
-use super::window::{self, define_windows};
+use super::window;
 use super::{Binder, current_of, set_returning};
 
-/// Binds a SELECT with its ORDER BY and LIMIT.
-pub(super) fn bind_select(
-    binder: &mut Binder<'_>,
-    select: &ast::Select,
-    tail: Tail<'_>,
-    wanted: Option<&[SqlType]>,
-) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    refuse(select)?;
-    let outer_lock = binder.locking.clone();
-    set_locks(binder, tail.locks)?;
-    let from = binder.from(&select.from);
-    binder.locking = outer_lock;
-    let (mut node, scope) = from?;
-    check_locks(binder, tail.locks, &scope)?;
-    let level = Level::new(scope, Clause::Select);
-    let (mut parts, mut level) =
-        binder.within(level, |binder| bind_clauses(binder, select, tail.order, wanted))?;
-    if let Some(predicate) = parts.filter.take() {
-        node = Node::Filter(node::Filter { input: Box::new(node), predicate });
+impl Binder<'_> {
+    /// Binds a SELECT with its ORDER BY and LIMIT.
+    pub(super) fn bind_select(
+        &mut self,
+        select: &ast::Select,
+        tail: Tail<'_>,
+        wanted: Option<&[SqlType]>,
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        refuse(select)?;
+        let outer_lock = self.locking.clone();
+        self.set_locks(tail.locks)?;
+        let from = self.from(&select.from);
+        self.locking = outer_lock;
+        let (mut node, scope) = from?;
+        check_locks(&self.origin.source_map, tail.locks, &scope)?;
+        let level = Level::new(scope, Clause::Select);
+        let (mut parts, mut level) =
+            self.within(level, |binder| binder.bind_select_clauses(select, tail.order, wanted))?;
+        if let Some(predicate) = parts.filter.take() {
+            node = Node::Filter(node::Filter { input: Box::new(node), predicate });
+        }
+        let grouped = parts.is_grouped
+            || !level.aggregates.is_empty()
+            || !level.groupings.is_empty()
+            || parts.having.is_some();
+        if !tail.locks.is_empty() && (grouped || select.distinct.is_some()) {
+            let what = match (&select.distinct, !parts.is_grouped) {
+                (Some(_), _) => "DISTINCT clause",
+                (None, false) => "GROUP BY clause",
+                (None, true) => "aggregate functions",
+            };
+            return Err(not_lockable(&self.origin.source_map, tail.locks, what));
+        }
+        if grouped {
+            node = set_returning::expand_grouped(node, &mut parts, &mut level);
+            node = add_aggregation(&mut self.origin, node, &mut parts, &mut level)?;
+        }
+        if !tail.locks.is_empty() && !level.windows.is_empty() {
+            return Err(not_lockable(&self.origin.source_map, tail.locks, "window functions"));
+        }
+        let is_plain = !grouped
+            && select.distinct.is_none()
+            && level.windows.is_empty()
+            && level.sets.is_empty();
+        if self.mode.gives_keys
+            && self.budget.queries == 1
+            && self.origin.view.is_none()
+            && is_plain
+        {
+            let key = current_of::key_of(&level.scope);
+            parts.key = key.len();
+            parts.extras.extend(key);
+        }
+        node = window::look(node, &mut parts, &mut level);
+        node = set_returning::expand_all(node, &mut parts, &mut level);
+        let distinct = select.distinct.as_ref();
+        finish_select(node, parts, distinct, tail)
     }
-    let grouped = parts.is_grouped
-        || !level.aggregates.is_empty()
-        || !level.groupings.is_empty()
-        || parts.having.is_some();
-    if !tail.locks.is_empty() && (grouped || select.distinct.is_some()) {
-        let what = match (&select.distinct, !parts.is_grouped) {
-            (Some(_), _) => "DISTINCT clause",
-            (None, false) => "GROUP BY clause",
-            (None, true) => "aggregate functions",
+
+    /// Binds a SELECT's clauses in PostgreSQL's order, which determines parameter type inference.
+    fn bind_select_clauses(
+        &mut self,
+        select: &ast::Select,
+        order: &[ast::OrderByExpr],
+        wanted: Option<&[SqlType]>,
+    ) -> SqlResult<BoundSelect> {
+        self.clause(Clause::Select);
+        self.define_windows(&select.named_window)?;
+        let outputs = self.bind_select_list(&select.projection, wanted)?;
+        self.clause(Clause::Where);
+        let filter = match &select.selection {
+            None => None,
+            Some(condition) => {
+                let (condition, place) = self.located(condition)?;
+                Some(self.boolean(condition, "WHERE", place)?)
+            }
         };
-        return Err(not_lockable(binder, tail.locks, what));
+        self.clause(Clause::Having);
+        let having = match &select.having {
+            None => None,
+            Some(condition) => {
+                let (condition, place) = self.located(condition)?;
+                Some(self.boolean(condition, "HAVING", place)?)
+            }
+        };
+        let mut parts = BoundSelect {
+            outputs,
+            filter,
+            groups: Vec::new(),
+            sets: Vec::new(),
+            output_keys: None,
+            is_grouped: false,
+            having,
+            order: Vec::new(),
+            distinct_on: Vec::new(),
+            extras: Vec::new(),
+            key: 0,
+        };
+        self.clause(Clause::OrderBy);
+        for key in order {
+            let index = self.sort_target(&key.expr, &mut parts, "ORDER BY")?;
+            parts.order.push((index, key.options.clone()));
+        }
+        self.clause(Clause::GroupBy);
+        match &select.group_by {
+            GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => {
+                self.bind_group_by(exprs, &mut parts)?;
+            }
+            _ => return Err(SqlError::unsupported("GROUP BY ALL")),
+        }
+        self.clause(Clause::DistinctOn);
+        match &select.distinct {
+            Some(Distinct::On(exprs)) => {
+                for expr in exprs {
+                    let index = self.sort_target(expr, &mut parts, "DISTINCT ON")?;
+                    parts.distinct_on.push(index);
+                }
+                check_distinct_on(&parts, exprs.first().and_then(|e| self.pos(e)))?;
+            }
+            Some(Distinct::Distinct) if !parts.extras.is_empty() => {
+                let extra = order
+                    .iter()
+                    .zip(&parts.order)
+                    .find(|(_, (index, _))| *index >= parts.outputs.len());
+                let position = extra.and_then(|(key, _)| self.pos(&key.expr));
+                return Err(SqlError::new(
+                    SqlState::INVALID_COLUMN_REFERENCE,
+                    "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
+                )
+                .at_if(position));
+            }
+            _ => {}
+        }
+        Ok(parts)
     }
-    if grouped {
-        node = set_returning::expand_grouped(node, &mut parts, &mut level);
-        node = add_aggregation(binder, node, &mut parts, &mut level)?;
-    }
-    if !tail.locks.is_empty() && !level.windows.is_empty() {
-        return Err(not_lockable(binder, tail.locks, "window functions"));
-    }
-    let is_plain =
-        !grouped && select.distinct.is_none() && level.windows.is_empty() && level.sets.is_empty();
-    if binder.gives_keys && binder.queries == 1 && binder.view.is_none() && is_plain {
-        let key = current_of::key_of(&level.scope);
-        parts.key = key.len();
-        parts.extras.extend(key);
-    }
-    node = window::look(node, &mut parts, &mut level);
-    node = set_returning::expand_all(node, &mut parts, &mut level);
-    let distinct = select.distinct.as_ref();
-    finish_select(node, parts, distinct, tail)
 }
 
 fn finish_select(
@@ -108,83 +192,6 @@ fn finish_select(
         node = Node::Project(node::Project { input: Box::new(node), exprs });
     }
     Ok((node, columns))
-}
-
-/// Binds a SELECT's clauses in PostgreSQL's order, which determines parameter type inference.
-fn bind_clauses(
-    binder: &mut Binder<'_>,
-    select: &ast::Select,
-    order: &[ast::OrderByExpr],
-    wanted: Option<&[SqlType]>,
-) -> SqlResult<BoundSelect> {
-    binder.clause(Clause::Select);
-    define_windows(binder, &select.named_window)?;
-    let outputs = bind_select_list(binder, &select.projection, wanted)?;
-    binder.clause(Clause::Where);
-    let filter = match &select.selection {
-        None => None,
-        Some(condition) => {
-            let (condition, place) = binder.located(condition)?;
-            Some(binder.boolean(condition, "WHERE", place)?)
-        }
-    };
-    binder.clause(Clause::Having);
-    let having = match &select.having {
-        None => None,
-        Some(condition) => {
-            let (condition, place) = binder.located(condition)?;
-            Some(binder.boolean(condition, "HAVING", place)?)
-        }
-    };
-    let mut parts = BoundSelect {
-        outputs,
-        filter,
-        groups: Vec::new(),
-        sets: Vec::new(),
-        output_keys: None,
-        is_grouped: false,
-        having,
-        order: Vec::new(),
-        distinct_on: Vec::new(),
-        extras: Vec::new(),
-        key: 0,
-    };
-    binder.clause(Clause::OrderBy);
-    for key in order {
-        let index = sort_target(binder, &key.expr, &mut parts, "ORDER BY")?;
-        parts.order.push((index, key.options.clone()));
-    }
-    binder.clause(Clause::GroupBy);
-    match &select.group_by {
-        GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => {
-            bind_group_by(binder, exprs, &mut parts)?;
-        }
-        _ => return Err(SqlError::unsupported("GROUP BY ALL")),
-    }
-    binder.clause(Clause::DistinctOn);
-    match &select.distinct {
-        Some(Distinct::On(exprs)) => {
-            for expr in exprs {
-                let index = sort_target(binder, expr, &mut parts, "DISTINCT ON")?;
-                parts.distinct_on.push(index);
-            }
-            check_distinct_on(&parts, exprs.first().and_then(|e| binder.pos(e)))?;
-        }
-        Some(Distinct::Distinct) if !parts.extras.is_empty() => {
-            let extra = order
-                .iter()
-                .zip(&parts.order)
-                .find(|(_, (index, _))| *index >= parts.outputs.len());
-            let position = extra.and_then(|(key, _)| binder.pos(&key.expr));
-            return Err(SqlError::new(
-                SqlState::INVALID_COLUMN_REFERENCE,
-                "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
-            )
-            .at_if(position));
-        }
-        _ => {}
-    }
-    Ok(parts)
 }
 
 /// Checks that ORDER BY starts with the DISTINCT ON keys, since the first row of each group is

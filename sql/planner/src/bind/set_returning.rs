@@ -11,7 +11,7 @@ use sql_values::types::SqlType;
 
 use super::Binder;
 use super::bound_select::BoundSelect;
-use super::level::{Clause, Level, SETS, SetOf, WINDOWS};
+use super::level::{Clause, Level, Levels, SETS, SetOf, WINDOWS};
 
 /// Returns the call index for a set-returning placeholder slot.
 fn set_of(slot: usize) -> Option<usize> {
@@ -20,13 +20,13 @@ fn set_of(slot: usize) -> Option<usize> {
 
 /// Registers a set-returning call and returns its placeholder slot.
 pub(super) fn register_set_call(
-    binder: &mut Binder<'_>,
+    levels: &mut Levels,
     function: &'static Function,
     args: Vec<Expr>,
     ty: SqlType,
     position: Option<u32>,
 ) -> SqlResult<Expr> {
-    let Some(level) = binder.levels.last_mut() else {
+    let Some(level) = levels.last_mut() else {
         return Err(SqlError::internal("an expression outside of a query"));
     };
     let within = match () {
@@ -71,18 +71,20 @@ pub(super) fn register_set_call(
     Ok(Expr::Slot(SETS + index, ty))
 }
 
-/// Binds a lazily evaluated construct, in which set-returning calls are not allowed.
-pub(super) fn forbid_set_calls<T>(
-    binder: &mut Binder<'_>,
-    form: &'static str,
-    run: impl FnOnce(&mut Binder<'_>) -> SqlResult<T>,
-) -> SqlResult<T> {
-    let before = binder.levels.last_mut().and_then(|level| level.lazy.replace(form));
-    let result = run(binder);
-    if let Some(level) = binder.levels.last_mut() {
-        level.lazy = before;
+impl Binder<'_> {
+    /// Binds a lazily evaluated construct, in which set-returning calls are not allowed.
+    pub(super) fn forbid_set_calls<T>(
+        &mut self,
+        form: &'static str,
+        run: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let before = self.levels.last_mut().and_then(|level| level.lazy.replace(form));
+        let result = run(self);
+        if let Some(level) = self.levels.last_mut() {
+            level.lazy = before;
+        }
+        result
     }
-    result
 }
 
 /// Expands the calls that `wanted` selects, and those they depend on.

@@ -13,46 +13,267 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TypeId};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
-use super::Binder;
 use super::fold::fold_constant;
 use super::resolve::needs_type_to_print;
-use super::subquery::scalar_subquery;
 use super::udf::Callee;
+use super::{Binder, Parameters, Resolver};
 
-/// Returns a call's clauses if it is SQL/JSON syntax, and records that for a stored definition. A
-/// call without clauses is left to a user's function of the name.
-pub(super) fn syntax_of<'a>(
-    binder: &mut Binder<'_>,
-    callee: &Callee,
-    args: &'a [FunctionArg],
-    position: Option<u32>,
-) -> Option<Call<'a>> {
-    let name = callee.name.as_str();
-    if !sql_json::is_function(name) {
-        return None;
+impl Binder<'_> {
+    /// Returns a call's clauses if it is SQL/JSON syntax, and records that for a stored definition.
+    /// A call without clauses is left to a user's function of the name.
+    pub(super) fn json_syntax_of<'a>(
+        &mut self,
+        callee: &Callee,
+        args: &'a [FunctionArg],
+        position: Option<u32>,
+    ) -> Option<Call<'a>> {
+        let name = callee.name.as_str();
+        if !sql_json::is_function(name) {
+            return None;
+        }
+        let call = Call::read(args)?;
+        let fits = match name {
+            "json_array" => true,
+            "json_object" => call.args.is_empty(),
+            "json_arrayagg" | "json_scalar" | "json_serialize" => call.args.len() == 1,
+            "json_exists" | "json_query" | "json_value" => call.args.len() == 2,
+            _ => false,
+        };
+        let is_syntax = call.has_clauses
+            || fits
+                && match callee.schema.as_deref() {
+                    Some(schema) => Provider::parse(schema) == Some(Provider::Core),
+                    None => callee.is_built_in || !self.resolver.catalog.has_routines(None, name),
+                };
+        is_syntax.then(|| {
+            self.origin.record_core_call(position, name);
+            call
+        })
     }
-    let call = Call::read(args)?;
-    let fits = match name {
-        "json_array" => true,
-        "json_object" => call.args.is_empty(),
-        "json_arrayagg" | "json_scalar" | "json_serialize" => call.args.len() == 1,
-        "json_exists" | "json_query" | "json_value" => call.args.len() == 2,
-        _ => false,
-    };
-    let is_syntax = call.has_clauses
-        || fits
-            && match callee.schema.as_deref() {
-                Some(schema) => Provider::parse(schema) == Some(Provider::Core),
-                None => callee.is_built_in || !binder.catalog.has_routines(None, name),
+
+    /// Parses a string or `bytea` as `json`. Returns other values unchanged.
+    fn json_parsed(&mut self, value: Expr, place: Option<u32>) -> SqlResult<Expr> {
+        let text = match value.ty().underlying().base() {
+            SqlType::Bytea => self.invoke("convert_from", vec![(value, place), utf8()], place)?,
+            ty if ty.is_text() || ty == SqlType::Unknown => self.settle(value, place)?,
+            _ => return Ok(value),
+        };
+        self.explicit_cast(text, SqlType::Json, place, place)
+    }
+
+    /// Binds an argument. With FORMAT JSON, its type is `json` or `jsonb`.
+    pub(super) fn json_argument(&mut self, argument: &Argument<'_>) -> SqlResult<Expr> {
+        let (value, place) = self.located(argument.expr)?;
+        if argument.is_formatted {
+            return require_json(self.json_parsed(value, place)?, "explicit", place);
+        }
+        let ty = value.ty();
+        if needs_type_to_print(ty) {
+            let text = if ty.element().is_some() { TypeId::Text.array() } else { SqlType::Text };
+            return self.explicit_cast(value, text, place, place);
+        }
+        // The function may print the `regclass` fields of a row.
+        if ty.holds_names() {
+            self.resolver.look_up(sql_catalog::CatalogPreload::Objects);
+        }
+        self.settle(value, place)
+    }
+
+    /// Converts a constructed value to the type after RETURNING.
+    fn json_returned(
+        &mut self,
+        value: Expr,
+        ty: Option<SqlType>,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let (Some(ty), from) = (ty, value.ty()) else { return Ok(value) };
+        let value = match ty.underlying() {
+            SqlType::Bytea => {
+                let text = self.explicit_cast(value, SqlType::Text, position, position)?;
+                self.invoke("convert_to", vec![(text, position), utf8()], position)?
+            }
+            _ => value,
+        };
+        self.try_coerce(value, ty, CastContext::Assignment, position)?.ok_or_else(|| {
+            let text = format!("cannot cast type {} to {}", from.name(), ty.base().name());
+            SqlError::new(SqlState::CANNOT_COERCE, text).at_if(position)
+        })
+    }
+
+    /// Binds JSON, JSON_SCALAR, JSON_SERIALIZE, JSON_OBJECT or JSON_ARRAY.
+    pub(super) fn bind_json_constructor(
+        &mut self,
+        name: &str,
+        call: &Call<'_>,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let ty = call.output.ty.map(|ty| self.type_of(ty)).transpose()?;
+        if let Some(query) = call.query {
+            let value = self.json_array_of_query(query, ty)?;
+            return self.json_returned(value, ty, position);
+        }
+        let args = call.args.iter().map(|arg| self.json_argument(arg));
+        let mut args = args.collect::<SqlResult<Vec<_>>>()?;
+        if let "json_object" | "json_array" = name {
+            let is_object = name == "json_object";
+            let is_jsonb = match ty {
+                Some(ty) => ty.underlying() == SqlType::Jsonb,
+                None => args.iter().any(|arg| arg.ty().underlying() == SqlType::Jsonb),
             };
-    is_syntax.then(|| {
-        binder.record_core_call(position, name);
-        call
-    })
+            let flags = flag(is_jsonb, IS_JSONB)
+                | flag(call.skips_nulls.unwrap_or(!is_object), SKIPS_NULLS)
+                | flag(call.is_unique, IS_UNIQUE);
+            let is_stable = !args.iter().all(|arg| is_plain(arg.ty()));
+            let oid = if is_object { OBJECT } else { ARRAY };
+            let function = function(&self.resolver, oid + u32::from(is_stable))?;
+            args.insert(0, integer(flags));
+            let own = if is_jsonb { SqlType::Jsonb } else { SqlType::Json };
+            let value =
+                fold_constant(&self.resolver, Expr::Call { function, args, ty: own }, position)?;
+            return self.json_returned(value, ty, position);
+        }
+        let value = args.pop().ok_or_else(|| SqlError::internal("missing SQL/JSON argument"))?;
+        if name == "json_scalar" {
+            return self.invoke("to_json", vec![(value, position)], position);
+        }
+        let value = self.json_parsed(value, position)?;
+        if name == "json" {
+            let value = self.explicit_cast(value, SqlType::Json, position, position)?;
+            if !call.is_unique {
+                return Ok(value);
+            }
+            let function = function(&self.resolver, UNIQUE_KEYS)?;
+            return Ok(Expr::Call { function, args: vec![value], ty: SqlType::Json });
+        }
+        let ty = ty.unwrap_or(SqlType::Text);
+        if ty.underlying() != SqlType::Bytea && ty.category() != 'S' {
+            let text =
+                format!("cannot use type {} in RETURNING clause of JSON_SERIALIZE()", ty.name());
+            let error = SqlError::new(SqlState::DATATYPE_MISMATCH, text);
+            return Err(error.hint("Try returning a string type or bytea.").at_if(position));
+        }
+        self.json_returned(require_json(value, "implicit", position)?, Some(ty), position)
+    }
+
+    /// Binds JSON_ARRAY of a query as a subquery that aggregates its rows.
+    fn json_array_of_query(
+        &mut self,
+        query: &ast::Query,
+        returning: Option<SqlType>,
+    ) -> SqlResult<Expr> {
+        let Expr::Subquery { plan: input, ty: element, .. } = self.scalar_subquery(query)? else {
+            return Err(SqlError::internal("expected a subquery"));
+        };
+        let is_jsonb = returning.unwrap_or(element).underlying() == SqlType::Jsonb;
+        let name = if is_jsonb { "jsonb_agg_strict" } else { "json_agg_strict" };
+        let element = if element == SqlType::Unknown { SqlType::Text } else { element };
+        let (function, args, ty) =
+            self.function(name, vec![(Expr::Slot(0, element), None)], None)?;
+        let (distinct, filter, order, fold) = (false, None, Vec::new(), None);
+        let aggregates = vec![AggregateCall { function, args, distinct, filter, order, ty, fold }];
+        let rows = node::Aggregate { input, keys: Vec::new(), sets: Vec::new(), aggregates };
+        Ok(Expr::Subquery { kind: SubqueryKind::Scalar, plan: Box::new(Node::Aggregate(rows)), ty })
+    }
+
+    /// Binds JSON_ARRAYAGG or JSON_OBJECTAGG as a call of an ordinary aggregate.
+    pub(super) fn bind_json_aggregate(
+        &mut self,
+        name: &str,
+        call: &Call<'_>,
+        written: &ast::Function,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let ty = call.output.ty.map(|ty| self.type_of(ty)).transpose()?;
+        let is_object = name == "json_objectagg";
+        let skips_nulls = call.skips_nulls.unwrap_or(!is_object);
+        let cast = |expr: &ast::Expr, data_type| {
+            let (kind, expr) = (ast::CastKind::Cast, Box::new(expr.clone()));
+            ast::Expr::Cast { kind, expr, data_type, format: None }
+        };
+        let value = |arg: &Argument<'_>| match arg.expr {
+            expr if arg.is_formatted => cast(expr, ast::DataType::JSON),
+            // An untyped value must not select the overload for `jsonb`.
+            expr @ ast::Expr::Value(value) if is_untyped(&self.parameters, &value.value) => {
+                cast(expr, ast::DataType::Text)
+            }
+            expr => expr.clone(),
+        };
+        let mut args: Vec<ast::Expr> = call.args.iter().map(value).collect();
+        let called = match ty {
+            None => {
+                let flags = flag(skips_nulls, SKIPS_NULLS) | flag(call.is_unique, IS_UNIQUE);
+                args.push(ast::Expr::value(ast::Value::Number(flags.to_string(), false)));
+                String::from(if is_object { OBJECT_AGGREGATE } else { ARRAY_AGGREGATE })
+            }
+            Some(ty) => [
+                if ty.underlying() == SqlType::Jsonb { "jsonb" } else { "json" },
+                if is_object { "_object_agg" } else { "_agg" },
+                if call.is_unique { "_unique" } else { "" },
+                if skips_nulls { "_strict" } else { "" },
+            ]
+            .concat(),
+        };
+        let FunctionArguments::List(list) = &written.args else {
+            return Err(SqlError::internal("missing SQL/JSON arguments"));
+        };
+        let mut clauses = list.clauses.clone();
+        if !call.order.is_empty() {
+            clauses.push(ast::FunctionArgumentClause::OrderBy(call.order.clone()));
+        }
+        let args = args.into_iter().map(|arg| FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)));
+        let plain = ast::Function {
+            name: vec![ast::Ident::new("pg_catalog"), ast::Ident::new(called)].into(),
+            uses_odbc_syntax: false,
+            parameters: FunctionArguments::None,
+            args: FunctionArguments::List(ast::FunctionArgumentList {
+                duplicate_treatment: list.duplicate_treatment,
+                args: args.collect(),
+                clauses,
+            }),
+            filter: written.filter.clone(),
+            null_treatment: written.null_treatment,
+            over: written.over.clone(),
+            within_group: written.within_group.clone(),
+        };
+        let value = self.call(&plain).map_err(|error| error.at_if(position))?;
+        self.json_returned(value, ty, position)
+    }
+
+    /// Binds IS JSON or AT LOCAL, given the keywords after the operand.
+    pub(super) fn bind_json_postfix(
+        &mut self,
+        operand: &ast::Expr,
+        words: &[&str],
+    ) -> SqlResult<Expr> {
+        let (value, place) = self.located(operand)?;
+        if words.contains(&"AT LOCAL") {
+            return self.invoke("timezone", vec![(value, place)], place);
+        }
+        let text = match value.ty().underlying().base() {
+            SqlType::Bytea => self.invoke("convert_from", vec![(value, place), utf8()], place)?,
+            ty if ty.is_text()
+                || matches!(ty, SqlType::Unknown | SqlType::Json | SqlType::Jsonb) =>
+            {
+                self.explicit_cast(value, SqlType::Text, place, place)?
+            }
+            ty => {
+                let text = format!("cannot use type {} in IS JSON predicate", ty.name());
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place));
+            }
+        };
+        let flags = flag(words.contains(&"OBJECT"), NO_ARRAY | NO_SCALAR)
+            | flag(words.contains(&"ARRAY"), NO_OBJECT | NO_SCALAR)
+            | flag(words.contains(&"SCALAR"), NO_OBJECT | NO_ARRAY)
+            | flag(words.contains(&"WITH UNIQUE KEYS"), IS_UNIQUE);
+        let (function, args) = (function(&self.resolver, IS_JSON)?, vec![text, integer(flags)]);
+        let test =
+            fold_constant(&self.resolver, Expr::Call { function, args, ty: SqlType::Bool }, place)?;
+        Ok(if words.contains(&"IS NOT JSON") { Expr::Not(Box::new(test)) } else { test })
+    }
 }
 
-pub(super) fn function(binder: &Binder<'_>, oid: u32) -> SqlResult<&'static Function> {
-    binder.functions.function(oid).ok_or_else(|| SqlError::internal(format!("no function {oid}")))
+pub(super) fn function(resolver: &Resolver<'_>, oid: u32) -> SqlResult<&'static Function> {
+    resolver.functions.function(oid).ok_or_else(|| SqlError::internal(format!("no function {oid}")))
 }
 
 pub(super) fn integer(value: i32) -> Expr {
@@ -76,16 +297,6 @@ fn utf8() -> (Expr, Option<u32>) {
     (Expr::Const(Datum::text("UTF8"), SqlType::Name), None)
 }
 
-/// Parses a string or `bytea` as `json`. Returns other values unchanged.
-fn parsed(binder: &mut Binder<'_>, value: Expr, place: Option<u32>) -> SqlResult<Expr> {
-    let text = match value.ty().underlying().base() {
-        SqlType::Bytea => binder.invoke("convert_from", vec![(value, place), utf8()], place)?,
-        ty if ty.is_text() || ty == SqlType::Unknown => binder.settle(value, place)?,
-        _ => return Ok(value),
-    };
-    binder.explicit_cast(text, SqlType::Json, place, place)
-}
-
 fn require_json(value: Expr, clause: &str, place: Option<u32>) -> SqlResult<Expr> {
     if matches!(value.ty().underlying(), SqlType::Json | SqlType::Jsonb) {
         return Ok(value);
@@ -94,219 +305,15 @@ fn require_json(value: Expr, clause: &str, place: Option<u32>) -> SqlResult<Expr
     Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place))
 }
 
-/// Binds an argument. With FORMAT JSON, its type is `json` or `jsonb`.
-pub(super) fn argument(binder: &mut Binder<'_>, argument: &Argument<'_>) -> SqlResult<Expr> {
-    let (value, place) = binder.located(argument.expr)?;
-    if argument.is_formatted {
-        return require_json(parsed(binder, value, place)?, "explicit", place);
-    }
-    let ty = value.ty();
-    if needs_type_to_print(ty) {
-        let text = if ty.element().is_some() { TypeId::Text.array() } else { SqlType::Text };
-        return binder.explicit_cast(value, text, place, place);
-    }
-    // The function may print the `regclass` fields of a row.
-    if ty.holds_names() {
-        binder.look_up(sql_catalog::CatalogPreload::Objects);
-    }
-    binder.settle(value, place)
-}
-
-/// Converts a constructed value to the type after RETURNING.
-fn returned(
-    binder: &mut Binder<'_>,
-    value: Expr,
-    ty: Option<SqlType>,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let (Some(ty), from) = (ty, value.ty()) else { return Ok(value) };
-    let value = match ty.underlying() {
-        SqlType::Bytea => {
-            let text = binder.explicit_cast(value, SqlType::Text, position, position)?;
-            binder.invoke("convert_to", vec![(text, position), utf8()], position)?
-        }
-        _ => value,
-    };
-    binder.try_coerce(value, ty, CastContext::Assignment, position)?.ok_or_else(|| {
-        let text = format!("cannot cast type {} to {}", from.name(), ty.base().name());
-        SqlError::new(SqlState::CANNOT_COERCE, text).at_if(position)
-    })
-}
-
-/// Binds JSON, JSON_SCALAR, JSON_SERIALIZE, JSON_OBJECT or JSON_ARRAY.
-pub(super) fn bind_constructor(
-    binder: &mut Binder<'_>,
-    name: &str,
-    call: &Call<'_>,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let ty = call.output.ty.map(|ty| binder.type_of(ty)).transpose()?;
-    if let Some(query) = call.query {
-        let value = array_of_query(binder, query, ty)?;
-        return returned(binder, value, ty, position);
-    }
-    let args = call.args.iter().map(|arg| argument(binder, arg));
-    let mut args = args.collect::<SqlResult<Vec<_>>>()?;
-    if let "json_object" | "json_array" = name {
-        let is_object = name == "json_object";
-        let is_jsonb = match ty {
-            Some(ty) => ty.underlying() == SqlType::Jsonb,
-            None => args.iter().any(|arg| arg.ty().underlying() == SqlType::Jsonb),
-        };
-        let flags = flag(is_jsonb, IS_JSONB)
-            | flag(call.skips_nulls.unwrap_or(!is_object), SKIPS_NULLS)
-            | flag(call.is_unique, IS_UNIQUE);
-        let is_stable = !args.iter().all(|arg| is_plain(arg.ty()));
-        let oid = if is_object { OBJECT } else { ARRAY };
-        let function = function(binder, oid + u32::from(is_stable))?;
-        args.insert(0, integer(flags));
-        let own = if is_jsonb { SqlType::Jsonb } else { SqlType::Json };
-        let value = fold_constant(binder, Expr::Call { function, args, ty: own }, position)?;
-        return returned(binder, value, ty, position);
-    }
-    let value = args.pop().ok_or_else(|| SqlError::internal("missing SQL/JSON argument"))?;
-    if name == "json_scalar" {
-        return binder.invoke("to_json", vec![(value, position)], position);
-    }
-    let value = parsed(binder, value, position)?;
-    if name == "json" {
-        let value = binder.explicit_cast(value, SqlType::Json, position, position)?;
-        if !call.is_unique {
-            return Ok(value);
-        }
-        let function = function(binder, UNIQUE_KEYS)?;
-        return Ok(Expr::Call { function, args: vec![value], ty: SqlType::Json });
-    }
-    let ty = ty.unwrap_or(SqlType::Text);
-    if ty.underlying() != SqlType::Bytea && ty.category() != 'S' {
-        let text = format!("cannot use type {} in RETURNING clause of JSON_SERIALIZE()", ty.name());
-        let error = SqlError::new(SqlState::DATATYPE_MISMATCH, text);
-        return Err(error.hint("Try returning a string type or bytea.").at_if(position));
-    }
-    returned(binder, require_json(value, "implicit", position)?, Some(ty), position)
-}
-
-/// Binds JSON_ARRAY of a query as a subquery that aggregates its rows.
-fn array_of_query(
-    binder: &mut Binder<'_>,
-    query: &ast::Query,
-    returning: Option<SqlType>,
-) -> SqlResult<Expr> {
-    let Expr::Subquery { plan: input, ty: element, .. } = scalar_subquery(binder, query)? else {
-        return Err(SqlError::internal("expected a subquery"));
-    };
-    let is_jsonb = returning.unwrap_or(element).underlying() == SqlType::Jsonb;
-    let name = if is_jsonb { "jsonb_agg_strict" } else { "json_agg_strict" };
-    let element = if element == SqlType::Unknown { SqlType::Text } else { element };
-    let (function, args, ty) = binder.function(name, vec![(Expr::Slot(0, element), None)], None)?;
-    let (distinct, filter, order, fold) = (false, None, Vec::new(), None);
-    let aggregates = vec![AggregateCall { function, args, distinct, filter, order, ty, fold }];
-    let rows = node::Aggregate { input, keys: Vec::new(), sets: Vec::new(), aggregates };
-    Ok(Expr::Subquery { kind: SubqueryKind::Scalar, plan: Box::new(Node::Aggregate(rows)), ty })
-}
-
-/// Binds JSON_ARRAYAGG or JSON_OBJECTAGG as a call of an ordinary aggregate.
-pub(super) fn bind_aggregate(
-    binder: &mut Binder<'_>,
-    name: &str,
-    call: &Call<'_>,
-    written: &ast::Function,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let ty = call.output.ty.map(|ty| binder.type_of(ty)).transpose()?;
-    let is_object = name == "json_objectagg";
-    let skips_nulls = call.skips_nulls.unwrap_or(!is_object);
-    let cast = |expr: &ast::Expr, data_type| {
-        let (kind, expr) = (ast::CastKind::Cast, Box::new(expr.clone()));
-        ast::Expr::Cast { kind, expr, data_type, format: None }
-    };
-    let value = |arg: &Argument<'_>| match arg.expr {
-        expr if arg.is_formatted => cast(expr, ast::DataType::JSON),
-        // An untyped value must not select the overload for `jsonb`.
-        expr @ ast::Expr::Value(value) if is_untyped(binder, &value.value) => {
-            cast(expr, ast::DataType::Text)
-        }
-        expr => expr.clone(),
-    };
-    let mut args: Vec<ast::Expr> = call.args.iter().map(value).collect();
-    let called = match ty {
-        None => {
-            let flags = flag(skips_nulls, SKIPS_NULLS) | flag(call.is_unique, IS_UNIQUE);
-            args.push(ast::Expr::value(ast::Value::Number(flags.to_string(), false)));
-            String::from(if is_object { OBJECT_AGGREGATE } else { ARRAY_AGGREGATE })
-        }
-        Some(ty) => [
-            if ty.underlying() == SqlType::Jsonb { "jsonb" } else { "json" },
-            if is_object { "_object_agg" } else { "_agg" },
-            if call.is_unique { "_unique" } else { "" },
-            if skips_nulls { "_strict" } else { "" },
-        ]
-        .concat(),
-    };
-    let FunctionArguments::List(list) = &written.args else {
-        return Err(SqlError::internal("missing SQL/JSON arguments"));
-    };
-    let mut clauses = list.clauses.clone();
-    if !call.order.is_empty() {
-        clauses.push(ast::FunctionArgumentClause::OrderBy(call.order.clone()));
-    }
-    let args = args.into_iter().map(|arg| FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)));
-    let plain = ast::Function {
-        name: vec![ast::Ident::new("pg_catalog"), ast::Ident::new(called)].into(),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(ast::FunctionArgumentList {
-            duplicate_treatment: list.duplicate_treatment,
-            args: args.collect(),
-            clauses,
-        }),
-        filter: written.filter.clone(),
-        null_treatment: written.null_treatment,
-        over: written.over.clone(),
-        within_group: written.within_group.clone(),
-    };
-    let value = binder.call(&plain).map_err(|error| error.at_if(position))?;
-    returned(binder, value, ty, position)
-}
-
 /// True for a string, for NULL, and for a parameter whose type is not known yet.
-fn is_untyped(binder: &Binder<'_>, value: &ast::Value) -> bool {
+fn is_untyped(parameters: &Parameters<'_>, value: &ast::Value) -> bool {
     match value {
         ast::Value::Number(..) | ast::Value::Boolean(_) => false,
         ast::Value::Placeholder(name) => {
             let number = name.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
-            let ty = number.and_then(|number| binder.parameters.get(number.checked_sub(1)?));
-            binder.arguments.is_none() && ty.is_none_or(|ty| *ty == SqlType::Unknown)
+            let ty = number.and_then(|number| parameters.types.get(number.checked_sub(1)?));
+            parameters.arguments.is_none() && ty.is_none_or(|ty| *ty == SqlType::Unknown)
         }
         _ => true,
     }
-}
-
-/// Binds IS JSON or AT LOCAL, given the keywords after the operand.
-pub(super) fn bind_postfix(
-    binder: &mut Binder<'_>,
-    operand: &ast::Expr,
-    words: &[&str],
-) -> SqlResult<Expr> {
-    let (value, place) = binder.located(operand)?;
-    if words.contains(&"AT LOCAL") {
-        return binder.invoke("timezone", vec![(value, place)], place);
-    }
-    let text = match value.ty().underlying().base() {
-        SqlType::Bytea => binder.invoke("convert_from", vec![(value, place), utf8()], place)?,
-        ty if ty.is_text() || matches!(ty, SqlType::Unknown | SqlType::Json | SqlType::Jsonb) => {
-            binder.explicit_cast(value, SqlType::Text, place, place)?
-        }
-        ty => {
-            let text = format!("cannot use type {} in IS JSON predicate", ty.name());
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place));
-        }
-    };
-    let flags = flag(words.contains(&"OBJECT"), NO_ARRAY | NO_SCALAR)
-        | flag(words.contains(&"ARRAY"), NO_OBJECT | NO_SCALAR)
-        | flag(words.contains(&"SCALAR"), NO_OBJECT | NO_ARRAY)
-        | flag(words.contains(&"WITH UNIQUE KEYS"), IS_UNIQUE);
-    let (function, args) = (function(binder, IS_JSON)?, vec![text, integer(flags)]);
-    let test = fold_constant(binder, Expr::Call { function, args, ty: SqlType::Bool }, place)?;
-    Ok(if words.contains(&"IS NOT JSON") { Expr::Not(Box::new(test)) } else { test })
 }

@@ -27,9 +27,9 @@ pub(super) fn guarded(
     let source_map =
         own_text.map_or_else(|| Arc::new(SourceMap::none()), |text| text.source_map.clone());
     let mut binder = Binder::new(environment, source_map);
-    binder.is_standalone = true;
+    binder.mode.is_standalone = true;
     let expr = bind(&mut binder)?;
-    let mut required = binder.required_privileges;
+    let mut required = binder.access.required_privileges;
     required.retain(|need| need.is_named || !need.rights.is_empty());
     Ok(if required.is_empty() { expr } else { Expr::Guarded(Box::new(expr), required.into()) })
 }
@@ -122,30 +122,32 @@ pub fn bind_arguments(
     environment: &Environment<'_>,
 ) -> SqlResult<Vec<Expr>> {
     let bind = |(index, (argument, ty)): (usize, (&Expression, &SqlType))| {
-        guarded(Some(argument), environment, |binder| bind_argument(binder, argument, index, *ty))
+        guarded(Some(argument), environment, |binder| binder.bind_argument(argument, index, *ty))
     };
     arguments.iter().zip(types).enumerate().map(bind).collect()
 }
 
-fn bind_argument(
-    binder: &mut Binder<'_>,
-    argument: &Expression,
-    index: usize,
-    ty: SqlType,
-) -> SqlResult<Expr> {
-    binder.levels.push(Level::new(Scope::default(), Clause::Execute));
-    let position = binder.pos(&argument.ast);
-    let expr = binder.expr(&argument.ast)?;
-    let from = expr.ty();
-    binder.try_coerce(expr, ty, CastContext::Assignment, position)?.ok_or_else(|| {
-        let text = format!(
-            "parameter ${} of type {} cannot be coerced to the expected type {}",
-            index + 1,
-            from.name(),
-            ty.name()
-        );
-        SqlError::new(SqlState::DATATYPE_MISMATCH, text)
-            .hint("You will need to rewrite or cast the expression.")
-            .at_if(position)
-    })
+impl Binder<'_> {
+    fn bind_argument(
+        &mut self,
+        argument: &Expression,
+        index: usize,
+        ty: SqlType,
+    ) -> SqlResult<Expr> {
+        self.levels.push(Level::new(Scope::default(), Clause::Execute));
+        let position = self.pos(&argument.ast);
+        let expr = self.expr(&argument.ast)?;
+        let from = expr.ty();
+        self.try_coerce(expr, ty, CastContext::Assignment, position)?.ok_or_else(|| {
+            let text = format!(
+                "parameter ${} of type {} cannot be coerced to the expected type {}",
+                index + 1,
+                from.name(),
+                ty.name()
+            );
+            SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+                .hint("You will need to rewrite or cast the expression.")
+                .at_if(position)
+        })
+    }
 }

@@ -3,221 +3,210 @@
 //! Where IN, ANY and ALL have no direct plan form, their three-valued result is built from EXISTS.
 //! For ANY: true if some row compares true, else NULL if some row compares NULL, else false.
 
+use sql_parse::source_map::SourceMap;
 use sql_plan::{Expr, Node, OutputColumn, SubqueryKind, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType};
 use sqlparser::ast;
 
-use super::compare::{compare_or_call, resolve_equality};
 use super::{Binder, LocatedExpr};
 
-fn bind_inner_query(
-    binder: &mut Binder<'_>,
-    query: &ast::Query,
-) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    let locking = std::mem::take(&mut binder.locking);
-    let result = binder.subquery(|binder| binder.query(query, None));
-    binder.locking = locking;
-    result
-}
-
-/// `(SELECT …)`.
-pub(super) fn scalar_subquery(binder: &mut Binder<'_>, query: &ast::Query) -> SqlResult<Expr> {
-    let (plan, columns) = bind_inner_query(binder, query)?;
-    let [column] = columns.as_slice() else {
-        return Err(one_column(query, binder));
-    };
-    Ok(Expr::Subquery { kind: SubqueryKind::Scalar, plan: Box::new(plan), ty: column.ty })
-}
-
-/// Binds a single-row subquery for a multi-column assignment.
-pub(super) fn row_subquery(
-    binder: &mut Binder<'_>,
-    query: &ast::Query,
-    width: usize,
-    position: Option<u32>,
-) -> SqlResult<Vec<Expr>> {
-    let (plan, columns) = bind_inner_query(binder, query)?;
-    if columns.len() != width {
-        let text = "number of columns does not match number of values";
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+impl Binder<'_> {
+    fn bind_inner_query(&mut self, query: &ast::Query) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        let locking = std::mem::take(&mut self.locking);
+        let result = self.subquery(|binder| binder.query(query, None));
+        self.locking = locking;
+        result
     }
-    columns_of_row(binder, plan, columns)
-}
 
-/// Binds a subquery that a row constructor with `width` fields is compared with.
-pub(super) fn compared_subquery(
-    binder: &mut Binder<'_>,
-    query: &ast::Query,
-    width: usize,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let (plan, columns) = bind_inner_query(binder, query)?;
-    if let [only] = columns.as_slice()
-        && only.ty.form() == Form::Record
-    {
-        return Ok(Expr::Subquery {
-            kind: SubqueryKind::Scalar,
-            plan: Box::new(plan),
-            ty: only.ty,
-        });
+    /// `(SELECT …)`.
+    pub(super) fn scalar_subquery(&mut self, query: &ast::Query) -> SqlResult<Expr> {
+        let (plan, columns) = self.bind_inner_query(query)?;
+        let [column] = columns.as_slice() else {
+            return Err(one_column(&self.origin.source_map, query));
+        };
+        Ok(Expr::Subquery { kind: SubqueryKind::Scalar, plan: Box::new(plan), ty: column.ty })
     }
-    if columns.len() != width {
-        let text = format!(
-            "subquery has too {} columns",
-            if columns.len() > width { "many" } else { "few" }
-        );
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
-    }
-    Ok(Expr::Row(columns_of_row(binder, plan, columns)?, None))
-}
 
-fn columns_of_row(
-    binder: &mut Binder<'_>,
-    plan: Node,
-    columns: Vec<OutputColumn>,
-) -> SqlResult<Vec<Expr>> {
-    let width = columns.len();
-    if width > 1 && plan.is_volatile() {
-        return fields_of_one_run(binder, plan, &columns);
+    /// Binds a single-row subquery for a multi-column assignment.
+    pub(super) fn row_subquery(
+        &mut self,
+        query: &ast::Query,
+        width: usize,
+        position: Option<u32>,
+    ) -> SqlResult<Vec<Expr>> {
+        let (plan, columns) = self.bind_inner_query(query)?;
+        if columns.len() != width {
+            let text = "number of columns does not match number of values";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+        }
+        self.columns_of_row(plan, columns)
     }
-    let mut values = Vec::with_capacity(width);
-    for (slot, OutputColumn { ty, .. }) in columns.into_iter().enumerate() {
-        let input = Box::new(binder.copy_plan(&plan)?);
-        let exprs = vec![Expr::Slot(slot, ty)];
-        let plan = Box::new(Node::Project(node::Project { input, exprs }));
-        values.push(Expr::Subquery { kind: SubqueryKind::Scalar, plan, ty });
-    }
-    Ok(values)
-}
 
-/// Selects all columns from one execution of a volatile subquery.
-fn fields_of_one_run(
-    binder: &mut Binder<'_>,
-    plan: Node,
-    columns: &[OutputColumn],
-) -> SqlResult<Vec<Expr>> {
-    let slots = columns.iter().enumerate().map(|(slot, column)| Expr::Slot(slot, column.ty));
-    let exprs = vec![Expr::Row(slots.collect(), None)];
-    let plan = Node::Project(node::Project { input: Box::new(plan), exprs });
-    binder.shared += 1;
-    let mut fields = Vec::with_capacity(columns.len());
-    for (at, column) in columns.iter().enumerate() {
-        let (kind, plan) =
-            (SubqueryKind::Shared(binder.shared), Box::new(binder.copy_plan(&plan)?));
-        let row = Expr::Subquery { kind, plan, ty: SqlType::Record };
-        fields.push(Expr::Field(Box::new(row), at, column.ty));
+    /// Binds a subquery that a row constructor with `width` fields is compared with.
+    pub(super) fn compared_subquery(
+        &mut self,
+        query: &ast::Query,
+        width: usize,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let (plan, columns) = self.bind_inner_query(query)?;
+        if let [only] = columns.as_slice()
+            && only.ty.form() == Form::Record
+        {
+            return Ok(Expr::Subquery {
+                kind: SubqueryKind::Scalar,
+                plan: Box::new(plan),
+                ty: only.ty,
+            });
+        }
+        if columns.len() != width {
+            let text = format!(
+                "subquery has too {} columns",
+                if columns.len() > width { "many" } else { "few" }
+            );
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+        }
+        Ok(Expr::Row(self.columns_of_row(plan, columns)?, None))
     }
-    Ok(fields)
-}
 
-/// ARRAY(SELECT …).
-pub(super) fn array_subquery(binder: &mut Binder<'_>, query: &ast::Query) -> SqlResult<Expr> {
-    let (plan, columns) = bind_inner_query(binder, query)?;
-    let [column] = columns.as_slice() else {
-        return Err(one_column(query, binder));
-    };
-    // An array column adds a dimension.
-    let is_array = matches!(column.ty.underlying(), SqlType::Array(_));
-    let ty = Some(column.ty.underlying()).filter(|_| is_array).or_else(|| column.ty.array());
-    let ty = ty.ok_or_else(|| {
-        SqlError::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("could not find array type for data type {}", column.ty.name()),
-        )
-    })?;
-    Ok(Expr::Subquery { kind: SubqueryKind::Array, plan: Box::new(plan), ty })
-}
-
-/// EXISTS.
-pub(super) fn bind_exists(
-    binder: &mut Binder<'_>,
-    query: &ast::Query,
-    negated: bool,
-) -> SqlResult<Expr> {
-    let (plan, _) = bind_inner_query(binder, query)?;
-    let exists = exists(plan);
-    Ok(if negated { Expr::Not(Box::new(exists)) } else { exists })
-}
-
-/// `x IN (SELECT …)`.
-pub(super) fn in_subquery(
-    binder: &mut Binder<'_>,
-    input: &ast::Expr,
-    query: &ast::Query,
-    negated: bool,
-) -> SqlResult<Expr> {
-    let place = binder.pos(input);
-    let input = binder.located(input)?;
-    let found = quantified_subquery(binder, "=", input, query, false, place)?;
-    Ok(if negated { Expr::Not(Box::new(found)) } else { found })
-}
-
-/// `x op ANY (SELECT …)`, `x op ALL (SELECT …)`.
-pub(super) fn quantified_subquery(
-    binder: &mut Binder<'_>,
-    name: &str,
-    input: LocatedExpr,
-    query: &ast::Query,
-    all: bool,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    let (plan, columns) = bind_inner_query(binder, query)?;
-    let width = match &input.0 {
-        // Only a row constructor is expanded; a whole-row reference is one value.
-        Expr::Row(parts, None) => parts.len(),
-        _ => 1,
-    };
-    if columns.len() != width {
-        let few = if columns.len() > width { "many" } else { "few" };
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            format!("subquery has too {few} columns"),
-        )
-        .at_if(position));
+    fn columns_of_row(&mut self, plan: Node, columns: Vec<OutputColumn>) -> SqlResult<Vec<Expr>> {
+        let width = columns.len();
+        if width > 1 && plan.is_volatile() {
+            return self.fields_of_one_run(plan, &columns);
+        }
+        let mut values = Vec::with_capacity(width);
+        for (slot, OutputColumn { ty, .. }) in columns.into_iter().enumerate() {
+            let input = Box::new(self.budget.copy_plan(&plan)?);
+            let exprs = vec![Expr::Slot(slot, ty)];
+            let plan = Box::new(Node::Project(node::Project { input, exprs }));
+            values.push(Expr::Subquery { kind: SubqueryKind::Scalar, plan, ty });
+        }
+        Ok(values)
     }
-    if let ([column], "=", false) = (columns.as_slice(), name, all)
-        && !column.ty.is_geometric()
-        && !matches!(input.0, Expr::Row(_, None))
-    {
-        let other = (Expr::Slot(0, column.ty), None);
-        let (equals, input, slot) = resolve_equality(binder, input, other, position)?;
-        let plan = projected(plan, slot);
-        let kind = SubqueryKind::In { input: Box::new(input), equals };
-        return Ok(Expr::Subquery { kind, plan: Box::new(plan), ty: SqlType::Bool });
+
+    /// Selects all columns from one execution of a volatile subquery.
+    fn fields_of_one_run(&mut self, plan: Node, columns: &[OutputColumn]) -> SqlResult<Vec<Expr>> {
+        let slots = columns.iter().enumerate().map(|(slot, column)| Expr::Slot(slot, column.ty));
+        let exprs = vec![Expr::Row(slots.collect(), None)];
+        let plan = Node::Project(node::Project { input: Box::new(plan), exprs });
+        self.subplans.shared += 1;
+        let mut fields = Vec::with_capacity(columns.len());
+        for (at, column) in columns.iter().enumerate() {
+            let (kind, plan) = (
+                SubqueryKind::Shared(self.subplans.shared),
+                Box::new(self.budget.copy_plan(&plan)?),
+            );
+            let row = Expr::Subquery { kind, plan, ty: SqlType::Record };
+            fields.push(Expr::Field(Box::new(row), at, column.ty));
+        }
+        Ok(fields)
     }
-    // The comparison runs inside the subquery, one correlation level deeper.
-    let (mut left, place) = input;
-    left.lift(1);
-    binder.levels.last_mut().into_iter().for_each(|level| level.reaches_in = true);
-    let slots = columns.iter().enumerate();
-    let right = if width == 1 && !matches!(left, Expr::Row(_, None)) {
-        Expr::Slot(0, columns.first().map_or(SqlType::Unknown, |column| column.ty))
-    } else {
-        Expr::Row(slots.map(|(slot, column)| Expr::Slot(slot, column.ty)).collect(), None)
-    };
-    let test = compare_or_call(binder, name, (left, place), (right, None), position)?;
-    if test.ty() != SqlType::Bool {
-        return Err(SqlError::new(
-            SqlState::WRONG_OBJECT_TYPE,
-            "op ANY/ALL (subquery) requires operator to yield boolean",
-        )
-        .at_if(position));
+
+    /// ARRAY(SELECT …).
+    pub(super) fn array_subquery(&mut self, query: &ast::Query) -> SqlResult<Expr> {
+        let (plan, columns) = self.bind_inner_query(query)?;
+        let [column] = columns.as_slice() else {
+            return Err(one_column(&self.origin.source_map, query));
+        };
+        // An array column adds a dimension.
+        let is_array = matches!(column.ty.underlying(), SqlType::Array(_));
+        let ty = Some(column.ty.underlying()).filter(|_| is_array).or_else(|| column.ty.array());
+        let ty = ty.ok_or_else(|| {
+            SqlError::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("could not find array type for data type {}", column.ty.name()),
+            )
+        })?;
+        Ok(Expr::Subquery { kind: SubqueryKind::Array, plan: Box::new(plan), ty })
     }
-    let again = binder.copy(&test)?;
-    let decides = if all { Expr::Not(Box::new(again)) } else { again };
-    let filtered = |plan: Node, predicate: Expr| {
-        exists(Node::Filter(node::Filter { input: Box::new(plan), predicate }))
-    };
-    let decided = filtered(binder.copy_plan(&plan)?, decides);
-    let unknown = filtered(plan, Expr::IsNull(Box::new(test)));
-    let value = |value: bool| Expr::Const(Datum::Bool(value), SqlType::Bool);
-    let null = Expr::Const(Datum::Null, SqlType::Bool);
-    Ok(Expr::Case {
-        branches: vec![(decided, value(!all)), (unknown, null)],
-        otherwise: Some(Box::new(value(all))),
-        ty: SqlType::Bool,
-    })
+
+    /// EXISTS.
+    pub(super) fn bind_exists(&mut self, query: &ast::Query, negated: bool) -> SqlResult<Expr> {
+        let (plan, _) = self.bind_inner_query(query)?;
+        let exists = exists(plan);
+        Ok(if negated { Expr::Not(Box::new(exists)) } else { exists })
+    }
+
+    /// `x IN (SELECT …)`.
+    pub(super) fn in_subquery(
+        &mut self,
+        input: &ast::Expr,
+        query: &ast::Query,
+        negated: bool,
+    ) -> SqlResult<Expr> {
+        let place = self.pos(input);
+        let input = self.located(input)?;
+        let found = self.quantified_subquery("=", input, query, false, place)?;
+        Ok(if negated { Expr::Not(Box::new(found)) } else { found })
+    }
+
+    /// `x op ANY (SELECT …)`, `x op ALL (SELECT …)`.
+    pub(super) fn quantified_subquery(
+        &mut self,
+        name: &str,
+        input: LocatedExpr,
+        query: &ast::Query,
+        all: bool,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let (plan, columns) = self.bind_inner_query(query)?;
+        let width = match &input.0 {
+            // Only a row constructor is expanded; a whole-row reference is one value.
+            Expr::Row(parts, None) => parts.len(),
+            _ => 1,
+        };
+        if columns.len() != width {
+            let few = if columns.len() > width { "many" } else { "few" };
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("subquery has too {few} columns"),
+            )
+            .at_if(position));
+        }
+        if let ([column], "=", false) = (columns.as_slice(), name, all)
+            && !column.ty.is_geometric()
+            && !matches!(input.0, Expr::Row(_, None))
+        {
+            let other = (Expr::Slot(0, column.ty), None);
+            let (equals, input, slot) = self.resolve_equality(input, other, position)?;
+            let plan = projected(plan, slot);
+            let kind = SubqueryKind::In { input: Box::new(input), equals };
+            return Ok(Expr::Subquery { kind, plan: Box::new(plan), ty: SqlType::Bool });
+        }
+        // The comparison runs inside the subquery, one correlation level deeper.
+        let (mut left, place) = input;
+        left.lift(1);
+        self.levels.last_mut().into_iter().for_each(|level| level.reaches_in = true);
+        let slots = columns.iter().enumerate();
+        let right = if width == 1 && !matches!(left, Expr::Row(_, None)) {
+            Expr::Slot(0, columns.first().map_or(SqlType::Unknown, |column| column.ty))
+        } else {
+            Expr::Row(slots.map(|(slot, column)| Expr::Slot(slot, column.ty)).collect(), None)
+        };
+        let test = self.compare_or_call(name, (left, place), (right, None), position)?;
+        if test.ty() != SqlType::Bool {
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "op ANY/ALL (subquery) requires operator to yield boolean",
+            )
+            .at_if(position));
+        }
+        let again = self.budget.copy(&test)?;
+        let decides = if all { Expr::Not(Box::new(again)) } else { again };
+        let filtered = |plan: Node, predicate: Expr| {
+            exists(Node::Filter(node::Filter { input: Box::new(plan), predicate }))
+        };
+        let decided = filtered(self.budget.copy_plan(&plan)?, decides);
+        let unknown = filtered(plan, Expr::IsNull(Box::new(test)));
+        let value = |value: bool| Expr::Const(Datum::Bool(value), SqlType::Bool);
+        let null = Expr::Const(Datum::Null, SqlType::Bool);
+        Ok(Expr::Case {
+            branches: vec![(decided, value(!all)), (unknown, null)],
+            otherwise: Some(Box::new(value(all))),
+            ty: SqlType::Bool,
+        })
+    }
 }
 
 fn exists(plan: Node) -> Expr {
@@ -232,7 +221,7 @@ fn projected(plan: Node, expr: Expr) -> Node {
     Node::Project(node::Project { input: Box::new(plan), exprs: vec![expr] })
 }
 
-fn one_column(query: &ast::Query, binder: &Binder<'_>) -> SqlError {
+fn one_column(source_map: &SourceMap, query: &ast::Query) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "subquery must return only one column")
-        .at_if(binder.source_map.of_query(query))
+        .at_if(source_map.of_query(query))
 }

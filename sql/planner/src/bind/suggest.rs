@@ -3,6 +3,7 @@
 use sql_values::error::{SqlError, SqlResult};
 
 use super::Binder;
+use super::level::Levels;
 use super::scope::Scope;
 
 /// An unresolved name.
@@ -34,13 +35,9 @@ fn distance(a: &str, b: &str, max: usize) -> Option<usize> {
 }
 
 /// Returns a hint with the one or two closest column names.
-pub(super) fn similar_column(
-    binder: &Binder<'_>,
-    table: Option<&str>,
-    name: &str,
-) -> Option<String> {
+pub(super) fn similar_column(levels: &Levels, table: Option<&str>, name: &str) -> Option<String> {
     let (mut best, mut found) = (DISTANCE_MAX, Vec::new());
-    let scopes = binder.levels.iter().rev().map(|level| &level.scope);
+    let scopes = levels.iter().rev().map(|level| &level.scope);
     let columns = scopes.flat_map(|scope| {
         let named = |entry: &'_ super::scope::Entry| {
             let item = scope.items.get(entry.table?)?;
@@ -68,27 +65,29 @@ pub(super) fn similar_column(
         found.push(format!("the column \"{item}.{column}\""));
     }
     // Give no hint if more than two tie.
-    let meant = match found.as_slice() {
+    let suggestion = match found.as_slice() {
         [one] => one.clone(),
         [one, other] => format!("{one} or {other}"),
         _ => return None,
     };
-    Some(format!("Perhaps you meant to reference {meant}."))
+    Some(format!("Perhaps you meant to reference {suggestion}."))
 }
 
-/// Binds a non-lateral FROM item, adding a hint if it references a preceding item.
-pub(super) fn with_lateral_hint<T>(
-    binder: &mut Binder<'_>,
-    before: Option<&Scope>,
-    run: impl FnOnce(&mut Binder<'_>) -> SqlResult<T>,
-) -> SqlResult<T> {
-    binder.missing = None;
-    let result = run(binder);
-    let Some(before) = before else { return result };
-    result.map_err(|error| match binder.missing.take() {
-        Some(missing) => out_of_sight(error, missing, before),
-        None => error,
-    })
+impl Binder<'_> {
+    /// Binds a non-lateral FROM item, adding a hint if it references a preceding item.
+    pub(super) fn with_lateral_hint<T>(
+        &mut self,
+        before: Option<&Scope>,
+        run: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        self.missing = None;
+        let result = run(self);
+        let Some(before) = before else { return result };
+        result.map_err(|error| match self.missing.take() {
+            Some(missing) => out_of_sight(error, missing, before),
+            None => error,
+        })
+    }
 }
 
 fn out_of_sight(error: SqlError, missing: Missing, before: &Scope) -> SqlError {
@@ -111,18 +110,5 @@ fn out_of_sight(error: SqlError, missing: Missing, before: &Scope) -> SqlError {
             }
         }
         Missing::Table(_) => error,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::distance;
-
-    #[test]
-    fn words_are_so_far_apart() {
-        assert_eq!(distance("uunique1", "unique1", 3), Some(1));
-        assert_eq!(distance("kitten", "sitting", 3), Some(3));
-        assert_eq!(distance("a", "abcde", 3), None);
-        assert_eq!(distance("x", "x", 0), Some(0));
     }
 }

@@ -8,7 +8,6 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, tid};
 
 use super::Binder;
-use super::family::expand_hierarchy;
 use super::scope::Scope;
 
 /// True for the system columns other than `tableoid`.
@@ -20,51 +19,59 @@ fn xid(number: u32) -> Expr {
     Expr::Const(Datum::xid(number), SqlType::Xid)
 }
 
-/// Binds a system column of a FROM item, over the row of the query that is `level` levels out.
-pub(super) fn bind_system_column(
-    binder: &mut Binder<'_>,
-    (level, item): (usize, usize),
-    name: &str,
-) -> SqlResult<Expr> {
-    let refusal = |place: &str| SqlError::unsupported(format!("the system column {name}{place}"));
-    if binder.is_in_stored_clause() {
-        return Err(refusal(" in a table's definition"));
-    }
-    let scope = &binder.levels[binder.levels.len() - 1 - level].scope;
-    let (table, first) = scope.table_of(item).ok_or_else(|| refusal(" of this relation"))?;
-    let has_children = scope.items[item].oid.is_some();
-    let (oid, ty, places) = match name {
-        "xmax" => return Ok(scope.upsert_xmax.clone().unwrap_or_else(|| xid(0))),
-        "xmin" => {
-            let visible = (0..table.columns.len()).filter(|at| !table.columns[*at].hidden);
-            (tid::ROW_VERSION_FUNCTION, SqlType::Xid, visible.collect())
+impl Binder<'_> {
+    /// Binds a system column of a FROM item, over the row of the query that is `level` levels out.
+    pub(super) fn bind_system_column(
+        &mut self,
+        (level, item): (usize, usize),
+        name: &str,
+    ) -> SqlResult<Expr> {
+        let refusal =
+            |place: &str| SqlError::unsupported(format!("the system column {name}{place}"));
+        if self.levels.is_in_stored_clause() {
+            return Err(refusal(" in a table's definition"));
         }
-        "ctid" if table.is_virtual() || table.sequence().is_some() => {
-            return Err(refusal(" of this relation"));
+        let scope = &self.levels[self.levels.len() - 1 - level].scope;
+        let (table, first) = scope.table_of(item).ok_or_else(|| refusal(" of this relation"))?;
+        let has_children = scope.items[item].oid.is_some();
+        let (oid, ty, places) = match name {
+            "xmax" => return Ok(scope.upsert_xmax.clone().unwrap_or_else(|| xid(0))),
+            "xmin" => {
+                let visible = (0..table.columns.len()).filter(|at| !table.columns[*at].hidden);
+                (tid::ROW_VERSION_FUNCTION, SqlType::Xid, visible.collect())
+            }
+            "ctid" if table.is_virtual() || table.sequence().is_some() => {
+                return Err(refusal(" of this relation"));
+            }
+            "ctid" => {
+                let family = if has_children { self.expand_hierarchy(&table)? } else { None };
+                let leaves = family.map_or_else(Vec::new, |family| family.leaves());
+                let key = key_in(leaves.first().unwrap_or(&table), &table);
+                let key = key.filter(|key| {
+                    leaves.iter().all(|leaf| key_in(leaf, &table).as_ref() == Some(key))
+                });
+                let key =
+                    key.ok_or_else(|| refusal(" of a table whose children have other keys"))?;
+                (tid::OF_KEY_FUNCTION, SqlType::Tid, key)
+            }
+            _ => return Err(refusal("")),
+        };
+        // The value discloses the columns that it is computed from.
+        for at in &places {
+            self.require_column(Some((table.id, table.columns[*at].id)));
         }
-        "ctid" => {
-            let family = if has_children { expand_hierarchy(binder, &table)? } else { None };
-            let leaves = family.map_or_else(Vec::new, |family| family.leaves());
-            let key = key_in(leaves.first().unwrap_or(&table), &table);
-            let key = key
-                .filter(|key| leaves.iter().all(|leaf| key_in(leaf, &table).as_ref() == Some(key)));
-            let key = key.ok_or_else(|| refusal(" of a table whose children have other keys"))?;
-            (tid::OF_KEY_FUNCTION, SqlType::Tid, key)
+        let slot = |at: usize| Expr::Slot(first + at, table.columns[at].ty);
+        let mut args: Vec<Expr> = places.into_iter().map(slot).collect();
+        if name == "xmin" {
+            self.hidden_columns.needs_xmin = true;
+            args.insert(
+                0,
+                table.position(XMIN).map_or(Expr::Const(Datum::Null, SqlType::Oid), slot),
+            );
         }
-        _ => return Err(refusal("")),
-    };
-    // The value discloses the columns that it is computed from.
-    for at in &places {
-        binder.require_column(Some((table.id, table.columns[*at].id)));
+        let function = self.resolver.functions.function(oid).ok_or_else(|| refusal(""))?;
+        Ok(Expr::Call { function, args, ty })
     }
-    let slot = |at: usize| Expr::Slot(first + at, table.columns[at].ty);
-    let mut args: Vec<Expr> = places.into_iter().map(slot).collect();
-    if name == "xmin" {
-        binder.needs_xmin = true;
-        args.insert(0, table.position(XMIN).map_or(Expr::Const(Datum::Null, SqlType::Oid), slot));
-    }
-    let function = binder.functions.function(oid).ok_or_else(|| refusal(""))?;
-    Ok(Expr::Call { function, args, ty })
 }
 
 /// Returns the positions in `parent` of the primary key of `leaf`.

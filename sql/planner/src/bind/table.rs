@@ -13,9 +13,8 @@ use sql_plan::{Expr, Node, RowLock, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::domain::default_of_type;
 use super::scope::{Column, Item};
-use super::{Binder, fold};
+use super::{Binder, HiddenColumns, Origin, Resolver, fold};
 
 /// A table's columns as a scope takes them.
 pub(crate) fn columns(table: &TableDescriptor) -> Vec<Column> {
@@ -68,8 +67,11 @@ impl Item {
 }
 
 /// Adds the stored `xmin` to a table as a hidden column, if the statement reads any `xmin`.
-pub(super) fn with_xmin(binder: &Binder<'_>, table: Arc<TableDescriptor>) -> Arc<TableDescriptor> {
-    if !binder.scans_xmin || !matches!(table.kind, DescriptorKind::Table) {
+pub(super) fn with_xmin(
+    hidden_columns: &HiddenColumns,
+    table: Arc<TableDescriptor>,
+) -> Arc<TableDescriptor> {
+    if !hidden_columns.scans_xmin || !matches!(table.kind, DescriptorKind::Table) {
         return table;
     }
     let mut table = Arc::unwrap_or_clone(table);
@@ -119,19 +121,19 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
 impl Binder<'_> {
     /// Resolves a table name.
     pub(crate) fn table(&mut self, name: &Name) -> SqlResult<Arc<TableDescriptor>> {
-        name.within(self.catalog.database())?;
-        let found = match self.view {
+        name.within(self.resolver.catalog.database())?;
+        let found = match self.origin.view {
             Some(_) => self.table_in_view(name)?,
-            None => self.catalog.table(name.schema.as_deref(), &name.name)?,
+            None => self.resolver.catalog.table(name.schema.as_deref(), &name.name)?,
         };
         match found {
             Some(table) => {
-                self.depend(&table);
+                self.resolver.depend(&table);
                 self.require_named(&table);
-                if self.view.is_none() {
-                    self.named.push((name.clone(), table.clone()));
+                if self.origin.view.is_none() {
+                    self.origin.named.push((name.clone(), table.clone()));
                 }
-                Ok(with_xmin(self, table))
+                Ok(with_xmin(&self.hidden_columns, table))
             }
             None => {
                 let shown = match &name.schema {
@@ -147,25 +149,6 @@ impl Binder<'_> {
         }
     }
 
-    /// Resolves a `regclass` literal to a sequence and records the plan dependency.
-    pub(crate) fn sequence_named(&mut self, text: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        let Datum::Oid(oid) = fold::constant_cast(
-            Datum::text(text),
-            SqlType::RegClass,
-            self.functions,
-            self.catalog,
-        )?
-        else {
-            return Ok(None);
-        };
-        let found = self.catalog.table_by_id(TableId(oid))?;
-        let found = found.filter(|table| table.sequence().is_some());
-        if let Some(sequence) = &found {
-            self.depend(sequence);
-        }
-        Ok(found)
-    }
-
     /// Fails with 428C9 on an explicit value for a generated or GENERATED ALWAYS identity column.
     pub(crate) fn check_may_insert(&self, column: &ColumnDescriptor) -> SqlResult<()> {
         if column.generated.is_some() {
@@ -173,7 +156,7 @@ impl Binder<'_> {
             return Err(generated(column, text));
         }
         if column.identity != Some(Identity::Always)
-            || self.source_map.overriding() == Some(Overriding::System)
+            || self.origin.source_map.overriding() == Some(Overriding::System)
         {
             return Ok(());
         }
@@ -199,7 +182,7 @@ impl Binder<'_> {
         match &column.default {
             // Skip domain checks on the placeholder for a generated column.
             None if column.generated.is_some() => Ok(Expr::Const(Datum::Null, column.ty)),
-            None => default_of_type(self, column.ty),
+            None => self.default_of_type(column.ty),
             Some(text) => {
                 let expression = parse::parse_expression(text)?;
                 self.stored_expression(&expression, None, column.ty)
@@ -209,12 +192,35 @@ impl Binder<'_> {
 
     /// Resolves a table name in the view being bound, if any.
     pub(crate) fn table_in_view(&mut self, name: &Name) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        match self.named_in_view(name) {
-            Some(known) => self.catalog.referenced_table(known),
+        match self.origin.named_in_view(name) {
+            Some(known) => self.resolver.catalog.referenced_table(known),
             None => Ok(None),
         }
     }
+}
 
+impl Resolver<'_> {
+    /// Resolves a `regclass` literal to a sequence and records the plan dependency.
+    pub(crate) fn sequence_named(&mut self, text: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let Datum::Oid(oid) = fold::constant_cast(
+            Datum::text(text),
+            SqlType::RegClass,
+            self.functions,
+            self.catalog,
+        )?
+        else {
+            return Ok(None);
+        };
+        let found = self.catalog.table_by_id(TableId(oid))?;
+        let found = found.filter(|table| table.sequence().is_some());
+        if let Some(sequence) = &found {
+            self.depend(sequence);
+        }
+        Ok(found)
+    }
+}
+
+impl Origin {
     pub(super) fn named_in_view(&self, name: &Name) -> Option<&ViewName> {
         let definition = self.view.as_ref()?.view()?;
         definition.named(name.schema.as_deref(), &name.name)

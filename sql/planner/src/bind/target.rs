@@ -18,10 +18,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, GroupByExpr, SetExpr, TableFactor};
 
-use super::family::{Family, expand_hierarchy};
+use super::family::Family;
 use super::policy::RowUse;
 use super::scope::{Entry, Item, Scope};
-use super::view::{behind_barrier, expand_view};
+use super::view::behind_barrier;
 use super::{Binder, Environment, table};
 
 /// PostgreSQL's explanation of why a view is not updatable.
@@ -385,155 +385,167 @@ fn only_relation(select: &ast::Select) -> Result<&ast::ObjectName, Reason> {
     }
 }
 
-/// Returns the descendants of a table that a write reaches.
-fn written_family(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-    write: Write,
-    is_only: bool,
-) -> SqlResult<Option<Family>> {
-    // INSERT routes rows to partitions, even with ONLY, and never to inheritance children.
-    let reaches_below = if write == Write::Insert { table.is_partitioned() } else { !is_only };
-    if reaches_below { expand_hierarchy(binder, table) } else { Ok(None) }
-}
+impl Binder<'_> {
+    /// Returns the descendants of a table that a write reaches.
+    fn written_family(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        write: Write,
+        is_only: bool,
+    ) -> SqlResult<Option<Family>> {
+        // INSERT routes rows to partitions, even with ONLY, and never to inheritance children.
+        let reaches_below = if write == Write::Insert { table.is_partitioned() } else { !is_only };
+        if reaches_below { self.expand_hierarchy(table) } else { Ok(None) }
+    }
 
-/// Resolves a DML target.
-pub(super) fn bind_target(
-    binder: &mut Binder<'_>,
-    written: &ast::ObjectName,
-    write: Write,
-) -> SqlResult<Target> {
-    let name = &name::object(written, &binder.source_map)?;
-    binder.writes = true;
-    let table = binder.table(name)?;
-    if table.is_virtual() {
-        return Err(SqlError::new(
-            SqlState::INSUFFICIENT_PRIVILEGE,
-            format!("permission denied: \"{}\" is a system catalog", table.name),
-        ));
+    /// Resolves a DML target.
+    pub(super) fn bind_target(
+        &mut self,
+        written: &ast::ObjectName,
+        write: Write,
+    ) -> SqlResult<Target> {
+        let name = &name::object(written, &self.origin.source_map)?;
+        self.access.writes = true;
+        let table = self.table(name)?;
+        if table.is_virtual() {
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied: \"{}\" is a system catalog", table.name),
+            ));
+        }
+        let kind = table.object_kind();
+        if matches!(kind, ObjectKind::Sequence | ObjectKind::MaterializedView) {
+            let kind = kind.keyword().to_lowercase();
+            let text = format!("cannot change {kind} \"{}\"", table.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        }
+        if kind != ObjectKind::View {
+            let family =
+                self.written_family(&table, write, self.origin.source_map.is_only(written))?;
+            return Ok(Target { family, ..Target::of(table) });
+        }
+        let event = match write {
+            Write::Insert => Event::Insert,
+            Write::Update => Event::Update,
+            Write::Delete => Event::Delete,
+        };
+        if table.has_instead(event) {
+            let rows = if write == Write::Insert { None } else { Some(self.expand_view(&table)?) };
+            return Ok(Target { of_view: rows, ..Target::of(table) });
+        }
+        let outer_needs = std::mem::take(&mut self.access.required_privileges);
+        let target = self.resolve_base_table(&table, write);
+        let mut required_privileges =
+            std::mem::replace(&mut self.access.required_privileges, outer_needs);
+        let target = target?.map_err(|reason| refused(&table, write, reason))?;
+        // Writing through a view requires no SELECT behind it, unless a subquery reads there.
+        let has_subquery = target.view.iter().any(|seen| {
+            seen.columns.iter().any(Expr::has_subquery)
+                || seen.conditions.iter().any(|(_, condition)| condition.has_subquery())
+        });
+        for need in
+            required_privileges.iter_mut().filter(|need| !has_subquery && need.routine.is_none())
+        {
+            need.if_reads = target
+                .through
+                .iter()
+                .any(|(behind, _)| behind.id == need.table)
+                .then_some(table.id);
+        }
+        sql_plan::merge_privileges(&mut self.access.required_privileges, required_privileges);
+        let can_write = target.all_columns().iter().any(|(_, place)| place.is_some());
+        if write != Write::Delete && !can_write {
+            let reason = "Views that have no updatable columns are not automatically updatable.";
+            return Err(refused(&table, write, reason));
+        }
+        Ok(target)
     }
-    let kind = table.object_kind();
-    if matches!(kind, ObjectKind::Sequence | ObjectKind::MaterializedView) {
-        let kind = kind.keyword().to_lowercase();
-        let text = format!("cannot change {kind} \"{}\"", table.name);
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
-    }
-    if kind != ObjectKind::View {
-        let family = written_family(binder, &table, write, binder.source_map.is_only(written))?;
-        return Ok(Target { family, ..Target::of(table) });
-    }
-    let event = match write {
-        Write::Insert => Event::Insert,
-        Write::Update => Event::Update,
-        Write::Delete => Event::Delete,
-    };
-    if table.has_instead(event) {
-        let rows = if write == Write::Insert { None } else { Some(expand_view(binder, &table)?) };
-        return Ok(Target { of_view: rows, ..Target::of(table) });
-    }
-    let outer_needs = std::mem::take(&mut binder.required_privileges);
-    let target = resolve_base_table(binder, &table, write);
-    let mut required_privileges = std::mem::replace(&mut binder.required_privileges, outer_needs);
-    let target = target?.map_err(|reason| refused(&table, write, reason))?;
-    // Writing through a view requires no SELECT behind it, unless a subquery reads there.
-    let has_subquery = target.view.iter().any(|seen| {
-        seen.columns.iter().any(Expr::has_subquery)
-            || seen.conditions.iter().any(|(_, condition)| condition.has_subquery())
-    });
-    for need in
-        required_privileges.iter_mut().filter(|need| !has_subquery && need.routine.is_none())
-    {
-        need.if_reads =
-            target.through.iter().any(|(behind, _)| behind.id == need.table).then_some(table.id);
-    }
-    sql_plan::merge_privileges(&mut binder.required_privileges, required_privileges);
-    let can_write = target.all_columns().iter().any(|(_, place)| place.is_some());
-    if write != Write::Delete && !can_write {
-        let reason = "Views that have no updatable columns are not automatically updatable.";
-        return Err(refused(&table, write, reason));
-    }
-    Ok(target)
-}
 
-/// Resolves a view's base table, or returns the reason the view is not updatable.
-fn resolve_base_table(
-    binder: &mut Binder<'_>,
-    view: &Arc<TableDescriptor>,
-    write: Write,
-) -> SqlResult<Result<Target, Reason>> {
-    let Some(definition) = view.view() else {
-        return Err(SqlError::internal("a view without a query"));
-    };
-    let query = sql_parse::parse_query(&definition.query)?;
-    let ast::Statement::Query(ast) = &*query.ast else { return Ok(Err(SINGLE)) };
-    let select = match plain_select(ast) {
-        Ok(select) => select,
-        Err(reason) => return Ok(Err(reason)),
-    };
-    let (relation, is_only) = match only_relation(select) {
-        Ok(name) => (name::object(name, &SourceMap::none())?, query.source_map.is_only(name)),
-        // Prefer a more specific reason, such as aggregation.
-        Err(reason) => {
-            let node = expand_view(binder, view)?;
-            let found = over_table(node, view).err();
-            return Ok(Err(found.unwrap_or(reason)));
-        }
-    };
-    let outside = binder.view.replace(view.clone());
-    let behind = binder.table(&relation);
-    binder.view = outside;
-    let behind = match behind {
-        // The name is that of a function without parentheses, such as `current_date`.
-        Err(error) if error.state == SqlState::UNDEFINED_TABLE && definition.names.is_empty() => {
-            return Ok(Err(SINGLE));
-        }
-        behind => behind?,
-    };
-    let named = (behind.clone(), (!definition.is_invokers()).then_some(view.id));
-    let inner = match behind.object_kind() {
-        ObjectKind::Table if behind.is_stored() => Target {
-            family: written_family(binder, &behind, write, is_only)?,
-            ..Target::of(behind)
-        },
-        ObjectKind::View if behind.triggers.iter().any(|t| t.timing == Timing::InsteadOf) => {
-            return Ok(Err(BEHIND));
-        }
-        ObjectKind::View => {
-            match binder.deeper(|binder| resolve_base_table(binder, &behind, write))? {
-                Ok(target) => target,
-                Err(reason) => return Ok(Err(reason)),
+    /// Resolves a view's base table, or returns the reason the view is not updatable.
+    fn resolve_base_table(
+        &mut self,
+        view: &Arc<TableDescriptor>,
+        write: Write,
+    ) -> SqlResult<Result<Target, Reason>> {
+        let Some(definition) = view.view() else {
+            return Err(SqlError::internal("a view without a query"));
+        };
+        let query = sql_parse::parse_query(&definition.query)?;
+        let ast::Statement::Query(ast) = &*query.ast else { return Ok(Err(SINGLE)) };
+        let select = match plain_select(ast) {
+            Ok(select) => select,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        let (relation, is_only) = match only_relation(select) {
+            Ok(name) => (name::object(name, &SourceMap::none())?, query.source_map.is_only(name)),
+            // Prefer a more specific reason, such as aggregation.
+            Err(reason) => {
+                let node = self.expand_view(view)?;
+                let found = over_table(node, view).err();
+                return Ok(Err(found.unwrap_or(reason)));
             }
-        }
-        _ => return Ok(Err(SINGLE)),
-    };
-    let outer_use = std::mem::replace(&mut binder.policies.view_use, RowUse::Write);
-    let rows = expand_view(binder, view);
-    binder.policies.view_use = outer_use;
-    let (columns, all) = match over_table(rows?, &inner.table) {
-        Ok(found) => found,
-        Err(reason) => return Ok(Err(reason)),
-    };
-    let (known, demanded, behind) =
-        inner.view.map(|seen| (seen.conditions, seen.checks, seen.defaults)).unwrap_or_default();
-    let default = |(column, expr): (&ColumnDescriptor, &Expr)| {
-        Some((written_as(expr, &inner.table)?, column.default.clone()?))
-    };
-    let defaults = view.columns.iter().zip(&columns).filter_map(default).chain(behind).collect();
-    let own = all.len().saturating_sub(known.len());
-    let own = all.into_iter().take(own).map(|condition| (view.name.clone(), condition));
-    let conditions: Vec<_> = own.chain(known.iter().cloned()).collect();
-    let own = || conditions[..conditions.len() - known.len()].iter().cloned();
-    // Check the innermost view first.
-    let checks = match definition.check {
-        None => demanded,
-        Some(CheckOption::Local) => demanded.into_iter().chain(own()).collect(),
-        Some(CheckOption::Cascaded) => conditions.iter().rev().cloned().collect(),
-    };
-    let seen = ViewMapping { view: view.clone(), columns, conditions, checks, defaults };
-    let mut through = inner.through;
-    through.push(named);
-    let (table, family) = (inner.table, inner.family);
-    Ok(Ok(Target { table, view: Some(seen), family, of_view: None, through }))
+        };
+        let outside = self.origin.view.replace(view.clone());
+        let behind = self.table(&relation);
+        self.origin.view = outside;
+        let behind = match behind {
+            // The name is that of a function without parentheses, such as `current_date`.
+            Err(error)
+                if error.state == SqlState::UNDEFINED_TABLE && definition.names.is_empty() =>
+            {
+                return Ok(Err(SINGLE));
+            }
+            behind => behind?,
+        };
+        let named = (behind.clone(), (!definition.is_invokers()).then_some(view.id));
+        let inner = match behind.object_kind() {
+            ObjectKind::Table if behind.is_stored() => Target {
+                family: self.written_family(&behind, write, is_only)?,
+                ..Target::of(behind)
+            },
+            ObjectKind::View if behind.triggers.iter().any(|t| t.timing == Timing::InsteadOf) => {
+                return Ok(Err(BEHIND));
+            }
+            ObjectKind::View => {
+                match self.deeper(|binder| binder.resolve_base_table(&behind, write))? {
+                    Ok(target) => target,
+                    Err(reason) => return Ok(Err(reason)),
+                }
+            }
+            _ => return Ok(Err(SINGLE)),
+        };
+        let outer_use = std::mem::replace(&mut self.access.policies.view_use, RowUse::Write);
+        let rows = self.expand_view(view);
+        self.access.policies.view_use = outer_use;
+        let (columns, all) = match over_table(rows?, &inner.table) {
+            Ok(found) => found,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        let (known, demanded, behind) = inner
+            .view
+            .map(|seen| (seen.conditions, seen.checks, seen.defaults))
+            .unwrap_or_default();
+        let default = |(column, expr): (&ColumnDescriptor, &Expr)| {
+            Some((written_as(expr, &inner.table)?, column.default.clone()?))
+        };
+        let defaults =
+            view.columns.iter().zip(&columns).filter_map(default).chain(behind).collect();
+        let own = all.len().saturating_sub(known.len());
+        let own = all.into_iter().take(own).map(|condition| (view.name.clone(), condition));
+        let conditions: Vec<_> = own.chain(known.iter().cloned()).collect();
+        let own = || conditions[..conditions.len() - known.len()].iter().cloned();
+        // Check the innermost view first.
+        let checks = match definition.check {
+            None => demanded,
+            Some(CheckOption::Local) => demanded.into_iter().chain(own()).collect(),
+            Some(CheckOption::Cascaded) => conditions.iter().rev().cloned().collect(),
+        };
+        let seen = ViewMapping { view: view.clone(), columns, conditions, checks, defaults };
+        let mut through = inner.through;
+        through.push(named);
+        let (table, family) = (inner.table, inner.family);
+        Ok(Ok(Target { table, view: Some(seen), family, of_view: None, through }))
+    }
 }
 
 /// Determines a view's updatability.
@@ -543,9 +555,7 @@ pub(crate) fn writable(
 ) -> SqlResult<Writable> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
     Ok(
-        match binder
-            .with_hidden_columns(|binder| resolve_base_table(binder, view, Write::Update))?
-        {
+        match binder.with_hidden_columns(|binder| binder.resolve_base_table(view, Write::Update))? {
             Err(reason) => Writable { columns: Vec::new(), refused: Some(reason) },
             Ok(target) => {
                 let written = target.all_columns().into_iter().filter(|(_, place)| place.is_some());

@@ -58,33 +58,85 @@ fn is_on(trigger: &TriggerDescriptor) -> bool {
     trigger.enabled != Enabled::Disabled
 }
 
-/// Returns the row triggers (if `is_row`) or statement triggers that `writes` fires.
-pub(super) fn bind_triggers(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-    writes: &WriteEvents,
-    is_row: bool,
-) -> SqlResult<Vec<BoundTrigger>> {
-    let mut fires = Vec::new();
-    for (at, trigger) in table.triggers.iter().enumerate() {
-        if trigger.is_row != is_row || !is_on(trigger) {
-            continue;
-        }
-        for event in &writes.events {
-            let is_meant = trigger.events.has(*event)
-                && (*event != Event::Update
-                    || trigger.columns.is_empty()
-                    || assigns_any(binder, table, writes, &trigger.columns)?);
-            if is_meant && !(*event == Event::Update && keeps_document(table, trigger, writes)) {
-                let when = match &trigger.condition {
-                    Some(text) => Some(trigger_condition(binder, table, text)?),
-                    None => None,
-                };
-                fires.push(BoundTrigger { at, event: *event, when });
+impl Binder<'_> {
+    /// Returns the row triggers (if `is_row`) or statement triggers that `writes` fires.
+    pub(super) fn bind_triggers(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        writes: &WriteEvents,
+        is_row: bool,
+    ) -> SqlResult<Vec<BoundTrigger>> {
+        let mut fires = Vec::new();
+        for (at, trigger) in table.triggers.iter().enumerate() {
+            if trigger.is_row != is_row || !is_on(trigger) {
+                continue;
+            }
+            for event in &writes.events {
+                let fires = trigger.events.has(*event)
+                    && (*event != Event::Update
+                        || trigger.columns.is_empty()
+                        || self.assigns_any(table, writes, &trigger.columns)?);
+                if fires && !(*event == Event::Update && keeps_document(table, trigger, writes)) {
+                    let when = match &trigger.condition {
+                        Some(text) => Some(self.trigger_condition(table, text)?),
+                        None => None,
+                    };
+                    fires.push(BoundTrigger { at, event: *event, when });
+                }
             }
         }
+        Ok(fires)
     }
-    Ok(fires)
+
+    /// Returns whether an UPDATE assigns one of `columns`, or an input of a generated one.
+    fn assigns_any(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        writes: &WriteEvents,
+        columns: &[ColumnId],
+    ) -> SqlResult<bool> {
+        for at in columns.iter().filter_map(|id| table.position(*id)) {
+            if writes.assigned.contains(&at) {
+                return Ok(true);
+            }
+            let column = &table.columns[at];
+            // A BEFORE trigger may change any column.
+            let may_change = |trigger: &TriggerDescriptor| {
+                trigger.is_row
+                    && trigger.timing == Timing::Before
+                    && trigger.events.has(Event::Update)
+            };
+            if column.generated.is_some() && table.triggers.iter().any(may_change) {
+                return Ok(true);
+            }
+            if let Some(text) = &column.generated {
+                let expression = parse::parse_expression(text)?;
+                let value = self.value_over(&expression, table, &column.name, column.ty)?;
+                if value.slots().iter().any(|slot| writes.assigned.contains(slot)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Binds a WHEN condition over the old row followed by the new row.
+    fn trigger_condition(&mut self, table: &Arc<TableDescriptor>, text: &str) -> SqlResult<Expr> {
+        let expression = parse::parse_expression(text)?;
+        let mut scope = Scope::default();
+        for side in ["old", "new"] {
+            scope.add(Item::derived(side.to_owned()), table::columns(table));
+        }
+        // The statement's source map does not apply to stored text.
+        let source_map =
+            std::mem::replace(&mut self.origin.source_map, expression.source_map.clone());
+        let result = self.within(Level::new(scope, Clause::Trigger), |binder| {
+            let expr = binder.expr(&expression.ast)?;
+            binder.boolean(expr, "WHEN", None)
+        });
+        self.origin.source_map = source_map;
+        Ok(result?.0)
+    }
 }
 
 /// The OIDs of `tsvector_update_trigger` and `tsvector_update_trigger_column`.
@@ -106,57 +158,6 @@ fn keeps_document(
         && trigger.timing == Timing::Before
         && trigger.arguments.len() > 2
         && trigger.arguments[2..].iter().all(is_kept)
-}
-
-/// Returns whether an UPDATE assigns one of `columns`, or an input of a generated one.
-fn assigns_any(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-    writes: &WriteEvents,
-    columns: &[ColumnId],
-) -> SqlResult<bool> {
-    for at in columns.iter().filter_map(|id| table.position(*id)) {
-        if writes.assigned.contains(&at) {
-            return Ok(true);
-        }
-        let column = &table.columns[at];
-        // A BEFORE trigger may change any column.
-        let may_change = |trigger: &TriggerDescriptor| {
-            trigger.is_row && trigger.timing == Timing::Before && trigger.events.has(Event::Update)
-        };
-        if column.generated.is_some() && table.triggers.iter().any(may_change) {
-            return Ok(true);
-        }
-        if let Some(text) = &column.generated {
-            let expression = parse::parse_expression(text)?;
-            let value = binder.value_over(&expression, table, &column.name, column.ty)?;
-            if value.slots().iter().any(|slot| writes.assigned.contains(slot)) {
-                return Ok(true);
-            }
-        }
-    }
-    Ok(false)
-}
-
-/// Binds a WHEN condition over the old row followed by the new row.
-fn trigger_condition(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-    text: &str,
-) -> SqlResult<Expr> {
-    let expression = parse::parse_expression(text)?;
-    let mut scope = Scope::default();
-    for side in ["old", "new"] {
-        scope.add(Item::derived(side.to_owned()), table::columns(table));
-    }
-    // The statement's source map does not apply to stored text.
-    let source_map = std::mem::replace(&mut binder.source_map, expression.source_map.clone());
-    let result = binder.within(Level::new(scope, Clause::Trigger), |binder| {
-        let expr = binder.expr(&expression.ast)?;
-        binder.boolean(expr, "WHEN", None)
-    });
-    binder.source_map = source_map;
-    Ok(result?.0)
 }
 
 /// Returns the transition table layout for rows of `holder`, if triggers on `named` need one.
@@ -194,7 +195,7 @@ pub fn bind_trigger_condition(
     text: &str,
     environment: &Environment<'_>,
 ) -> SqlResult<Expr> {
-    let bound = guarded(None, environment, |binder| trigger_condition(binder, table, text));
+    let bound = guarded(None, environment, |binder| binder.trigger_condition(table, text));
     let expr = bound.map_err(|error| SqlError { position: None, ..error })?;
     match expr.ty() {
         SqlType::Bool => Ok(expr),

@@ -9,16 +9,11 @@ use sql_values::error::{SqlError, SqlResult};
 use sqlparser::ast::{self, TableFactor, UpdateTableFromKind};
 
 use super::Binder;
-use super::current_of::bind_dml_where;
-use super::family::moves_rows;
 use super::join::Source;
-use super::leaves::bind_leaves;
 use super::level::{Clause, Level};
-use super::returning::{Returning, bind_assignments, bind_returning};
-use super::target::{Target, Write, bind_target};
+use super::returning::Returning;
+use super::target::{Target, Write};
 use super::trigger::WriteEvents;
-use super::write_policy::protect_modified;
-use super::write_rules::bind_write_rules;
 
 /// Returns whether the assignments may change a unique key. As in PostgreSQL, only then does UPDATE
 /// conflict with FOR KEY SHARE.
@@ -40,83 +35,87 @@ pub(super) fn changes_key(table: &Target, assignments: &[ast::Assignment]) -> bo
         || columns.any(|column| column.is_none_or(identifies))
 }
 
-/// Binds the target as a FROM item whose rows are read under lock.
-pub(super) fn target_source(
-    binder: &mut Binder<'_>,
-    factor: &TableFactor,
-    write: Write,
-) -> SqlResult<(Source, Target)> {
-    let TableFactor::Table { name, alias, args: None, .. } = factor else {
-        return Err(SqlError::unsupported("writing to a non-table target"));
-    };
-    let target = bind_target(binder, name, write)?;
-    let item = match alias {
-        Some(alias) => target.aliased(name::fold(&alias.name)),
-        None => target.item(),
-    };
-    let (node, scope) = (target.rows(Some(RowLock::UPDATE)), target.scope(item));
-    Ok((Source { node, scope, lateral: false }, target))
-}
+impl Binder<'_> {
+    /// Binds the target as a FROM item whose rows are read under lock.
+    pub(super) fn target_source(
+        &mut self,
+        factor: &TableFactor,
+        write: Write,
+    ) -> SqlResult<(Source, Target)> {
+        let TableFactor::Table { name, alias, args: None, .. } = factor else {
+            return Err(SqlError::unsupported("writing to a non-table target"));
+        };
+        let target = self.bind_target(name, write)?;
+        let item = match alias {
+            Some(alias) => target.aliased(name::fold(&alias.name)),
+            None => target.item(),
+        };
+        let (node, scope) = (target.rows(Some(RowLock::UPDATE)), target.scope(item));
+        Ok((Source { node, scope, lateral: false }, target))
+    }
 
-/// Cross joins the target with the FROM or USING tables.
-pub(super) fn join_target(
-    binder: &mut Binder<'_>,
-    source: Source,
-    others: &[ast::TableWithJoins],
-) -> SqlResult<Source> {
-    let mut source = source;
-    for other in others {
-        let next = binder.table_with_joins(other, Some(&source.scope))?;
-        source = binder.cross(source, next)?;
-    }
-    Ok(source)
-}
-
-/// Binds an UPDATE.
-pub(super) fn bind_update(
-    binder: &mut Binder<'_>,
-    update: &ast::Update,
-) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    if !update.table.joins.is_empty() || update.limit.is_some() || !update.order_by.is_empty() {
-        return Err(SqlError::unsupported("UPDATE with JOIN, ORDER BY or LIMIT"));
-    }
-    let (mut source, target) = target_source(binder, &update.table.relation, Write::Update)?;
-    if !changes_key(&target, &update.assignments) {
-        let strength = LockStrength::NoKeyUpdate;
-        source.node = target.rows(Some(RowLock { strength, ..RowLock::UPDATE }));
-    }
-    let others = match &update.from {
-        None => &[][..],
-        Some(UpdateTableFromKind::BeforeSet(from) | UpdateTableFromKind::AfterSet(from)) => from,
-    };
-    let source = join_target(binder, source, others)?;
-    let mut node = source.node;
-    let level = Level::new(source.scope, Clause::Set);
-    let ((assignments, filter), level) = binder.within(level, |binder| {
-        let assignments = bind_assignments(binder, &target, &update.assignments)?;
-        let filter = bind_dml_where(binder, &target, update.selection.as_ref())?;
-        Ok((assignments, filter))
-    })?;
-    let writes = WriteEvents::update(&assignments);
-    let mut rules = bind_write_rules(binder, &target, &writes)?;
-    let leaves = match target.family() {
-        Some(family) => {
-            let assigned: Vec<usize> = assignments.iter().map(|(at, _)| *at).collect();
-            let moves = family.has_changing_triggers() || moves_rows(binder, family, &assigned)?;
-            Some(Arc::new(bind_leaves(binder, family, None, moves, &writes)?))
+    /// Cross joins the target with the FROM or USING tables.
+    pub(super) fn join_target(
+        &mut self,
+        source: Source,
+        others: &[ast::TableWithJoins],
+    ) -> SqlResult<Source> {
+        let mut source = source;
+        for other in others {
+            let next = self.table_with_joins(other, Some(&source.scope))?;
+            source = self.cross(source, next)?;
         }
-        None => None,
-    };
-    let Returning { exprs: returning, columns, reads_versions } =
-        bind_returning(binder, &target, update.returning.as_deref(), level.scope)?;
-    rules.returns_versions = reads_versions;
-    let values = assignments.iter().map(|(_, value)| value);
-    let exprs = &mut values.chain(&filter).chain(returning.iter().flatten());
-    rules.policies = protect_modified(binder, &target, PolicyCommand::Update, &mut node, exprs)?;
-    if let Some(predicate) = filter {
-        node = Node::Filter(node::Filter { input: Box::new(node), predicate });
+        Ok(source)
     }
-    let (table, input) = (target.into_table(), Box::new(node));
-    let update = node::Update { table, input, assignments, rules, leaves, returning };
-    Ok((Node::Update(update), columns))
+
+    /// Binds an UPDATE.
+    pub(super) fn bind_update(
+        &mut self,
+        update: &ast::Update,
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        if !update.table.joins.is_empty() || update.limit.is_some() || !update.order_by.is_empty() {
+            return Err(SqlError::unsupported("UPDATE with JOIN, ORDER BY or LIMIT"));
+        }
+        let (mut source, target) = self.target_source(&update.table.relation, Write::Update)?;
+        if !changes_key(&target, &update.assignments) {
+            let strength = LockStrength::NoKeyUpdate;
+            source.node = target.rows(Some(RowLock { strength, ..RowLock::UPDATE }));
+        }
+        let others = match &update.from {
+            None => &[][..],
+            Some(UpdateTableFromKind::BeforeSet(from) | UpdateTableFromKind::AfterSet(from)) => {
+                from
+            }
+        };
+        let source = self.join_target(source, others)?;
+        let mut node = source.node;
+        let level = Level::new(source.scope, Clause::Set);
+        let ((assignments, filter), level) = self.within(level, |binder| {
+            let assignments = binder.bind_assignments(&target, &update.assignments)?;
+            let filter = binder.bind_dml_where(&target, update.selection.as_ref())?;
+            Ok((assignments, filter))
+        })?;
+        let writes = WriteEvents::update(&assignments);
+        let mut rules = self.bind_write_rules(&target, &writes)?;
+        let leaves = match target.family() {
+            Some(family) => {
+                let assigned: Vec<usize> = assignments.iter().map(|(at, _)| *at).collect();
+                let moves = family.has_changing_triggers() || self.moves_rows(family, &assigned)?;
+                Some(Arc::new(self.bind_leaves(family, None, moves, &writes)?))
+            }
+            None => None,
+        };
+        let Returning { exprs: returning, columns, reads_versions } =
+            self.bind_returning(&target, update.returning.as_deref(), level.scope)?;
+        rules.returns_versions = reads_versions;
+        let values = assignments.iter().map(|(_, value)| value);
+        let exprs = &mut values.chain(&filter).chain(returning.iter().flatten());
+        rules.policies = self.protect_modified(&target, PolicyCommand::Update, &mut node, exprs)?;
+        if let Some(predicate) = filter {
+            node = Node::Filter(node::Filter { input: Box::new(node), predicate });
+        }
+        let (table, input) = (target.into_table(), Box::new(node));
+        let update = node::Update { table, input, assignments, rules, leaves, returning };
+        Ok((Node::Update(update), columns))
+    }
 }

@@ -8,63 +8,86 @@ use sql_plan::{Expr, Fold};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
-use super::inline::inline_scalar;
+use super::{Binder, LocatedExpr, Resolver};
 
-use super::{Binder, LocatedExpr};
+impl Binder<'_> {
+    /// Binds a user-defined aggregate for these arguments. Returns `None` for a built-in one.
+    pub(super) fn bind_user_aggregate(
+        &mut self,
+        function: &'static Function,
+        args: &[Expr],
+    ) -> SqlResult<Option<Arc<Fold>>> {
+        let Body::UserAggregate(folded) = function.body else { return Ok(None) };
+        self.require_call(folded.group, function.oid);
+        let aggregate = (TableId(folded.group), function.oid);
+        let located = |arg: &Expr| (arg.clone(), None);
+        let given: Vec<LocatedExpr> = args.iter().map(located).collect();
+        let (_, state) = self.fit(function.args, folded.state, given, true, None)?;
+        let start = match &folded.start {
+            Some(text) => {
+                let literal = Expr::Const(Datum::text(text.as_str()), SqlType::Unknown);
+                self.explicit_cast(literal, state, None, None)?
+            }
+            None => Expr::Const(Datum::Null, state),
+        };
+        let slots = [state].into_iter().chain(args.iter().map(Expr::ty)).enumerate();
+        let slots = slots.map(|(at, ty)| (Expr::Slot(at, ty), None)).collect();
+        let step = resolve_callable(&mut self.resolver, folded.step)?;
+        let step_is_strict = step.strict;
+        let step = self.call_with(aggregate, step, slots, function.variadic && step.variadic)?;
+        let from = step.ty();
+        let step = self.try_coerce(step, state, CastContext::Implicit, None)?.ok_or_else(|| {
+            SqlError::internal(format!(
+                "transition function returns {} instead of {}",
+                from.name(),
+                state.name()
+            ))
+        })?;
+        let last: LocatedExpr = (Expr::Slot(0, state), None);
+        let end = match folded.end {
+            Some(end) => {
+                let end = resolve_callable(&mut self.resolver, end)?;
+                let more = args.iter().filter(|_| folded.end_takes_all);
+                let more = more.map(|arg| (Expr::Const(Datum::Null, arg.ty()), None));
+                let given = [last].into_iter().chain(more).collect();
+                self.call_with(aggregate, end, given, function.variadic && end.variadic)?
+            }
+            None => last.0,
+        };
+        Ok(Some(Arc::new(Fold { start, step, is_strict: step_is_strict, end })))
+    }
 
-/// Binds a user-defined aggregate for these arguments. Returns `None` for a built-in one.
-pub(super) fn bind_user_aggregate(
-    binder: &mut Binder<'_>,
-    function: &'static Function,
-    args: &[Expr],
-) -> SqlResult<Option<Arc<Fold>>> {
-    let Body::UserAggregate(folded) = function.body else { return Ok(None) };
-    binder.require_call(folded.group, function.oid);
-    let aggregate = (TableId(folded.group), function.oid);
-    let located = |arg: &Expr| (arg.clone(), None);
-    let given: Vec<LocatedExpr> = args.iter().map(located).collect();
-    let (_, state) = binder.fit(function.args, folded.state, given, true, None)?;
-    let start = match &folded.start {
-        Some(text) => {
-            let literal = Expr::Const(Datum::text(text.as_str()), SqlType::Unknown);
-            binder.explicit_cast(literal, state, None, None)?
+    /// Builds a call to an already resolved function.
+    fn call_with(
+        &mut self,
+        aggregate: (TableId, u32),
+        function: &'static Function,
+        args: Vec<LocatedExpr>,
+        is_variadic: bool,
+    ) -> SqlResult<Expr> {
+        let (function, args, ty) =
+            self.function_of(&[function], function.name, args.into(), is_variadic, None)?;
+        if let Body::UserFunction(written) = function.body {
+            self.access.writes |= written.writes;
+            self.access.require_support(aggregate, written.group, function.oid);
+            if let Some(inlined) = self.inline_scalar(function, written, &args, ty) {
+                return Ok(inlined);
+            }
         }
-        None => Expr::Const(Datum::Null, state),
-    };
-    let slots = [state].into_iter().chain(args.iter().map(Expr::ty)).enumerate();
-    let slots = slots.map(|(at, ty)| (Expr::Slot(at, ty), None)).collect();
-    let step = resolve_callable(binder, folded.step)?;
-    let step_is_strict = step.strict;
-    let step = call_with(binder, aggregate, step, slots, function.variadic && step.variadic)?;
-    let from = step.ty();
-    let step = binder.try_coerce(step, state, CastContext::Implicit, None)?.ok_or_else(|| {
-        SqlError::internal(format!(
-            "transition function returns {} instead of {}",
-            from.name(),
-            state.name()
-        ))
-    })?;
-    let last: LocatedExpr = (Expr::Slot(0, state), None);
-    let end = match folded.end {
-        Some(end) => {
-            let end = resolve_callable(binder, end)?;
-            let more = args.iter().filter(|_| folded.end_takes_all);
-            let more = more.map(|arg| (Expr::Const(Datum::Null, arg.ty()), None));
-            let given = [last].into_iter().chain(more).collect();
-            call_with(binder, aggregate, end, given, function.variadic && end.variadic)?
-        }
-        None => last.0,
-    };
-    Ok(Some(Arc::new(Fold { start, step, is_strict: step_is_strict, end })))
+        Ok(Expr::Call { function, args, ty })
+    }
 }
 
-fn resolve_callable(binder: &mut Binder<'_>, callable: Callable) -> SqlResult<&'static Function> {
+fn resolve_callable(
+    resolver: &mut Resolver<'_>,
+    callable: Callable,
+) -> SqlResult<&'static Function> {
     let found = match callable.group {
-        0 => binder.functions.function(callable.oid),
+        0 => resolver.functions.function(callable.oid),
         group => {
-            let group = binder.catalog.table_by_id(TableId(group))?;
+            let group = resolver.catalog.table_by_id(TableId(group))?;
             if let Some(group) = &group {
-                binder.depend(group);
+                resolver.depend(group);
             }
             let routine =
                 group.as_ref().and_then(|group| Some(group.routine(callable.oid)?.function(group)));
@@ -72,24 +95,4 @@ fn resolve_callable(binder: &mut Binder<'_>, callable: Callable) -> SqlResult<&'
         }
     };
     found.ok_or_else(|| SqlError::internal("aggregate support function not found"))
-}
-
-/// Builds a call to an already resolved function.
-fn call_with(
-    binder: &mut Binder<'_>,
-    aggregate: (TableId, u32),
-    function: &'static Function,
-    args: Vec<LocatedExpr>,
-    is_variadic: bool,
-) -> SqlResult<Expr> {
-    let (function, args, ty) =
-        binder.function_of(&[function], function.name, args.into(), is_variadic, None)?;
-    if let Body::UserFunction(written) = function.body {
-        binder.writes |= written.writes;
-        binder.require_support(aggregate, written.group, function.oid);
-        if let Some(inlined) = inline_scalar(binder, function, written, &args, ty) {
-            return Ok(inlined);
-        }
-    }
-    Ok(Expr::Call { function, args, ty })
 }

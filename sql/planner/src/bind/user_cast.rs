@@ -15,22 +15,22 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, UserType};
 
 use super::access::{field_at, record_fields, row_fields};
-use super::udf::{record_user_call, refresh_input_types, refresh_row_type};
-use super::{Binder, LocatedExpr};
+use super::udf::{refresh_input_types, refresh_row_type};
+use super::{Binder, LocatedExpr, Resolver};
 
 /// Looks up the user-defined cast between the base types of two types.
-fn find(binder: &Binder<'_>, from: SqlType, to: SqlType) -> Option<Arc<TableDescriptor>> {
+fn find(resolver: &Resolver<'_>, from: SqlType, to: SqlType) -> Option<Arc<TableDescriptor>> {
     let (from, to) = (from.base(), to.base());
     let is_anonymous = |ty: SqlType| matches!(ty, SqlType::Unknown | SqlType::Record);
     if from == to
         || is_anonymous(from)
         || is_anonymous(to)
-        || binder.functions.cast(from, to).is_some()
+        || resolver.functions.cast(from, to).is_some()
     {
         return None;
     }
-    binder.catalog.unscoped(Marker::Casts.name())?;
-    binder.catalog.unscoped(&descriptor_name([from.oid(), to.oid()]))
+    resolver.catalog.unscoped(Marker::Casts.name())?;
+    resolver.catalog.unscoped(&descriptor_name([from.oid(), to.oid()]))
 }
 
 /// Returns the element types if both types are arrays.
@@ -43,22 +43,22 @@ fn elements(from: SqlType, to: SqlType) -> Option<(SqlType, SqlType)> {
 
 /// Returns the cast between two types or else between their elements, and true for the latter.
 fn find_either(
-    binder: &Binder<'_>,
+    resolver: &Resolver<'_>,
     from: SqlType,
     to: SqlType,
 ) -> Option<(Arc<TableDescriptor>, bool)> {
-    let of_elements = || elements(from, to).and_then(|(from, to)| find(binder, from, to));
-    find(binder, from, to).map(|found| (found, false)).or_else(|| Some((of_elements()?, true)))
+    let of_elements = || elements(from, to).and_then(|(from, to)| find(resolver, from, to));
+    find(resolver, from, to).map(|found| (found, false)).or_else(|| Some((of_elements()?, true)))
 }
 
 /// Returns whether a user-defined cast applies in a context.
 pub(super) fn exists(
-    binder: &Binder<'_>,
+    resolver: &Resolver<'_>,
     from: SqlType,
     to: SqlType,
     context: CastContext,
 ) -> bool {
-    find_either(binder, from, to)
+    find_either(resolver, from, to)
         .is_some_and(|(found, _)| found.cast().is_some_and(|it| it.context <= context))
 }
 
@@ -74,44 +74,169 @@ pub(super) enum Route {
     InOut,
 }
 
-/// Decides how to convert, and records the use of a user-defined cast.
-pub(super) fn route(
-    binder: &mut Binder<'_>,
-    from: SqlType,
-    to: SqlType,
-    context: CastContext,
-) -> SqlResult<Route> {
-    let Some((found, of_elements)) = find_either(binder, from, to) else {
-        return Ok(Route::BuiltIn);
-    };
-    let Some(cast) = found.cast() else { return Ok(Route::BuiltIn) };
-    binder.depend(&found);
-    if cast.context > context {
-        // A stored definition may be older than the cast.
-        return Ok(if binder.is_in_stored_definition() { Route::BuiltIn } else { Route::Refused });
+impl Binder<'_> {
+    /// Decides how to convert, and records the use of a user-defined cast.
+    pub(super) fn cast_route(
+        &mut self,
+        from: SqlType,
+        to: SqlType,
+        context: CastContext,
+    ) -> SqlResult<Route> {
+        let Some((found, of_elements)) = find_either(&self.resolver, from, to) else {
+            return Ok(Route::BuiltIn);
+        };
+        let Some(cast) = found.cast() else { return Ok(Route::BuiltIn) };
+        self.resolver.depend(&found);
+        if cast.context > context {
+            // A stored definition may be older than the cast.
+            return Ok(if self.is_in_stored_definition() {
+                Route::BuiltIn
+            } else {
+                Route::Refused
+            });
+        }
+        let (from, to) = elements(from, to).filter(|_| of_elements).unwrap_or((from, to));
+        let has_string = from.category() == 'S' || to.category() == 'S';
+        if cast.function().is_none()
+            && has_string
+            && self.resolver.has_built_in_cast(from, to, context)
+        {
+            return Ok(Route::BuiltIn);
+        }
+        self.origin.record_cast(found.id);
+        match cast.function() {
+            // The executor converts elements through text unless a built-in cast exists.
+            None if has_string || !of_elements => Ok(Route::InOut),
+            Some(function) if !of_elements => Ok(Route::Function(function)),
+            _ => Err(SqlError::unsupported(format!(
+                "applying the {} to the elements of an array",
+                cast.label
+            ))),
+        }
     }
-    let (from, to) = elements(from, to).filter(|_| of_elements).unwrap_or((from, to));
-    let has_string = from.category() == 'S' || to.category() == 'S';
-    if cast.function().is_none() && has_string && binder.has_built_in_cast(from, to, context) {
-        return Ok(Route::BuiltIn);
+
+    /// Calls a cast's function, for which the caller needs EXECUTE. The result may lack the
+    /// modifier.
+    pub(super) fn call_cast_function(
+        &mut self,
+        callable: Callable,
+        (value, position): LocatedExpr,
+        to: SqlType,
+        explicit: bool,
+    ) -> SqlResult<Expr> {
+        let function = function_of(&mut self.resolver, callable)?;
+        let is_built_in = match function.body {
+            Body::UserFunction(written) => {
+                self.record_user_call(function, written, false, position)?;
+                false
+            }
+            _ => {
+                self.resolver.look_up(CatalogPreload::of_call(function));
+                true
+            }
+        };
+        let typmod = Expr::Const(Datum::Int4(to.typmod()), SqlType::Int4);
+        let all = [value, typmod, Expr::Const(Datum::Bool(explicit), SqlType::Bool)];
+        let args = all.into_iter().take(function.args.len()).map(|arg| (arg, position)).collect();
+        let (mut args, ty) =
+            self.fit(function.args, function.result, args, is_built_in, position)?;
+        if function.with_type {
+            args.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
+        }
+        if function.args.len() > 1 && ty == to.base() {
+            // The function has applied the modifier.
+            return Ok(Expr::Call { function, args, ty: to });
+        }
+        let call = Expr::Call { function, args, ty: refresh_row_type(&mut self.resolver, ty)? };
+        self.explicit_cast(call, to.base(), position, position)
     }
-    binder.record_cast(found.id);
-    match cast.function() {
-        // The executor converts elements through text unless a built-in cast exists.
-        None if has_string || !of_elements => Ok(Route::InOut),
-        Some(function) if !of_elements => Ok(Route::Function(function)),
-        _ => Err(SqlError::unsupported(format!(
-            "applying the {} to the elements of an array",
-            cast.label
-        ))),
+
+    /// Returns whether a type is or contains one with a cast to `json`.
+    fn has_json_cast(&mut self, ty: SqlType) -> bool {
+        match (ty.element(), ty.underlying()) {
+            (Some(element), _) => self.has_json_cast(element),
+            (None, SqlType::Composite(_)) => {
+                let fields =
+                    row_fields(&self.levels, &Expr::Const(Datum::Null, ty)).unwrap_or_default();
+                fields.iter().any(|(_, ty)| self.has_json_cast(*ty))
+            }
+            (None, ty) => json_function(&mut self.resolver, ty).is_some(),
+        }
+    }
+
+    /// Replaces the parts of a value that have a cast to `json` with their JSON form.
+    fn with_json_casts(&mut self, value: Expr, position: Option<u32>) -> SqlResult<Expr> {
+        let ty = value.ty();
+        if let Some(callable) = json_function(&mut self.resolver, ty) {
+            let null = (
+                Expr::IsNull(Box::new(self.budget.copy(&value)?)),
+                Expr::Const(Datum::Null, SqlType::Json),
+            );
+            let json = self.call_cast_function(callable, (value, position), SqlType::Json, true)?;
+            return Ok(Expr::Case {
+                branches: vec![null],
+                otherwise: Some(Box::new(json)),
+                ty: SqlType::Json,
+            });
+        }
+        if let Expr::Row(parts, names) = value {
+            let parts =
+                parts.into_iter().map(|part| self.deeper(|it| it.with_json_casts(part, position)));
+            return Ok(Expr::Row(parts.collect::<SqlResult<_>>()?, names));
+        }
+        if ty.element().is_some() && self.has_json_cast(ty) {
+            let what = format!("converting {} to JSON with a user-defined cast", ty.name());
+            return Err(SqlError::unsupported(what)
+                .hint("Aggregate the elements with json_agg.")
+                .at_if(position));
+        }
+        let fields = record_fields(&self.levels, &value)
+            .or_else(|| row_fields(&self.levels, &value))
+            .unwrap_or_default();
+        if !fields.iter().any(|(_, ty)| self.has_json_cast(*ty)) {
+            return Ok(value);
+        }
+        let mut parts = Vec::with_capacity(fields.len());
+        for (at, (_, ty)) in fields.iter().enumerate() {
+            parts.push(field_at(&mut self.budget, &value, at, *ty)?);
+        }
+        let names = fields.iter().map(|(name, _)| Arc::<str>::from(name.as_str())).collect();
+        let row = self.with_json_casts(Expr::Row(parts, Some(names)), position)?;
+        let null = (Expr::IsNull(Box::new(value)), Expr::Const(Datum::Null, SqlType::Record));
+        Ok(Expr::Case { branches: vec![null], otherwise: Some(Box::new(row)), ty: SqlType::Record })
+    }
+
+    /// Applies casts to `json` to the values that a built-in function turns into JSON.
+    pub(super) fn json_arguments(
+        &mut self,
+        function: &Function,
+        args: Vec<LocatedExpr>,
+    ) -> SqlResult<Vec<LocatedExpr>> {
+        let makes_json =
+            matches!(function.result, ParamType::Exact(SqlType::Json | SqlType::Jsonb));
+        let has_keys =
+            match function.name.trim_start_matches("jsonb_").trim_start_matches("json_") {
+                _ if !makes_json || self.resolver.functions.function(function.oid).is_none() => {
+                    return Ok(args);
+                }
+                "to_json" | "to_jsonb" | "row_to_json" | "array_to_json" | "agg"
+                | "build_array" => false,
+                "build_object" | "object_agg" => true,
+                _ => return Ok(args),
+            };
+        let convert = |(at, (arg, place)): (usize, LocatedExpr)| match has_keys && at % 2 == 0 {
+            true => Ok((arg, place)),
+            false => self.with_json_casts(arg, place).map(|arg| (arg, place)),
+        };
+        args.into_iter().enumerate().map(convert).collect()
     }
 }
 
 /// Converts a value to the base type `to` through its text form.
-pub(super) fn through_text(binder: &mut Binder<'_>, mut value: Expr, to: SqlType) -> Expr {
+pub(super) fn through_text(resolver: &mut Resolver<'_>, mut value: Expr, to: SqlType) -> Expr {
     let from = value.ty();
     if from.holds_names() || to.holds_names() {
-        binder.look_up(CatalogPreload::Objects);
+        resolver.look_up(CatalogPreload::Objects);
     }
     // A direct conversion between rows would keep the fields as they are.
     if matches!((from.base(), to), (SqlType::Composite(_), SqlType::Composite(_))) {
@@ -120,126 +245,22 @@ pub(super) fn through_text(binder: &mut Binder<'_>, mut value: Expr, to: SqlType
     Expr::Cast { input: Box::new(value), ty: to, explicit: false }
 }
 
-fn function_of(binder: &mut Binder<'_>, callable: Callable) -> SqlResult<&'static Function> {
+fn function_of(resolver: &mut Resolver<'_>, callable: Callable) -> SqlResult<&'static Function> {
     let missing = || SqlError::internal("the function of a cast is missing");
     if callable.group == 0 {
-        return binder.functions.function(callable.oid).ok_or_else(missing);
+        return resolver.functions.function(callable.oid).ok_or_else(missing);
     }
-    let group = binder.catalog.table_by_id(TableId(callable.group))?.ok_or_else(missing)?;
-    binder.depend(&group);
-    refresh_input_types(binder, group.routine(callable.oid).ok_or_else(missing)?)?.function(&group)
-}
-
-/// Calls a cast's function, for which the caller needs EXECUTE. The result may lack the modifier.
-pub(super) fn call(
-    binder: &mut Binder<'_>,
-    callable: Callable,
-    (value, position): LocatedExpr,
-    to: SqlType,
-    explicit: bool,
-) -> SqlResult<Expr> {
-    let function = function_of(binder, callable)?;
-    let is_built_in = match function.body {
-        Body::UserFunction(written) => {
-            record_user_call(binder, function, written, false, position)?;
-            false
-        }
-        _ => {
-            binder.look_up(CatalogPreload::of_call(function));
-            true
-        }
-    };
-    let typmod = Expr::Const(Datum::Int4(to.typmod()), SqlType::Int4);
-    let all = [value, typmod, Expr::Const(Datum::Bool(explicit), SqlType::Bool)];
-    let args = all.into_iter().take(function.args.len()).map(|arg| (arg, position)).collect();
-    let (mut args, ty) = binder.fit(function.args, function.result, args, is_built_in, position)?;
-    if function.with_type {
-        args.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
-    }
-    if function.args.len() > 1 && ty == to.base() {
-        // The function has applied the modifier.
-        return Ok(Expr::Call { function, args, ty: to });
-    }
-    let call = Expr::Call { function, args, ty: refresh_row_type(binder, ty)? };
-    binder.explicit_cast(call, to.base(), position, position)
+    let group = resolver.catalog.table_by_id(TableId(callable.group))?.ok_or_else(missing)?;
+    resolver.depend(&group);
+    refresh_input_types(resolver, group.routine(callable.oid).ok_or_else(missing)?)?
+        .function(&group)
 }
 
 /// Returns the function that gives the JSON form of an enum or range.
-fn json_function(binder: &mut Binder<'_>, ty: SqlType) -> Option<Callable> {
+fn json_function(resolver: &mut Resolver<'_>, ty: SqlType) -> Option<Callable> {
     let ty = ty.base();
     UserType::of(ty).filter(|_| !matches!(ty, SqlType::Composite(_)))?;
-    let found = find(binder, ty, SqlType::Json)?;
-    binder.depend(&found);
+    let found = find(resolver, ty, SqlType::Json)?;
+    resolver.depend(&found);
     found.cast()?.function()
-}
-
-/// Returns whether a type is or contains one with a cast to `json`.
-fn has_json_cast(binder: &mut Binder<'_>, ty: SqlType) -> bool {
-    match (ty.element(), ty.underlying()) {
-        (Some(element), _) => has_json_cast(binder, element),
-        (None, SqlType::Composite(_)) => {
-            let fields = row_fields(binder, &Expr::Const(Datum::Null, ty)).unwrap_or_default();
-            fields.iter().any(|(_, ty)| has_json_cast(binder, *ty))
-        }
-        (None, ty) => json_function(binder, ty).is_some(),
-    }
-}
-
-/// Replaces the parts of a value that have a cast to `json` with their JSON form.
-fn with_json_casts(binder: &mut Binder<'_>, value: Expr, position: Option<u32>) -> SqlResult<Expr> {
-    let ty = value.ty();
-    if let Some(callable) = json_function(binder, ty) {
-        let null =
-            (Expr::IsNull(Box::new(binder.copy(&value)?)), Expr::Const(Datum::Null, SqlType::Json));
-        let json = call(binder, callable, (value, position), SqlType::Json, true)?;
-        return Ok(Expr::Case {
-            branches: vec![null],
-            otherwise: Some(Box::new(json)),
-            ty: SqlType::Json,
-        });
-    }
-    if let Expr::Row(parts, names) = value {
-        let parts =
-            parts.into_iter().map(|part| binder.deeper(|it| with_json_casts(it, part, position)));
-        return Ok(Expr::Row(parts.collect::<SqlResult<_>>()?, names));
-    }
-    if ty.element().is_some() && has_json_cast(binder, ty) {
-        let what = format!("converting {} to JSON with a user-defined cast", ty.name());
-        return Err(SqlError::unsupported(what)
-            .hint("Aggregate the elements with json_agg.")
-            .at_if(position));
-    }
-    let fields =
-        record_fields(binder, &value).or_else(|| row_fields(binder, &value)).unwrap_or_default();
-    if !fields.iter().any(|(_, ty)| has_json_cast(binder, *ty)) {
-        return Ok(value);
-    }
-    let mut parts = Vec::with_capacity(fields.len());
-    for (at, (_, ty)) in fields.iter().enumerate() {
-        parts.push(field_at(binder, &value, at, *ty)?);
-    }
-    let names = fields.iter().map(|(name, _)| Arc::<str>::from(name.as_str())).collect();
-    let row = with_json_casts(binder, Expr::Row(parts, Some(names)), position)?;
-    let null = (Expr::IsNull(Box::new(value)), Expr::Const(Datum::Null, SqlType::Record));
-    Ok(Expr::Case { branches: vec![null], otherwise: Some(Box::new(row)), ty: SqlType::Record })
-}
-
-/// Applies casts to `json` to the values that a built-in function turns into JSON.
-pub(super) fn json_arguments(
-    binder: &mut Binder<'_>,
-    function: &Function,
-    args: Vec<LocatedExpr>,
-) -> SqlResult<Vec<LocatedExpr>> {
-    let makes_json = matches!(function.result, ParamType::Exact(SqlType::Json | SqlType::Jsonb));
-    let has_keys = match function.name.trim_start_matches("jsonb_").trim_start_matches("json_") {
-        _ if !makes_json || binder.functions.function(function.oid).is_none() => return Ok(args),
-        "to_json" | "to_jsonb" | "row_to_json" | "array_to_json" | "agg" | "build_array" => false,
-        "build_object" | "object_agg" => true,
-        _ => return Ok(args),
-    };
-    let convert = |(at, (arg, place)): (usize, LocatedExpr)| match has_keys && at % 2 == 0 {
-        true => Ok((arg, place)),
-        false => with_json_casts(binder, arg, place).map(|arg| (arg, place)),
-    };
-    args.into_iter().enumerate().map(convert).collect()
 }

@@ -17,12 +17,52 @@ use sql_values::types::SqlType;
 use sqlparser::ast;
 
 use super::scope::{Column, Scope};
-use super::{Binder, Environment, table};
+use super::{Binder, Environment, Origin, table};
 
-/// The rows of a view: its own columns, in their order.
-pub(super) fn expand_view(binder: &mut Binder<'_>, view: &Arc<TableDescriptor>) -> SqlResult<Node> {
-    let (node, columns) = bind_definition(binder, view)?;
-    Ok(as_declared(node, &columns, view))
+impl Binder<'_> {
+    /// The rows of a view: its own columns, in their order.
+    pub(super) fn expand_view(&mut self, view: &Arc<TableDescriptor>) -> SqlResult<Node> {
+        let (node, columns) = self.bind_view_definition(view)?;
+        Ok(as_declared(node, &columns, view))
+    }
+
+    fn bind_view_definition(
+        &mut self,
+        view: &Arc<TableDescriptor>,
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        let Some(definition) = view.view() else {
+            return Err(SqlError::internal("a view without a query"));
+        };
+        let query = sql_parse::parse_query(&definition.query)?;
+        // The enclosing statement's names are not in scope.
+        let source_map = replace(&mut self.origin.source_map, query.source_map.clone());
+        let outside =
+            (take(&mut self.levels), take(&mut self.subplans.withs), take(&mut self.locking));
+        let view_outside = self.origin.view.replace(view.clone());
+        let bound = match &*query.ast {
+            ast::Statement::Query(query) => self.rebind(|binder| binder.query(query, None)),
+            _ => Err(SqlError::internal("view definition is not a query")),
+        };
+        self.origin.view = view_outside;
+        (self.levels, self.subplans.withs, self.locking) = outside;
+        self.origin.source_map = source_map;
+        bound.map_err(|error| SqlError { position: None, ..error })
+    }
+
+    /// Expands a view or scans a table. Fails with 55000 for an unpopulated materialized view.
+    pub(super) fn relation_rows(&mut self, table: &Arc<TableDescriptor>) -> SqlResult<Node> {
+        if table.is_view() {
+            let rows = self.expand_view(table)?;
+            return Ok(behind_barrier(rows, table));
+        }
+        // A query that is only analyzed reads no rows.
+        if !self.mode.keeps_calls && table.view().is_some_and(|view| !view.populated) {
+            let text = format!("materialized view \"{}\" has not been populated", table.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+                .hint("Use the REFRESH MATERIALIZED VIEW command."));
+        }
+        Ok(table::scan(table, None))
+    }
 }
 
 /// Returns, for each column of a view, the column that it passes through unchanged, if any.
@@ -31,41 +71,19 @@ pub fn view_column_sources(
     environment: &Environment<'_>,
 ) -> SqlResult<Vec<Option<(TableId, ColumnId)>>> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    let (_, columns) = binder.with_hidden_columns(|binder| bind_definition(binder, view))?;
+    let (_, columns) = binder.with_hidden_columns(|binder| binder.bind_view_definition(view))?;
     Ok(columns.iter().map(|column| column.source).collect())
-}
-
-fn bind_definition(
-    binder: &mut Binder<'_>,
-    view: &Arc<TableDescriptor>,
-) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    let Some(definition) = view.view() else {
-        return Err(SqlError::internal("a view without a query"));
-    };
-    let query = sql_parse::parse_query(&definition.query)?;
-    // The enclosing statement's names are not in scope.
-    let source_map = replace(&mut binder.source_map, query.source_map.clone());
-    let outside = (take(&mut binder.levels), take(&mut binder.withs), take(&mut binder.locking));
-    let view_outside = binder.view.replace(view.clone());
-    let bound = match &*query.ast {
-        ast::Statement::Query(query) => binder.rebind(|binder| binder.query(query, None)),
-        _ => Err(SqlError::internal("view definition is not a query")),
-    };
-    binder.view = view_outside;
-    (binder.levels, binder.withs, binder.locking) = outside;
-    binder.source_map = source_map;
-    bound.map_err(|error| SqlError { position: None, ..error })
 }
 
 /// Returns a table's columns. Within a view, only those present at its creation are visible,
 /// under their original names.
 pub(super) fn relation_columns(
-    binder: &Binder<'_>,
+    origin: &Origin,
     table: &TableDescriptor,
     name: &Name,
 ) -> Vec<Column> {
     let mut columns = table::columns(table);
-    if let Some(known) = binder.named_in_view(name) {
+    if let Some(known) = origin.named_in_view(name) {
         for column in &mut columns {
             let found =
                 column.2.and_then(|(_, id)| known.columns.iter().find(|(column, _)| *column == id));
@@ -80,9 +98,9 @@ pub(super) fn relation_columns(
 
 /// Returns the whole row of a table whose columns have changed since the view was created. The
 /// scope has the old columns, but a whole-row reference follows the table.
-pub(super) fn current_row(binder: &Binder<'_>, scope: &Scope, item: usize) -> Option<Expr> {
+pub(super) fn current_row(origin: &Origin, scope: &Scope, item: usize) -> Option<Expr> {
     let table = scope.items.get(item)?.table.as_ref()?;
-    let names = &binder.view.as_ref()?.view()?.names;
+    let names = &origin.view.as_ref()?.view()?.names;
     let known = names.iter().find(|name| name.table == table.id)?;
     let visible = || table.columns.iter().enumerate().filter(|(_, column)| !column.hidden);
     let current = visible().map(|(_, column)| (&column.id, &column.name));
@@ -99,24 +117,6 @@ pub(super) fn current_row(binder: &Binder<'_>, scope: &Scope, item: usize) -> Op
     ))
 }
 
-/// Expands a view or scans a table. Fails with 55000 for an unpopulated materialized view.
-pub(super) fn relation_rows(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-) -> SqlResult<Node> {
-    if table.is_view() {
-        let rows = expand_view(binder, table)?;
-        return Ok(behind_barrier(rows, table));
-    }
-    // A query that is only analyzed reads no rows.
-    if !binder.keeps_calls && table.view().is_some_and(|view| !view.populated) {
-        let text = format!("materialized view \"{}\" has not been populated", table.name);
-        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
-            .hint("Use the REFRESH MATERIALIZED VIEW command."));
-    }
-    Ok(table::scan(table, None))
-}
-
 /// Shields the rows of a security-barrier view.
 pub(super) fn behind_barrier(rows: Node, view: &TableDescriptor) -> Node {
     if !view.view().is_some_and(ViewDescriptor::is_barrier) {
@@ -131,7 +131,7 @@ pub(crate) fn bind_view(
     environment: &Environment<'_>,
 ) -> SqlResult<Plan> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    let root = binder.with_hidden_columns(|binder| expand_view(binder, view))?;
+    let root = binder.with_hidden_columns(|binder| binder.expand_view(view))?;
     binder.finish(root, Vec::new())
 }
 

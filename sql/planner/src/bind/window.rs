@@ -12,116 +12,317 @@ use sqlparser::ast::{self, DuplicateTreatment, WindowFrameBound, WindowFrameUnit
 
 use super::bound_select::BoundSelect;
 use super::collate::in_collation;
-use super::level::{Clause, Level, NamedWindow, WINDOWS, Window};
+use super::level::{Clause, Level, Levels, NamedWindow, WINDOWS, Window};
 use super::udf::Callee;
-use super::user_aggregate::bind_user_aggregate;
 use super::{Binder, output};
 
 fn wrong(text: impl Into<String>, position: Option<u32>) -> SqlError {
     SqlError::new(SqlState::WINDOWING_ERROR, text).at_if(position)
 }
 
-/// Binds the WINDOW clause.
-pub(super) fn define_windows(
-    binder: &mut Binder<'_>,
-    definitions: &[ast::NamedWindowDefinition],
-) -> SqlResult<()> {
-    for ast::NamedWindowDefinition(ident, definition) in definitions {
-        let (name, position) = (name::fold(ident), binder.source_map.of_ident(ident));
-        if named_window(binder, &name).is_some() {
-            return Err(wrong(format!("window \"{name}\" is already defined"), position));
+impl Binder<'_> {
+    /// Binds the WINDOW clause.
+    pub(super) fn define_windows(
+        &mut self,
+        definitions: &[ast::NamedWindowDefinition],
+    ) -> SqlResult<()> {
+        for ast::NamedWindowDefinition(ident, definition) in definitions {
+            let (name, position) = (name::fold(ident), self.origin.source_map.of_ident(ident));
+            if named_window(&self.levels, &name).is_some() {
+                return Err(wrong(format!("window \"{name}\" is already defined"), position));
+            }
+            let ast::NamedWindowExpr::WindowSpec(spec) = definition else {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "a window definition without parentheses",
+                ));
+            };
+            let (window, has_frame) = self.bind_window(spec)?;
+            if let Some(level) = self.levels.last_mut() {
+                level.named_windows.push(NamedWindow { name, window, has_frame });
+            }
         }
-        let ast::NamedWindowExpr::WindowSpec(spec) = definition else {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "a window definition without parentheses",
-            ));
+        Ok(())
+    }
+
+    fn known_window(&self, ident: &ast::Ident) -> SqlResult<NamedWindow> {
+        let name = name::fold(ident);
+        named_window(&self.levels, &name).cloned().ok_or_else(|| {
+            let text = format!("window \"{name}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+                .at_if(self.origin.source_map.of_ident(ident))
+        })
+    }
+
+    /// Registers a call with OVER and returns its placeholder slot.
+    pub(super) fn bind_window_call(
+        &mut self,
+        callee: &Callee,
+        call: &ast::Function,
+        list: &ast::FunctionArgumentList,
+        over: &WindowType,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        enter_window(&mut self.levels, position)?;
+        let name = callee.name.as_str();
+        let given = self.arguments_of(callee, &list.args, position)?;
+        let filter = self.filter(call)?;
+        if let Some(level) = self.levels.last_mut() {
+            level.in_window = false;
+        }
+        let (function, args, ty) = self.any_function(callee, given, position)?;
+        let is_aggregate = matches!(function.body, Body::Aggregate(_) | Body::UserAggregate(_));
+        if is_aggregate {
+            self.require_star(callee, list, position)?;
+        }
+        let fold = self.bind_user_aggregate(function, &args)?;
+        let (function, args) = in_collation(&self.resolver, function, args)?;
+        if !is_aggregate && !matches!(function.body, Body::Window(_)) {
+            let text = format!(
+                "OVER specified, but {name} is not a window function nor an aggregate function"
+            );
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
+        }
+        let refused = match () {
+            () if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) => {
+                "DISTINCT is not implemented for window functions"
+            }
+            () if !list.clauses.is_empty() => {
+                "aggregate ORDER BY is not implemented for window functions"
+            }
+            () if filter.is_some() && !is_aggregate => {
+                "FILTER is not implemented for non-aggregate window functions"
+            }
+            () => "",
         };
-        let (window, has_frame) = bind_window(binder, spec)?;
-        if let Some(level) = binder.levels.last_mut() {
-            level.named_windows.push(NamedWindow { name, window, has_frame });
+        if !refused.is_empty() {
+            let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, refused);
+            return Err(error.at_if(position));
+        }
+        let window = match over {
+            WindowType::NamedWindow(ident) => self.known_window(ident)?.window,
+            WindowType::WindowSpec(spec) => self.bind_window(spec)?.0,
+        };
+        let (distinct, order) = (false, Vec::new());
+        let call = (window, AggregateCall { function, args, distinct, filter, order, ty, fold });
+        let Some(level) = self.levels.last_mut() else {
+            return Err(SqlError::internal("an expression outside of a query"));
+        };
+        let shared = level.clause.repeats() || !call.1.is_volatile();
+        let known = level.windows.iter().position(|known| shared && *known == call);
+        let index = known.unwrap_or_else(|| {
+            level.windows.push(call);
+            level.windows.len() - 1
+        });
+        Ok(Expr::Slot(WINDOWS + index, ty))
+    }
+
+    /// Binds a window definition and returns whether it has a frame clause.
+    fn bind_window(&mut self, spec: &ast::WindowSpec) -> SqlResult<(Window, bool)> {
+        let clause = self.levels.last().map_or(Clause::Select, |level| level.clause);
+        self.clause(Clause::Window);
+        let result = self.bind_window_spec(spec);
+        self.clause(clause);
+        result
+    }
+
+    fn bind_window_spec(&mut self, spec: &ast::WindowSpec) -> SqlResult<(Window, bool)> {
+        let exclude = syntax::frame_exclude(spec, &self.origin.source_map);
+        let base = syntax::base_window(spec, &self.origin.source_map);
+        let mut partition = Vec::with_capacity(spec.partition_by.len());
+        for expr in &spec.partition_by {
+            let (expr, place) = self.located(expr)?;
+            let expr = self.settle(expr, place)?;
+            output::check_ordered(expr.ty(), "equality").map_err(|error| error.at_if(place))?;
+            partition.push(expr);
+        }
+        let mut order = Vec::with_capacity(spec.order_by.len());
+        for key in &spec.order_by {
+            let (expr, place) = self.located(&key.expr)?;
+            order.push(output::sort_key(self.settle(expr, place)?, &key.options)?);
+        }
+        if let Some(ident) = base {
+            let NamedWindow { name, window, has_frame } = self.known_window(ident)?;
+            let position = self.origin.source_map.of_ident(ident);
+            let overrides = |clause| {
+                Err(wrong(
+                    format!("cannot override {clause} clause of window \"{name}\""),
+                    position,
+                ))
+            };
+            if !partition.is_empty() {
+                return overrides("PARTITION BY");
+            }
+            if !order.is_empty() && !window.order.is_empty() {
+                return overrides("ORDER BY");
+            }
+            if has_frame {
+                let text = format!("cannot copy window \"{name}\" because it has a frame clause");
+                let error = wrong(text, position);
+                return Err(match order.is_empty() && spec.window_frame.is_none() {
+                    true => error.hint("Omit the parentheses in this OVER clause."),
+                    false => error,
+                });
+            }
+            partition = window.partition;
+            if order.is_empty() {
+                order = window.order;
+            }
+        }
+        let frame = match &spec.window_frame {
+            None => Frame::DEFAULT,
+            Some(frame) => {
+                let exclude = match exclude {
+                    FrameExclude::Nothing => FrameExclusion::None,
+                    FrameExclude::CurrentRow => FrameExclusion::CurrentRow,
+                    FrameExclude::Group => FrameExclusion::Group,
+                    FrameExclude::Ties => FrameExclusion::Ties,
+                };
+                self.bind_frame(frame, exclude, &order)?
+            }
+        };
+        Ok((Window { partition, order, frame }, spec.window_frame.is_some()))
+    }
+
+    fn bind_frame(
+        &mut self,
+        frame: &ast::WindowFrame,
+        exclude: FrameExclusion,
+        order: &[SortKey],
+    ) -> SqlResult<Frame> {
+        use WindowFrameBound::{CurrentRow, Following, Preceding};
+        let end = frame.end_bound.as_ref().unwrap_or(&CurrentRow);
+        let refused = match (&frame.start_bound, end) {
+            (Following(None), _) => "frame start cannot be UNBOUNDED FOLLOWING",
+            (_, Preceding(None)) => "frame end cannot be UNBOUNDED PRECEDING",
+            (CurrentRow, Preceding(_)) => {
+                "frame starting from current row cannot have preceding rows"
+            }
+            (Following(_), CurrentRow) if frame.end_bound.is_none() => {
+                "frame starting from following row cannot end with current row"
+            }
+            (Following(_), CurrentRow | Preceding(_)) => {
+                "frame starting from following row cannot have preceding rows"
+            }
+            _ => "",
+        };
+        if !refused.is_empty() {
+            return Err(wrong(refused, None));
+        }
+        let unit = match frame.units {
+            WindowFrameUnits::Rows => FrameUnit::Rows,
+            WindowFrameUnits::Range => FrameUnit::Range,
+            WindowFrameUnits::Groups => FrameUnit::Groups,
+        };
+        if unit == FrameUnit::Groups && order.is_empty() {
+            return Err(wrong("GROUPS mode requires an ORDER BY clause", None));
+        }
+        let start = self.bind_frame_bound(&frame.start_bound, unit, order)?;
+        let end = self.bind_frame_bound(end, unit, order)?;
+        Ok(Frame { unit, start, end, exclude })
+    }
+
+    fn bind_frame_bound(
+        &mut self,
+        bound: &WindowFrameBound,
+        unit: FrameUnit,
+        order: &[SortKey],
+    ) -> SqlResult<FrameBound> {
+        let (offset, make): (_, fn(FrameOffset) -> FrameBound) = match bound {
+            WindowFrameBound::CurrentRow => return Ok(FrameBound::Current),
+            WindowFrameBound::Preceding(None) | WindowFrameBound::Following(None) => {
+                return Ok(FrameBound::Unbounded);
+            }
+            WindowFrameBound::Preceding(Some(offset)) => (offset, FrameBound::Preceding),
+            WindowFrameBound::Following(Some(offset)) => (offset, FrameBound::Following),
+        };
+        let offset = syntax::frame_offset(offset);
+        let (what, clause) = match unit {
+            FrameUnit::Rows => ("ROWS", "window ROWS"),
+            FrameUnit::Range => ("RANGE", "window RANGE"),
+            FrameUnit::Groups => ("GROUPS", "window GROUPS"),
+        };
+        self.clause(Clause::Frame(clause));
+        let (value, position) = self.located(offset)?;
+        self.clause(Clause::Window);
+        if !value.slots().is_empty() {
+            let text = format!("argument of {what} must not contain variables");
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text).at_if(position));
+        }
+        if unit == FrameUnit::Range {
+            return Ok(make(self.range_offset(value, position, order)?));
+        }
+        let ty = value.ty();
+        match self.try_coerce(value, SqlType::Int8, CastContext::Assignment, position)? {
+            Some(value) => Ok(make(FrameOffset { value, in_range: None })),
+            None => {
+                let name = ty.name();
+                let text = format!("argument of {what} must be type bigint, not type {name}");
+                Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position))
+            }
         }
     }
-    Ok(())
+
+    /// Binds a RANGE offset for the window's sort key.
+    fn range_offset(
+        &mut self,
+        value: Expr,
+        position: Option<u32>,
+        order: &[SortKey],
+    ) -> SqlResult<FrameOffset> {
+        let [key] = order else {
+            let text = "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column";
+            return Err(wrong(text, None));
+        };
+        let (ordered, given) = (key.expr.ty().base(), value.ty().base());
+        let preferred = if given == SqlType::Unknown { ordered } else { given };
+        let functions = self.resolver.functions.functions("in_range").iter();
+        let offsets = functions.filter_map(|function| match function.args {
+            [ParamType::Exact(of), _, ParamType::Exact(offset), ..] if *of == ordered => {
+                Some((*offset, *function))
+            }
+            _ => None,
+        });
+        let offsets: Vec<_> = offsets.collect();
+        let fits = |ty: SqlType| self.resolver.can_coerce(given, ty, CastContext::Implicit);
+        let matching: Vec<_> = offsets.iter().filter(|(ty, _)| fits(*ty)).collect();
+        let preferred = matching.iter().find(|(ty, _)| *ty == preferred);
+        let refused = |text: String, hint: Option<&str>| {
+            let text = format!("RANGE with offset PRECEDING/FOLLOWING {text}");
+            let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position);
+            Err(match hint {
+                Some(hint) => error.hint(hint),
+                None => error,
+            })
+        };
+        let types = format!("for column type {} and offset type {}", ordered.name(), given.name());
+        let (ty, in_range) = match (preferred, matching.as_slice()) {
+            (Some(preferred), _) => **preferred,
+            (None, [only]) => **only,
+            (None, []) if offsets.is_empty() => {
+                let name = ordered.name();
+                return refused(format!("is not supported for column type {name}"), None);
+            }
+            (None, []) => {
+                let hint = "Cast the offset value to an appropriate type.";
+                return refused(format!("is not supported {types}"), Some(hint));
+            }
+            _ => {
+                let hint = "Cast the offset value to the exact intended type.";
+                return refused(format!("has multiple interpretations {types}"), Some(hint));
+            }
+        };
+        let value = self.common(value, ty, "RANGE", position)?;
+        Ok(FrameOffset { value, in_range: Some(in_range) })
+    }
 }
 
-fn named_window<'b>(binder: &'b Binder<'_>, name: &str) -> Option<&'b NamedWindow> {
-    binder.levels.last()?.named_windows.iter().find(|window| window.name == name)
+fn named_window<'b>(levels: &'b Levels, name: &str) -> Option<&'b NamedWindow> {
+    levels.last()?.named_windows.iter().find(|window| window.name == name)
 }
 
-fn known_window(binder: &Binder<'_>, ident: &ast::Ident) -> SqlResult<NamedWindow> {
-    let name = name::fold(ident);
-    named_window(binder, &name).cloned().ok_or_else(|| {
-        let text = format!("window \"{name}\" does not exist");
-        SqlError::new(SqlState::UNDEFINED_OBJECT, text).at_if(binder.source_map.of_ident(ident))
-    })
-}
-
-/// Registers a call with OVER and returns its placeholder slot.
-pub(super) fn bind_window_call(
-    binder: &mut Binder<'_>,
-    callee: &Callee,
-    call: &ast::Function,
-    list: &ast::FunctionArgumentList,
-    over: &WindowType,
-    position: Option<u32>,
-) -> SqlResult<Expr> {
-    enter_window(binder, position)?;
-    let name = callee.name.as_str();
-    let given = binder.arguments_of(callee, &list.args, position)?;
-    let filter = binder.filter(call)?;
-    if let Some(level) = binder.levels.last_mut() {
-        level.in_window = false;
-    }
-    let (function, args, ty) = binder.any_function(callee, given, position)?;
-    let is_aggregate = matches!(function.body, Body::Aggregate(_) | Body::UserAggregate(_));
-    if is_aggregate {
-        binder.require_star(callee, list, position)?;
-    }
-    let fold = bind_user_aggregate(binder, function, &args)?;
-    let (function, args) = in_collation(binder, function, args)?;
-    if !is_aggregate && !matches!(function.body, Body::Window(_)) {
-        let text = format!(
-            "OVER specified, but {name} is not a window function nor an aggregate function"
-        );
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
-    }
-    let refused = match () {
-        () if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) => {
-            "DISTINCT is not implemented for window functions"
-        }
-        () if !list.clauses.is_empty() => {
-            "aggregate ORDER BY is not implemented for window functions"
-        }
-        () if filter.is_some() && !is_aggregate => {
-            "FILTER is not implemented for non-aggregate window functions"
-        }
-        () => "",
-    };
-    if !refused.is_empty() {
-        let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, refused);
-        return Err(error.at_if(position));
-    }
-    let window = match over {
-        WindowType::NamedWindow(ident) => known_window(binder, ident)?.window,
-        WindowType::WindowSpec(spec) => bind_window(binder, spec)?.0,
-    };
-    let (distinct, order) = (false, Vec::new());
-    let call = (window, AggregateCall { function, args, distinct, filter, order, ty, fold });
-    let Some(level) = binder.levels.last_mut() else {
-        return Err(SqlError::internal("an expression outside of a query"));
-    };
-    let shared = level.clause.repeats() || !call.1.is_volatile();
-    let known = level.windows.iter().position(|known| shared && *known == call);
-    let index = known.unwrap_or_else(|| {
-        level.windows.push(call);
-        level.windows.len() - 1
-    });
-    Ok(Expr::Slot(WINDOWS + index, ty))
-}
-
-fn enter_window(binder: &mut Binder<'_>, position: Option<u32>) -> SqlResult<()> {
-    let Some(level) = binder.levels.last_mut() else {
+fn enter_window(levels: &mut Levels, position: Option<u32>) -> SqlResult<()> {
+    let Some(level) = levels.last_mut() else {
         return Err(SqlError::internal("an expression outside of a query"));
     };
     if level.in_aggregate {
@@ -137,200 +338,6 @@ fn enter_window(binder: &mut Binder<'_>, position: Option<u32>) -> SqlResult<()>
     }
     level.in_window = true;
     Ok(())
-}
-
-/// Binds a window definition and returns whether it has a frame clause.
-fn bind_window(binder: &mut Binder<'_>, spec: &ast::WindowSpec) -> SqlResult<(Window, bool)> {
-    let clause = binder.levels.last().map_or(Clause::Select, |level| level.clause);
-    binder.clause(Clause::Window);
-    let result = bind_window_spec(binder, spec);
-    binder.clause(clause);
-    result
-}
-
-fn bind_window_spec(binder: &mut Binder<'_>, spec: &ast::WindowSpec) -> SqlResult<(Window, bool)> {
-    let exclude = syntax::frame_exclude(spec, &binder.source_map);
-    let base = syntax::base_window(spec, &binder.source_map);
-    let mut partition = Vec::with_capacity(spec.partition_by.len());
-    for expr in &spec.partition_by {
-        let (expr, place) = binder.located(expr)?;
-        let expr = binder.settle(expr, place)?;
-        output::check_ordered(expr.ty(), "equality").map_err(|error| error.at_if(place))?;
-        partition.push(expr);
-    }
-    let mut order = Vec::with_capacity(spec.order_by.len());
-    for key in &spec.order_by {
-        let (expr, place) = binder.located(&key.expr)?;
-        order.push(output::sort_key(binder.settle(expr, place)?, &key.options)?);
-    }
-    if let Some(ident) = base {
-        let NamedWindow { name, window, has_frame } = known_window(binder, ident)?;
-        let position = binder.source_map.of_ident(ident);
-        let overrides = |clause| {
-            Err(wrong(format!("cannot override {clause} clause of window \"{name}\""), position))
-        };
-        if !partition.is_empty() {
-            return overrides("PARTITION BY");
-        }
-        if !order.is_empty() && !window.order.is_empty() {
-            return overrides("ORDER BY");
-        }
-        if has_frame {
-            let text = format!("cannot copy window \"{name}\" because it has a frame clause");
-            let error = wrong(text, position);
-            return Err(match order.is_empty() && spec.window_frame.is_none() {
-                true => error.hint("Omit the parentheses in this OVER clause."),
-                false => error,
-            });
-        }
-        partition = window.partition;
-        if order.is_empty() {
-            order = window.order;
-        }
-    }
-    let frame = match &spec.window_frame {
-        None => Frame::DEFAULT,
-        Some(frame) => {
-            let exclude = match exclude {
-                FrameExclude::Nothing => FrameExclusion::None,
-                FrameExclude::CurrentRow => FrameExclusion::CurrentRow,
-                FrameExclude::Group => FrameExclusion::Group,
-                FrameExclude::Ties => FrameExclusion::Ties,
-            };
-            bind_frame(binder, frame, exclude, &order)?
-        }
-    };
-    Ok((Window { partition, order, frame }, spec.window_frame.is_some()))
-}
-
-fn bind_frame(
-    binder: &mut Binder<'_>,
-    frame: &ast::WindowFrame,
-    exclude: FrameExclusion,
-    order: &[SortKey],
-) -> SqlResult<Frame> {
-    use WindowFrameBound::{CurrentRow, Following, Preceding};
-    let end = frame.end_bound.as_ref().unwrap_or(&CurrentRow);
-    let refused = match (&frame.start_bound, end) {
-        (Following(None), _) => "frame start cannot be UNBOUNDED FOLLOWING",
-        (_, Preceding(None)) => "frame end cannot be UNBOUNDED PRECEDING",
-        (CurrentRow, Preceding(_)) => "frame starting from current row cannot have preceding rows",
-        (Following(_), CurrentRow) if frame.end_bound.is_none() => {
-            "frame starting from following row cannot end with current row"
-        }
-        (Following(_), CurrentRow | Preceding(_)) => {
-            "frame starting from following row cannot have preceding rows"
-        }
-        _ => "",
-    };
-    if !refused.is_empty() {
-        return Err(wrong(refused, None));
-    }
-    let unit = match frame.units {
-        WindowFrameUnits::Rows => FrameUnit::Rows,
-        WindowFrameUnits::Range => FrameUnit::Range,
-        WindowFrameUnits::Groups => FrameUnit::Groups,
-    };
-    if unit == FrameUnit::Groups && order.is_empty() {
-        return Err(wrong("GROUPS mode requires an ORDER BY clause", None));
-    }
-    let start = bind_frame_bound(binder, &frame.start_bound, unit, order)?;
-    let end = bind_frame_bound(binder, end, unit, order)?;
-    Ok(Frame { unit, start, end, exclude })
-}
-
-fn bind_frame_bound(
-    binder: &mut Binder<'_>,
-    bound: &WindowFrameBound,
-    unit: FrameUnit,
-    order: &[SortKey],
-) -> SqlResult<FrameBound> {
-    let (offset, make): (_, fn(FrameOffset) -> FrameBound) = match bound {
-        WindowFrameBound::CurrentRow => return Ok(FrameBound::Current),
-        WindowFrameBound::Preceding(None) | WindowFrameBound::Following(None) => {
-            return Ok(FrameBound::Unbounded);
-        }
-        WindowFrameBound::Preceding(Some(offset)) => (offset, FrameBound::Preceding),
-        WindowFrameBound::Following(Some(offset)) => (offset, FrameBound::Following),
-    };
-    let offset = syntax::frame_offset(offset);
-    let (what, clause) = match unit {
-        FrameUnit::Rows => ("ROWS", "window ROWS"),
-        FrameUnit::Range => ("RANGE", "window RANGE"),
-        FrameUnit::Groups => ("GROUPS", "window GROUPS"),
-    };
-    binder.clause(Clause::Frame(clause));
-    let (value, position) = binder.located(offset)?;
-    binder.clause(Clause::Window);
-    if !value.slots().is_empty() {
-        let text = format!("argument of {what} must not contain variables");
-        return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text).at_if(position));
-    }
-    if unit == FrameUnit::Range {
-        return Ok(make(range_offset(binder, value, position, order)?));
-    }
-    let ty = value.ty();
-    match binder.try_coerce(value, SqlType::Int8, CastContext::Assignment, position)? {
-        Some(value) => Ok(make(FrameOffset { value, in_range: None })),
-        None => {
-            let name = ty.name();
-            let text = format!("argument of {what} must be type bigint, not type {name}");
-            Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position))
-        }
-    }
-}
-
-/// Binds a RANGE offset for the window's sort key.
-fn range_offset(
-    binder: &mut Binder<'_>,
-    value: Expr,
-    position: Option<u32>,
-    order: &[SortKey],
-) -> SqlResult<FrameOffset> {
-    let [key] = order else {
-        let text = "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column";
-        return Err(wrong(text, None));
-    };
-    let (ordered, given) = (key.expr.ty().base(), value.ty().base());
-    let preferred = if given == SqlType::Unknown { ordered } else { given };
-    let functions = binder.functions.functions("in_range").iter();
-    let offsets = functions.filter_map(|function| match function.args {
-        [ParamType::Exact(of), _, ParamType::Exact(offset), ..] if *of == ordered => {
-            Some((*offset, *function))
-        }
-        _ => None,
-    });
-    let offsets: Vec<_> = offsets.collect();
-    let fits = |ty: SqlType| binder.can_coerce(given, ty, CastContext::Implicit);
-    let matching: Vec<_> = offsets.iter().filter(|(ty, _)| fits(*ty)).collect();
-    let preferred = matching.iter().find(|(ty, _)| *ty == preferred);
-    let refused = |text: String, hint: Option<&str>| {
-        let text = format!("RANGE with offset PRECEDING/FOLLOWING {text}");
-        let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position);
-        Err(match hint {
-            Some(hint) => error.hint(hint),
-            None => error,
-        })
-    };
-    let types = format!("for column type {} and offset type {}", ordered.name(), given.name());
-    let (ty, in_range) = match (preferred, matching.as_slice()) {
-        (Some(preferred), _) => **preferred,
-        (None, [only]) => **only,
-        (None, []) if offsets.is_empty() => {
-            let name = ordered.name();
-            return refused(format!("is not supported for column type {name}"), None);
-        }
-        (None, []) => {
-            let hint = "Cast the offset value to an appropriate type.";
-            return refused(format!("is not supported {types}"), Some(hint));
-        }
-        _ => {
-            let hint = "Cast the offset value to the exact intended type.";
-            return refused(format!("has multiple interpretations {types}"), Some(hint));
-        }
-    };
-    let value = binder.common(value, ty, "RANGE", position)?;
-    Ok(FrameOffset { value, in_range: Some(in_range) })
 }
 
 /// Adds Window nodes above the aggregation. Windows with the same order share a sort. As in

@@ -20,9 +20,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::{Tree, grow_stack};
 use sqlparser::ast::{self, CteAsMaterialized};
 
-use super::Binder;
 use super::join::move_outer;
-use recursion::bind_recursive;
+use super::{Binder, Subplans};
 
 /// A CTE in scope.
 #[derive(Clone)]
@@ -64,91 +63,183 @@ fn writes(query: &ast::Query) -> bool {
 }
 
 fn is_materialized(cte: &ast::Cte) -> Option<bool> {
-    cte.materialized.as_ref().map(|said| matches!(said, CteAsMaterialized::Materialized))
+    cte.materialized.as_ref().map(|option| matches!(option, CteAsMaterialized::Materialized))
 }
 
-/// Brings CTEs into scope. Returns the previous count, for `pop_with`.
-pub(super) fn push_with(binder: &mut Binder<'_>, with: Option<&ast::With>) -> SqlResult<usize> {
-    let before = binder.withs.len();
-    let Some(with) = with else { return Ok(before) };
-    let mut names = BTreeSet::new();
-    for cte in &with.cte_tables {
-        let name = name::fold(&cte.alias.name);
-        if !names.insert(name.clone()) {
-            let text = format!("WITH query name \"{name}\" specified more than once");
-            let error = SqlError::new(SqlState::DUPLICATE_ALIAS, text);
-            return Err(error.at_if(binder.source_map.of_ident(&cte.alias.name)));
-        }
-    }
-    for cte in order(with, &binder.source_map)? {
-        let name = name::fold(&cte.alias.name);
-        let recursive = with.recursive && refers(&cte.query, &name);
-        let is_top = binder.levels.is_empty() && binder.queries <= 1;
-        let kind = if writes(&cte.query) && !is_top {
-            let text = "WITH clause containing a data-modifying statement must be at the top level";
-            let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
-            return Err(error.at_if(binder.source_map.of_ident(&cte.alias.name)));
-        } else if binder.levels.is_empty() && binder.steps == 0 {
-            let (node, columns) = bind_cte(binder, cte, recursive)?;
-            let materialized = is_materialized(cte);
-            let is_silent = columns.is_empty() && writes(&cte.query);
-            binder.ctes.push(node);
-            match is_silent {
-                true => Kind::Silent,
-                false => Kind::Once(binder.ctes.len() - 1, columns, materialized),
+impl Binder<'_> {
+    /// Brings CTEs into scope. Returns the previous count, for `pop_with`.
+    pub(super) fn push_with(&mut self, with: Option<&ast::With>) -> SqlResult<usize> {
+        let before = self.subplans.withs.len();
+        let Some(with) = with else { return Ok(before) };
+        let mut names = BTreeSet::new();
+        for cte in &with.cte_tables {
+            let name = name::fold(&cte.alias.name);
+            if !names.insert(name.clone()) {
+                let text = format!("WITH query name \"{name}\" specified more than once");
+                let error = SqlError::new(SqlState::DUPLICATE_ALIAS, text);
+                return Err(error.at_if(self.origin.source_map.of_ident(&cte.alias.name)));
             }
-        } else {
-            Kind::Anew {
-                cte: Arc::new(Tree::new(cte.clone())),
-                recursive,
-                levels: binder.levels.len(),
-                withs: binder.withs.len(),
-                may_scope: false,
+        }
+        for cte in order(with, &self.origin.source_map)? {
+            let name = name::fold(&cte.alias.name);
+            let recursive = with.recursive && refers(&cte.query, &name);
+            let is_top = self.levels.is_empty() && self.budget.queries <= 1;
+            let kind = if writes(&cte.query) && !is_top {
+                let text =
+                    "WITH clause containing a data-modifying statement must be at the top level";
+                let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
+                return Err(error.at_if(self.origin.source_map.of_ident(&cte.alias.name)));
+            } else if self.levels.is_empty() && self.subplans.steps == 0 {
+                let (node, columns) = self.bind_cte(cte, recursive)?;
+                let materialized = is_materialized(cte);
+                let is_silent = columns.is_empty() && writes(&cte.query);
+                self.subplans.ctes.push(node);
+                match is_silent {
+                    true => Kind::Silent,
+                    false => Kind::Once(self.subplans.ctes.len() - 1, columns, materialized),
+                }
+            } else {
+                Kind::Anew {
+                    cte: Arc::new(Tree::new(cte.clone())),
+                    recursive,
+                    levels: self.levels.len(),
+                    withs: self.subplans.withs.len(),
+                    may_scope: false,
+                }
+            };
+            self.subplans.withs.push(With { name, kind });
+        }
+        Ok(before)
+    }
+
+    /// Binds a query's body with its CTEs in scope.
+    pub(super) fn with_ctes(
+        &mut self,
+        with: Option<&ast::With>,
+        body: &mut dyn FnMut(&mut Self) -> Bound,
+    ) -> Bound {
+        let before = self.push_with(with)?;
+        for with in &mut self.subplans.withs[before..] {
+            if let Kind::Anew { may_scope, .. } = &mut with.kind {
+                *may_scope = true;
+            }
+        }
+        let result = body(self);
+        let own = self.subplans.withs.split_off(before);
+        let (mut node, columns) = result?;
+        // A CTE reads only earlier ones, which must enclose it.
+        for with in own.into_iter().rev() {
+            let Kind::Scoped(number, query, _) = with.kind else { continue };
+            let query = Arc::unwrap_or_clone(query);
+            let is_single = count_scans(&node, number) == 1;
+            // A single reader may stop early, so the CTE runs on demand there.
+            if is_single && let Some(scan) = unrepeated_scan(&mut node, number) {
+                *scan = query;
+                continue;
+            }
+            let (body, query) = (Box::new(node), Box::new(query));
+            node = Node::ScopedWith(node::ScopedWith { body, query, number });
+        }
+        Ok((node, columns))
+    }
+
+    fn bind_cte(
+        &mut self,
+        cte: &ast::Cte,
+        recursive: bool,
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        let name = name::fold(&cte.alias.name);
+        let recursion = self.origin.source_map.recursion(cte);
+        if recursive {
+            let (node, columns) = self.bind_recursive(cte, &name, &recursion)?;
+            return Ok((node, without_fields(columns)));
+        }
+        if recursion != sql_parse::Recursion::default() {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive"));
+        }
+        let (node, mut columns) = self.query(&cte.query, None)?;
+        let place = self.origin.source_map.of_ident(&cte.alias.name);
+        rename(&mut columns, cte, &name).map_err(|error| error.at_if(place))?;
+        Ok((node, columns))
+    }
+
+    /// Resolves a CTE by name.
+    pub(super) fn resolve_cte(&mut self, name: &str) -> SqlResult<Option<CteReference>> {
+        let Some(at) = self.subplans.withs.iter().rposition(|with| with.name == name) else {
+            return Ok(None);
+        };
+        let with = self.subplans.withs[at].clone();
+        let types = |columns: &[OutputColumn]| columns.iter().map(|column| column.ty).collect();
+        let (node, columns, hidden) = match with.kind {
+            Kind::Once(index, columns, materialized) => {
+                let types = types(&columns);
+                let scan = node::CteScan { index, types, materialized };
+                (Node::CteScan(scan), columns, 0)
+            }
+            Kind::Silent => {
+                let text = format!("WITH query \"{name}\" does not have a RETURNING clause");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+            }
+            Kind::Recursion(number, columns, hidden) => {
+                let types = types(&columns);
+                (
+                    Node::WorkTableScan(node::WorkTableScan { number, types }),
+                    without_fields(columns),
+                    hidden,
+                )
+            }
+            Kind::Scoped(number, _, columns) => {
+                let types = types(&columns);
+                (Node::WorkTableScan(node::WorkTableScan { number, types }), columns, 0)
+            }
+            Kind::Anew { cte, recursive, levels, withs, may_scope } => {
+                // Hide the names of the levels between definition and reference. They still count
+                // as correlation levels.
+                let hidden = self.subplans.withs.split_off(withs);
+                let mut closed = Vec::new();
+                for (index, level) in self.levels.iter_mut().enumerate().skip(levels) {
+                    if !level.closed {
+                        level.closed = true;
+                        closed.push(index);
+                    }
+                }
+                let result = self.rebind(|binder| binder.bind_cte(&cte, recursive));
+                for index in closed {
+                    self.levels[index].closed = false;
+                }
+                self.subplans.withs.truncate(withs);
+                self.subplans.withs.extend(hidden);
+                let (mut node, columns) = result?;
+                let is_volatile = node.is_volatile();
+                if is_volatile && !node.is_correlated() && !node.reads_outer_work_table() {
+                    self.subplans.ctes.push(node);
+                    let index = self.subplans.ctes.len() - 1;
+                    self.subplans.withs[at].kind =
+                        Kind::Once(index, columns, is_materialized(&cte));
+                    return self.resolve_cte(name);
+                }
+                if is_volatile && may_scope {
+                    // The plan moves from the reference to the definition.
+                    move_outer(&mut node, -(self.levels.len().saturating_sub(levels) as isize));
+                    self.subplans.recursions += 1;
+                    self.subplans.withs[at].kind =
+                        Kind::Scoped(self.subplans.recursions, Arc::new(node), columns);
+                    return self.resolve_cte(name);
+                }
+                (node, columns, 0)
             }
         };
-        binder.withs.push(With { name, kind });
+        Ok(Some(CteReference { node, columns, hidden }))
     }
-    Ok(before)
 }
 
 /// Removes CTEs from scope.
-pub(super) fn pop_with(binder: &mut Binder<'_>, before: usize) {
-    binder.withs.truncate(before);
+pub(super) fn pop_with(subplans: &mut Subplans, before: usize) {
+    subplans.withs.truncate(before);
 }
 
 /// A query's plan and columns.
 type Bound = SqlResult<(Node, Vec<OutputColumn>)>;
-
-/// Binds a query's body with its CTEs in scope.
-pub(super) fn with_ctes<'a>(
-    binder: &mut Binder<'a>,
-    with: Option<&ast::With>,
-    body: &mut dyn FnMut(&mut Binder<'a>) -> Bound,
-) -> Bound {
-    let before = push_with(binder, with)?;
-    for with in &mut binder.withs[before..] {
-        if let Kind::Anew { may_scope, .. } = &mut with.kind {
-            *may_scope = true;
-        }
-    }
-    let result = body(binder);
-    let own = binder.withs.split_off(before);
-    let (mut node, columns) = result?;
-    // A CTE reads only earlier ones, which must enclose it.
-    for with in own.into_iter().rev() {
-        let Kind::Scoped(number, query, _) = with.kind else { continue };
-        let query = Arc::unwrap_or_clone(query);
-        let is_single = count_scans(&node, number) == 1;
-        // A single reader may stop early, so the CTE runs on demand there.
-        if is_single && let Some(scan) = unrepeated_scan(&mut node, number) {
-            *scan = query;
-            continue;
-        }
-        let (body, query) = (Box::new(node), Box::new(query));
-        node = Node::ScopedWith(node::ScopedWith { body, query, number });
-    }
-    Ok((node, columns))
-}
 
 fn is_scan_of(node: &Node, number: usize) -> bool {
     matches!(node, Node::WorkTableScan(scan) if scan.number == number)
@@ -176,96 +267,9 @@ fn unrepeated_scan(node: &mut Node, number: usize) -> Option<&mut Node> {
     })
 }
 
-fn bind_cte(
-    binder: &mut Binder<'_>,
-    cte: &ast::Cte,
-    recursive: bool,
-) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    let name = name::fold(&cte.alias.name);
-    let recursion = binder.source_map.recursion(cte);
-    if recursive {
-        let (node, columns) = bind_recursive(binder, cte, &name, &recursion)?;
-        return Ok((node, without_fields(columns)));
-    }
-    if recursion != sql_parse::Recursion::default() {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive"));
-    }
-    let (node, mut columns) = binder.query(&cte.query, None)?;
-    let place = binder.source_map.of_ident(&cte.alias.name);
-    rename(&mut columns, cte, &name).map_err(|error| error.at_if(place))?;
-    Ok((node, columns))
-}
-
 /// Forgets the fields of `record` columns, which may differ between the terms of a recursion.
 fn without_fields(columns: Vec<OutputColumn>) -> Vec<OutputColumn> {
     columns.into_iter().map(|column| OutputColumn { fields: None, ..column }).collect()
-}
-
-/// Resolves a CTE by name.
-pub(super) fn resolve_cte(binder: &mut Binder<'_>, name: &str) -> SqlResult<Option<CteReference>> {
-    let Some(at) = binder.withs.iter().rposition(|with| with.name == name) else {
-        return Ok(None);
-    };
-    let with = binder.withs[at].clone();
-    let types = |columns: &[OutputColumn]| columns.iter().map(|column| column.ty).collect();
-    let (node, columns, hidden) = match with.kind {
-        Kind::Once(index, columns, materialized) => {
-            let types = types(&columns);
-            let scan = node::CteScan { index, types, materialized };
-            (Node::CteScan(scan), columns, 0)
-        }
-        Kind::Silent => {
-            let text = format!("WITH query \"{name}\" does not have a RETURNING clause");
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
-        }
-        Kind::Recursion(number, columns, hidden) => {
-            let types = types(&columns);
-            (
-                Node::WorkTableScan(node::WorkTableScan { number, types }),
-                without_fields(columns),
-                hidden,
-            )
-        }
-        Kind::Scoped(number, _, columns) => {
-            let types = types(&columns);
-            (Node::WorkTableScan(node::WorkTableScan { number, types }), columns, 0)
-        }
-        Kind::Anew { cte, recursive, levels, withs, may_scope } => {
-            // Hide the names of the levels between definition and reference. They still count
-            // as correlation levels.
-            let hidden = binder.withs.split_off(withs);
-            let mut closed = Vec::new();
-            for (index, level) in binder.levels.iter_mut().enumerate().skip(levels) {
-                if !level.closed {
-                    level.closed = true;
-                    closed.push(index);
-                }
-            }
-            let result = binder.rebind(|binder| bind_cte(binder, &cte, recursive));
-            for index in closed {
-                binder.levels[index].closed = false;
-            }
-            binder.withs.truncate(withs);
-            binder.withs.extend(hidden);
-            let (mut node, columns) = result?;
-            let is_volatile = node.is_volatile();
-            if is_volatile && !node.is_correlated() && !node.reads_outer_work_table() {
-                binder.ctes.push(node);
-                let index = binder.ctes.len() - 1;
-                binder.withs[at].kind = Kind::Once(index, columns, is_materialized(&cte));
-                return resolve_cte(binder, name);
-            }
-            if is_volatile && may_scope {
-                // The plan moves from the reference to the definition.
-                move_outer(&mut node, -(binder.levels.len().saturating_sub(levels) as isize));
-                binder.recursions += 1;
-                binder.withs[at].kind = Kind::Scoped(binder.recursions, Arc::new(node), columns);
-                return resolve_cte(binder, name);
-            }
-            (node, columns, 0)
-        }
-    };
-    Ok(Some(CteReference { node, columns, hidden }))
 }
 
 /// Applies a CTE's column aliases.

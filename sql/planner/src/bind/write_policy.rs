@@ -14,53 +14,100 @@ use super::leakproof::is_leakproof;
 use super::policy::ProtectedTable;
 use super::target::Target;
 
-/// Returns the target's base table if policies restrict the write.
-pub(super) fn protected_target(binder: &mut Binder<'_>, target: &Target) -> Option<ProtectedTable> {
-    let view = target.through().first().and_then(|(_, view)| *view);
-    ProtectedTable::of(binder, target, view, target.family().is_some())
-}
+impl Binder<'_> {
+    /// Returns the target's base table if policies restrict the write.
+    pub(super) fn protected_target(&mut self, target: &Target) -> Option<ProtectedTable> {
+        let view = target.through().first().and_then(|(_, view)| *view);
+        ProtectedTable::of(self, target, view, target.family().is_some())
+    }
 
-/// Binds the checks for which `wanted` has a true flag.
-fn bind_checks(
-    binder: &mut Binder<'_>,
-    table: &ProtectedTable,
-    wanted: &[(bool, PolicyStage, PolicyCommand, PolicyClause)],
-) -> SqlResult<Vec<PolicyCheck>> {
-    let mut checks = Vec::new();
-    for &(_, stage, command, clause) in wanted.iter().filter(|(is_wanted, ..)| *is_wanted) {
-        for (policy, condition) in table.conditions(binder, command, clause)? {
-            let check = PolicyCheck { stage, policy, condition };
-            if !checks.contains(&check) {
-                checks.push(check);
+    /// Binds the checks for which `wanted` has a true flag.
+    fn bind_policy_checks(
+        &mut self,
+        table: &ProtectedTable,
+        wanted: &[(bool, PolicyStage, PolicyCommand, PolicyClause)],
+    ) -> SqlResult<Vec<PolicyCheck>> {
+        let mut checks = Vec::new();
+        for &(_, stage, command, clause) in wanted.iter().filter(|(is_wanted, ..)| *is_wanted) {
+            for (policy, condition) in table.conditions(self, command, clause)? {
+                let check = PolicyCheck { stage, policy, condition };
+                if !checks.contains(&check) {
+                    checks.push(check);
+                }
             }
         }
+        Ok(checks)
     }
-    Ok(checks)
-}
 
-/// Returns the checks of an INSERT.
-pub(super) fn insert_checks(
-    binder: &mut Binder<'_>,
-    target: &Target,
-    conflict: Option<&OnConflict>,
-    returning: Option<&[Expr]>,
-) -> SqlResult<Vec<PolicyCheck>> {
-    let Some(table) = protected_target(binder, target) else { return Ok(Vec::new()) };
-    let reads = conflict.is_some_and(|conflict| conflict.index.is_some())
-        || returning.into_iter().flatten().any(|expr| !expr.slots().is_empty());
-    let updates = conflict.is_some_and(|conflict| conflict.update.is_some());
-    let condition = conflict.and_then(|conflict| conflict.condition.as_ref());
-    let may_leak = condition.is_some_and(|it| !is_leakproof(it, binder.functions, binder.catalog));
-    let wanted = [
-        (true, PolicyStage::Inserted, Insert, Check),
-        (reads, PolicyStage::Inserted, Select, Using),
-        (may_leak, PolicyStage::ConflictFound, Select, Using),
-        (updates, PolicyStage::ConflictUpdate, Update, Using),
-        (updates, PolicyStage::ConflictUpdate, Select, Using),
-        (updates, PolicyStage::Updated, Update, Check),
-        (updates, PolicyStage::Updated, Select, Using),
-    ];
-    bind_checks(binder, &table, &wanted)
+    /// Returns the checks of an INSERT.
+    pub(super) fn insert_checks(
+        &mut self,
+        target: &Target,
+        conflict: Option<&OnConflict>,
+        returning: Option<&[Expr]>,
+    ) -> SqlResult<Vec<PolicyCheck>> {
+        let Some(table) = self.protected_target(target) else { return Ok(Vec::new()) };
+        let reads = conflict.is_some_and(|conflict| conflict.index.is_some())
+            || returning.into_iter().flatten().any(|expr| !expr.slots().is_empty());
+        let updates = conflict.is_some_and(|conflict| conflict.update.is_some());
+        let condition = conflict.and_then(|conflict| conflict.condition.as_ref());
+        let may_leak = condition
+            .is_some_and(|it| !is_leakproof(it, self.resolver.functions, self.resolver.catalog));
+        let wanted = [
+            (true, PolicyStage::Inserted, Insert, Check),
+            (reads, PolicyStage::Inserted, Select, Using),
+            (may_leak, PolicyStage::ConflictFound, Select, Using),
+            (updates, PolicyStage::ConflictUpdate, Update, Using),
+            (updates, PolicyStage::ConflictUpdate, Select, Using),
+            (updates, PolicyStage::Updated, Update, Check),
+            (updates, PolicyStage::Updated, Select, Using),
+        ];
+        self.bind_policy_checks(&table, &wanted)
+    }
+
+    /// Filters the target's rows within the `input` of an UPDATE or DELETE, and returns the checks
+    /// of the new rows. `exprs` are the statement's own expressions over the input.
+    pub(super) fn protect_modified(
+        &mut self,
+        target: &Target,
+        command: PolicyCommand,
+        input: &mut Node,
+        exprs: &mut dyn Iterator<Item = &Expr>,
+    ) -> SqlResult<Vec<PolicyCheck>> {
+        let Some(table) = self.protected_target(target) else { return Ok(Vec::new()) };
+        let input_width = input.types().len();
+        let (rows, is_lateral) = table_rows(input);
+        let width = rows.types().len();
+        // The slots after the input's hold OLD and NEW.
+        let reads = is_lateral
+            || exprs.flat_map(Expr::slots).any(|slot| slot < width || slot >= input_width);
+        table.filter(self, rows, &[command, Select][..=usize::from(reads)])?;
+        let wanted = [
+            (command == Update, PolicyStage::Updated, Update, Check),
+            (command == Update && reads, PolicyStage::Updated, Select, Using),
+        ];
+        self.bind_policy_checks(&table, &wanted)
+    }
+
+    /// Returns the checks of a MERGE with these actions. The caller applies the SELECT policies.
+    pub(super) fn merge_checks(
+        &mut self,
+        table: &ProtectedTable,
+        events: &[Event],
+        has_returning: bool,
+    ) -> SqlResult<Vec<PolicyCheck>> {
+        let inserts = events.contains(&Event::Insert);
+        let updates = events.contains(&Event::Update);
+        let wanted = [
+            (inserts, PolicyStage::Inserted, Insert, Check),
+            (inserts && has_returning, PolicyStage::Inserted, Select, Using),
+            (events.contains(&Event::Delete), PolicyStage::MergeDelete, Delete, Using),
+            (updates, PolicyStage::MergeUpdate, Update, Using),
+            (updates, PolicyStage::Updated, Update, Check),
+            (updates, PolicyStage::Updated, Select, Using),
+        ];
+        self.bind_policy_checks(table, &wanted)
+    }
 }
 
 /// Finds the target table's rows below the joins and the conditions of views. Also returns whether
@@ -77,48 +124,4 @@ pub(super) fn table_rows(input: &mut Node) -> (&mut Node, bool) {
             other => return (other, is_lateral),
         };
     }
-}
-
-/// Filters the target's rows within the `input` of an UPDATE or DELETE, and returns the checks of
-/// the new rows. `exprs` are the statement's own expressions over the input.
-pub(super) fn protect_modified(
-    binder: &mut Binder<'_>,
-    target: &Target,
-    command: PolicyCommand,
-    input: &mut Node,
-    exprs: &mut dyn Iterator<Item = &Expr>,
-) -> SqlResult<Vec<PolicyCheck>> {
-    let Some(table) = protected_target(binder, target) else { return Ok(Vec::new()) };
-    let input_width = input.types().len();
-    let (rows, is_lateral) = table_rows(input);
-    let width = rows.types().len();
-    // The slots after the input's hold OLD and NEW.
-    let reads =
-        is_lateral || exprs.flat_map(Expr::slots).any(|slot| slot < width || slot >= input_width);
-    table.filter(binder, rows, &[command, Select][..=usize::from(reads)])?;
-    let wanted = [
-        (command == Update, PolicyStage::Updated, Update, Check),
-        (command == Update && reads, PolicyStage::Updated, Select, Using),
-    ];
-    bind_checks(binder, &table, &wanted)
-}
-
-/// Returns the checks of a MERGE with these actions. The caller applies the SELECT policies.
-pub(super) fn merge_checks(
-    binder: &mut Binder<'_>,
-    table: &ProtectedTable,
-    events: &[Event],
-    has_returning: bool,
-) -> SqlResult<Vec<PolicyCheck>> {
-    let inserts = events.contains(&Event::Insert);
-    let updates = events.contains(&Event::Update);
-    let wanted = [
-        (inserts, PolicyStage::Inserted, Insert, Check),
-        (inserts && has_returning, PolicyStage::Inserted, Select, Using),
-        (events.contains(&Event::Delete), PolicyStage::MergeDelete, Delete, Using),
-        (updates, PolicyStage::MergeUpdate, Update, Using),
-        (updates, PolicyStage::Updated, Update, Check),
-        (updates, PolicyStage::Updated, Select, Using),
-    ];
-    bind_checks(binder, table, &wanted)
 }

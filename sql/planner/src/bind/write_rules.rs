@@ -9,9 +9,8 @@ use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 
 use super::Binder;
-use super::family::partition_condition;
 use super::target::Target;
-use super::trigger::{WriteEvents, bind_triggers, transition_layout};
+use super::trigger::{WriteEvents, transition_layout};
 
 /// Returns the value to write to generated column `at`. A generate-once column keeps its existing
 /// value.
@@ -23,48 +22,51 @@ pub fn as_generated(table: &TableDescriptor, at: usize, value: Expr) -> Expr {
     }
 }
 
-/// Binds all write rules for a target.
-pub(super) fn bind_write_rules(
-    binder: &mut Binder<'_>,
-    target: &Target,
-    writes: &WriteEvents,
-) -> SqlResult<WriteRules> {
-    let table: &Arc<TableDescriptor> = target;
-    let mut own = match target.family() {
-        // Each leaf has its own rules.
-        Some(_) => WriteRules::default(),
-        None => bind_table_rules(binder, table, table, writes)?,
-    };
-    own.fires.append(&mut bind_triggers(binder, table, writes, false)?);
-    let partition = partition_condition(binder, table)?;
-    Ok(WriteRules { partition, demands: target.demands(), ..own })
-}
+impl Binder<'_> {
+    /// Binds all write rules for a target.
+    pub(super) fn bind_write_rules(
+        &mut self,
+        target: &Target,
+        writes: &WriteEvents,
+    ) -> SqlResult<WriteRules> {
+        let table: &Arc<TableDescriptor> = target;
+        let mut own = match target.family() {
+            // Each leaf has its own rules.
+            Some(_) => WriteRules::default(),
+            None => self.bind_table_rules(table, table, writes)?,
+        };
+        own.fires.append(&mut self.bind_triggers(table, writes, false)?);
+        let partition = self.partition_condition(table)?;
+        Ok(WriteRules { partition, demands: target.demands(), ..own })
+    }
 
-/// Binds a table's own generated columns, checks and row triggers. `named` is the statement's
-/// target: this table or an ancestor.
-pub(super) fn bind_table_rules(
-    binder: &mut Binder<'_>,
-    table: &Arc<TableDescriptor>,
-    named: &TableDescriptor,
-    writes: &WriteEvents,
-) -> SqlResult<WriteRules> {
-    let mut generated = Vec::new();
-    for (at, column) in table.columns.iter().enumerate() {
-        if let Some(text) = &table.generation(column) {
-            let expression = parse::parse_expression(text)?;
-            let value = binder.value_over(&expression, table, &column.name, column.ty)?;
-            generated.push((at, as_generated(table, at, value)));
+    /// Binds a table's own generated columns, checks and row triggers. `named` is the statement's
+    /// target: this table or an ancestor.
+    pub(super) fn bind_table_rules(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        named: &TableDescriptor,
+        writes: &WriteEvents,
+    ) -> SqlResult<WriteRules> {
+        let mut generated = Vec::new();
+        for (at, column) in table.columns.iter().enumerate() {
+            if let Some(text) = &table.generation(column) {
+                let expression = parse::parse_expression(text)?;
+                let value = self.value_over(&expression, table, &column.name, column.ty)?;
+                generated.push((at, as_generated(table, at, value)));
+            }
         }
+        let mut checks = Vec::new();
+        let next = table.layout.transition.iter().flat_map(|transition| &transition.checks);
+        let next = next.map(|(name, text)| (name, text));
+        for (name, text) in table.checks.iter().map(|check| (&check.name, &check.expr)).chain(next)
+        {
+            let expression = parse::parse_expression(text)?;
+            let expr = self.stored_expression(&expression, Some(table), SqlType::Bool)?;
+            checks.push((name.clone(), expr));
+        }
+        let fires = self.bind_triggers(table, writes, true)?;
+        let shows = transition_layout(named, table, writes);
+        Ok(WriteRules { generated, checks, fires, shows, ..WriteRules::default() })
     }
-    let mut checks = Vec::new();
-    let next = table.layout.transition.iter().flat_map(|transition| &transition.checks);
-    let next = next.map(|(name, text)| (name, text));
-    for (name, text) in table.checks.iter().map(|check| (&check.name, &check.expr)).chain(next) {
-        let expression = parse::parse_expression(text)?;
-        let expr = binder.stored_expression(&expression, Some(table), SqlType::Bool)?;
-        checks.push((name.clone(), expr));
-    }
-    let fires = bind_triggers(binder, table, writes, true)?;
-    let shows = transition_layout(named, table, writes);
-    Ok(WriteRules { generated, checks, fires, shows, ..WriteRules::default() })
 }

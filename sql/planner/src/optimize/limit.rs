@@ -25,7 +25,7 @@ pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
         && limit.ties.is_empty()
         && let Some(rows) = total_expr(limit, facts)
     {
-        tell(&mut limit.input, &rows);
+        push_limit(&mut limit.input, &rows);
     }
     node
 }
@@ -67,15 +67,15 @@ pub(super) fn total(limit: &Expr, offset: Option<&Expr>) -> Option<u64> {
 }
 
 /// Pushes a row limit into a node.
-fn tell(node: &mut Node, rows: &Expr) {
+fn push_limit(node: &mut Node, rows: &Expr) {
     grow_stack(|| match node {
-        Node::Project(node::Project { input, .. }) => tell(input, rows),
+        Node::Project(node::Project { input, .. }) => push_limit(input, rows),
         Node::Scan(node::Scan { limit, .. }) => {
             *limit = limit.iter().copied().chain(total(rows, None)).min();
         }
         Node::Sort(node::Sort { limit, .. }) => *limit = Some(rows.clone()),
         Node::Append(node::Append { inputs, .. }) => {
-            inputs.iter_mut().for_each(|input| tell(input, rows))
+            inputs.iter_mut().for_each(|input| push_limit(input, rows))
         }
         _ => {}
     });

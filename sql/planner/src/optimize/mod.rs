@@ -60,7 +60,9 @@ use crate::bind::Environment;
 use demand::SlotSet;
 pub use estimate::{Estimate, Estimates, estimates};
 use facts::Facts;
+pub use prune::columns as prune_columns;
 pub(crate) use statistics::StatisticsSource;
+pub use unmapped::check as check_slots;
 
 /// Applies all rules, to the plan and to the plans within it.
 pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlResult<()> {

@@ -11,7 +11,7 @@ use super::unmapped;
 type SlotMap = Vec<Option<usize>>;
 
 /// Prunes a plan, keeping all its output columns.
-pub(crate) fn columns(node: Node) -> Node {
+pub fn columns(node: Node) -> Node {
     let width = node.types().len();
     exactly(node, &(0..width).collect())
 }

@@ -18,8 +18,8 @@ pub(super) fn slot(position: Option<usize>, ty: SqlType) -> Expr {
     position.map_or_else(|| marker(ty), |slot| Expr::Slot(slot, ty))
 }
 
-/// Fails if the plan contains a marker.
-pub(super) fn check(node: &mut Node) -> SqlResult<()> {
+/// Fails if a rule lost a column that the plan reads.
+pub fn check(node: &mut Node) -> SqlResult<()> {
     let mut found = false;
     node.change(0, &mut |expr, _| {
         found |= matches!(expr, Expr::Param(MARKER, _));
@@ -28,22 +28,5 @@ pub(super) fn check(node: &mut Node) -> SqlResult<()> {
     match found {
         true => Err(SqlError::internal("the optimizer lost a column that the plan reads")),
         false => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use sql_plan::node;
-
-    use super::*;
-
-    #[test]
-    fn pruning_reports_a_slot_that_the_input_lacks() {
-        for (slot, is_valid) in [(0, true), (1, false)] {
-            let input = Node::Values(node::Values { rows: Vec::new(), types: vec![SqlType::Bool] });
-            let predicate = Expr::Slot(slot, SqlType::Bool);
-            let plan = Node::Filter(node::Filter { input: Box::new(input), predicate });
-            assert_eq!(check(&mut super::super::prune::columns(plan)).is_ok(), is_valid);
-        }
     }
 }

@@ -13,8 +13,8 @@ use sql_values::types::{Datum, SqlType, UserType};
 use sqlparser::ast;
 
 use super::ConstantMode;
-use crate::bind::Binder;
 use crate::bind::scope::{Entry, Scope};
+use crate::bind::{Binder, Origin};
 
 /// The joins around the FROM item that is being bound.
 #[derive(Clone, Copy, Default)]
@@ -68,26 +68,17 @@ impl Binder<'_> {
         has_alias: bool,
         bind: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        let depth = self.queries;
-        let Some(recorder) = self.recorder() else { return bind(self) };
+        let depth = self.budget.queries;
+        let Some(recorder) = self.origin.recorder() else { return bind(self) };
         let before = recorder.joins;
         recorder.joins = before.at(depth);
         recorder.joins.is_natural |= join.joins.iter().any(is_natural);
         recorder.joins.has_alias |= has_alias;
         let result = bind(self);
-        if let Some(recorder) = self.recorder() {
+        if let Some(recorder) = self.origin.recorder() {
             recorder.joins = before;
         }
         result
-    }
-
-    /// Makes a function's body depend on the columns that an alias names by position, since dropping
-    /// one would shift the names. A view lists its tables' columns by ID instead.
-    fn record_positions(&mut self, scope: &Scope, alias: Option<&ast::TableAlias>) {
-        let count = alias.filter(|_| self.view.is_none()).map_or(0, |alias| alias.columns.len());
-        for at in scope.star.iter().take(count) {
-            self.record_column(scope.entries[*at].source);
-        }
     }
 
     /// Keeps a column that a table is about to gain out of the joins in a function's body.
@@ -97,9 +88,9 @@ impl Binder<'_> {
         name: &ast::ObjectName,
         alias: Option<&ast::TableAlias>,
     ) -> SqlResult<()> {
-        self.record_positions(scope, alias);
-        let (depth, is_view) = (self.queries, self.view.is_some());
-        let Some(recorder) = self.recorder().filter(|_| !is_view) else { return Ok(()) };
+        self.origin.record_positions(scope, alias);
+        let (depth, is_view) = (self.budget.queries, self.origin.view.is_some());
+        let Some(recorder) = self.origin.recorder().filter(|_| !is_view) else { return Ok(()) };
         let joins = recorder.joins.at(depth);
         let grows = matches!(recorder.reading, ConstantMode::Stored(Some(UserType::Composite(new)))
             if new.get().fields.len() > scope.star.len());
@@ -107,8 +98,8 @@ impl Binder<'_> {
             return Ok(());
         }
         let position = match alias {
-            Some(alias) => self.source_map.of_ident(&alias.name),
-            None => self.source_map.of_name(name),
+            Some(alias) => self.origin.source_map.of_ident(&alias.name),
+            None => self.origin.source_map.of_name(name),
         };
         let (Some(position), Some(item)) = (position, scope.items.first()) else { return Ok(()) };
         let Some(table) = &item.table else { return Ok(()) };
@@ -127,8 +118,8 @@ impl Binder<'_> {
         alias: &ast::TableAlias,
         rename: fn(&mut Scope, Option<&ast::TableAlias>) -> SqlResult<()>,
     ) -> SqlResult<()> {
-        let (position, depth) = (self.source_map.of_ident(&alias.name), self.queries);
-        let Some(recorder) = self.recorder() else { return rename(scope, Some(alias)) };
+        let (position, depth) = (self.origin.source_map.of_ident(&alias.name), self.budget.queries);
+        let Some(recorder) = self.origin.recorder() else { return rename(scope, Some(alias)) };
         let all = scope.star.clone();
         scope.star.retain(|at| !is_added(&scope.entries[*at]));
         rename(scope, Some(alias))?;
@@ -144,12 +135,23 @@ impl Binder<'_> {
             recorder.aliases.push(FunctionAlias { position, is_written: true, name, columns });
         }
         let is_enclosed = recorder.joins.at(depth).has_alias;
-        self.record_positions(scope, Some(alias));
+        self.origin.record_positions(scope, Some(alias));
         // An enclosing join with an alias needs the markers too.
         if is_enclosed {
             scope.star = all;
         }
         Ok(())
+    }
+}
+
+impl Origin {
+    /// Makes a function's body depend on the columns that an alias names by position, since dropping
+    /// one would shift the names. A view lists its tables' columns by ID instead.
+    fn record_positions(&mut self, scope: &Scope, alias: Option<&ast::TableAlias>) {
+        let count = alias.filter(|_| self.view.is_none()).map_or(0, |alias| alias.columns.len());
+        for at in scope.star.iter().take(count) {
+            self.record_column(scope.entries[*at].source);
+        }
     }
 }
 

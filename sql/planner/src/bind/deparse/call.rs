@@ -31,7 +31,7 @@ impl Printer<'_, '_> {
             }
             FunctionArguments::Subquery(query) => {
                 let ty = self.binder.call(call)?.ty();
-                let callee = function_name(&call.name, self.binder.catalog.database())?;
+                let callee = function_name(&call.name, self.binder.resolver.catalog.database())?;
                 let text = format!("({})", self.inner(query)?);
                 return match callee.name.as_str() {
                     "array" => Ok(Fragment::new(format!("ARRAY{text}"), ty, Shape::Plain)),
@@ -111,8 +111,8 @@ impl Printer<'_, '_> {
         (first, last): (&str, &str),
         sorted: Vec<Fragment>,
     ) -> SqlResult<Fragment> {
-        let callee = function_name(name, self.binder.catalog.database())?;
-        if crate::bind::sql_json::syntax_of(self.binder, &callee, args, None).is_some() {
+        let callee = function_name(name, self.binder.resolver.catalog.database())?;
+        if self.binder.json_syntax_of(&callee, args, None).is_some() {
             return match first {
                 "" => self.json_call(&callee.name, args, last),
                 _ => Err(unknown(first)),
@@ -135,7 +135,7 @@ impl Printer<'_, '_> {
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))
                     if callee.name != "row" =>
                 {
-                    let table = name::object(table, &self.binder.source_map)?;
+                    let table = name::object(table, &self.binder.origin.source_map)?;
                     let ty = self.binder.column(&table.name, table.position)?.ty();
                     let current = self.row_name(&table.name).filter(|_| !self.is_bare);
                     let text = format!(
@@ -235,7 +235,7 @@ impl Printer<'_, '_> {
         if name == quoted_identifier(function.name)
             && !matches!(function.body, Body::OrderedSet(_))
             && is_hidden(
-                self.binder,
+                &mut self.binder.resolver,
                 function,
                 Signature { types: &types, names: &[], is_variadic },
             )?
@@ -287,7 +287,7 @@ impl Printer<'_, '_> {
 
     /// Returns the quoted name of a function's schema.
     fn schema_of(&self, function: &Function) -> SqlResult<String> {
-        let catalog = self.binder.catalog;
+        let catalog = self.binder.resolver.catalog;
         let holder = match (origin(function), Extension::of_oid(function.oid)) {
             (Some(group), _) => catalog.table_by_id(TableId(group))?,
             (None, Some(extension)) => catalog.installed(extension)?,
@@ -309,16 +309,22 @@ impl Printer<'_, '_> {
             {
                 return self.type_name(ty);
             }
-            _ => return self.binder.catalog.member_called(Extension::of_oid(function.oid), &name),
+            _ => {
+                return self
+                    .binder
+                    .resolver
+                    .catalog
+                    .member_called(Extension::of_oid(function.oid), &name);
+            }
         };
         let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
-        Ok(self.binder.catalog.with_names(&object.labelled(function.name)))
+        Ok(self.binder.resolver.catalog.with_names(&object.labelled(function.name)))
     }
 
     /// A window's definition.
     pub(super) fn window(&mut self, spec: &ast::WindowSpec) -> SqlResult<String> {
-        let exclude = syntax::frame_exclude(spec, &self.binder.source_map);
-        let base = syntax::base_window(spec, &self.binder.source_map);
+        let exclude = syntax::frame_exclude(spec, &self.binder.origin.source_map);
+        let base = syntax::base_window(spec, &self.binder.origin.source_map);
         let mut parts: Vec<String> = Vec::new();
         parts.extend(base.map(|name| quoted_identifier(&name::fold(name))));
         let mut key = |printer: &mut Self, expr: &ast::Expr| {
@@ -439,7 +445,7 @@ impl Printer<'_, '_> {
             E::Collate { expr: value, .. } => {
                 let ty = self.binder.expr(expr)?.ty();
                 let named = ty.collation().ok_or_else(|| unknown(expr))?;
-                let name = self.binder.catalog.collation_called(&named.def)?;
+                let name = self.binder.resolver.catalog.collation_called(&named.def)?;
                 let value = self.expr(value)?;
                 let value = self.settled(value)?;
                 let value = self.within(&value, Enclosing::Other);

@@ -178,7 +178,7 @@ impl Printer<'_, '_> {
         }
         let (sides, ty) = self.coerced_operands(name, sides)?;
         let types: Vec<SqlType> = sides.iter().map(|side| side.ty).collect();
-        let shown = match self.binder.find_operator(name, &types, None) {
+        let shown = match self.binder.resolver.find_operator(name, &types, None) {
             Ok(operator) => self.operator_called(&operator)?,
             Err(_) => name.to_owned(),
         };
@@ -197,7 +197,7 @@ impl Printer<'_, '_> {
     /// form has another precedence, so it is used only where all operations are parenthesized.
     fn operator_called(&self, operator: &sql_catalog::function::Operator) -> SqlResult<String> {
         let extension = Extension::of_oid(operator.oid).filter(|_| !self.pretty);
-        let name = self.binder.catalog.member_called(extension, operator.name)?;
+        let name = self.binder.resolver.catalog.member_called(extension, operator.name)?;
         Ok(if name == operator.name { name } else { format!("OPERATOR({name})") })
     }
 
@@ -327,13 +327,13 @@ impl Printer<'_, '_> {
                 self.column(&parts, expr)
             }
             E::QualifiedWildcard(table, _) if !self.is_bare => {
-                let table = name::object(table, &self.binder.source_map)?;
+                let table = name::object(table, &self.binder.origin.source_map)?;
                 let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
                 Ok(Fragment::new(format!("{name}.*"), self.binder.expr(expr)?.ty(), Shape::Column))
             }
             E::QualifiedWildcard(table, _) if !self.is_bare => {
                 let ty = self.binder.expr(expr)?.ty();
-                let table = name::object(table, &self.binder.source_map)?;
+                let table = name::object(table, &self.binder.origin.source_map)?;
                 let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
                 Ok(Fragment::new(format!("{name}.*"), ty, Shape::Column))
             }
@@ -548,7 +548,7 @@ impl Printer<'_, '_> {
             let elements = plain.iter().map(|item| self.expr(item));
             let elements = elements.collect::<SqlResult<Vec<_>>>()?;
             let types = [&value].into_iter().chain(&elements).map(|piece| (piece.ty, None));
-            let common = self.binder.common_type(&types.collect::<Vec<_>>(), "IN")?;
+            let common = self.binder.resolver.common_type(&types.collect::<Vec<_>>(), "IN")?;
             let mut fitted = Vec::with_capacity(elements.len());
             for element in elements {
                 let stand = self.binder.common(element.stand.clone(), common, "IN", None)?;
@@ -576,7 +576,7 @@ impl Printer<'_, '_> {
         word: &str,
     ) -> SqlResult<Fragment> {
         let element = array.ty.element().ok_or_else(|| unknown("a non-array operand"))?;
-        let operator = self.binder.find_operator(name, &[value.ty, element], None)?;
+        let operator = self.binder.resolver.find_operator(name, &[value.ty, element], None)?;
         let side = |param: Option<ParamType>, own: SqlType| match param {
             Some(ParamType::Exact(ty)) => ty,
             _ => own,

@@ -55,9 +55,9 @@ impl Printer<'_, '_> {
                     text.push_str(&self.enclosed(on.text));
                 }
                 JoinConstraint::Using(names) => {
-                    let alias = self.binder.source_map.join_name(names).cloned();
+                    let alias = self.binder.origin.source_map.join_name(names).cloned();
                     let column = |column: &ast::ObjectName| {
-                        let name = name::object(column, &self.binder.source_map)?.name;
+                        let name = name::object(column, &self.binder.origin.source_map)?.name;
                         Ok(quoted_identifier(&name))
                     };
                     let names = names.iter().map(column).collect::<SqlResult<Vec<_>>>()?;
@@ -97,14 +97,14 @@ impl Printer<'_, '_> {
     fn factor(&mut self, factor: &TableFactor) -> SqlResult<String> {
         match factor {
             TableFactor::Table { name, alias, args: None, sample: None, .. } => {
-                let only = if self.binder.source_map.is_only(name) { "ONLY " } else { "" };
-                let said = name::object(name, &self.binder.source_map)?;
-                let is_with = said.schema.is_none()
-                    && self.binder.withs.iter().any(|with| with.name == said.name);
+                let only = if self.binder.origin.source_map.is_only(name) { "ONLY " } else { "" };
+                let relation = name::object(name, &self.binder.origin.source_map)?;
+                let is_with = relation.schema.is_none()
+                    && self.binder.subplans.withs.iter().any(|with| with.name == relation.name);
                 let (text, own) = match is_with {
-                    true => (quoted_identifier(&said.name), said.name.clone()),
+                    true => (quoted_identifier(&relation.name), relation.name.clone()),
                     false => {
-                        let table = self.binder.table(&said)?;
+                        let table = self.binder.table(&relation)?;
                         (self.relation(&table)?, table.name.clone())
                     }
                 };
@@ -210,7 +210,7 @@ impl Printer<'_, '_> {
 
     /// Returns a table's name, schema-qualified if necessary.
     pub(super) fn relation(&self, table: &TableDescriptor) -> SqlResult<String> {
-        let found = self.binder.catalog.table(None, &table.name)?;
+        let found = self.binder.resolver.catalog.table(None, &table.name)?;
         let name = quoted_identifier(&table.name);
         Ok(match found.is_some_and(|found| found.id == table.id) {
             true => name,

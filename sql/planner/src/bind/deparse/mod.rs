@@ -160,8 +160,8 @@ impl Fragment {
 
 impl<'b, 'a> Printer<'b, 'a> {
     fn new(binder: &'b mut Binder<'a>, pretty: bool) -> Self {
-        let format =
-            TextFormat::new(binder.catalog.time_zone(), 0).with_style(binder.catalog.style());
+        let format = TextFormat::new(binder.resolver.catalog.time_zone(), 0)
+            .with_style(binder.resolver.catalog.style());
         Printer {
             format,
             binder,
@@ -209,14 +209,17 @@ impl<'b, 'a> Printer<'b, 'a> {
             other => (other, false),
         };
         if ty.extension().is_some() {
-            return self.binder.catalog.member_called(ty.extension(), &ty.name());
+            return self.binder.resolver.catalog.member_called(ty.extension(), &ty.name());
         }
         let Some(made) = UserType::of(element) else {
             return Ok(if ty == ty.base() { type_reference(ty) } else { ty.name() });
         };
         let id = table_of_row_type(made.oid()).map_or(made.oid(), |(table, _)| table);
-        let name =
-            self.binder.catalog.with_names(&ObjectRef::to(TableId(id)).labelled(&made.name()));
+        let name = self
+            .binder
+            .resolver
+            .catalog
+            .with_names(&ObjectRef::to(TableId(id)).labelled(&made.name()));
         Ok(if is_array { name + "[]" } else { name })
     }
 
@@ -329,8 +332,8 @@ pub(crate) fn deparse_view(
         return Err(unknown("this text"));
     }
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    binder.source_map = query.source_map.clone();
-    binder.view = Some(Arc::new(view.clone()));
+    binder.origin.source_map = query.source_map.clone();
+    binder.origin.view = Some(Arc::new(view.clone()));
     let names: Vec<String> =
         view.columns.iter().filter(|column| !column.hidden).map(|c| c.name.clone()).collect();
     let mut printer = Printer::new(&mut binder, pretty);
@@ -350,7 +353,7 @@ pub fn deparse_policy(
     let query = sql_parse::parse_query(&condition.query)?;
     let (from, expr) = parts_of(&query)?;
     let mut binder = Binder::new(environment, query.source_map.clone());
-    binder.view = Some(condition_as_view(condition, None));
+    binder.origin.view = Some(condition_as_view(condition, None));
     let mut printer = Printer { is_policy: true, ..Printer::new(&mut binder, pretty) };
     let level = Level::new(printer.tables(from)?, Clause::Where);
     Ok(laid_out(&printer.at(level, |printer| printer.expr(expr))?.text))

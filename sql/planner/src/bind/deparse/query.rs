@@ -9,9 +9,7 @@ use super::{CLAUSE, Fragment, ITEM, Printer, Shape, own_name, unknown};
 use crate::bind::level::{Clause, Level};
 use crate::bind::output;
 use crate::bind::scope::Scope;
-use crate::bind::setop::bind_set_expr;
-use crate::bind::window::define_windows;
-use crate::bind::with::{pop_with, push_with};
+use crate::bind::with::pop_with;
 
 /// The clauses after a query's body.
 struct Tail<'q> {
@@ -55,9 +53,9 @@ impl Printer<'_, '_> {
     /// Prints a query whose untyped outputs take the types of the enclosing set operation.
     fn operand_query(&mut self, query: &ast::Query, names: Option<&[String]>) -> SqlResult<String> {
         let indent = self.indent;
-        let before = push_with(self.binder, query.with.as_ref())?;
+        let before = self.binder.push_with(query.with.as_ref())?;
         let printed = self.whole(query, names);
-        pop_with(self.binder, before);
+        pop_with(&mut self.binder.subplans, before);
         self.indent = indent;
         printed
     }
@@ -129,7 +127,7 @@ impl Printer<'_, '_> {
                 self.tail(tail, text, &mut |_, key| Err(unknown(key)))
             }
             body => {
-                let (_, columns) = bind_set_expr(self.binder, body, None)?;
+                let (_, columns) = self.binder.bind_set_expr(body, None)?;
                 self.result_types = columns.iter().map(|column| column.ty).collect();
                 self.combined(body, names, text)?;
                 let names = first_names(body)?;
@@ -155,7 +153,7 @@ impl Printer<'_, '_> {
         text.push(' ');
         text.push_str(if with.recursive { "WITH RECURSIVE " } else { "WITH " });
         for (at, cte) in with.cte_tables.iter().enumerate() {
-            if self.binder.source_map.recursion(cte) != sql_parse::Recursion::default() {
+            if self.binder.origin.source_map.recursion(cte) != sql_parse::Recursion::default() {
                 return Err(unknown("SEARCH and CYCLE"));
             }
             if at > 0 {
@@ -295,7 +293,7 @@ impl Printer<'_, '_> {
         let next = std::mem::take(&mut self.next);
         let level = Level::new(scope, Clause::Select);
         let printed = self.at(level, |printer| {
-            define_windows(printer.binder, &select.named_window)?;
+            printer.binder.define_windows(&select.named_window)?;
             printer.parts(select, tail, names, text)
         });
         self.next = next;
@@ -312,8 +310,8 @@ impl Printer<'_, '_> {
         self.indent += CLAUSE;
         text.push_str(" SELECT");
         let key = &mut |printer: &mut Self, expr: &ast::Expr| {
-            let meant = meant(select, expr, false);
-            let piece = printer.expr(meant)?;
+            let key = output_expression(select, expr, false);
+            let piece = printer.expr(key)?;
             Ok(printer.key(&piece))
         };
         match &select.distinct {
@@ -426,7 +424,8 @@ impl Printer<'_, '_> {
                     }
                     _ => false,
                 };
-                let piece = self.expr(if is_input { expr } else { meant(select, expr, true) })?;
+                let piece =
+                    self.expr(if is_input { expr } else { output_expression(select, expr, true) })?;
                 return Ok(self.key(&piece));
             }
         };
@@ -552,11 +551,11 @@ impl Printer<'_, '_> {
         for column in 0..width {
             let pieces: Vec<Fragment> = rows.iter_mut().map(|row| row.remove(0)).collect();
             // Implicit casts are not shown in VALUES.
-            let said = |piece: &Fragment| (!piece.is_open()).then(|| piece.text.clone());
-            let said: Vec<_> = pieces.iter().map(said).collect();
+            let typed = |piece: &Fragment| (!piece.is_open()).then(|| piece.text.clone());
+            let typed: Vec<_> = pieces.iter().map(typed).collect();
             let pieces = self.alike(pieces, "VALUES")?;
-            for ((row, piece), said) in rows.iter_mut().zip(pieces).zip(said) {
-                let text = said.unwrap_or(piece.text);
+            for ((row, piece), typed) in rows.iter_mut().zip(pieces).zip(typed) {
+                let text = typed.unwrap_or(piece.text);
                 row.push(Fragment { text, ..piece });
             }
             debug_assert!(column < width);
@@ -570,7 +569,11 @@ impl Printer<'_, '_> {
 }
 
 /// Resolves an output name or ordinal to its select list expression.
-fn meant<'s>(select: &'s ast::Select, key: &'s ast::Expr, is_group: bool) -> &'s ast::Expr {
+fn output_expression<'s>(
+    select: &'s ast::Select,
+    key: &'s ast::Expr,
+    is_group: bool,
+) -> &'s ast::Expr {
     let expr_of = |item: &'s ast::SelectItem| match item {
         ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
             Some(expr)

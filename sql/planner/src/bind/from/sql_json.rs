@@ -8,9 +8,7 @@ use sqlparser::ast;
 
 use super::rename;
 use crate::bind::Binder;
-use crate::bind::domain::with_domain_checks;
 use crate::bind::join::Source;
-use crate::bind::json_query::{bind_scalar, bind_table};
 use crate::bind::level::{Clause, Level};
 use crate::bind::scope::{Item, Scope};
 
@@ -22,46 +20,49 @@ pub(super) struct Written<'a> {
     pub(super) position: Option<u32>,
 }
 
-pub(super) fn bind(
-    binder: &mut Binder<'_>,
-    written: &Written<'_>,
-    alias: Option<&ast::TableAlias>,
-    left: Option<&Scope>,
-) -> SqlResult<Source> {
-    let Written { name, ref call, ordinality, position } = *written;
-    if ordinality {
-        return Err(SqlError::unsupported("WITH ORDINALITY after an SQL/JSON function"));
-    }
-    let level = Level::new(left.cloned().unwrap_or_default(), Clause::Function);
-    let is_scalar = name != "json_table";
-    let (node, columns, lateral) = if is_scalar {
-        let value = binder.laterally(level, |binder| bind_scalar(binder, name, call, position))?;
-        let column = alias.map_or_else(|| name.to_owned(), |alias| name::fold(&alias.name));
-        let (ty, mut row) = (value.ty(), vec![value]);
-        let lateral = lift(&mut row);
-        (
-            Node::Values(node::Values { rows: vec![row], types: vec![ty] }),
-            vec![(column, ty)],
-            lateral,
-        )
-    } else {
-        let (mut rows, columns) =
-            binder.laterally(level, |binder| bind_table(binder, call, position))?;
-        let lateral = lift(&mut rows.args);
-        let types: Vec<_> = columns.iter().map(|(_, ty)| ty.underlying()).collect();
-        let mut exprs = Vec::with_capacity(columns.len());
-        for (slot, (_, ty)) in columns.iter().enumerate() {
-            exprs.push(with_domain_checks(binder, Expr::Slot(slot, ty.underlying()), *ty)?);
+impl Binder<'_> {
+    pub(super) fn bind_sql_json_item(
+        &mut self,
+        written: &Written<'_>,
+        alias: Option<&ast::TableAlias>,
+        left: Option<&Scope>,
+    ) -> SqlResult<Source> {
+        let Written { name, ref call, ordinality, position } = *written;
+        if ordinality {
+            return Err(SqlError::unsupported("WITH ORDINALITY after an SQL/JSON function"));
         }
-        let scan = node::TableFunction { calls: vec![rows], types, ordinality };
-        let input = Box::new(Node::TableFunction(scan));
-        (Node::Project(node::Project { input, exprs }), columns, lateral)
-    };
-    let mut scope = Scope::default();
-    let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
-    scope.add(Item { is_scalar, ..Item::derived(name.to_owned()) }, columns);
-    rename(&mut scope, alias)?;
-    Ok(Source { node, scope, lateral })
+        let level = Level::new(left.cloned().unwrap_or_default(), Clause::Function);
+        let is_scalar = name != "json_table";
+        let (node, columns, lateral) = if is_scalar {
+            let value =
+                self.laterally(level, |binder| binder.bind_json_scalar(name, call, position))?;
+            let column = alias.map_or_else(|| name.to_owned(), |alias| name::fold(&alias.name));
+            let (ty, mut row) = (value.ty(), vec![value]);
+            let lateral = lift(&mut row);
+            (
+                Node::Values(node::Values { rows: vec![row], types: vec![ty] }),
+                vec![(column, ty)],
+                lateral,
+            )
+        } else {
+            let (mut rows, columns) =
+                self.laterally(level, |binder| binder.bind_json_table(call, position))?;
+            let lateral = lift(&mut rows.args);
+            let types: Vec<_> = columns.iter().map(|(_, ty)| ty.underlying()).collect();
+            let mut exprs = Vec::with_capacity(columns.len());
+            for (slot, (_, ty)) in columns.iter().enumerate() {
+                exprs.push(self.with_domain_checks(Expr::Slot(slot, ty.underlying()), *ty)?);
+            }
+            let scan = node::TableFunction { calls: vec![rows], types, ordinality };
+            let input = Box::new(Node::TableFunction(scan));
+            (Node::Project(node::Project { input, exprs }), columns, lateral)
+        };
+        let mut scope = Scope::default();
+        let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
+        scope.add(Item { is_scalar, ..Item::derived(name.to_owned()) }, columns);
+        rename(&mut scope, alias)?;
+        Ok(Source { node, scope, lateral })
+    }
 }
 
 /// Makes the preceding row an outer row of the arguments. Returns false if they do not read it.

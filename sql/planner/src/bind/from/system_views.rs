@@ -27,60 +27,63 @@ const VIEWS: [(&str, &str, &str); 8] = [
     ("pg_timezone_names", "pg_timezone_names", ""),
 ];
 
-/// Binds the call. Returns `None` for any other function, including a user's of this name.
-pub(super) fn bind_call(
-    binder: &mut Binder<'_>,
-    callee: &Callee,
-    args: &[FunctionArg],
-    position: Option<u32>,
-) -> SqlResult<Option<Source>> {
-    let (name, omitted) = match (VIEWS.iter().find(|known| known.0 == callee.name), args) {
-        (None, [_]) if callee.name == NAME => (NAME, ""),
-        (Some((_, view, omitted)), []) => (*view, *omitted),
-        _ => return Ok(None),
-    };
-    if callee.is_elsewhere() || !user_functions(binder, callee)?.is_empty() {
-        return Ok(None);
-    }
-    // A stored definition does not record these columns, so it always has those of version 15.
-    let version = match binder.view.is_some() || binder.recorder.is_some() {
-        true => PostgresVersion::V15,
-        false => binder.catalog.postgres_version(),
-    };
-    let Some(view) = version.table("pg_catalog", name) else { return Ok(None) };
-    binder.depend(&view);
-    binder.look_up(CatalogPreload::of_table(&view));
-    if ![NAME, "pg_settings"].contains(&name) {
-        binder.record_newer_write();
-    }
-    let mut scope = Scope::default();
-    let columns = view.columns.iter().map(|it| (it.name.clone(), it.ty, None, it.name == omitted));
-    scope.add(Item::derived(callee.name.clone()), columns);
-    if args.is_empty() {
-        return Ok(Some(Source { node: scan(&view, None), scope, lateral: false }));
-    }
-
-    let level = Level::new(Scope::default(), Clause::Function);
-    let given = binder.within(level, |binder| binder.arguments_of(callee, args, position))?.0;
-    let [(argument, place)] = given.args.as_slice() else { return Ok(None) };
-    if given.names.iter().any(|name| name != "showtext") {
-        return Ok(None);
-    }
-    let shows_text = binder.boolean(argument.clone(), NAME, *place)?;
-
-    let exprs = view.columns.iter().enumerate().map(|(slot, column)| {
-        let (value, ty) = (Expr::Slot(slot, column.ty), column.ty);
-        match column.name.as_str() {
-            "query" | "sample_plan" => {
-                Expr::Case { branches: vec![(shows_text.clone(), value)], otherwise: None, ty }
-            }
-            _ => value,
+impl Binder<'_> {
+    /// Binds the call. Returns `None` for any other function, including a user's of this name.
+    pub(super) fn bind_system_view_call(
+        &mut self,
+        callee: &Callee,
+        args: &[FunctionArg],
+        position: Option<u32>,
+    ) -> SqlResult<Option<Source>> {
+        let (name, omitted) = match (VIEWS.iter().find(|known| known.0 == callee.name), args) {
+            (None, [_]) if callee.name == NAME => (NAME, ""),
+            (Some((_, view, omitted)), []) => (*view, *omitted),
+            _ => return Ok(None),
+        };
+        if callee.is_elsewhere() || !user_functions(&mut self.resolver, callee)?.is_empty() {
+            return Ok(None);
         }
-    });
-    let exprs = exprs.collect();
-    // The function is strict.
-    let predicate = Expr::Not(Box::new(Expr::IsNull(Box::new(shows_text))));
-    let rows = Node::Filter(node::Filter { input: Box::new(scan(&view, None)), predicate });
-    let node = Node::Project(node::Project { input: Box::new(rows), exprs });
-    Ok(Some(Source { node, scope, lateral: false }))
+        // A stored definition does not record these columns, so it always has those of version 15.
+        let version = match self.origin.view.is_some() || self.origin.recorder.is_some() {
+            true => PostgresVersion::V15,
+            false => self.resolver.catalog.postgres_version(),
+        };
+        let Some(view) = version.table("pg_catalog", name) else { return Ok(None) };
+        self.resolver.depend(&view);
+        self.resolver.look_up(CatalogPreload::of_table(&view));
+        if ![NAME, "pg_settings"].contains(&name) {
+            self.origin.record_newer_write();
+        }
+        let mut scope = Scope::default();
+        let columns =
+            view.columns.iter().map(|it| (it.name.clone(), it.ty, None, it.name == omitted));
+        scope.add(Item::derived(callee.name.clone()), columns);
+        if args.is_empty() {
+            return Ok(Some(Source { node: scan(&view, None), scope, lateral: false }));
+        }
+
+        let level = Level::new(Scope::default(), Clause::Function);
+        let given = self.within(level, |binder| binder.arguments_of(callee, args, position))?.0;
+        let [(argument, place)] = given.args.as_slice() else { return Ok(None) };
+        if given.names.iter().any(|name| name != "showtext") {
+            return Ok(None);
+        }
+        let shows_text = self.boolean(argument.clone(), NAME, *place)?;
+
+        let exprs = view.columns.iter().enumerate().map(|(slot, column)| {
+            let (value, ty) = (Expr::Slot(slot, column.ty), column.ty);
+            match column.name.as_str() {
+                "query" | "sample_plan" => {
+                    Expr::Case { branches: vec![(shows_text.clone(), value)], otherwise: None, ty }
+                }
+                _ => value,
+            }
+        });
+        let exprs = exprs.collect();
+        // The function is strict.
+        let predicate = Expr::Not(Box::new(Expr::IsNull(Box::new(shows_text))));
+        let rows = Node::Filter(node::Filter { input: Box::new(scan(&view, None)), predicate });
+        let node = Node::Project(node::Project { input: Box::new(rows), exprs });
+        Ok(Some(Source { node, scope, lateral: false }))
+    }
 }

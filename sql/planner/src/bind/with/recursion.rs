@@ -14,11 +14,10 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType, TypeId};
 use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier, TableFactor};
 
-use super::{Kind, With, pop_with, push_with, rename, unqualified};
+use super::{Kind, With, pop_with, rename, unqualified};
 use crate::bind::Binder;
 use crate::bind::level::{Clause, Level};
 use crate::bind::scope::Scope;
-use crate::bind::setop::{bind_set_expr, cast_outputs};
 
 fn invalid(text: String) -> SqlError {
     SqlError::new(SqlState::INVALID_RECURSION, text)
@@ -53,270 +52,283 @@ struct TrackingColumn {
     next: Expr,
 }
 
-/// Binds a recursive query.
-pub(super) fn bind_recursive(
-    binder: &mut Binder<'_>,
-    cte: &ast::Cte,
-    name: &str,
-    recursion: &Recursion,
-) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    let query = &*cte.query;
-    let own = binder.source_map.of_ident(&cte.alias.name);
-    if matches!(
-        &*query.body,
-        SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
-    ) {
-        let text = format!("recursive query \"{name}\" must not contain data-modifying statements");
-        return Err(invalid(text).at_if(own));
+impl Binder<'_> {
+    /// Binds a recursive query.
+    pub(super) fn bind_recursive(
+        &mut self,
+        cte: &ast::Cte,
+        name: &str,
+        recursion: &Recursion,
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        let query = &*cte.query;
+        let own = self.origin.source_map.of_ident(&cte.alias.name);
+        if matches!(
+            &*query.body,
+            SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
+        ) {
+            let text =
+                format!("recursive query \"{name}\" must not contain data-modifying statements");
+            return Err(invalid(text).at_if(own));
+        }
+        let SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } =
+            &*query.body
+        else {
+            return Err(invalid(format!(
+                "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term"
+            ))
+            .at_if(own));
+        };
+        check_tail(query, &self.origin.source_map)?;
+        if let Some(position) = references(&**left, name, &self.origin.source_map).first() {
+            return Err(invalid(format!(
+                "recursive reference to query \"{name}\" must not appear within its non-recursive term"
+            ))
+            .at_if(*position));
+        }
+        let before = self.push_with(query.with.as_ref())?;
+        let (base, mut columns) = self.bind_set_expr(left, None)?;
+        rename(&mut columns, cte, name).map_err(|error| error.at_if(own))?;
+        let carried = self.tracking_columns(&columns, recursion)?;
+        let mut working = columns.clone();
+        working
+            .extend(carried.iter().map(|column| OutputColumn::new(column.name, column.first.ty())));
+        self.subplans.recursions += 1;
+        let number = self.subplans.recursions;
+        let kind = Kind::Recursion(number, working, carried.len());
+        self.subplans.withs.push(With { name: name.to_owned(), kind });
+        self.subplans.steps += 1;
+        let step = match carried.is_empty() {
+            true => self.bind_set_expr(right, Some(&[])),
+            false => self.bind_tracked_term(right, name, &carried),
+        };
+        self.subplans.steps -= 1;
+        pop_with(&mut self.subplans, before);
+        let (step, found) = step?;
+        check_references(
+            &step,
+            number,
+            name,
+            &references(&**right, name, &self.origin.source_map),
+        )?;
+        let found = &found[..found.len() - carried.len()];
+        let step = self.coerce_recursive_term(name, step, &columns, found, &carried).map_err(
+            |mut error| {
+                // Point at the mismatched column in the non-recursive term.
+                if let (Some(column), SetExpr::Select(first)) = (error.position.take(), &**left) {
+                    error =
+                        error.at_if(item_position(&self.origin.source_map, first, column as usize));
+                }
+                error
+            },
+        )?;
+        let distinct = *set_quantifier != SetQuantifier::All;
+        let (base, step) = self.add_tracking_columns(base, step, &columns, carried, recursion)?;
+        let (base, step) = (Box::new(base), Box::new(step));
+        let union = Node::RecursiveUnion(node::RecursiveUnion { base, step, number, distinct });
+        Ok(shown(union, columns, recursion))
     }
-    let SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } =
-        &*query.body
-    else {
-        return Err(invalid(format!(
-            "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term"
-        ))
-        .at_if(own));
-    };
-    check_tail(query, &binder.source_map)?;
-    if let Some(position) = references(&**left, name, &binder.source_map).first() {
-        return Err(invalid(format!(
-            "recursive reference to query \"{name}\" must not appear within its non-recursive term"
-        ))
-        .at_if(*position));
-    }
-    let before = push_with(binder, query.with.as_ref())?;
-    let (base, mut columns) = bind_set_expr(binder, left, None)?;
-    rename(&mut columns, cte, name).map_err(|error| error.at_if(own))?;
-    let carried = tracking_columns(binder, &columns, recursion)?;
-    let mut working = columns.clone();
-    working.extend(carried.iter().map(|column| OutputColumn::new(column.name, column.first.ty())));
-    binder.recursions += 1;
-    let number = binder.recursions;
-    let kind = Kind::Recursion(number, working, carried.len());
-    binder.withs.push(With { name: name.to_owned(), kind });
-    binder.steps += 1;
-    let step = match carried.is_empty() {
-        true => bind_set_expr(binder, right, Some(&[])),
-        false => bind_tracked_term(binder, right, name, &carried),
-    };
-    binder.steps -= 1;
-    pop_with(binder, before);
-    let (step, found) = step?;
-    check_references(&step, number, name, &references(&**right, name, &binder.source_map))?;
-    let found = &found[..found.len() - carried.len()];
-    let step = coerce_recursive_term(binder, name, step, &columns, found, &carried).map_err(
-        |mut error| {
-            // Point at the mismatched column in the non-recursive term.
-            if let (Some(column), SetExpr::Select(first)) = (error.position.take(), &**left) {
-                error = error.at_if(item_position(binder, first, column as usize));
+
+    /// Coerces the recursive term to the non-recursive term's types, which must be the common
+    /// types. A mismatch error carries the zero-based column number as its position.
+    fn coerce_recursive_term(
+        &mut self,
+        name: &str,
+        step: Node,
+        columns: &[OutputColumn],
+        found: &[OutputColumn],
+        carried: &[TrackingColumn],
+    ) -> SqlResult<Node> {
+        if found.len() != columns.len() {
+            let text = "each UNION query must have the same number of columns";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+        }
+        let mut types = Vec::with_capacity(columns.len() + carried.len());
+        for (number, (column, found)) in columns.iter().zip(found).enumerate() {
+            let both =
+                self.resolver.common_type(&[(column.ty, None), (found.ty, None)], "UNION")?;
+            if both.uncollated() == column.ty.uncollated()
+                && both.collation_oid() != column.ty.collation_oid()
+            {
+                let named =
+                    |ty: SqlType| ty.collation().map_or("default", |known| known.def.name.as_str());
+                let text = format!(
+                    "recursive query \"{name}\" column {} has collation \"{}\" in non-recursive term but collation \"{}\" overall",
+                    number + 1,
+                    named(column.ty),
+                    named(both)
+                );
+                return Err(SqlError::new(SqlState::COLLATION_MISMATCH, text).hint(
+                    "Use the COLLATE clause to set the collation of the non-recursive term.",
+                ));
             }
-            error
-        },
-    )?;
-    let distinct = *set_quantifier != SetQuantifier::All;
-    let (base, step) = add_tracking_columns(binder, base, step, &columns, carried, recursion)?;
-    let (base, step) = (Box::new(base), Box::new(step));
-    let union = Node::RecursiveUnion(node::RecursiveUnion { base, step, number, distinct });
-    Ok(shown(union, columns, recursion))
+            if both.uncollated() != column.ty.uncollated() {
+                let text = format!(
+                    "recursive query \"{name}\" column {} has type {} in non-recursive term but type {} overall",
+                    number + 1,
+                    column.ty.name(),
+                    both.name()
+                );
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+                    .hint("Cast the output of the non-recursive term to the correct type.")
+                    .at(number as u32));
+            }
+            types.push(both);
+        }
+        types.extend(carried.iter().map(|column| column.first.ty()));
+        self.cast_outputs(step, &types, "UNION")
+    }
+
+    /// Binds the recursive term with the parent row's tracking columns appended.
+    fn bind_tracked_term(
+        &mut self,
+        right: &SetExpr,
+        name: &str,
+        carried: &[TrackingColumn],
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        let alias = match right {
+            SetExpr::Select(select) => alias_in(&select.from, name),
+            _ => None,
+        };
+        let (SetExpr::Select(select), Some(alias)) = (right, alias) else {
+            let text = format!(
+                "with a SEARCH or CYCLE clause, the recursive reference to WITH query \"{name}\" must be at the top level of its right-hand SELECT"
+            );
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        };
+        let mut select = select.clone();
+        for column in carried {
+            let column = ast::Ident::with_quote('"', column.name);
+            let column = ast::Expr::CompoundIdentifier(vec![alias.clone(), column]);
+            select.projection.push(ast::SelectItem::UnnamedExpr(column));
+        }
+        self.bind_set_expr(&SetExpr::Select(select), Some(&[]))
+    }
+
+    /// Builds the tracking columns for SEARCH and CYCLE.
+    fn tracking_columns(
+        &mut self,
+        columns: &[OutputColumn],
+        Recursion { search, cycle }: &Recursion,
+    ) -> SqlResult<Vec<TrackingColumn>> {
+        let mut carried = Vec::new();
+        let width = columns.len();
+        let appended = |before: Expr, row: Expr, binder: &Binder<'_>| -> SqlResult<Expr> {
+            let function = binder.resolver.functions.functions("array_append").first();
+            let function = function.ok_or_else(|| SqlError::internal("no array_append"))?;
+            let ty = before.ty();
+            Ok(Expr::Call { function, args: vec![before, row], ty })
+        };
+        let records = TypeId::Record.array();
+        if let Some(search) = search {
+            let key = key_of(columns, &search.columns, "search").and_then(|key| {
+                check_new(columns, &search.sequence, "search sequence column name")?;
+                Ok(key)
+            });
+            let key = key.map_err(|error| error.at_if(self.origin.source_map.at(search.place)))?;
+            if search.depth_first {
+                let next = appended(Expr::Slot(width, records), key.clone(), self)?;
+                carried.push(TrackingColumn {
+                    name: WAY,
+                    first: Expr::Array(vec![key], records),
+                    next,
+                });
+            } else {
+                let one = (Expr::Const(Datum::Int8(1), SqlType::Int8), None);
+                let before = (Expr::Slot(width, SqlType::Int8), None);
+                let next = self.operator("+", vec![before, one], None)?;
+                let first = Expr::Const(Datum::Int8(0), SqlType::Int8);
+                carried.push(TrackingColumn { name: DEPTH, first, next });
+            }
+        }
+        let Some(cycle) = cycle else { return Ok(carried) };
+        let place = self.origin.source_map.at(cycle.place);
+        let key = cycle_key(columns, cycle).map_err(|error| error.at_if(place))?;
+        let sequence = search.as_ref().map(|search| (&search.sequence, search.place));
+        for (other, what) in [(&cycle.mark, "mark"), (&cycle.path, "path")] {
+            if let Some((_, place)) = sequence.filter(|(name, _)| *name == other) {
+                let text = format!(
+                    "search sequence column name and cycle {what} column name are the same"
+                );
+                let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
+                return Err(error.at_if(self.origin.source_map.at(place)));
+            }
+        }
+        let (value, default) = self.cycle_marks(cycle)?;
+        let place = width + carried.len();
+        let path = Expr::Slot(place + 1, records);
+        let equals = self.resolver.find_operator("=", &[SqlType::Record, SqlType::Record], None)?;
+        let is_cycle = Expr::Quantified {
+            input: Box::new(key.clone()),
+            array: Box::new(path.clone()),
+            function: self.resolver.functions.function_of(&equals)?,
+            all: false,
+        };
+        let ty = value.ty();
+        let (branches, otherwise) = (vec![(is_cycle, value)], Some(Box::new(default.clone())));
+        let next = Expr::Case { branches, otherwise, ty };
+        carried.push(TrackingColumn { name: MARK, first: default, next });
+        let next = appended(path, key.clone(), self)?;
+        carried.push(TrackingColumn { name: PATH, first: Expr::Array(vec![key], records), next });
+        Ok(carried)
+    }
+
+    /// The two values of a cycle's mark.
+    fn cycle_marks(&mut self, cycle: &Cycle) -> SqlResult<(Expr, Expr)> {
+        let literal = |value: &ast::Value| ast::Expr::Value(value.clone().with_empty_span());
+        let (value, default) = match &cycle.values {
+            Some((value, default)) => (literal(value), literal(default)),
+            None => (literal(&ast::Value::Boolean(true)), literal(&ast::Value::Boolean(false))),
+        };
+        let level = Level::new(Scope::default(), Clause::Values);
+        let (both, _) = self.within(level, |binder| {
+            let both = vec![binder.expr(&value)?, binder.expr(&default)?];
+            Ok(binder.unify(both, &[None, None], "CYCLE")?.0)
+        })?;
+        let mut both = both.into_iter();
+        match (both.next(), both.next()) {
+            (Some(value), Some(default)) => Ok((value, default)),
+            _ => Err(SqlError::internal("missing CYCLE mark values")),
+        }
+    }
+
+    /// Adds the tracking columns to both terms. Rows that close a cycle are not expanded.
+    fn add_tracking_columns(
+        &mut self,
+        base: Node,
+        step: Node,
+        columns: &[OutputColumn],
+        carried: Vec<TrackingColumn>,
+        recursion: &Recursion,
+    ) -> SqlResult<(Node, Node)> {
+        if carried.is_empty() {
+            return Ok((base, step));
+        }
+        let mut step = step;
+        if let Some(cycle) = &recursion.cycle {
+            let (value, _) = self.cycle_marks(cycle)?;
+            let mark = Expr::Slot(columns.len() + carried.len() - 2, value.ty());
+            let predicate = self.operator("<>", vec![(mark, None), (value, None)], None)?;
+            step = Node::Filter(node::Filter { input: Box::new(step), predicate });
+        }
+        let own = || columns.iter().enumerate().map(|(slot, column)| Expr::Slot(slot, column.ty));
+        let (first, next): (Vec<Expr>, Vec<Expr>) =
+            carried.into_iter().map(|column| (column.first, column.next)).unzip();
+        let project = |input: Node, exprs: Vec<Expr>| {
+            let exprs = own().chain(exprs).collect();
+            Node::Project(node::Project { input: Box::new(input), exprs })
+        };
+        Ok((project(base, first), project(step, next)))
+    }
 }
 
 /// Where an item of a select list begins, by its number from 0.
-fn item_position(binder: &Binder<'_>, select: &ast::Select, number: usize) -> Option<u32> {
+fn item_position(source_map: &SourceMap, select: &ast::Select, number: usize) -> Option<u32> {
     match select.projection.get(number)? {
         ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
-            binder.pos(expr)
+            source_map.of_expr(expr)
         }
         _ => None,
     }
-}
-
-/// Coerces the recursive term to the non-recursive term's types, which must be the common
-/// types. A mismatch error carries the zero-based column number as its position.
-fn coerce_recursive_term(
-    binder: &mut Binder<'_>,
-    name: &str,
-    step: Node,
-    columns: &[OutputColumn],
-    found: &[OutputColumn],
-    carried: &[TrackingColumn],
-) -> SqlResult<Node> {
-    if found.len() != columns.len() {
-        let text = "each UNION query must have the same number of columns";
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-    }
-    let mut types = Vec::with_capacity(columns.len() + carried.len());
-    for (number, (column, found)) in columns.iter().zip(found).enumerate() {
-        let both = binder.common_type(&[(column.ty, None), (found.ty, None)], "UNION")?;
-        if both.uncollated() == column.ty.uncollated()
-            && both.collation_oid() != column.ty.collation_oid()
-        {
-            let named =
-                |ty: SqlType| ty.collation().map_or("default", |known| known.def.name.as_str());
-            let text = format!(
-                "recursive query \"{name}\" column {} has collation \"{}\" in non-recursive term but collation \"{}\" overall",
-                number + 1,
-                named(column.ty),
-                named(both)
-            );
-            return Err(SqlError::new(SqlState::COLLATION_MISMATCH, text)
-                .hint("Use the COLLATE clause to set the collation of the non-recursive term."));
-        }
-        if both.uncollated() != column.ty.uncollated() {
-            let text = format!(
-                "recursive query \"{name}\" column {} has type {} in non-recursive term but type {} overall",
-                number + 1,
-                column.ty.name(),
-                both.name()
-            );
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text)
-                .hint("Cast the output of the non-recursive term to the correct type.")
-                .at(number as u32));
-        }
-        types.push(both);
-    }
-    types.extend(carried.iter().map(|column| column.first.ty()));
-    cast_outputs(binder, step, &types, "UNION")
-}
-
-/// Binds the recursive term with the parent row's tracking columns appended.
-fn bind_tracked_term(
-    binder: &mut Binder<'_>,
-    right: &SetExpr,
-    name: &str,
-    carried: &[TrackingColumn],
-) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    let alias = match right {
-        SetExpr::Select(select) => alias_in(&select.from, name),
-        _ => None,
-    };
-    let (SetExpr::Select(select), Some(alias)) = (right, alias) else {
-        let text = format!(
-            "with a SEARCH or CYCLE clause, the recursive reference to WITH query \"{name}\" must be at the top level of its right-hand SELECT"
-        );
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
-    };
-    let mut select = select.clone();
-    for column in carried {
-        let column = ast::Ident::with_quote('"', column.name);
-        let column = ast::Expr::CompoundIdentifier(vec![alias.clone(), column]);
-        select.projection.push(ast::SelectItem::UnnamedExpr(column));
-    }
-    bind_set_expr(binder, &SetExpr::Select(select), Some(&[]))
-}
-
-/// Builds the tracking columns for SEARCH and CYCLE.
-fn tracking_columns(
-    binder: &mut Binder<'_>,
-    columns: &[OutputColumn],
-    Recursion { search, cycle }: &Recursion,
-) -> SqlResult<Vec<TrackingColumn>> {
-    let mut carried = Vec::new();
-    let width = columns.len();
-    let appended = |before: Expr, row: Expr, binder: &Binder<'_>| -> SqlResult<Expr> {
-        let function = binder.functions.functions("array_append").first();
-        let function = function.ok_or_else(|| SqlError::internal("no array_append"))?;
-        let ty = before.ty();
-        Ok(Expr::Call { function, args: vec![before, row], ty })
-    };
-    let records = TypeId::Record.array();
-    if let Some(search) = search {
-        let key = key_of(columns, &search.columns, "search").and_then(|key| {
-            check_new(columns, &search.sequence, "search sequence column name")?;
-            Ok(key)
-        });
-        let key = key.map_err(|error| error.at_if(binder.source_map.at(search.place)))?;
-        if search.depth_first {
-            let next = appended(Expr::Slot(width, records), key.clone(), binder)?;
-            carried.push(TrackingColumn {
-                name: WAY,
-                first: Expr::Array(vec![key], records),
-                next,
-            });
-        } else {
-            let one = (Expr::Const(Datum::Int8(1), SqlType::Int8), None);
-            let before = (Expr::Slot(width, SqlType::Int8), None);
-            let next = binder.operator("+", vec![before, one], None)?;
-            let first = Expr::Const(Datum::Int8(0), SqlType::Int8);
-            carried.push(TrackingColumn { name: DEPTH, first, next });
-        }
-    }
-    let Some(cycle) = cycle else { return Ok(carried) };
-    let place = binder.source_map.at(cycle.place);
-    let key = cycle_key(columns, cycle).map_err(|error| error.at_if(place))?;
-    let sequence = search.as_ref().map(|search| (&search.sequence, search.place));
-    for (other, what) in [(&cycle.mark, "mark"), (&cycle.path, "path")] {
-        if let Some((_, place)) = sequence.filter(|(name, _)| *name == other) {
-            let text =
-                format!("search sequence column name and cycle {what} column name are the same");
-            let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
-            return Err(error.at_if(binder.source_map.at(place)));
-        }
-    }
-    let (value, default) = cycle_marks(binder, cycle)?;
-    let place = width + carried.len();
-    let path = Expr::Slot(place + 1, records);
-    let equals = binder.find_operator("=", &[SqlType::Record, SqlType::Record], None)?;
-    let is_cycle = Expr::Quantified {
-        input: Box::new(key.clone()),
-        array: Box::new(path.clone()),
-        function: binder.functions.function_of(&equals)?,
-        all: false,
-    };
-    let ty = value.ty();
-    let (branches, otherwise) = (vec![(is_cycle, value)], Some(Box::new(default.clone())));
-    let next = Expr::Case { branches, otherwise, ty };
-    carried.push(TrackingColumn { name: MARK, first: default, next });
-    let next = appended(path, key.clone(), binder)?;
-    carried.push(TrackingColumn { name: PATH, first: Expr::Array(vec![key], records), next });
-    Ok(carried)
-}
-
-/// The two values of a cycle's mark.
-fn cycle_marks(binder: &mut Binder<'_>, cycle: &Cycle) -> SqlResult<(Expr, Expr)> {
-    let literal = |value: &ast::Value| ast::Expr::Value(value.clone().with_empty_span());
-    let (value, default) = match &cycle.values {
-        Some((value, default)) => (literal(value), literal(default)),
-        None => (literal(&ast::Value::Boolean(true)), literal(&ast::Value::Boolean(false))),
-    };
-    let level = Level::new(Scope::default(), Clause::Values);
-    let (both, _) = binder.within(level, |binder| {
-        let both = vec![binder.expr(&value)?, binder.expr(&default)?];
-        Ok(binder.unify(both, &[None, None], "CYCLE")?.0)
-    })?;
-    let mut both = both.into_iter();
-    match (both.next(), both.next()) {
-        (Some(value), Some(default)) => Ok((value, default)),
-        _ => Err(SqlError::internal("missing CYCLE mark values")),
-    }
-}
-
-/// Adds the tracking columns to both terms. Rows that close a cycle are not expanded.
-fn add_tracking_columns(
-    binder: &mut Binder<'_>,
-    base: Node,
-    step: Node,
-    columns: &[OutputColumn],
-    carried: Vec<TrackingColumn>,
-    recursion: &Recursion,
-) -> SqlResult<(Node, Node)> {
-    if carried.is_empty() {
-        return Ok((base, step));
-    }
-    let mut step = step;
-    if let Some(cycle) = &recursion.cycle {
-        let (value, _) = cycle_marks(binder, cycle)?;
-        let mark = Expr::Slot(columns.len() + carried.len() - 2, value.ty());
-        let predicate = binder.operator("<>", vec![(mark, None), (value, None)], None)?;
-        step = Node::Filter(node::Filter { input: Box::new(step), predicate });
-    }
-    let own = || columns.iter().enumerate().map(|(slot, column)| Expr::Slot(slot, column.ty));
-    let (first, next): (Vec<Expr>, Vec<Expr>) =
-        carried.into_iter().map(|column| (column.first, column.next)).unzip();
-    let project = |input: Node, exprs: Vec<Expr>| {
-        let exprs = own().chain(exprs).collect();
-        Node::Project(node::Project { input: Box::new(input), exprs })
-    };
-    Ok((project(base, first), project(step, next)))
 }
 
 /// Projects the query's columns, followed by its SEARCH and CYCLE columns.

@@ -2,11 +2,10 @@
 
 use sql_catalog::CatalogView;
 use sql_plan::Node;
+use sql_planner::bind::Environment;
 use sql_testing::TestCatalog;
 use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
-
-use crate::bind::Environment;
 
 /// Plans a statement and returns its columns, parameters and EXPLAIN lines.
 pub(crate) fn outcome(text: &str, raw: bool) -> SqlResult<Vec<String>> {
@@ -26,9 +25,9 @@ pub(crate) fn outcome(text: &str, raw: bool) -> SqlResult<Vec<String>> {
             continue;
         };
         let plan = if raw {
-            crate::bind::bind(query, &environment)?
+            sql_planner::bind::bind(query, &environment)?
         } else {
-            crate::plan(query, &environment)?
+            sql_planner::plan(query, &environment)?
         };
         let name = |ty: &SqlType| ty.name();
         let columns: Vec<String> =
@@ -45,7 +44,8 @@ pub(crate) fn outcome(text: &str, raw: bool) -> SqlResult<Vec<String>> {
         assert_eq!(types, outputs, "plan types differ from the result columns of {text}");
         let is_analyzed = |node: &Node| matches!(node, Node::Scan(scan) if catalog.statistics(&scan.table).is_some());
         if plan.root.contains(&is_analyzed) {
-            let estimate = crate::estimates(&plan, &catalog, functions).of(&plan.root).unwrap();
+            let estimate =
+                sql_planner::estimates(&plan, &catalog, functions).of(&plan.root).unwrap();
             lines.push(format!("rows: {}", estimate.rows));
         }
         lines.extend(sql_plan::explain::explain(&plan, functions));

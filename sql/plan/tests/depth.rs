@@ -1,13 +1,12 @@
 //! Stack safety tests for maximally deep plans.
 
 use sql_catalog::function::{Body, Function, ParamType, Volatility};
+use sql_plan::{Expr, Node, node};
 use sql_values::stack::{Tree, grow_stack};
 use sql_values::types::{Datum, SqlType};
 
-use crate::{Expr, Node, node};
-
 /// Runs on a thread with a small stack.
-fn cramped(run: impl FnOnce() + Send) {
+fn on_small_stack(run: impl FnOnce() + Send) {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(256 << 10);
         thread.spawn_scoped(scope, run).unwrap().join().unwrap();
@@ -35,10 +34,10 @@ static SUM: Function = Function {
 /// S3 of `sql_values::stack`: `grow_stack` provides enough stack to clone, compare and drop the
 /// deepest trees.
 #[test]
-fn the_deepest_plans_have_room() {
+fn deepest_plans_do_not_overflow_the_stack() {
     let one = || Expr::Const(Datum::Int4(1), SqlType::Int4);
     let nothing = || Node::Values(node::Values { rows: Vec::new(), types: Vec::new() });
-    cramped(|| {
+    on_small_stack(|| {
         let sum = (0..DEEPEST).fold(one(), |left, _| Expr::Call {
             function: &SUM,
             args: vec![left, one()],
@@ -48,7 +47,7 @@ fn the_deepest_plans_have_room() {
         let other = sum.clone();
         grow_stack(|| assert_eq!(*sum, *other));
     });
-    cramped(|| {
+    on_small_stack(|| {
         let stack = (0..DEEPEST / 2).fold(nothing(), |node, _| {
             Node::SetOp(node::SetOp {
                 left: Box::new(node),
