@@ -15,7 +15,7 @@ pub mod template;
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_parse::Query;
 use sql_plan::Plan;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -124,12 +124,12 @@ pub fn deparse_view(
 
 /// Deparses an expression over a table's columns or a domain's value.
 pub fn deparse_expression(
-    table: &TableDescriptor,
+    owner: &Descriptor,
     text: &str,
     pretty: bool,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
-    bind::deparse_expression(table, text, pretty, environment)
+    bind::deparse_expression(owner, text, pretty, environment)
 }
 
 /// Plans a view's query.

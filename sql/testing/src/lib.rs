@@ -37,7 +37,7 @@ impl TableBuilder {
                 }
             })
             .collect();
-        let kind = if schema == "public" { DescriptorKind::Table } else { DescriptorKind::Virtual };
+        let kind = if schema == "public" { RelationKind::Table } else { RelationKind::Virtual };
         let table = TableDescriptor::new(TableId(id), schema, name, kind).with_columns(columns);
         TableBuilder { table }
     }
@@ -182,10 +182,6 @@ impl Default for TestCatalog {
 }
 
 impl CatalogView for TestCatalog {
-    fn version(&self) -> u64 {
-        1
-    }
-
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
         let fits = |table: &&Arc<TableDescriptor>| {
             table.name == name && schema.is_none_or(|schema| table.schema == schema)
@@ -193,12 +189,17 @@ impl CatalogView for TestCatalog {
         Ok(self.tables.iter().find(fits).cloned())
     }
 
-    fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        Ok(self.tables.iter().find(|table| table.id == id).cloned())
+    fn descriptor_by_id(&self, id: TableId) -> SqlResult<Option<Descriptor>> {
+        Ok(self.tables.iter().find(|table| table.id == id).map(Descriptor::from))
     }
 
-    fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
-        Ok(self.tables.iter().filter(|table| table.schema == schema).cloned().collect())
+    fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
+        Ok(self
+            .tables
+            .iter()
+            .filter(|table| table.schema == schema)
+            .map(Descriptor::from)
+            .collect())
     }
 
     fn statistics(&self, table: &TableDescriptor) -> Option<Arc<TableStatistics>> {

@@ -180,7 +180,7 @@ pub(crate) fn indexed(
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
     let expr = binder.bind_index_column(table, id).ok()?;
     let is_routine = |(id, _): &(TableId, u64)| {
-        let found = environment.catalog.table_by_id(*id);
+        let found = environment.catalog.descriptor_by_id(*id);
         found.is_ok_and(|found| found.is_some_and(|found| found.is_routine_group()))
     };
     Some((expr, binder.resolver.tables.iter().any(is_routine)))

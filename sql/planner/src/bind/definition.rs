@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, ObjectRef, map_oid_constants};
 use sql_catalog::descriptor::extension::Provider;
-use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, Header, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastContext, Function};
 use sql_parse::source_map::SourceMap;
 use sql_parse::walk;
@@ -373,7 +373,7 @@ impl Origin {
     }
 
     /// Records the type, collation or relation that a name resolved to.
-    pub(crate) fn record_object(&mut self, position: Option<u32>, found: &TableDescriptor) {
+    pub(crate) fn record_object(&mut self, position: Option<u32>, found: &Header) {
         self.record(position, || match found.id.0 >= FIRST_USER_OID {
             true => Resolution::Object(ObjectRef::to(found.id).qualifier()),
             false => Resolution::Object(found.schema.clone()),

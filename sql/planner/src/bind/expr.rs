@@ -249,14 +249,17 @@ impl Binder<'_> {
         let found = match self.resolver.catalog.type_descriptor(schema, &name.name)? {
             Some(found) => found,
             // A table name denotes its row type.
-            None if let Some(table) = self.resolver.catalog.table(schema, &name.name)? => table,
+            None if let Some(table) = self.resolver.catalog.table(schema, &name.name)? => {
+                self.resolver.depend_on_table(&table);
+                table.into()
+            }
             None => return self.provided_type(&named),
         };
         self.resolver.depend(&found);
         self.qualify_type(ty, &found);
-        let ty = match found.user_type() {
-            Some(ty) => ty.ty(),
-            None => system::type_of_rows(&found)?,
+        let ty = match found.relation() {
+            Some(table) => system::type_of_rows(table)?,
+            None => found.user_type().ok_or_else(|| named.undefined())?.ty(),
         };
         let ty = if named.is_array { ty.array() } else { Some(ty) };
         ty.ok_or_else(|| named.undefined())

@@ -5,10 +5,8 @@
 //! the catalog. A user's object hides a member of the same name and signature, because such objects
 //! can be older than the member.
 
-use std::sync::Arc;
-
 use sql_catalog::CatalogView;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::extension::{Provider, is_recent};
 use sql_catalog::function::{Body, Function, LargeObjectRequest, Operator, ParamType};
 use sql_parse::types::NamedType;
@@ -47,7 +45,7 @@ const ESTABLISHED: [&str; 5] = [
 pub fn find_provided_type(
     catalog: &dyn CatalogView,
     named: &NamedType,
-) -> SqlResult<(SqlType, Option<Arc<TableDescriptor>>)> {
+) -> SqlResult<(SqlType, Option<Descriptor>)> {
     let ty = SqlType::from_any_name(&named.name.name).ok_or_else(|| named.undefined())?;
     let schema = named.name.schema.as_deref();
     let installation = match ty.extension() {

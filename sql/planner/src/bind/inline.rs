@@ -130,7 +130,7 @@ impl Binder<'_> {
         if self.mode.keeps_calls || written.is_procedure || is_known || has_names {
             return None;
         }
-        let group = self.resolver.catalog.table_by_id(TableId(written.group)).ok()??;
+        let group = self.resolver.catalog.descriptor_by_id(TableId(written.group)).ok()??;
         let routine = group.routine(function.oid)?;
         let is_sql = routine.language == Language::Sql && routine.aggregate.is_none();
         let is_marked = routine.options.iter().any(|option| option == "SECURITY DEFINER");

@@ -51,7 +51,7 @@ fn is_leakproof_call(
     catalog: &dyn CatalogView,
 ) -> bool {
     if let Body::UserFunction(written) = function.body {
-        let group = catalog.table_by_id(TableId(written.group)).ok().flatten();
+        let group = catalog.descriptor_by_id(TableId(written.group)).ok().flatten();
         let routine = group.as_ref().and_then(|group| group.routine(function.oid));
         return routine.is_some_and(|routine| routine.options.iter().any(|it| it == "LEAKPROOF"));
     }

@@ -84,7 +84,7 @@ mod write_rules;
 use std::cell::Cell;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Header, TableDescriptor, TableId};
 use sql_catalog::{CatalogPreload, CatalogView};
 use sql_parse::source_map::SourceMap;
 use sql_parse::{Edits, Expression, MAX_NESTING, Name, Query, QueryKind, too_complex};
@@ -628,10 +628,15 @@ impl Parameters<'_> {
 }
 
 impl Resolver<'_> {
-    /// Notes that the plan depends on a table.
-    pub(crate) fn depend(&mut self, table: &TableDescriptor) {
+    /// Like `depend`, for a relation that may be a system table.
+    pub(crate) fn depend_on_table(&mut self, table: &TableDescriptor) {
         self.look_up(CatalogPreload::of_table(table));
-        let entry = (table.id, table.version);
+        self.depend(table);
+    }
+
+    /// Notes that the plan depends on this version of an object.
+    pub(crate) fn depend(&mut self, object: &Header) {
+        let entry = (object.id, object.version);
         if !self.tables.contains(&entry) {
             self.tables.push(entry);
         }

@@ -10,7 +10,7 @@ use sql_catalog::descriptor::policy::{
     AppliedPolicies, Policy, PolicyClause, PolicyCommand, TableAccess,
 };
 use sql_catalog::descriptor::view::ViewDescriptor;
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{RelationKind, TableDescriptor, TableId};
 use sql_parse::{Name, Query};
 use sql_plan::{Expr, Node, merge_privileges, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -60,7 +60,7 @@ impl ProtectedTable {
         has_family: bool,
     ) -> Option<Self> {
         // A query that is only analyzed reads no rows.
-        if binder.mode.keeps_calls || !matches!(table.kind, DescriptorKind::Table) {
+        if binder.mode.keeps_calls || !matches!(table.kind, RelationKind::Table) {
             return None;
         }
         let is_direct = binder.origin.inlining.is_empty() && binder.origin.is_in_own_text();
@@ -185,7 +185,7 @@ pub fn condition_as_view(
     view: Option<TableId>,
 ) -> Arc<TableDescriptor> {
     let options = vec![("security_invoker".to_owned(), view.is_none())];
-    let kind = DescriptorKind::View(ViewDescriptor { options, ..condition.clone() });
+    let kind = RelationKind::View(ViewDescriptor { options, ..condition.clone() });
     Arc::new(TableDescriptor::new(view.unwrap_or(TableId(0)), "", "", kind))
 }
 

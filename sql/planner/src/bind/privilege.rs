@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::rights::Privileges;
-use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, Header, IndexId, TableDescriptor, TableId};
 use sql_plan::{Node, RequiredPrivilege, node};
 
 use super::level::{Clause, Levels};
@@ -53,8 +53,8 @@ impl Binder<'_> {
     }
 
     /// Records a reference to a relation or type.
-    pub(crate) fn require_named(&mut self, table: &TableDescriptor) {
-        let need = RequiredPrivilege::new(table.id, None, self.origin.named_by());
+    pub(crate) fn require_named(&mut self, object: &Header) {
+        let need = RequiredPrivilege::new(object.id, None, self.origin.named_by());
         self.need(need);
     }
 

@@ -1,6 +1,6 @@
 //! Expands `*` and qualifies column names in a query's text.
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Header;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, Spanned};
@@ -19,7 +19,7 @@ pub(super) fn qualify_column(origin: &mut Origin, position: Option<u32>, table: 
 
 impl Binder<'_> {
     /// Records the user-defined type that a type name resolved to.
-    pub(super) fn qualify_type(&mut self, ty: &ast::DataType, found: &TableDescriptor) {
+    pub(super) fn qualify_type(&mut self, ty: &ast::DataType, found: &Header) {
         let mut ty = ty;
         while let ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) = ty {
             ty = element;

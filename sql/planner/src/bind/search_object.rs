@@ -44,11 +44,11 @@ pub(super) fn note_call(
 
 fn depend(resolver: &mut Resolver<'_>, reference: &Datum) -> SqlResult<()> {
     let Datum::Oid(oid @ FIRST_USER_OID..) = *reference else { return Ok(()) };
-    let Some(found) = resolver.catalog.table_by_id(TableId(oid))? else { return Ok(()) };
+    let Some(found) = resolver.catalog.descriptor_by_id(TableId(oid))? else { return Ok(()) };
     let Some((_, object)) = found.search_object() else { return Ok(()) };
     resolver.depend(&found);
     for part in object.parts().into_iter().filter(|part| *part >= FIRST_USER_OID) {
-        if let Some(dictionary) = resolver.catalog.table_by_id(TableId(part))? {
+        if let Some(dictionary) = resolver.catalog.descriptor_by_id(TableId(part))? {
             resolver.depend(&dictionary);
         }
     }

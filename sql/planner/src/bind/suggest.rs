@@ -14,7 +14,7 @@ pub(crate) enum Missing {
 }
 
 /// Maximum edit distance for a suggestion.
-const DISTANCE_MAX: usize = 3;
+const MAX_DISTANCE: usize = 3;
 
 /// Returns the Levenshtein distance, or `None` if it exceeds `max`.
 fn distance(a: &str, b: &str, max: usize) -> Option<usize> {
@@ -36,7 +36,7 @@ fn distance(a: &str, b: &str, max: usize) -> Option<usize> {
 
 /// Returns a hint with the one or two closest column names.
 pub(super) fn similar_column(levels: &Levels, table: Option<&str>, name: &str) -> Option<String> {
-    let (mut best, mut found) = (DISTANCE_MAX, Vec::new());
+    let (mut best, mut found) = (MAX_DISTANCE, Vec::new());
     let scopes = levels.iter().rev().map(|level| &level.scope);
     let columns = scopes.flat_map(|scope| {
         let named = |entry: &'_ super::scope::Entry| {
@@ -47,11 +47,11 @@ pub(super) fn similar_column(levels: &Levels, table: Option<&str>, name: &str) -
     });
     for (item, column) in columns {
         let of_table = match table {
-            Some(table) => distance(table, &item, DISTANCE_MAX),
+            Some(table) => distance(table, &item, MAX_DISTANCE),
             None => Some(0),
         };
         let half = name.chars().count() / 2;
-        let of_column = distance(name, &column, half.min(DISTANCE_MAX));
+        let of_column = distance(name, &column, half.min(MAX_DISTANCE));
         let Some(sum) = of_table.zip(of_column).map(|(table, column)| table + column) else {
             continue;
         };

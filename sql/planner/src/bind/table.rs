@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::layout::{MARK, XMIN};
 use sql_catalog::descriptor::view::ViewName;
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, DescriptorKind, Identity, TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Identity, RelationKind, TableDescriptor, TableId,
 };
 use sql_parse as parse;
 use sql_parse::{Name, Overriding};
@@ -71,7 +71,7 @@ pub(super) fn with_xmin(
     hidden_columns: &HiddenColumns,
     table: Arc<TableDescriptor>,
 ) -> Arc<TableDescriptor> {
-    if !hidden_columns.scans_xmin || !matches!(table.kind, DescriptorKind::Table) {
+    if !hidden_columns.scans_xmin || !matches!(table.kind, RelationKind::Table) {
         return table;
     }
     let mut table = Arc::unwrap_or_clone(table);
@@ -87,34 +87,22 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
     let columns: Vec<ColumnId> = table.columns.iter().map(|column| column.id).collect();
     match table.kind {
         // `Binder::rows_of` expands views instead.
-        DescriptorKind::Virtual
-        | DescriptorKind::Sequence(_)
-        | DescriptorKind::View(_)
-        | DescriptorKind::Type(_)
-        | DescriptorKind::Routines(_)
-        | DescriptorKind::Extension(_)
-        | DescriptorKind::Cast(_)
-        | DescriptorKind::TextSearch(_)
-        | DescriptorKind::Marker
-        | DescriptorKind::Statistics(_)
-        | DescriptorKind::Collation(_) => {
+        RelationKind::Virtual | RelationKind::Sequence(_) | RelationKind::View(_) => {
             Node::VirtualScan(node::VirtualScan { table: table.clone(), columns, filter: None })
         }
-        DescriptorKind::Table | DescriptorKind::MaterializedView(_) | DescriptorKind::Roles(_) => {
-            Node::Scan(node::Scan {
-                table: table.clone(),
-                index: table.primary_id(),
-                spans: Vec::new(),
-                columns,
-                filter: None,
-                lock,
-                limit: None,
-                looks: None,
-                search: None,
-                implies_predicate: None,
-                reverse: false,
-            })
-        }
+        RelationKind::Table | RelationKind::MaterializedView(_) => Node::Scan(node::Scan {
+            table: table.clone(),
+            index: table.primary_id(),
+            spans: Vec::new(),
+            columns,
+            filter: None,
+            lock,
+            limit: None,
+            looks: None,
+            search: None,
+            implies_predicate: None,
+            reverse: false,
+        }),
     }
 }
 
@@ -128,7 +116,7 @@ impl Binder<'_> {
         };
         match found {
             Some(table) => {
-                self.resolver.depend(&table);
+                self.resolver.depend_on_table(&table);
                 self.require_named(&table);
                 if self.origin.view.is_none() {
                     self.origin.named.push((name.clone(), table.clone()));

@@ -72,11 +72,11 @@ impl Binder<'_> {
                 continue;
             }
             for event in &writes.events {
-                let fires = trigger.events.has(*event)
+                let matches = trigger.events.has(*event)
                     && (*event != Event::Update
                         || trigger.columns.is_empty()
                         || self.assigns_any(table, writes, &trigger.columns)?);
-                if fires && !(*event == Event::Update && keeps_document(table, trigger, writes)) {
+                if matches && !(*event == Event::Update && keeps_document(table, trigger, writes)) {
                     let when = match &trigger.condition {
                         Some(text) => Some(self.trigger_condition(table, text)?),
                         None => None,

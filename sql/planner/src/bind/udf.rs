@@ -114,7 +114,7 @@ pub(super) fn user_functions(
         && Provider::parse(schema).is_none()
     {
         // Loading a schema's tables also loads the schema list.
-        resolver.catalog.tables(schema)?;
+        resolver.catalog.descriptors(schema)?;
         if !resolver.catalog.schemas().iter().any(|(known, _)| known == schema) {
             let text = format!("schema \"{schema}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, text));
@@ -447,7 +447,7 @@ pub(super) fn refresh_row_type(resolver: &mut Resolver<'_>, ty: SqlType) -> SqlR
     };
     let table = resolver.catalog.table_by_id(sql_catalog::descriptor::TableId(table))?;
     let Some(table) = table else { return Ok(ty) };
-    resolver.depend(&table);
+    resolver.depend_on_table(&table);
     system::type_of_rows(&table)
 }
 

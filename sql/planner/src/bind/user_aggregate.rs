@@ -85,7 +85,7 @@ fn resolve_callable(
     let found = match callable.group {
         0 => resolver.functions.function(callable.oid),
         group => {
-            let group = resolver.catalog.table_by_id(TableId(group))?;
+            let group = resolver.catalog.descriptor_by_id(TableId(group))?;
             if let Some(group) = &group {
                 resolver.depend(group);
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::cast::descriptor_name;
 use sql_catalog::descriptor::unscoped::Marker;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::{Body, Callable, CastContext, Function, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
@@ -19,7 +19,7 @@ use super::udf::{refresh_input_types, refresh_row_type};
 use super::{Binder, LocatedExpr, Resolver};
 
 /// Looks up the user-defined cast between the base types of two types.
-fn find(resolver: &Resolver<'_>, from: SqlType, to: SqlType) -> Option<Arc<TableDescriptor>> {
+fn find(resolver: &Resolver<'_>, from: SqlType, to: SqlType) -> Option<Descriptor> {
     let (from, to) = (from.base(), to.base());
     let is_anonymous = |ty: SqlType| matches!(ty, SqlType::Unknown | SqlType::Record);
     if from == to
@@ -42,11 +42,7 @@ fn elements(from: SqlType, to: SqlType) -> Option<(SqlType, SqlType)> {
 }
 
 /// Returns the cast between two types or else between their elements, and true for the latter.
-fn find_either(
-    resolver: &Resolver<'_>,
-    from: SqlType,
-    to: SqlType,
-) -> Option<(Arc<TableDescriptor>, bool)> {
+fn find_either(resolver: &Resolver<'_>, from: SqlType, to: SqlType) -> Option<(Descriptor, bool)> {
     let of_elements = || elements(from, to).and_then(|(from, to)| find(resolver, from, to));
     find(resolver, from, to).map(|found| (found, false)).or_else(|| Some((of_elements()?, true)))
 }
@@ -250,7 +246,7 @@ fn function_of(resolver: &mut Resolver<'_>, callable: Callable) -> SqlResult<&'s
     if callable.group == 0 {
         return resolver.functions.function(callable.oid).ok_or_else(missing);
     }
-    let group = resolver.catalog.table_by_id(TableId(callable.group))?.ok_or_else(missing)?;
+    let group = resolver.catalog.descriptor_by_id(TableId(callable.group))?.ok_or_else(missing)?;
     resolver.depend(&group);
     refresh_input_types(resolver, group.routine(callable.oid).ok_or_else(missing)?)?
         .function(&group)

@@ -289,7 +289,7 @@ impl Printer<'_, '_> {
     fn schema_of(&self, function: &Function) -> SqlResult<String> {
         let catalog = self.binder.resolver.catalog;
         let holder = match (origin(function), Extension::of_oid(function.oid)) {
-            (Some(group), _) => catalog.table_by_id(TableId(group))?,
+            (Some(group), _) => catalog.descriptor_by_id(TableId(group))?,
             (None, Some(extension)) => catalog.installed(extension)?,
             (None, None) => None,
         };

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{ObjectRef, type_reference};
 use sql_catalog::descriptor::view::ViewDescriptor;
-use sql_catalog::descriptor::{TableDescriptor, TableId, table_of_row_type};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId, table_of_row_type};
 use sql_parse::VALUE;
 use sql_parse::source_map::SourceMap;
 use sql_plan::Expr;
@@ -361,12 +361,12 @@ pub fn deparse_policy(
 
 /// Prints an expression over a table's columns, or over a domain's value.
 pub(crate) fn deparse_expression(
-    table: &TableDescriptor,
+    owner: &Descriptor,
     text: &str,
     pretty: bool,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
-    print_expression(table, text, pretty, None, environment)
+    print_expression(owner, text, pretty, None, environment)
 }
 
 /// Prints an expression with all its casts, and with constants that every session reads alike.
@@ -376,11 +376,11 @@ pub fn explicit_expression(
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
     let environment = Environment { keeps_calls: true, ..*environment };
-    print_expression(table, text, false, Some(TextFormat::UTC), &environment)
+    print_expression(&table.into(), text, false, Some(TextFormat::UTC), &environment)
 }
 
 fn print_expression(
-    table: &TableDescriptor,
+    owner: &Descriptor,
     text: &str,
     pretty: bool,
     format: Option<TextFormat>,
@@ -391,14 +391,13 @@ fn print_expression(
     }
     let expression = sql_parse::parse_expression(text)?;
     let mut scope = Scope::default();
-    let is_trigger =
-        table.triggers.iter().any(|trigger| trigger.condition.as_deref() == Some(text));
+    let mut triggers = owner.relation().into_iter().flat_map(|table| &table.triggers);
+    let is_trigger = triggers.any(|trigger| trigger.condition.as_deref() == Some(text));
+    let columns = owner.relation().map(|table| table::columns(table)).unwrap_or_default();
     let sides = ["old", "new"].map(str::to_owned);
-    match table.user_type() {
+    match owner.user_type() {
         _ if is_trigger => {
-            sides
-                .iter()
-                .for_each(|side| scope.add(Item::derived(side.clone()), table::columns(table)));
+            sides.iter().for_each(|side| scope.add(Item::derived(side.clone()), columns.clone()));
         }
         Some(UserType::Domain(domain)) => {
             scope.add(
@@ -406,7 +405,7 @@ fn print_expression(
                 [(VALUE.to_owned(), domain.get().over, None, false)],
             );
         }
-        _ => scope.add(Item::derived(table.name.clone()), table::columns(table)),
+        _ => scope.add(Item::derived(owner.name.clone()), columns),
     }
     let mut binder = Binder::new(environment, expression.source_map.clone());
     let mut printer = Printer { is_bare: !is_trigger, ..Printer::new(&mut binder, pretty) };
@@ -416,7 +415,8 @@ fn print_expression(
     let piece = printer.at(Level::new(scope, Clause::Check), |printer| {
         let piece = printer.expr(&expression.ast)?;
         // A default's constructor can be older than some fields of the column's type.
-        let columns = table.columns.iter().filter(|column| column.default.as_deref() == Some(text));
+        let columns =
+            owner.columns().iter().filter(|column| column.default.as_deref() == Some(text));
         let types: Vec<_> = columns.map(|column| column.ty).collect();
         if let [ty, others @ ..] = types.as_slice()
             && others.iter().all(|other| other == ty)

@@ -310,8 +310,7 @@ impl Printer<'_, '_> {
         self.indent += CLAUSE;
         text.push_str(" SELECT");
         let key = &mut |printer: &mut Self, expr: &ast::Expr| {
-            let key = output_expression(select, expr, false);
-            let piece = printer.expr(key)?;
+            let piece = printer.expr(output_expression(select, expr, false))?;
             Ok(printer.key(&piece))
         };
         match &select.distinct {

@@ -49,7 +49,7 @@ impl Binder<'_> {
             false => self.resolver.catalog.postgres_version(),
         };
         let Some(view) = version.table("pg_catalog", name) else { return Ok(None) };
-        self.resolver.depend(&view);
+        self.resolver.depend_on_table(&view);
         self.resolver.look_up(CatalogPreload::of_table(&view));
         if ![NAME, "pg_settings"].contains(&name) {
             self.origin.record_newer_write();
