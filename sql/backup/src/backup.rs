@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sql_exec::{OrSql, store};
+use sql_rows::{OrSql, row};
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::Txn;
 use txn::feed::{FeedOptions, History};
@@ -140,7 +140,7 @@ async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
         let mut scan = source.scan(spans).await?;
         while let Some(rows) = scan.next_page().await? {
             rows.iter().try_for_each(|(key, value)| output.push(key, 0, Some(value)))?;
-            output.end_page(state, rows.last_key().map(store::after)).await?;
+            output.end_page(state, rows.last_key().map(row::after)).await?;
         }
     } else {
         for span in spans {

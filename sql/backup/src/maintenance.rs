@@ -125,10 +125,10 @@ pub(crate) async fn expire(
     }
     // The oldest chain goes first, because a bucket may still lock newer files. Within a chain the
     // increments go first, so that an interruption leaves only usable backups.
-    let mut doomed: Vec<&Header> =
+    let mut dropped: Vec<&Header> =
         manifests.iter().rev().map(|manifest| &manifest.header).collect();
-    doomed.sort_by(|a, b| a.chain().cmp(b.chain()));
-    for Header { id, .. } in doomed {
+    dropped.sort_by(|a, b| a.chain().cmp(b.chain()));
+    for Header { id, .. } in dropped {
         repository.put(&pending_path(id), Bytes::new()).await?;
         repository.delete(&manifest_path(id)).await?;
         repository.delete_data(id, &[]).await?;

@@ -3,7 +3,7 @@
 //! A copy has the grants and SECURITY DEFINER functions of its time, and they are live in the
 //! present. It would undo a later REVOKE or DROP, so the role must own everything in it.
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::system::LARGE_OBJECT_HEADERS;
@@ -29,7 +29,7 @@ pub(crate) async fn check_owner(
         false => Err(denied(format!("permission denied to copy database \"{}\"", template.name))
             .detail(format!("A copy of the past needs ownership of {}.", what()))),
     };
-    let check_object = |object: &TableDescriptor| {
+    let check_object = |object: &Descriptor| {
         let what = || format!("{} {}", noun(object), name_in_errors(object));
         let mut routines = object.routines().iter();
         routines.try_for_each(|routine| check(&object.rights.of_routine(routine.oid), &what))?;

@@ -13,10 +13,10 @@ use sql_catalog::descriptor::family::Strategy;
 use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::SequenceState;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::system::{LARGE_OBJECT_COMMENT, PUBLIC, ZONE_LABEL, part_oids};
-use sql_exec::{OrSql, row};
 use sql_parse::{ConfigureZone, ZoneTarget, ZoneValue};
+use sql_rows::{OrSql, row};
 use sql_schema::comments::{self, Comment, Place, SHARED};
 use sql_schema::image::{self, Contents, Image};
 use sql_schema::zone::PARAMETERS;
@@ -148,7 +148,7 @@ impl Placement {
     }
 
     /// Returns the restored objects as they were.
-    pub(crate) fn originals(&self) -> impl Iterator<Item = &TableDescriptor> {
+    pub(crate) fn originals(&self) -> impl Iterator<Item = &Descriptor> {
         self.databases.iter().flat_map(|placed| placed.originals.values())
     }
 
@@ -156,9 +156,9 @@ impl Placement {
     pub(crate) fn tables(&self) -> Vec<(&TableDescriptor, &TableDescriptor)> {
         let mut tables = Vec::new();
         for placed in &self.databases {
-            for old in placed.originals.values().filter(|old| old.is_stored()) {
+            for old in selection::relations(&placed.originals).filter(|old| old.is_stored()) {
                 let id = TableId(self.rewriter.mapped(old.id.0));
-                tables.push((old, &placed.contents.descriptors[&id]));
+                tables.extend(placed.contents.descriptors[&id].relation().map(|new| (old, &**new)));
             }
         }
         tables
@@ -171,7 +171,7 @@ impl Placement {
                 databases::put(txn, database)?;
             }
             contents.write(txn, database.id).await?;
-            for table in contents.descriptors.values() {
+            for table in selection::relations(&contents.descriptors) {
                 schedules::sync_ttl(txn, table, now).await?;
             }
             for (place, comment) in comments {
@@ -245,10 +245,10 @@ fn select_tables(
     if let (Some(name), [root]) = (&plan.new_table_name, &plan.tables[..]) {
         selection::rename(all, &chosen, TableId(*root), name);
     }
-    let namesake = |old: &TableDescriptor| {
+    let namesake = |old: &Descriptor| {
         existing.descriptors.values().find(|new| new.schema == old.schema && new.name == old.name)
     };
-    let enters = |table: &TableDescriptor| table.is_type() || namesake(table).is_none();
+    let enters = |table: &Descriptor| table.is_type() || namesake(table).is_none();
     let needed = selection::with_dependencies(all, &chosen, enters)?;
     all.retain(|id, _| needed.contains(id));
     let mut reused = Vec::new();
@@ -277,7 +277,7 @@ fn select_tables(
 
 /// Makes the `restored` objects use existing ones, if those read the same rows in the same way.
 fn reuse(
-    pairs: &[(TableDescriptor, &TableDescriptor)],
+    pairs: &[(Descriptor, &Descriptor)],
     restored: &Descriptors,
     rewriter: &mut Rewriter,
 ) -> SqlResult<()> {
@@ -299,7 +299,7 @@ fn reuse(
             _ => {}
         }
     }
-    let differs = |old: &TableDescriptor| {
+    let differs = |old: &Descriptor| {
         let name = old.name.split('\0').next().unwrap_or_default();
         refused(format!("\"{}.{name}\" exists and differs from the one in the backup", old.schema))
             .hint("Restore into another database.")
@@ -315,9 +315,9 @@ fn reuse(
             rewriter.ids.insert(routine.oid, same.oid);
         }
     }
-    let partitionings = restored.values().flat_map(|table| &table.family.partitioning);
+    let partitionings = selection::relations(restored).flat_map(|table| &table.family.partitioning);
     let hashed = partitionings.filter(|by| by.strategy == Strategy::Hash).flat_map(|by| &by.key);
-    let order = |table: &TableDescriptor| {
+    let order = |table: &Descriptor| {
         table.collation().map(|by| (&by.def.locale, by.def.is_icu, by.def.is_deterministic))
     };
     for (old, new) in pairs {
@@ -380,7 +380,7 @@ fn span_of(database: DatabaseId, contents: &Contents, oid: u32) -> Option<Range<
         return Some(row::prefix_span(&row::database_prefix(database)));
     }
     contents.descriptors.values().find_map(|table| {
-        let index = table.indexes.iter().find(|index| index.oid == oid);
+        let index = table.indexes().iter().find(|index| index.oid == oid);
         let of_table = (table.id.0 == oid).then(|| row::table_span(table.place()));
         of_table.or(index.map(|index| row::index_span(table.place(), index.id)))
     })

@@ -208,11 +208,11 @@ impl Repository {
     }
 
     pub(crate) async fn delete_data(&self, id: &str, except: &[File]) -> SqlResult<()> {
-        let mut doomed = self.data_files(id).await?;
+        let mut dropped = self.data_files(id).await?;
         for file in except {
-            doomed.remove(&file.path(id));
+            dropped.remove(&file.path(id));
         }
-        for path in doomed.keys() {
+        for path in dropped.keys() {
             self.delete(path).await?;
         }
         Ok(())

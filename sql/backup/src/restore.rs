@@ -4,8 +4,9 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::Roles;
-use sql_ddl::SchemaChanger;
-use sql_exec::{OrSql, large_object, row, store};
+
+use sql_exec::large_object;
+use sql_rows::{OrSql, row};
 use sql_schema::store::roles_now;
 use sql_schema::{image, jobs};
 use sql_statement::context::StatementContext;
@@ -23,7 +24,7 @@ use crate::state::{JobState, RestorePlan};
 use crate::{large_objects, sequences, spans};
 
 /// What a restore will do, for its client.
-pub(crate) struct Outlook {
+pub(crate) struct Preview {
     /// The number of tables, partitions and materialized views.
     pub(crate) tables: usize,
     pub(crate) notices: Vec<SqlError>,
@@ -34,7 +35,7 @@ pub(crate) async fn prepare(
     cx: &mut StatementContext<'_>,
     source: &Source<'_>,
     plan: &mut RestorePlan,
-) -> SqlResult<Outlook> {
+) -> SqlResult<Preview> {
     let (image, db) = (read_image(source, plan).await?, &cx.session.engine.db);
     let roles = roles_now(db).await?.unwrap_or_default();
     let (mut txn, existing_roles) = (db.begin(TxnOptions::default()), roles.roles.len());
@@ -54,22 +55,22 @@ pub(crate) async fn prepare(
             )));
         }
     }
-    let mut outlook = Outlook { tables: placement.tables().len(), notices: Vec::new() };
+    let mut preview = Preview { tables: placement.tables().len(), notices: Vec::new() };
     for role in placement.roles.roles.iter().skip(existing_roles).filter(|_| !plan.is_cluster) {
-        outlook
+        preview
             .notices
             .push(notice(format!("creating the missing role \"{}\" with NOLOGIN", role.name)));
     }
     if !placement.settings.is_empty() {
         let names = listed(&Vec::from_iter(placement.settings.into_keys()));
         let hint = "Check with SHOW CLUSTER SETTINGS that they suit this cluster.";
-        outlook.notices.push(notice(format!("restoring cluster settings: {names}")).hint(hint));
+        preview.notices.push(notice(format!("restoring cluster settings: {names}")).hint(hint));
     }
-    outlook.notices.extend(placement.schedules.notices);
+    preview.notices.extend(placement.schedules.notices);
     plan.old_ids = placement.rewriter.seen.into_iter().collect();
     // One more ID marks the end of the tables' keys.
     plan.first_id = cx.open.catalog.allocate(plan.old_ids.len() as u32 + 1).await?;
-    Ok(outlook)
+    Ok(preview)
 }
 
 async fn source<'e>(state: &JobState<'e>, plan: &RestorePlan) -> SqlResult<Source<'e>> {
@@ -81,7 +82,7 @@ async fn source<'e>(state: &JobState<'e>, plan: &RestorePlan) -> SqlResult<Sourc
 
 fn ingest_error(error: IngestError) -> SqlError {
     match error {
-        IngestError::Txn(error) => sql_exec::from_txn(error),
+        IngestError::Txn(error) => sql_rows::from_txn(error),
         IngestError::Duplicate { .. } => {
             SqlError::new(SqlState::DATA_CORRUPTED, "two restored rows have the same key")
         }
@@ -120,7 +121,7 @@ pub(crate) async fn transfer(state: &mut JobState<'_>, plan: &RestorePlan) -> Sq
             rows += 1;
             ingester.push(key, value).map_err(ingest_error)
         })?;
-        let next = page.last_key().map(store::after);
+        let next = page.last_key().map(row::after);
         if next.is_some() && state.since_checkpoint() >= tuning(engine).checkpoint_interval {
             Box::pin(checkpoint(state, &mut ingester, std::mem::take(&mut rows), next)).await?;
         } else if ingester.is_full() {
@@ -164,8 +165,7 @@ pub(crate) async fn complete(
         cx.open.catalog.name_role(role);
     }
     if placement.roles != before {
-        let mut changer = SchemaChanger::new(cx);
-        Box::pin(changer.change_roles(|roles| {
+        Box::pin(cx.change_roles(|roles| {
             let is_current = std::mem::replace(roles, placement.roles.clone()) == before;
             if is_current { Ok(()) } else { Err(sql_schema::store::concurrent_change()) }
         }))

@@ -24,8 +24,8 @@ use sql_catalog::descriptor::text_search::{SearchDictionary, SearchObject};
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::view::{ViewDescriptor, ViewName};
 use sql_catalog::descriptor::{
-    CheckDescriptor, ColumnDescriptor, DescriptorKind, IndexDescriptor, TableDescriptor, TableId,
-    table_of_row_type,
+    CheckDescriptor, ColumnDescriptor, Descriptor, Header, IndexDescriptor, ObjectDefinition,
+    RelationKind, TableDescriptor, TableId, table_of_row_type,
 };
 use sql_catalog::function::{Callable, ParamType};
 use sql_catalog::system::checked_table;
@@ -45,7 +45,7 @@ pub(crate) fn allocated_id(oid: u32) -> (u32, u32) {
 }
 
 /// Returns the IDs in a descriptor: its own, its parts', its dependencies' and its roles'.
-pub(crate) fn ids_in(table: &TableDescriptor) -> SqlResult<BTreeSet<u32>> {
+pub(crate) fn ids_in(table: &Descriptor) -> SqlResult<BTreeSet<u32>> {
     let mut rewriter = Rewriter::default();
     rewriter.descriptor(&mut table.clone())?;
     Ok(rewriter.seen)
@@ -116,14 +116,44 @@ impl Rewriter {
         })
     }
 
-    pub(crate) fn descriptor(&mut self, table: &mut TableDescriptor) -> SqlResult<()> {
-        let TableDescriptor {
+    pub(crate) fn descriptor(&mut self, descriptor: &mut Descriptor) -> SqlResult<()> {
+        if let Some(table) = descriptor.relation_mut() {
+            self.relation(table)?;
+        }
+        if let Some(definition) = descriptor.definition_mut() {
+            self.definition(definition)?;
+        }
+        if let Some(types) = descriptor.cast().map(|cast| cast.types) {
+            descriptor.name = cast::descriptor_name(types);
+        }
+        let has_routines = descriptor.is_routine_group();
+        let Header {
             id: TableId(id),
             version: _,
             // The caller chooses the database.
             database: _,
             schema: _,
-            name,
+            name: _,
+            rights: TableRights { own, parts },
+            types: _,
+            is_unbound: _,
+        } = &mut **descriptor;
+        self.id(id);
+        self.rights(own);
+        for (mut part, mut rights) in std::mem::take(parts) {
+            // The parts of a relation are column numbers.
+            if has_routines {
+                self.id(&mut part);
+            }
+            self.rights(&mut rights);
+            parts.insert(part, rights);
+        }
+        Ok(())
+    }
+
+    fn relation(&mut self, table: &mut TableDescriptor) -> SqlResult<()> {
+        let TableDescriptor {
+            header: _,
             kind,
             columns,
             indexes,
@@ -137,22 +167,19 @@ impl Rewriter {
             triggers,
             disabled_foreign_keys,
             persistence: _,
-            rights: TableRights { own, parts },
+
             row_security: RowSecurity { is_enabled: _, is_forced: _, policies },
-            types: _,
+
             next_column: _,
             next_index: _,
             options: _,
             clustered_index,
             replica_identity: _,
             replica_index,
-            is_unbound: _,
         } = table;
-        self.id(id);
+
         self.kind(kind)?;
-        if let DescriptorKind::Cast(cast) = kind {
-            *name = cast::descriptor_name(cast.types);
-        }
+
         columns.iter_mut().try_for_each(|column| self.column(column))?;
         indexes.iter_mut().for_each(|index| self.index(index));
         checks.iter_mut().for_each(|check| self.check(check));
@@ -167,32 +194,14 @@ impl Rewriter {
             self.each(roles.iter_mut().chain([oid]));
             conditions.iter_mut().flatten().for_each(|condition| self.view(condition));
         }
-        self.rights(own);
-        for (mut part, mut rights) in std::mem::take(parts) {
-            // The parts of a relation are column numbers.
-            if matches!(kind, DescriptorKind::Routines(_)) {
-                self.id(&mut part);
-            }
-            self.rights(&mut rights);
-            parts.insert(part, rights);
-        }
+
         Ok(())
     }
 
-    fn kind(&mut self, kind: &mut DescriptorKind) -> SqlResult<()> {
+    fn kind(&mut self, kind: &mut RelationKind) -> SqlResult<()> {
         match kind {
-            DescriptorKind::Table | DescriptorKind::Extension(_) | DescriptorKind::Marker => {}
-            DescriptorKind::Cast(UserCast { types, context: _, conversion, label: _ }) => {
-                self.each(types);
-                if let Conversion::Function(function) = conversion {
-                    self.callable(function);
-                }
-            }
-            DescriptorKind::TextSearch(object) => match object {
-                SearchObject::Configuration(mappings) => self.each(mappings.values_mut().flatten()),
-                SearchObject::Dictionary(SearchDictionary { template: _, options: _ }) => {}
-            },
-            DescriptorKind::Sequence(SequenceDescriptor {
+            RelationKind::Table => {}
+            RelationKind::Sequence(SequenceDescriptor {
                 ty: _,
                 start: _,
                 increment: _,
@@ -202,8 +211,28 @@ impl Rewriter {
                 cycle: _,
                 owner,
             }) => self.each(owner.as_mut().map(|owner| &mut owner.table.0)),
-            DescriptorKind::View(view) | DescriptorKind::MaterializedView(view) => self.view(view),
-            DescriptorKind::Statistics(StatisticsObject {
+            RelationKind::View(view) | RelationKind::MaterializedView(view) => self.view(view),
+            RelationKind::Virtual => {
+                return Err(SqlError::internal("a system table cannot be restored"));
+            }
+        }
+        Ok(())
+    }
+
+    fn definition(&mut self, definition: &mut ObjectDefinition) -> SqlResult<()> {
+        match definition {
+            ObjectDefinition::Extension(_) | ObjectDefinition::Marker => {}
+            ObjectDefinition::Cast(UserCast { types, context: _, conversion, label: _ }) => {
+                self.each(types);
+                if let Conversion::Function(function) = conversion {
+                    self.callable(function);
+                }
+            }
+            ObjectDefinition::TextSearch(object) => match object {
+                SearchObject::Configuration(mappings) => self.each(mappings.values_mut().flatten()),
+                SearchObject::Dictionary(SearchDictionary { template: _, options: _ }) => {}
+            },
+            ObjectDefinition::Statistics(StatisticsObject {
                 table: TableId(table),
                 columns: _,
                 expressions,
@@ -213,12 +242,12 @@ impl Rewriter {
                 self.id(table);
                 self.sql(expressions);
             }
-            DescriptorKind::Type(ty) => *ty = self.user_type(*ty)?,
-            DescriptorKind::Routines(all) => {
+            ObjectDefinition::Type(ty) => *ty = self.user_type(*ty)?,
+            ObjectDefinition::Routines(all) => {
                 all.iter_mut().try_for_each(|routine| self.routine(routine))?;
             }
-            DescriptorKind::Collation(collation) => *collation = self.collation(collation)?,
-            DescriptorKind::Virtual | DescriptorKind::Roles(_) => {
+            ObjectDefinition::Collation(collation) => *collation = self.collation(collation)?,
+            ObjectDefinition::Roles(_) => {
                 return Err(SqlError::internal("a system descriptor cannot be restored"));
             }
         }

@@ -135,7 +135,7 @@ impl<'a> ScheduleMerge<'a> {
         let was_active: BTreeMap<u32, bool> =
             old.filter_map(|old| Some((old.ttl_table?, old.next_run.is_some()))).collect();
         let mut names = Vec::new();
-        for table in tables.values().filter(|table| Ttl::of(table).is_some()) {
+        for table in crate::selection::relations(tables).filter(|table| Ttl::of(table).is_some()) {
             if !self.resumes || was_active.get(&table.id.0) == Some(&false) {
                 let name = format!("{TTL_PREFIX}{}", rewriter.mapped(table.id.0));
                 self.placed.paused_ttl.push((target.target, name));
@@ -147,13 +147,13 @@ impl<'a> ScheduleMerge<'a> {
             let text =
                 format!("row-level TTL is paused for tables in database {database}: {names}");
             let hint = "Find their schedules with SHOW SCHEDULES, and use RESUME SCHEDULE.";
-            let told = match self.may_resume_anyway {
+            let message = match self.may_resume_anyway {
                 true => warning(text).detail(
                     "The upgrade is not finalized. TTL starts at once if a node of the previous release finishes the job.",
                 ),
                 false => notice(text),
             };
-            self.placed.notices.push(told.hint(hint));
+            self.placed.notices.push(message.hint(hint));
         }
         Ok(())
     }

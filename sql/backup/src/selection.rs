@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::descriptor::layout::MARK;
 use sql_catalog::descriptor::unscoped::Marker;
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId};
 use sql_schema::image::Contents;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::cut_bytes;
@@ -15,7 +15,12 @@ use crate::rewrite::ids_in;
 /// The length of the longest identifier.
 pub(crate) const MAX_NAME_BYTES: usize = 63;
 
-pub(crate) type Descriptors = BTreeMap<TableId, TableDescriptor>;
+pub(crate) type Descriptors = BTreeMap<TableId, Descriptor>;
+
+/// Returns the tables, views and sequences among descriptors.
+pub(crate) fn relations(all: &Descriptors) -> impl Iterator<Item = &TableDescriptor> + Clone {
+    all.values().filter_map(|descriptor| descriptor.relation().map(|table| &**table))
+}
 
 /// Finds a relation in the first of `schemas` that has one with this name.
 pub(crate) fn find<'c>(
@@ -24,8 +29,7 @@ pub(crate) fn find<'c>(
     name: &str,
 ) -> SqlResult<&'c TableDescriptor> {
     let found = schemas.iter().find_map(|schema| {
-        let mut all = contents.descriptors.values();
-        all.find(|table| table.is_relation() && table.schema == *schema && table.name == name)
+        relations(&contents.descriptors).find(|table| table.schema == *schema && table.name == name)
     });
     found.ok_or_else(|| {
         let text = format!("relation \"{name}\" does not exist at the time of the backup");
@@ -40,6 +44,7 @@ pub(crate) fn with_parts(all: &Descriptors, tables: &[u32]) -> BTreeSet<TableId>
     while let Some(id) = unvisited.pop() {
         if let Some(table) = all.get(&id)
             && chosen.insert(id)
+            && let Some(table) = table.relation()
             && table.is_partitioned()
         {
             unvisited.extend(table.family.children.iter().map(|child| child.table));
@@ -58,7 +63,7 @@ pub(crate) fn with_parts(all: &Descriptors, tables: &[u32]) -> BTreeSet<TableId>
 /// Undoes the index builds and rewrites that were running, as cancelling their jobs would.
 pub(crate) fn revert_schema_changes(all: &mut Descriptors) {
     let mut pending_keys = Vec::new();
-    for table in all.values_mut() {
+    for table in all.values_mut().filter_map(Descriptor::relation_mut) {
         table.layout.change_logs.clear();
         if table.building.is_empty() && table.layout.transition.is_none() {
             continue;
@@ -72,7 +77,7 @@ pub(crate) fn revert_schema_changes(all: &mut Descriptors) {
         });
         pending_keys.extend(table.layout.transition.take().unwrap_or_default().foreign_keys);
     }
-    for table in all.values_mut() {
+    for table in all.values_mut().filter_map(Descriptor::relation_mut) {
         table.foreign_keys.retain(|key| !pending_keys.contains(&key.oid));
         table.references.retain(|key| !pending_keys.contains(&key.oid));
     }
@@ -80,7 +85,7 @@ pub(crate) fn revert_schema_changes(all: &mut Descriptors) {
 
 /// Fails if a chosen table has a foreign key to a table that is not chosen.
 pub(crate) fn check_foreign_keys(all: &Descriptors, chosen: &BTreeSet<TableId>) -> SqlResult<()> {
-    for table in chosen.iter().filter_map(|id| all.get(id)) {
+    for table in chosen.iter().filter_map(|id| all.get(id)?.relation()) {
         if let Some(key) = table.foreign_keys.iter().find(|key| !chosen.contains(&key.target)) {
             let target = all.get(&key.target).map_or("", |target| target.name.as_str());
             let text = format!(
@@ -96,13 +101,13 @@ pub(crate) fn check_foreign_keys(all: &Descriptors, chosen: &BTreeSet<TableId>) 
 /// Removes foreign keys, inheritance and sequence ownership that lead outside `chosen`.
 pub(crate) fn isolate(all: &mut Descriptors, chosen: &BTreeSet<TableId>) {
     let mut new_references = Vec::new();
-    for table in all.values_mut() {
+    for table in all.values_mut().filter_map(Descriptor::relation_mut) {
         table.foreign_keys.retain(|key| chosen.contains(&key.target));
         table.family.children.retain(|child| chosen.contains(&child.table));
         for trigger in &mut table.triggers {
             trigger.about.take_if(|about| !chosen.contains(&TableId(*about)));
         }
-        if let DescriptorKind::Sequence(sequence) = &mut table.kind {
+        if let RelationKind::Sequence(sequence) = &mut table.kind {
             sequence.owner.take_if(|owner| !chosen.contains(&owner.table));
         }
         if table.family.parents.iter().all(|parent| chosen.contains(parent)) {
@@ -114,13 +119,17 @@ pub(crate) fn isolate(all: &mut Descriptors, chosen: &BTreeSet<TableId>) {
         table.checks.iter_mut().for_each(|check| check.inherited = false);
         table.indexes.iter_mut().for_each(|index| index.parent = None);
         table.triggers.iter_mut().for_each(|trigger| trigger.parent = None);
+        let id = table.id;
         for key in &mut table.foreign_keys {
-            new_references.extend(key.parent.take().map(|parent| (parent, key.oid, table.id)));
+            new_references.extend(key.parent.take().map(|parent| (parent, key.oid, id)));
         }
     }
-    let keys = chosen.iter().filter_map(|id| all.get(id)).flat_map(|table| &table.foreign_keys);
+    let keys = chosen
+        .iter()
+        .filter_map(|id| all.get(id)?.relation())
+        .flat_map(|table| &table.foreign_keys);
     let kept: BTreeSet<u32> = keys.map(|key| key.oid).collect();
-    for table in all.values_mut() {
+    for table in all.values_mut().filter_map(Descriptor::relation_mut) {
         // A referenced table recorded only the parent of a detached partition's key.
         for &(parent, oid, from) in &new_references {
             if let Some(mut key) = table.references.iter().find(|key| key.oid == parent).cloned() {
@@ -136,7 +145,7 @@ pub(crate) fn isolate(all: &mut Descriptors, chosen: &BTreeSet<TableId>) {
 pub(crate) fn with_dependencies(
     all: &Descriptors,
     roots: &BTreeSet<TableId>,
-    enters: impl Fn(&TableDescriptor) -> bool,
+    enters: impl Fn(&Descriptor) -> bool,
 ) -> SqlResult<BTreeSet<TableId>> {
     let mut owners = BTreeMap::new();
     for table in all.values() {
@@ -163,16 +172,18 @@ pub(crate) fn with_dependencies(
 /// Renames a table and its parts, so that they can exist beside the originals.
 pub(crate) fn rename(all: &mut Descriptors, chosen: &BTreeSet<TableId>, root: TableId, new: &str) {
     let Some(old) = all.get(&root).map(|table| table.name.clone()) else { return };
-    for table in all.values_mut().filter(|table| chosen.contains(&table.id)) {
-        let indexes = table.indexes.iter_mut().map(|index| &mut index.name);
-        for name in indexes.chain([&mut table.name]).filter(|name| !name.is_empty()) {
-            // The suffix selects the namespace of a statistics object.
-            let suffix = name.split_off(name.find('\0').unwrap_or(name.len()));
-            let renamed = match name.strip_prefix(&old) {
-                Some(rest) if rest.is_empty() || rest.starts_with('_') => format!("{new}{rest}"),
-                _ => format!("{new}_{name}"),
-            };
-            *name = cut_bytes(&renamed, MAX_NAME_BYTES).to_owned() + &suffix;
-        }
+    let rename = |name: &mut String| {
+        // The suffix  selects the namespace of a statistics object.
+        let suffix = name.split_off(name.find('\0').unwrap_or(name.len()));
+        let renamed = match name.strip_prefix(&old) {
+            Some(rest) if rest.is_empty() || rest.starts_with('_') => format!("{new}{rest}"),
+            _ => format!("{new}_{name}"),
+        };
+        *name = cut_bytes(&renamed, MAX_NAME_BYTES).to_owned() + &suffix;
+    };
+    for object in all.values_mut().filter(|object| chosen.contains(&object.id)) {
+        rename(&mut object.name);
+        let indexes = object.relation_mut().into_iter().flat_map(|table| &mut table.indexes);
+        indexes.filter(|index| !index.name.is_empty()).for_each(|index| rename(&mut index.name));
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::SequenceState;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_schema::image::{self, Image};
 use sql_schema::{salvage, sequence};
 use sql_values::error::SqlResult;

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_schema::image::{self, Image};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::SqlResult;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use sql_exec::OrSql;
-use sql_exec::row::prefix_span;
+use sql_rows::OrSql;
+use sql_rows::row::prefix_span;
 use sql_schema::jobs::{self, Job};
 use sql_schema::{codec, keys};
 use sql_statement::engine::SqlEngine;

@@ -4,19 +4,21 @@ use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::definition::{ObjectRef, map_references};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::descriptor::{ColumnId, TableId};
+use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_parse::AlterAction;
 use sql_planner::bind::{self, BoundDefinition, ConstantMode, Rename};
 use sql_schema::links;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
 
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::definition::is_permanent;
 
 /// A function with a bound body.
 pub(crate) struct Body {
     /// The descriptor that holds the function.
-    pub(crate) group: Table,
+    pub(crate) group: Descriptor,
     pub(crate) routine: RoutineDescriptor,
     /// The columns that the body reads or assigns.
     pub(crate) columns: BTreeSet<(TableId, ColumnId)>,
@@ -24,17 +26,13 @@ pub(crate) struct Body {
 
 /// Binds a stored body again. Returns `None` if it does not match the catalog.
 async fn rebind(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &str,
     routine: &RoutineDescriptor,
     rename: Option<Rename<'_>>,
 ) -> SqlResult<Option<BoundDefinition>> {
     let reading = ConstantMode::Stored(None);
-    match changer
-        .cx
-        .bind_with(&[], |env| bind::bind_body(name, routine, &reading, rename, env))
-        .await
-    {
+    match cx.bind_with(&[], |env| bind::bind_body(name, routine, &reading, rename, env)).await {
         Err(error) if is_permanent(&error) => Ok(None),
         bound => bound.map(Some),
     }
@@ -42,24 +40,24 @@ async fn rebind(
 
 /// Returns the bodies that may use a relation or one of its descendants.
 pub(crate) async fn using(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     relation: TableId,
 ) -> SqlResult<Vec<Body>> {
     let (mut pending, mut users) = (vec![relation], BTreeSet::new());
     while let Some(id) = pending.pop() {
-        let table = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, id).await?;
+        let table = Catalog::of(cx).table_by_id(id).await?;
         let Some(table) = table else { continue };
         pending.extend(table.family.children.iter().map(|child| child.table));
-        let linked = links::views(&mut changer.cx.open.txn, table.place()).await?;
+        let linked = links::views(&mut cx.open.txn, table.place()).await?;
         users.extend(linked);
     }
     let mut bodies = Vec::new();
     for id in users {
-        let group = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, id).await?;
+        let group = Catalog::of(cx).descriptor_by_id(id).await?;
         let Some(group) = group else { continue };
         for routine in group.routines() {
             if routine.is_bound
-                && let Some(bound) = rebind(changer, group.routine_name(), routine, None).await?
+                && let Some(bound) = rebind(cx, group.routine_name(), routine, None).await?
             {
                 let (group, routine) = (group.clone(), routine.clone());
                 bodies.push(Body { group, routine, columns: bound.columns });
@@ -79,20 +77,20 @@ fn rename_in<'a>(relation: &'a Table, actions: &'a [AlterAction]) -> Option<Rena
 
 /// Returns the bodies to pass to [`follow_rename`] once the statement has run.
 pub(crate) async fn before_rename(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     relation: &Table,
     actions: &[AlterAction],
 ) -> SqlResult<Vec<Body>> {
     if rename_in(relation, actions).is_none() {
         return Ok(Vec::new());
     }
-    using(changer, relation.id).await
+    using(cx, relation.id).await
 }
 
 /// Rewrites bodies after a relation or one of its columns was renamed. `relation` is the old
 /// descriptor. Fails with 0A000 if a body would no longer use the same columns.
 pub(crate) async fn follow_rename(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     bodies: Vec<Body>,
     relation: &Table,
     actions: &[AlterAction],
@@ -107,20 +105,20 @@ pub(crate) async fn follow_rename(
             .into_owned();
         }
         let name = group.routine_name();
-        let bound = rebind(changer, name, &routine, Some(rename)).await?;
+        let bound = rebind(cx, name, &routine, Some(rename)).await?;
         let Some(bound) = bound.filter(|bound| bound.columns == columns) else {
             let what = format!("renaming \"{}\" in the body of function {name}", rename.from);
             let hint = "Drop the function, and create it again after the rename.";
             return Err(SqlError::unsupported(what).hint(hint));
         };
         if bound.text != before {
-            let old = changer.cx.follow_change(group.id).await?;
-            let mut new = (*old).clone();
+            let old = cx.follow_object_change(group.id).await?;
+            let mut new = old.clone();
             let is_it = |own: &&mut RoutineDescriptor| own.oid == routine.oid && own.text == before;
             if let Some(own) = new.routines_mut().iter_mut().find(is_it) {
                 own.text = bound.text;
             }
-            changer.put_table(&old, new)?;
+            Catalog::of(cx).update(&old, new)?;
         }
     }
     Ok(())
@@ -128,14 +126,14 @@ pub(crate) async fn follow_rename(
 
 /// Updates the qualifier of the arguments in the body of a function that is about to be renamed.
 pub(crate) async fn rename_function(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     routine: &mut RoutineDescriptor,
     from: &str,
     to: &str,
 ) -> SqlResult<()> {
-    if routine.is_bound && rebind(changer, from, routine, None).await?.is_some() {
+    if routine.is_bound && rebind(cx, from, routine, None).await?.is_some() {
         let rename = Rename { from, to, is_column: false };
-        let bound = rebind(changer, to, routine, Some(rename)).await?;
+        let bound = rebind(cx, to, routine, Some(rename)).await?;
         let refusal = || SqlError::unsupported("a rename that invalidates the function's body");
         routine.text = bound.ok_or_else(refusal)?.text;
     }

@@ -11,25 +11,27 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::{SequenceOwner, relations_in};
 use sql_catalog::descriptor::text_search::search_objects_in;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
-use sql_catalog::descriptor::{ColumnId, TableId};
+use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::function::Callable;
 use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_planner::bind;
 use sql_schema::{comments, links};
+use sql_statement::context::StatementContext;
 use sql_system::tables::operator_classes::extensions_of;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::{CollationDef, UserType};
 
 use crate::access::owner;
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Table};
 use crate::columns::{columns_in, trigger_uses};
 use crate::errors::notice;
 use crate::object_address::{ObjectAddress, Part, foreign_key, trigger};
-use crate::objects::types;
+use crate::recursion::Cascade;
 use crate::table::{foreign_key, index, inherit, policy, propagate, statistics_object, trigger};
-use crate::{bodies, definition, rows, type_users};
+use crate::{bodies, definition, rights, rows, type_users};
 
 /// Maximum lines in an error detail.
 const MAX_LINES: usize = 100;
@@ -37,42 +39,41 @@ const MAX_LINES: usize = 100;
 /// A dependent object and whether to report it.
 type Dependent = (ObjectAddress, bool);
 
-impl SchemaChanger<'_> {
-    /// Drops objects with their parts and dependents (P1, P2).
-    pub(crate) async fn drop_all(
+impl Cascade for StatementContext<'_> {
+    async fn drop_all(
         &mut self,
         named: Vec<ObjectAddress>,
         cascade: bool,
     ) -> SqlResult<Vec<Notice>> {
-        let path = self.cx.session.settings.present().search_path.clone();
-        for thing in &named {
-            check_may_drop(self, thing).await?;
-            check_not_required(self, thing, &named).await?;
+        let path = self.session.settings.present().search_path.clone();
+        for address in &named {
+            check_may_drop(self, address).await?;
+            check_not_required(self, address, &named).await?;
         }
         let mut gone: Vec<ObjectAddress> = named.clone();
-        let mut told: Vec<(ObjectAddress, String)> = Vec::new();
+        let mut reported: Vec<(ObjectAddress, String)> = Vec::new();
         // As in PostgreSQL, list objects in reverse order, each followed by its dependents.
         for named in named.iter().rev() {
-            let mut next = dependents_with_ground(self, named, &path).await?;
-            while let Some((thing, ground)) = next.pop() {
-                if gone.iter().any(|known| thing.is_within(known)) {
+            let mut next = dependents_with_target(self, named, &path).await?;
+            while let Some((address, target)) = next.pop() {
+                if gone.iter().any(|known| address.is_within(known)) {
                     continue;
                 }
-                told.extend(ground.map(|ground| (thing.clone(), ground)));
-                next.extend(dependents_with_ground(self, &thing, &path).await?);
-                gone.push(thing);
+                reported.extend(target.map(|target| (address.clone(), target)));
+                next.extend(dependents_with_target(self, &address, &path).await?);
+                gone.push(address);
             }
         }
         // Do not report parts of other dropped objects.
-        let is_part = |thing: &ObjectAddress| {
-            gone.iter().any(|known| thing.is_within(known) && !known.is_within(thing))
+        let is_part = |address: &ObjectAddress| {
+            gone.iter().any(|known| address.is_within(known) && !known.is_within(address))
         };
-        told.retain(|(thing, _)| !is_part(thing));
-        let told: Vec<_> =
-            told.into_iter().map(|(thing, ground)| (thing.noun(&path), ground)).collect();
+        reported.retain(|(address, _)| !is_part(address));
+        let reported: Vec<_> =
+            reported.into_iter().map(|(address, target)| (address.noun(&path), target)).collect();
         let mut notices = Vec::new();
-        if !told.is_empty() && !cascade {
-            let lines = told.iter().map(|(what, ground)| format!("{what} depends on {ground}"));
+        if !reported.is_empty() && !cascade {
+            let lines = reported.iter().map(|(what, target)| format!("{what} depends on {target}"));
             let (what, them) = match named.as_slice() {
                 [one] => (one.noun(&path), "it"),
                 _ => ("desired object(s)".into(), "them"),
@@ -83,77 +84,76 @@ impl SchemaChanger<'_> {
                 .hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         let dropped: Vec<_> =
-            told.iter().map(|(what, _)| format!("drop cascades to {what}")).collect();
+            reported.iter().map(|(what, _)| format!("drop cascades to {what}")).collect();
         match dropped.as_slice() {
             [] => {}
             [one] => notices.push(notice(one.clone())),
             many => {
-                let told = notice(format!("drop cascades to {} other objects", many.len()));
-                notices.push(told.detail(many[..many.len().min(MAX_LINES)].join("\n")));
+                let summary = notice(format!("drop cascades to {} other objects", many.len()));
+                notices.push(summary.detail(many[..many.len().min(MAX_LINES)].join("\n")));
             }
         }
         self.remove_all(&gone).await?;
         Ok(notices)
     }
 
-    /// Fails with 42501 unless the current role may drop an object.
-    pub(crate) async fn check_may_drop(&mut self, thing: &ObjectAddress) -> SqlResult<()> {
-        check_may_drop(self, thing).await
+    async fn check_may_drop(&mut self, address: &ObjectAddress) -> SqlResult<()> {
+        check_may_drop(self, address).await
     }
 
-    /// Removes objects: foreign keys first, then other parts, then relations.
-    pub(crate) async fn remove_all(&mut self, gone: &[ObjectAddress]) -> SqlResult<()> {
+    async fn remove_all(&mut self, gone: &[ObjectAddress]) -> SqlResult<()> {
         let goes = |table: TableId| {
             gone.iter()
-                .any(|thing| matches!(thing, ObjectAddress::Relation(gone) if gone.id == table))
+                .any(|address| matches!(address, ObjectAddress::Object(gone) if gone.id == table))
         };
-        for thing in gone {
-            match thing {
+        for address in gone {
+            match address {
                 ObjectAddress::Part(table, Part::ForeignKey(oid)) => {
                     foreign_key::remove_foreign_key(self, table.id, *oid, goes).await?;
                 }
-                ObjectAddress::Relation(table) => {
+                ObjectAddress::Object(Descriptor::Relation(table)) => {
                     for key in &table.foreign_keys {
                         foreign_key::remove_foreign_key(self, table.id, key.oid, goes).await?;
                     }
                 }
-                ObjectAddress::Schema(..) | ObjectAddress::Part(..) => {}
+                _ => {}
             }
         }
-        let stays = |thing: &&ObjectAddress| thing.table().is_some_and(|table| !goes(table.id));
+        let stays = |address: &&ObjectAddress| address.descriptor().is_some_and(|it| !goes(it.id));
         // Columns last: values stay in the rows, unread, and column numbers are never used again.
         for is_column in [false, true] {
-            for thing in gone.iter().filter(stays) {
-                match thing {
+            for address in gone.iter().filter(stays) {
+                match address {
                     ObjectAddress::Part(table, part)
                         if matches!(part, Part::Column(_)) == is_column =>
                     {
                         remove_part(self, table.id, part).await?;
                     }
+                    ObjectAddress::Routine(group, oid) if !is_column => {
+                        remove_routine(self, group.id, *oid).await?
+                    }
+                    ObjectAddress::DomainCheck(domain, name) if !is_column => {
+                        remove_domain_check(self, domain.id, name).await?
+                    }
                     _ => {}
                 }
             }
         }
-        for thing in gone {
-            if let ObjectAddress::Relation(table) = thing {
+        for address in gone {
+            if let ObjectAddress::Object(Descriptor::Relation(table)) = address {
                 leave_family(self, table, &goes).await?;
             }
         }
-        for thing in gone {
-            if let ObjectAddress::Relation(table) = thing {
-                let table = self.cx.follow_change(table.id).await?;
-                self.cx.open.catalog.drop_table(&mut self.cx.open.txn, &table)?;
-                comments::forget(
-                    &mut self.cx.open.txn,
-                    self.cx.session.engine.database,
-                    table.id.0,
-                )
-                .await?;
+        for address in gone {
+            if let ObjectAddress::Object(table) = address {
+                let table = self.follow_object_change(table.id).await?;
+                Catalog::of(self).drop_object(&table)?;
+                Catalog::of(self).forget_comment(table.id.0).await?;
             }
         }
-        for thing in gone {
-            if let ObjectAddress::Schema(name, _) = thing {
-                self.cx.open.catalog.drop_schema(&mut self.cx.open.txn, name)?;
+        for address in gone {
+            if let ObjectAddress::Schema(name, _) = address {
+                self.open.catalog.drop_schema(&mut self.open.txn, name)?;
                 owner::forget_schema(self, name).await?;
             }
         }
@@ -163,121 +163,116 @@ impl SchemaChanger<'_> {
 
 /// Fails with 42501 unless the current role owns the object or its schema. Dependents are not
 /// checked.
-async fn check_may_drop(changer: &mut SchemaChanger<'_>, thing: &ObjectAddress) -> SqlResult<()> {
-    let Some(bound) = changer.cx.current_role.bound.clone() else { return Ok(()) };
+async fn check_may_drop(cx: &mut StatementContext<'_>, address: &ObjectAddress) -> SqlResult<()> {
+    let Some(bound) = cx.current_role.bound.clone() else { return Ok(()) };
     // The owners of its types may drop a cast, which DROP CAST has checked.
-    if thing.table().is_some_and(|table| table.cast().is_some()) {
+    if address.descriptor().is_some_and(|it| it.cast().is_some()) {
         return Ok(());
     }
-    let schema = match thing {
+    let schema = match address {
         ObjectAddress::Schema(name, _) => name,
-        ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => &table.schema,
+        ObjectAddress::Object(owner)
+        | ObjectAddress::Routine(owner, _)
+        | ObjectAddress::DomainCheck(owner, _) => &owner.schema,
+        ObjectAddress::Part(table, _) => &table.schema,
     };
-    let around = changer.rights_of_schema(schema).await?;
-    match thing {
-        ObjectAddress::Schema(name, _) => {
-            changer.cx.check_owner(&around, &format!("schema {name}"))
-        }
+    let around = rights::rights_of_schema(cx, schema).await?;
+    match address {
+        ObjectAddress::Schema(name, _) => cx.check_owner(&around, &format!("schema {name}")),
         _ if bound.owns(&around) => Ok(()),
-        ObjectAddress::Part(group, Part::Routine(oid)) => {
+        ObjectAddress::Routine(group, oid) => {
             let what = format!("function {}", group.routine_name());
-            changer.cx.check_owner(&group.rights.of_routine(*oid), &what)
+            cx.check_owner(&group.rights.of_routine(*oid), &what)
         }
-        ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => {
-            changer.cx.check_owns(table)
-        }
+        ObjectAddress::Object(owner) | ObjectAddress::DomainCheck(owner, _) => cx.check_owns(owner),
+        ObjectAddress::Part(table, _) => cx.check_owns(table),
     }
 }
 
 /// Returns dependents in reverse order, with the dependency target for those to report.
-async fn dependents_with_ground(
-    changer: &mut SchemaChanger<'_>,
-    thing: &ObjectAddress,
+async fn dependents_with_target(
+    cx: &mut StatementContext<'_>,
+    address: &ObjectAddress,
     path: &[String],
 ) -> SqlResult<Vec<(ObjectAddress, Option<String>)>> {
-    let ground = thing.noun_of_ground(path);
-    let found = dependents(changer, thing).await?.into_iter().rev();
-    Ok(found.map(|(thing, is_told)| (thing, is_told.then(|| ground.clone()))).collect())
+    let target = address.noun_as_target(path);
+    let found = dependents(cx, address).await?.into_iter().rev();
+    Ok(found.map(|(address, is_reported)| (address, is_reported.then(|| target.clone()))).collect())
 }
 
 /// Returns an object's dependents, oldest first, followed by its unreported parts.
 async fn dependents(
-    changer: &mut SchemaChanger<'_>,
-    thing: &ObjectAddress,
+    cx: &mut StatementContext<'_>,
+    address: &ObjectAddress,
 ) -> SqlResult<Vec<Dependent>> {
-    let mut found: Vec<Dependent> = match thing {
+    let mut found: Vec<Dependent> = match address {
         ObjectAddress::Schema(name, _) => {
-            let all = changer.tables_of_schema(name).await?;
+            let all = Catalog::of(cx).objects_of_schema(name).await?;
             // Owned sequences are dropped with their columns.
-            let is_told = |table: &Table| table.sequence().is_none_or(|s| s.owner.is_none());
+            let is_reported =
+                |table: &Descriptor| table.sequence().is_none_or(|s| s.owner.is_none());
             let mut found = Vec::new();
             for table in all {
                 if table.is_routine_group() {
-                    let part = |oid| (ObjectAddress::Part(table.clone(), Part::Routine(oid)), true);
+                    let part = |oid| (ObjectAddress::Routine(table.clone(), oid), true);
                     found.extend(table.routines().iter().map(|routine| part(routine.oid)));
                     continue;
                 }
-                let is_told = is_told(&table);
-                found.push((ObjectAddress::Relation(table), is_told));
+                let is_reported = is_reported(&table);
+                found.push((ObjectAddress::Object(table), is_reported));
             }
             found
         }
-        ObjectAddress::Relation(table) if let Some(collation) = table.collation() => {
-            let users = users_of_collation(changer, &collation.def).await?;
+        ObjectAddress::Object(table) if let Some(collation) = table.collation() => {
+            let users = users_of_collation(cx, &collation.def).await?;
             users.into_iter().map(|user| (user, true)).collect()
         }
-        ObjectAddress::Relation(table) if let Some(extension) = installed_by(table) => {
-            changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
-            let users = changer.cx.open.catalog.known();
-            let parts = |user: &Table| {
+        ObjectAddress::Object(table) if let Some(extension) = installed_by(table) => {
+            Catalog::of(cx).search_dependents().await?;
+            let users = cx.open.catalog.known();
+            let parts = |user: &Descriptor| {
                 [parts_using_extension(user, extension), indexes_using(user, extension)]
             };
             users.flat_map(parts).flatten().collect()
         }
-        ObjectAddress::Relation(table) if table.cast().is_some() => {
-            let sites = Box::pin(definition::applying_cast(changer, table.id)).await?;
+        ObjectAddress::Object(table) if table.cast().is_some() => {
+            let sites = Box::pin(definition::applying_cast(cx, table.id)).await?;
             sites.iter().map(|(user, site)| (defined_at(user, *site), true)).collect()
         }
-        ObjectAddress::Relation(table) if table.search_object().is_some() => {
-            changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
+        ObjectAddress::Object(table) if table.search_object().is_some() => {
+            Catalog::of(cx).search_dependents().await?;
             let names = |text: &str| search_objects_in(text).contains(&table.id.0);
-            changer
-                .cx
-                .open
-                .catalog
-                .known()
-                .flat_map(|user| parts_defined_by(user, &names))
-                .collect()
+            cx.open.catalog.known().flat_map(|user| parts_defined_by(user, &names)).collect()
         }
-        ObjectAddress::Relation(table) => dependents_of_relation(changer, table).await?,
+        ObjectAddress::Object(table) => dependents_of_relation(&mut Catalog::of(cx), table).await?,
         ObjectAddress::Part(table, Part::Column(id)) => {
-            dependents_of_column(changer, table, *id).await?
+            dependents_of_column(cx, table, *id).await?
         }
         ObjectAddress::Part(table, Part::Index(id)) => {
             let oid = table.index(*id).map(|index| index.oid);
-            let mut keys = referring(changer, table, |_| true).await?;
-            keys.retain(|(thing, _)| match thing {
+            let mut keys = referring(&mut Catalog::of(cx), table, |_| true).await?;
+            keys.retain(|(address, _)| match address {
                 ObjectAddress::Part(from, Part::ForeignKey(key)) => {
                     foreign_key(from, *key).map(|key| key.target_index) == oid
                 }
                 _ => false,
             });
             if table.index(*id).is_some_and(|index| index.primary) {
-                for view in links::views(&mut changer.cx.open.txn, table.place()).await? {
-                    let Some(view) = relation(changer, view).await? else { continue };
+                for view in links::views(&mut cx.open.txn, table.place()).await? {
+                    let Some(view) = Catalog::of(cx).table_by_id(view).await? else { continue };
                     let mut names = view.view().into_iter().flat_map(|view| &view.names);
                     if names.any(|name| name.table == table.id && name.needs_primary_key) {
-                        keys.push((ObjectAddress::Relation(view), true));
+                        keys.push((ObjectAddress::Object(view.into()), true));
                     }
                 }
             }
             keys
         }
-        ObjectAddress::Part(group, Part::Routine(oid)) => callers(changer, group, *oid).await?,
+        ObjectAddress::Routine(group, oid) => callers(cx, group, *oid).await?,
         ObjectAddress::Part(table, Part::Trigger(oid)) => {
             let mut parts = Vec::new();
             for child in &table.family.children {
-                let Some(child) = relation(changer, child.table).await? else { continue };
+                let Some(child) = Catalog::of(cx).table_by_id(child.table).await? else { continue };
                 let is_part = |part: &&TriggerDescriptor| part.parent == Some(*oid);
                 if let Some(part) = child.triggers.iter().find(is_part) {
                     parts
@@ -286,33 +281,29 @@ async fn dependents(
             }
             parts
         }
-        ObjectAddress::Part(..) => Vec::new(),
+        ObjectAddress::Part(..) | ObjectAddress::DomainCheck(..) => Vec::new(),
     };
-    if let ObjectAddress::Relation(table) = thing {
+    if let ObjectAddress::Object(table) = address {
         // The searches above have loaded these users.
-        let users = changer.cx.open.catalog.known().filter(|user| {
+        let users = cx.open.catalog.known().filter(|user| {
             user.cast().is_some_and(|cast| cast.converts(table))
                 || user.search_object().is_some_and(|(_, object)| object.uses(table))
         });
-        found.extend(users.map(|user| (ObjectAddress::Relation(user.clone()), true)));
+        found.extend(users.map(|user| (ObjectAddress::Object(user.clone()), true)));
     }
-    found.sort_by_key(|(thing, is_told)| (!is_told, thing.oid()));
+    found.sort_by_key(|(address, is_reported)| (!is_reported, address.oid()));
     Ok(found)
-}
-
-async fn relation(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<Option<Table>> {
-    changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, id).await
 }
 
 /// Returns the foreign keys whose referenced columns match `wanted`.
 async fn referring(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     table: &Table,
     wanted: impl Fn(&[ColumnId]) -> bool,
 ) -> SqlResult<Vec<Dependent>> {
     let mut found = Vec::new();
     for reference in table.references.iter().filter(|one| wanted(&one.columns)) {
-        let from = relation(changer, reference.table).await?;
+        let from = catalog.table_by_id(reference.table).await?;
         // On a partition, the key may reference the parent table.
         let is_own = |from: &Table| {
             foreign_key(from, reference.oid).is_none_or(|key| key.target == table.id)
@@ -327,26 +318,27 @@ async fn referring(
 /// Returns the definitions that call a function. String bodies resolve calls at run time and
 /// are not included.
 async fn callers(
-    changer: &mut SchemaChanger<'_>,
-    group: &Table,
+    cx: &mut StatementContext<'_>,
+    group: &Descriptor,
     oid: u32,
 ) -> SqlResult<Vec<Dependent>> {
-    definition::upgrade_users(changer, group.routine_name()).await?;
+    definition::upgrade_users(cx, group.routine_name()).await?;
     let own = Callable { group: group.id.0, oid };
     let mut found = Vec::new();
-    for user in changer.cx.open.catalog.known() {
-        for trigger in user.triggers.iter().filter(|trigger| trigger.parent.is_none()) {
-            if trigger.function == own {
-                found.push((ObjectAddress::Part(user.clone(), Part::Trigger(trigger.oid)), true));
-            }
+    for user in cx.open.catalog.known() {
+        if let Some(table) = user.relation() {
+            let own = table.triggers.iter().filter(|it| it.parent.is_none() && it.function == own);
+            found.extend(
+                own.map(|it| (ObjectAddress::Part(table.clone(), Part::Trigger(it.oid)), true)),
+            );
         }
         if user.cast().is_some_and(|cast| cast.function() == Some(own)) {
-            found.push((ObjectAddress::Relation(user.clone()), true));
+            found.push((ObjectAddress::Object(user.clone()), true));
         }
         for routine in user.routines() {
             let made = routine.aggregate.as_ref();
             if made.is_some_and(|made| made.step == own || made.end == Some(own)) {
-                found.push((ObjectAddress::Part(user.clone(), Part::Routine(routine.oid)), true));
+                found.push((ObjectAddress::Routine(user.clone(), routine.oid), true));
             }
         }
         found.extend(parts_using(user, ObjectRef { descriptor: group.id, routine: Some(oid) }));
@@ -355,68 +347,75 @@ async fn callers(
 }
 
 async fn dependents_of_relation(
-    changer: &mut SchemaChanger<'_>,
-    table: &Table,
+    catalog: &mut Catalog<'_>,
+    table: &Descriptor,
 ) -> SqlResult<Vec<Dependent>> {
-    let mut found = referring(changer, table, |_| true).await?;
-    for child in &table.family.children {
-        // Partitions are parts; inheritance children are dependents.
-        let is_told = !table.is_partitioned();
-        let child = relation(changer, child.table).await?;
-        found.extend(child.map(|child| (ObjectAddress::Relation(child), is_told)));
+    let mut found = Vec::new();
+    if let Some(table) = table.relation() {
+        found = referring(catalog, table, |_| true).await?;
+        for child in &table.family.children {
+            // Partitions are parts; inheritance children are dependents.
+            let is_reported = !table.is_partitioned();
+            let child = catalog.table_by_id(child.table).await?;
+            found.extend(child.map(|child| (ObjectAddress::Object(child.into()), is_reported)));
+        }
     }
-    for (_, id) in links::owned(&mut changer.cx.open.txn, table.place()).await? {
+    for (_, id) in links::owned(catalog.txn, table.place()).await? {
         found.extend(
-            relation(changer, id).await?.map(|sequence| (ObjectAddress::Relation(sequence), false)),
+            catalog
+                .descriptor_by_id(id)
+                .await?
+                .map(|sequence| (ObjectAddress::Object(sequence), false)),
         );
     }
-    for view in links::views(&mut changer.cx.open.txn, table.place()).await? {
-        let Some(view) = relation(changer, view).await? else { continue };
+    for view in links::views(catalog.txn, table.place()).await? {
+        let Some(view) = catalog.descriptor_by_id(view).await? else { continue };
         let rows = system::row_type(table);
         found.extend(parts_using(&view, ObjectRef::to(table.id)));
         found.extend(policies_reading(&view, table.id, None));
         if view.statistics_object().is_some_and(|(_, object)| object.table == table.id) {
-            found.push((ObjectAddress::Relation(view), false));
+            found.push((ObjectAddress::Object(view), false));
             continue;
         }
-        if view.is_stored() && view.view().is_none() {
+        if let Some(view) = view.relation().filter(|it| it.is_stored() && it.view().is_none()) {
             let own = view.columns.iter().filter(|column| column.ty.holds(rows));
             let column = |id| (ObjectAddress::Part(view.clone(), Part::Column(id)), true);
             found.extend(own.map(|own| column(own.id)));
             continue;
         }
         if view.view().into_iter().flat_map(|view| &view.names).any(|name| name.table == table.id) {
-            found.push((ObjectAddress::Relation(view), true));
+            found.push((ObjectAddress::Object(view), true));
             continue;
         }
         let takes = |routine: &&RoutineDescriptor| routine.types().any(|ty| ty.holds(rows));
-        let part = |oid| (ObjectAddress::Part(view.clone(), Part::Routine(oid)), true);
+        let part = |oid| (ObjectAddress::Routine(view.clone(), oid), true);
         found.extend(view.routines().iter().filter(takes).map(|routine| part(routine.oid)));
     }
-    for (user, column) in links::users(&mut changer.cx.open.txn, table.place()).await? {
+    for (user, column) in links::users(catalog.txn, table.place()).await? {
         let default = |user| (ObjectAddress::Part(user, Part::Default(column)), true);
-        found.extend(relation(changer, user).await?.map(default));
+        found.extend(catalog.table_by_id(user).await?.map(default));
     }
     if let Some(ty) = table.user_type() {
-        for (user, columns) in type_users::users_of_type(changer, ty).await? {
+        for (user, columns) in type_users::users_of_type(catalog, ty).await? {
             if user.is_type() {
                 // A range type and its multirange are dropped together.
                 let is_other = user.user_type().and_then(|user| user.ty().as_range())
                     == ty.ty().as_range()
                     && ty.ty().as_range().is_some();
-                found.push((ObjectAddress::Relation(user), !is_other));
+                found.push((ObjectAddress::Object(user), !is_other));
                 continue;
             }
             if user.is_routine_group() {
                 let has = |routine: &&RoutineDescriptor| routine.types().any(|t| t.holds(ty.oid()));
-                let part = |oid| (ObjectAddress::Part(user.clone(), Part::Routine(oid)), true);
+                let part = |oid| (ObjectAddress::Routine(user.clone(), oid), true);
                 found.extend(user.routines().iter().filter(has).map(|routine| part(routine.oid)));
                 continue;
             }
             if user.view().is_some() {
-                found.push((ObjectAddress::Relation(user), true));
+                found.push((ObjectAddress::Object(user), true));
                 continue;
             }
+            let user = change::as_relation(&user)?;
             let column = |id| (ObjectAddress::Part(user.clone(), Part::Column(id)), true);
             found.extend(columns.into_iter().map(column));
         }
@@ -425,43 +424,43 @@ async fn dependents_of_relation(
 }
 
 async fn dependents_of_column(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<Vec<Dependent>> {
-    let mut found = referring(changer, table, |columns| columns.contains(&id)).await?;
-    for (owner, sequence) in links::owned(&mut changer.cx.open.txn, table.place()).await? {
+    let mut found = referring(&mut Catalog::of(cx), table, |columns| columns.contains(&id)).await?;
+    for (owner, sequence) in links::owned(&mut cx.open.txn, table.place()).await? {
         if owner == id {
-            let sequence = relation(changer, sequence).await?;
-            found.extend(sequence.map(|sequence| (ObjectAddress::Relation(sequence), false)));
+            let sequence = Catalog::of(cx).descriptor_by_id(sequence).await?;
+            found.extend(sequence.map(|sequence| (ObjectAddress::Object(sequence), false)));
         }
     }
-    for view in links::views(&mut changer.cx.open.txn, table.place()).await? {
-        let reads = |view: &Table| {
+    for view in links::views(&mut cx.open.txn, table.place()).await? {
+        let reads = |view: &Descriptor| {
             let mut names = view.view().into_iter().flat_map(|view| &view.names);
             names.any(|name| name.table == table.id && name.used.contains(&id))
         };
-        let view = relation(changer, view).await?;
+        let view = Catalog::of(cx).descriptor_by_id(view).await?;
         found.extend(view.iter().flat_map(|user| policies_reading(user, table.id, Some(id))));
-        found.extend(view.filter(reads).map(|view| (ObjectAddress::Relation(view), true)));
+        found.extend(view.filter(reads).map(|view| (ObjectAddress::Object(view), true)));
     }
-    for object in statistics_object::on_column(changer, table, id).await? {
-        found.push((ObjectAddress::Relation(object), false));
+    for object in statistics_object::on_column(&mut Catalog::of(cx), table, id).await? {
+        found.push((ObjectAddress::Object(object), false));
     }
-    for body in bodies::using(changer, table.id).await? {
+    for body in bodies::using(cx, table.id).await? {
         if body.columns.contains(&(table.id, id)) {
-            found.push((ObjectAddress::Part(body.group, Part::Routine(body.routine.oid)), true));
+            found.push((ObjectAddress::Routine(body.group, body.routine.oid), true));
         }
     }
     // Find generated columns and index expressions that read the column.
     let mut computed = vec![id];
     for column in &table.columns {
         let Some(text) = &column.generated else { continue };
-        let value = rows::generated_value(changer, table, text, &column.name, column.ty).await?;
+        let value = rows::generated_value(cx, table, text, &column.name, column.ty).await?;
         let usage = bind::Usage::Generated(table, column.ty);
         if !columns_in(&value, table).contains(&id)
             && (references(text).is_empty()
-                || !definition::named_columns(changer, text, usage).await?.contains(&id))
+                || !definition::named_columns(cx, text, usage).await?.contains(&id))
         {
             continue;
         }
@@ -492,93 +491,61 @@ async fn dependents_of_column(
 
 /// Unlinks a dropped table from its parents and children.
 async fn leave_family(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     goes: &impl Fn(TableId) -> bool,
 ) -> SqlResult<()> {
     let above = table.family.parents.iter().copied().filter(|id| !goes(*id));
     for parent in above.collect::<Vec<_>>() {
         if table.family.is_partition {
-            propagate::check_not_referred(changer, table).await?;
+            propagate::check_not_referred(cx, table).await?;
         }
-        let old = changer.cx.follow_change(parent).await?;
+        let old = cx.follow_change(parent).await?;
         let mut parent = (*old).clone();
         parent.family.children.retain(|child| child.table != table.id);
-        changer.put_table(&old, parent)?;
+        Catalog::of(cx).update(&old, parent)?;
     }
     for child in &table.family.children {
         if !goes(child.table) {
-            inherit::leave_parents(changer, child.table, &[table.id]).await?;
+            inherit::leave_parents(cx, child.table, &[table.id]).await?;
         }
     }
     Ok(())
 }
 
 /// Removes a part of a table that stays.
-async fn remove_part(
-    changer: &mut SchemaChanger<'_>,
-    table: TableId,
-    part: &Part,
-) -> SqlResult<()> {
-    let old = changer.cx.follow_change(table).await?;
+async fn remove_part(cx: &mut StatementContext<'_>, table: TableId, part: &Part) -> SqlResult<()> {
+    let old = cx.follow_change(table).await?;
     let mut table = (*old).clone();
     match part {
         Part::Index(id) if old.maintained().all(|index| index.id != *id) => return Ok(()),
-        Part::Index(id) => return index::remove_index(changer, &old, *id).await,
+        Part::Index(id) => return index::remove_index(cx, &old, *id).await,
         // Both sides were already removed.
         Part::ForeignKey(_) => return Ok(()),
         Part::Column(id) => {
             table.columns.retain(|column| column.id != *id);
             table.rights.parts.remove(&id.0.into());
-            comments::put(
-                &mut changer.cx.open.txn,
-                changer.cx.session.engine.database,
-                (table.id.0, id.0),
-                None,
-            )?;
-            changer.cx.open.catalog.forget_comments();
+            comments::put(&mut cx.open.txn, cx.session.engine.database, (table.id.0, id.0), None)?;
+            cx.open.catalog.forget_comments();
         }
-        Part::Check(name) => match old.user_type() {
-            Some(UserType::Domain(domain)) => {
-                let mut domain = domain.cloned();
-                domain.checks.to_mut().retain(|check| check.name != *name);
-                return types::put_type(changer, &old, UserType::Domain(domain.kept()?)).await;
+        Part::Check(name) => {
+            if let Some(at) = table.checks.iter().position(|check| check.name == *name) {
+                // A check's OID is its position, so later checks and their comments move
+                // up.
+                let oids: Vec<u32> =
+                    (at..table.checks.len()).map(|at| system::check_oid(&old, at)).collect();
+                comments::shift(&mut cx.open.txn, cx.session.engine.database, &oids).await?;
+                cx.open.catalog.forget_comments();
+                table.checks.remove(at);
             }
-            _ => {
-                if let Some(at) = table.checks.iter().position(|check| check.name == *name) {
-                    // A check's OID is its position, so later checks and their comments move
-                    // up.
-                    let oids: Vec<u32> =
-                        (at..table.checks.len()).map(|at| system::check_oid(&old, at)).collect();
-                    comments::shift(
-                        &mut changer.cx.open.txn,
-                        changer.cx.session.engine.database,
-                        &oids,
-                    )
-                    .await?;
-                    changer.cx.open.catalog.forget_comments();
-                    table.checks.remove(at);
-                }
-            }
-        },
+        }
         Part::Policy(oid) => {
             table.row_security.policies.retain(|policy| policy.oid != *oid);
-            comments::forget(&mut changer.cx.open.txn, changer.cx.session.engine.database, *oid)
-                .await?;
+            Catalog::of(cx).forget_comment(*oid).await?;
         }
         Part::Trigger(oid) => {
             table.triggers.retain(|trigger| trigger.oid != *oid);
-            comments::forget(&mut changer.cx.open.txn, changer.cx.session.engine.database, *oid)
-                .await?;
-        }
-        Part::Routine(oid) => {
-            table.overloads_mut()?.retain(|routine| routine.oid != *oid);
-            table.rights.parts.remove(oid);
-            comments::forget(&mut changer.cx.open.txn, changer.cx.session.engine.database, *oid)
-                .await?;
-            if table.routines().is_empty() {
-                return changer.cx.open.catalog.drop_table(&mut changer.cx.open.txn, &old);
-            }
+            Catalog::of(cx).forget_comment(*oid).await?;
         }
         Part::Default(id) => {
             if let Some(at) = table.position(*id) {
@@ -586,19 +553,43 @@ async fn remove_part(
             }
         }
     }
-    changer.put_table(&old, table)
+    Catalog::of(cx).update(&old, table)
+}
+
+/// Removes a function, and its descriptor with the last overload.
+async fn remove_routine(cx: &mut StatementContext<'_>, group: TableId, oid: u32) -> SqlResult<()> {
+    let old = cx.follow_object_change(group).await?;
+    let (mut catalog, mut new) = (Catalog::of(cx), old.clone());
+    new.overloads_mut()?.retain(|routine| routine.oid != oid);
+    new.rights.parts.remove(&oid);
+    catalog.forget_comment(oid).await?;
+    if new.routines().is_empty() { catalog.drop_object(&old) } else { catalog.update(&old, new) }
+}
+
+async fn remove_domain_check(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+    name: &str,
+) -> SqlResult<()> {
+    let old = cx.follow_object_change(id).await?;
+    let Some(UserType::Domain(domain)) = old.user_type() else {
+        return Err(SqlError::internal("expected a domain"));
+    };
+    let mut domain = domain.cloned();
+    domain.checks.to_mut().retain(|check| check.name != name);
+    definition::put_type(cx, &old, UserType::Domain(domain.kept()?)).await
 }
 
 /// Fails with 2BP01 for a surviving identity column's sequence or a partition's inherited
 /// trigger.
 async fn check_not_required(
-    changer: &mut SchemaChanger<'_>,
-    thing: &ObjectAddress,
+    cx: &mut StatementContext<'_>,
+    address: &ObjectAddress,
     named: &[ObjectAddress],
 ) -> SqlResult<()> {
-    if let ObjectAddress::Part(table, Part::Trigger(oid)) = thing
+    if let ObjectAddress::Part(table, Part::Trigger(oid)) = address
         && let Some(part) = trigger(table, *oid)
-        && let Some((whole, above)) = trigger::above(changer, table, part).await?
+        && let Some((whole, above)) = trigger::above(&mut Catalog::of(cx), table, part).await?
     {
         let (part, table) = (&part.name, &table.name);
         let whole = format!("trigger {whole} on table {above}");
@@ -607,30 +598,31 @@ async fn check_not_required(
         return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
             .hint(format!("You can drop {whole} instead.")));
     }
-    let ObjectAddress::Relation(sequence) = thing else { return Ok(()) };
+    let ObjectAddress::Object(sequence) = address else { return Ok(()) };
     let owner = sequence.sequence().and_then(|sequence| sequence.owner);
     let Some(SequenceOwner { table, column, identity: true }) = owner else { return Ok(()) };
-    let table = relation(changer, table).await?;
+    let table = Catalog::of(cx).table_by_id(table).await?;
     let table = table.ok_or_else(|| SqlError::internal("sequence owner not found"))?;
     let column = ObjectAddress::Part(table, Part::Column(column));
     if named.iter().any(|other| column.is_within(other)) {
         return Ok(());
     }
-    let column = column.noun(&changer.cx.session.settings.present().search_path);
+    let column = column.noun(&cx.session.settings.present().search_path);
     let text = format!("cannot drop sequence {} because {column} requires it", sequence.name);
     let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text);
     Err(error.hint(format!("You can drop {column} instead.")))
 }
 
 /// Lists the parts of `user` whose definitions refer to an object.
-fn parts_using(user: &Table, object: ObjectRef) -> Vec<Dependent> {
+fn parts_using(user: &Descriptor, object: ObjectRef) -> Vec<Dependent> {
     parts_defined_by(user, &|text| {
         references(text).contains(&object) || relations_in(text).contains(&object.descriptor.0)
     })
 }
 
 /// Lists the indexes of `user` that have an operator class of an extension.
-fn indexes_using(user: &Table, extension: Extension) -> Vec<Dependent> {
+fn indexes_using(user: &Descriptor, extension: Extension) -> Vec<Dependent> {
+    let Some(user) = user.relation() else { return Vec::new() };
     let all = user.maintained().filter(|index| index.parent.is_none());
     all.filter(|index| extensions_of(user, index).iter().any(|used| used.2 == extension))
         .map(|index| (ObjectAddress::Part(user.clone(), Part::Index(index.id)), true))
@@ -638,76 +630,84 @@ fn indexes_using(user: &Table, extension: Extension) -> Vec<Dependent> {
 }
 
 /// Lists the parts of `user` that need a member of an extension.
-fn parts_using_extension(user: &Table, extension: Extension) -> Vec<Dependent> {
+fn parts_using_extension(user: &Descriptor, extension: Extension) -> Vec<Dependent> {
     let is_member = |ty| holds_member(ty, extension);
     if (user.is_type() || user.view().is_some()) && types_in(user).any(is_member) {
-        return vec![(ObjectAddress::Relation(user.clone()), true)];
+        return vec![(ObjectAddress::Object(user.clone()), true)];
     }
-    let columns = user.columns.iter().filter(|column| !column.hidden && is_member(column.ty));
+    let columns = user.relation().into_iter().flat_map(|table| {
+        let columns = table.columns.iter().filter(|column| !column.hidden && is_member(column.ty));
+        columns.map(|column| ObjectAddress::Part(table.clone(), Part::Column(column.id)))
+    });
     let routines = user.routines().iter().filter(|routine| routine.types().any(is_member));
-    let parts = columns.map(|column| Part::Column(column.id));
-    let parts = parts.chain(routines.map(|routine| Part::Routine(routine.oid)));
+    let parts =
+        columns.chain(routines.map(|routine| ObjectAddress::Routine(user.clone(), routine.oid)));
     let is_named = |text: &str| providers(text).contains(&Provider::Extension(extension));
-    let typed = parts.map(|part| (ObjectAddress::Part(user.clone(), part), true));
+    let typed = parts.map(|part| (part, true));
     typed.chain(parts_defined_by(user, &is_named)).collect()
 }
 
 /// Lists the parts of `user` whose definitions satisfy `uses`.
-fn parts_defined_by(user: &Table, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent> {
+fn parts_defined_by(user: &Descriptor, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent> {
     let sites = user.definitions().into_iter().filter(|(_, text)| uses(text));
     sites.map(|(site, _)| (defined_at(user, site), true)).collect()
 }
 
 /// Returns the object that a definition belongs to.
-fn defined_at(user: &Table, site: Site) -> ObjectAddress {
-    let part = |site| match site {
-        Site::Default(at) => Some(Part::Default(user.columns[at].id)),
-        Site::Generated(at) => {
-            let id = user.columns[at].id;
-            Some(user.index_computing(id).map_or(Part::Column(id), |index| Part::Index(index.id)))
+fn defined_at(user: &Descriptor, site: Site) -> ObjectAddress {
+    let (table, part) = match (site, user.relation()) {
+        (Site::Default(at), Some(table)) => (table, Part::Default(table.columns[at].id)),
+        (Site::Generated(at), Some(table)) => {
+            let id = table.columns[at].id;
+            (
+                table,
+                table.index_computing(id).map_or(Part::Column(id), |index| Part::Index(index.id)),
+            )
         }
-        Site::Check(at) => Some(Part::Check(user.checks[at].name.clone())),
-        Site::Policy(at, _) => Some(Part::Policy(user.row_security.policies[at].oid)),
-        Site::Trigger(at) => Some(Part::Trigger(user.triggers[at].oid)),
-        Site::Argument(at, _) | Site::Body(at) => Some(Part::Routine(user.routines()[at].oid)),
-        Site::DomainCheck(at) => match user.user_type()? {
-            UserType::Domain(domain) => Some(Part::Check(domain.get().checks[at].name.to_string())),
-            _ => None,
-        },
-        Site::PartitionKey(_) | Site::View | Site::DomainDefault | Site::Statistics(_) => None,
+        (Site::Check(at), Some(table)) => (table, Part::Check(table.checks[at].name.clone())),
+        (Site::Policy(at, _), Some(table)) => {
+            (table, Part::Policy(table.row_security.policies[at].oid))
+        }
+        (Site::Trigger(at), Some(table)) => (table, Part::Trigger(table.triggers[at].oid)),
+        (Site::Argument(at, _) | Site::Body(at), _) => {
+            return ObjectAddress::Routine(user.clone(), user.routines()[at].oid);
+        }
+        (Site::DomainCheck(at), _) if let Some(UserType::Domain(domain)) = user.user_type() => {
+            let name = domain.get().checks[at].name.to_string();
+            return ObjectAddress::DomainCheck(user.clone(), name);
+        }
+        _ => return ObjectAddress::Object(user.clone()),
     };
-    part(site).map_or_else(
-        || ObjectAddress::Relation(user.clone()),
-        |part| ObjectAddress::Part(user.clone(), part),
-    )
+    ObjectAddress::Part(table.clone(), part)
 }
 
 /// Returns the objects that use a collation in a type, expression or query.
 async fn users_of_collation(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     def: &CollationDef,
 ) -> SqlResult<Vec<ObjectAddress>> {
-    definition::upgrade_users(changer, &def.name).await?;
+    definition::upgrade_users(cx, &def.name).await?;
     let names =
         |text: &String| references(text).iter().any(|object| object.descriptor.0 == def.oid);
     let mut found = Vec::new();
-    for user in changer.cx.open.catalog.known() {
-        let part = |part: Part| ObjectAddress::Part(Table::clone(user), part);
-        let has_column = user.columns.iter().any(|column| column.ty.holds(def.oid));
+    for user in cx.open.catalog.known() {
+        let has_column = user.columns().iter().any(|column| column.ty.holds(def.oid));
         if user.statistics_object().is_some_and(|(_, it)| it.expressions.iter().any(names)) {
-            found.push(ObjectAddress::Relation(user.clone()));
+            found.push(ObjectAddress::Object(user.clone()));
         }
         if let Some(view) = user.view() {
             found.extend(
-                (has_column || names(&view.query)).then(|| ObjectAddress::Relation(user.clone())),
+                (has_column || names(&view.query)).then(|| ObjectAddress::Object(user.clone())),
             );
             continue;
         }
         found.extend(
             user.user_type()
                 .filter(|ty| ty.ty().holds(def.oid))
-                .map(|_| ObjectAddress::Relation(user.clone())),
+                .map(|_| ObjectAddress::Object(user.clone())),
         );
+        let Some(user) = user.relation() else { continue };
+        let part = |part: Part| ObjectAddress::Part(Table::clone(user), part);
         found.extend(
             user.checks
                 .iter()
@@ -719,7 +719,7 @@ async fn users_of_collation(
                 found.push(part(Part::Policy(policy.oid)));
             }
         }
-        for column in user.columns.iter().filter(|_| user.is_relation()) {
+        for column in &user.columns {
             let has = column.ty.holds(def.oid) || column.generated.iter().any(names);
             match user
                 .maintained()
@@ -736,7 +736,12 @@ async fn users_of_collation(
 }
 
 /// Lists the policies of `user` that read a relation or one of its columns.
-fn policies_reading(user: &Table, relation: TableId, column: Option<ColumnId>) -> Vec<Dependent> {
+fn policies_reading(
+    user: &Descriptor,
+    relation: TableId,
+    column: Option<ColumnId>,
+) -> Vec<Dependent> {
+    let Some(user) = user.relation() else { return Vec::new() };
     let policies = policy::reading(user, relation, column);
     policies.map(|it| (ObjectAddress::Part(user.clone(), Part::Policy(it.oid)), true)).collect()
 }

@@ -7,7 +7,7 @@ use sql_planner::bind;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Derivation, SqlType};
 
-use crate::changer::Table;
+use crate::change::Table;
 
 /// Maximum columns per table.
 pub(crate) const MAX_COLUMNS: usize = 1_600;

@@ -6,19 +6,20 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
-use sql_exec::Row;
 use sql_plan::{Expr, Node, Plan, node};
 use sql_planner::bind::{self, Environment, as_generated};
+use sql_rows::Row;
+use sql_statement::context::StatementContext;
 use sql_statement::context::restricted::Restriction;
 use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use crate::changer::{SchemaChanger, Table};
+use crate::change::Table;
 
 /// Binds the expression of a generated column.
 pub(crate) async fn generated_value(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     text: &str,
     column: &str,
@@ -28,7 +29,7 @@ pub(crate) async fn generated_value(
     let bind = |environment: &Environment<'_>| {
         bind::bind_generated(&expression, table, column, ty, environment)
     };
-    changer.cx.bind_with(&[], bind).await
+    cx.bind_with(&[], bind).await
 }
 
 /// Rows of a table as the input of a plan.
@@ -40,16 +41,16 @@ pub(crate) fn values(table: &TableDescriptor, rows: &[Row]) -> Box<Node> {
     Box::new(Node::Values(node::Values { rows: rows.iter().map(constants).collect(), types }))
 }
 
-pub(crate) async fn rows_of(changer: &mut SchemaChanger<'_>, root: Node) -> SqlResult<Vec<Row>> {
+pub(crate) async fn rows_of(cx: &mut StatementContext<'_>, root: Node) -> SqlResult<Vec<Row>> {
     let mut rows = Collected::default();
-    changer.cx.run(&Plan::of(root), &[], &mut rows).await?;
+    cx.run(&Plan::of(root), &[], &mut rows).await?;
     Ok(rows.0)
 }
 
 /// Computes the hidden generated columns among `columns`, in order. Returns `None` if there are
 /// none.
 pub(crate) async fn computed(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     columns: &[ColumnId],
     rows: &[Row],
@@ -59,18 +60,18 @@ pub(crate) async fn computed(
         let column = &table.columns[at];
         let Some(text) = table.generation(column).filter(|_| column.hidden) else { continue };
         let value =
-            generated_value(changer, table, &text, &table.display_name(column), column.ty).await?;
+            generated_value(cx, table, &text, &table.display_name(column), column.ty).await?;
         // Built-in immutable functions give the same result for every role.
         let restriction = match value.is_guarded() && !holds_assigned_values(table, column) {
-            true => Some(Restriction::begin(&mut changer.cx, table.rights.own.owner).await?),
+            true => Some(Restriction::begin(cx, table.rights.own.owner).await?),
             false => None,
         };
         let all = computed.get_or_insert_with(|| rows.to_vec());
         let (input, exprs) = (values(table, all), vec![as_generated(table, at, value)]);
         let role = restriction.as_ref().map(|restriction| restriction.role());
         let root = Node::Project(node::Project { input, exprs });
-        let found = Box::pin(rows_of(&mut changer.as_role(role), root)).await?;
-        restriction.map_or(Ok(()), |restriction| restriction.finish(&mut changer.cx))?;
+        let found = Box::pin(rows_of(&mut cx.as_role(role), root)).await?;
+        restriction.map_or(Ok(()), |restriction| restriction.finish(cx))?;
         all.iter_mut().zip(found.into_iter().flatten()).for_each(|(row, value)| row[at] = value);
     }
     Ok(computed)
@@ -108,9 +109,9 @@ impl IndexExpressions {
     /// Fills in their values.
     pub(crate) async fn complete(
         &self,
-        changer: &mut SchemaChanger<'_>,
+        cx: &mut StatementContext<'_>,
         rows: Vec<Row>,
     ) -> SqlResult<Vec<Row>> {
-        Ok(Box::pin(computed(changer, &self.table, &self.columns, &rows)).await?.unwrap_or(rows))
+        Ok(Box::pin(computed(cx, &self.table, &self.columns, &rows)).await?.unwrap_or(rows))
     }
 }

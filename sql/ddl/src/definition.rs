@@ -11,29 +11,31 @@ use sql_catalog::descriptor::definition::{
 };
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::view::ViewDescriptor;
-use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectDefinition, TableDescriptor, TableId};
 use sql_catalog::function::ParamType;
 use sql_catalog::system;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, BoundDefinition, ConstantMode, Usage};
 use sql_schema::links;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{CompositeType, Field, SqlType, TextFormat, UserType};
+use txn::db::Txn;
 
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{Table, as_relation};
 use crate::{rows, type_users, zone};
 
-fn session_reading(changer: &SchemaChanger<'_>) -> ConstantMode {
-    let present = changer.cx.session.settings.present();
-    let format =
-        TextFormat::new(&present.time_zone, changer.cx.open.started).with_style(present.style);
+fn session_reading(cx: &StatementContext<'_>) -> ConstantMode {
+    let present = cx.session.settings.present();
+    let format = TextFormat::new(&present.time_zone, cx.open.started).with_style(present.style);
     ConstantMode::Session(format)
 }
 
 /// Fails with 55000 during an upgrade if a node of the previous release could not bind a definition.
-fn check_gate(changer: &SchemaChanger<'_>, bound: &BoundDefinition) -> SqlResult<()> {
+fn check_gate(txn: &Txn, bound: &BoundDefinition) -> SqlResult<()> {
     const FUNCTIONS: [&str; 2] = ["pg_get_wal_replay_pause_state", "pg_is_wal_replay_paused"];
-    let Err(closed) = changer.cx.open.txn.version().require(txn::version::Gate::NewerSql) else {
+    let Err(closed) = txn.version().require(txn::version::Gate::NewerSql) else {
         return Ok(());
     };
     let mut is_newer = bound.has_newer_writes;
@@ -46,19 +48,18 @@ fn check_gate(changer: &SchemaChanger<'_>, bound: &BoundDefinition) -> SqlResult
 }
 
 async fn bind_new(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     text: &str,
     usage: Usage<'_>,
 ) -> SqlResult<BoundDefinition> {
-    let reading = session_reading(changer);
-    let bound =
-        changer.cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
-    check_gate(changer, &bound)?;
+    let reading = session_reading(cx);
+    let bound = cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    check_gate(&cx.open.txn, &bound)?;
     // An expression over an existing table is evaluated for its rows.
     let is_evaluated = matches!(usage, Usage::Check(table) | Usage::Generated(table, _) | Usage::Index(table)
-        if changer.cx.open.catalog.known_by_id(table.id).is_some());
-    changer.cx.check_definition(&bound.required_privileges, is_evaluated).await?;
-    if let Some(dry_run) = &mut changer.cx.open.dry_run {
+        if cx.open.catalog.known_by_id(table.id).is_some());
+    cx.check_definition(&bound.required_privileges, is_evaluated).await?;
+    if let Some(dry_run) = &mut cx.open.dry_run {
         // A job runs the statement again at its end, when the clock gives another constant.
         dry_run.is_beyond_jobs |= bound.read_clock;
     }
@@ -67,12 +68,12 @@ async fn bind_new(
 
 /// Returns the stored form of an expression.
 pub(crate) async fn expression(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     text: &str,
     usage: Usage<'_>,
 ) -> SqlResult<String> {
     let text = sql_parse::with_type_names(sql_parse::without_parentheses(text))?;
-    Ok(bind_new(changer, &text, usage).await?.text)
+    Ok(bind_new(cx, &text, usage).await?.text)
 }
 
 /// Marks the expressions that a new table takes from `sources`, which are bound already.
@@ -95,23 +96,22 @@ pub(crate) fn mark_copies(
 
 /// Returns the columns that a stored expression names, even those that evaluating it ignores.
 pub(crate) async fn named_columns(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     text: &str,
     usage: Usage<'_>,
 ) -> SqlResult<Vec<ColumnId>> {
     let reading = ConstantMode::Stored(None);
-    let bound =
-        changer.cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    let bound = cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
     Ok(bound.columns.into_iter().map(|(_, column)| column).collect())
 }
 
 /// Returns the stored form of a default. A bare constant keeps `ty` if the column's type changes.
 pub(crate) async fn default(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     text: &str,
     ty: SqlType,
 ) -> SqlResult<String> {
-    let text = expression(changer, text, Usage::Default(ty)).await?;
+    let text = expression(cx, text, Usage::Default(ty)).await?;
     if text.eq_ignore_ascii_case("null") {
         // As in PostgreSQL, NULL counts as a default only for a domain or a type with a modifier.
         let is_plain = ty.uncollated() == ty.base();
@@ -126,12 +126,12 @@ pub(crate) async fn default(
 
 /// Binds the query of a new view.
 pub(crate) async fn view(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     mut view: ViewDescriptor,
 ) -> SqlResult<ViewDescriptor> {
     let table = Arc::new(table.clone().with_view(view.clone()));
-    let bound = bind_new(changer, &view.query, Usage::View(&table)).await?;
+    let bound = bind_new(cx, &view.query, Usage::View(&table)).await?;
     set_query(&mut view, bound);
     Ok(view)
 }
@@ -139,23 +139,22 @@ pub(crate) async fn view(
 /// Binds the SQL-standard body of a new function. A body stays as written if it is polymorphic, or
 /// if `check_function_bodies` is off and it names missing objects, as in an earlier release's dump.
 pub(crate) async fn body(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &str,
     routine: &mut RoutineDescriptor,
 ) -> SqlResult<()> {
-    let (reading, written) = (session_reading(changer), &*routine);
-    let bound =
-        changer.cx.bind_with(&[], |env| bind::bind_body(name, written, &reading, None, env)).await;
+    let (reading, written) = (session_reading(cx), &*routine);
+    let bound = cx.bind_with(&[], |env| bind::bind_body(name, written, &reading, None, env)).await;
     let bound = match bound {
         Err(error) if is_permanent(&error) => return Ok(()),
         bound => bound?,
     };
     if bound.has_newer_writes {
-        let gate = changer.cx.open.txn.version().require(txn::version::Gate::NewerSql);
+        let gate = cx.open.txn.version().require(txn::version::Gate::NewerSql);
         let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
         gate.map_err(|closed| SqlError::new(state, closed.to_string()))?;
     }
-    changer.cx.check_definition(&bound.required_privileges, false).await?;
+    cx.check_definition(&bound.required_privileges, false).await?;
     (routine.text, routine.is_bound) = (bound.text, true);
     Ok(())
 }
@@ -170,7 +169,7 @@ fn set_query(view: &mut ViewDescriptor, bound: BoundDefinition) {
 }
 
 fn bind_at(
-    table: &Table,
+    table: &Descriptor,
     site: Site,
     text: &str,
     reading: &ConstantMode,
@@ -180,7 +179,7 @@ fn bind_at(
     let view;
     let usage = match site {
         Site::Policy(at, clause) => {
-            let condition = table.row_security.policies[at].condition(clause);
+            let condition = as_relation(table)?.row_security.policies[at].condition(clause);
             let condition = condition.ok_or_else(|| SqlError::internal("no policy condition"))?;
             view = bind::condition_as_view(condition, None);
             Usage::View(&view)
@@ -194,11 +193,11 @@ fn bind_at(
                 env,
             );
         }
-        Site::Default(at) => Usage::Default(table.columns[at].ty),
-        Site::Generated(at) => Usage::Generated(table, table.columns[at].ty),
-        Site::Check(_) => Usage::Check(table),
-        Site::Trigger(_) => Usage::Trigger(table),
-        Site::PartitionKey(_) => Usage::Index(table),
+        Site::Default(at) => Usage::Default(table.columns()[at].ty),
+        Site::Generated(at) => Usage::Generated(as_relation(table)?, table.columns()[at].ty),
+        Site::Check(_) => Usage::Check(as_relation(table)?),
+        Site::Trigger(_) => Usage::Trigger(as_relation(table)?),
+        Site::PartitionKey(_) => Usage::Index(as_relation(table)?),
         Site::Statistics(_) => {
             let described =
                 table.statistics_object().map(|(_, it)| env.catalog.table_by_id(it.table));
@@ -206,7 +205,7 @@ fn bind_at(
                 described.transpose()?.flatten().ok_or_else(|| SqlError::internal("no table"))?;
             Usage::Index(&view)
         }
-        Site::View => Usage::View(table),
+        Site::View => Usage::View(as_relation(table)?),
         Site::DomainDefault => Usage::Default(over()),
         Site::DomainCheck(_) => Usage::Domain(over()),
         Site::Argument(at, nth) => match table.routines()[at].parameters[nth].ty {
@@ -224,16 +223,16 @@ pub fn is_permanent(error: &SqlError) -> bool {
 
 /// Returns the definitions that apply a user-defined cast, each with its descriptor.
 pub(crate) async fn applying_cast(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     cast: TableId,
-) -> SqlResult<Vec<(Table, Site)>> {
-    changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
-    let all: Vec<Table> = changer.cx.open.catalog.known().cloned().collect();
+) -> SqlResult<Vec<(Descriptor, Site)>> {
+    Catalog::of(cx).search_dependents().await?;
+    let all: Vec<Descriptor> = cx.open.catalog.known().cloned().collect();
     let (mut found, reading) = (Vec::new(), ConstantMode::Stored(None));
     for user in &all {
         for (site, text) in user.definitions() {
             let bind = |env: &bind::Environment<'_>| bind_at(user, site, text, &reading, env);
-            match changer.cx.bind_with(&[], bind).await {
+            match cx.bind_with(&[], bind).await {
                 Ok(bound) if bound.casts.contains(&cast) => found.push((user.clone(), site)),
                 Err(error) if !is_permanent(&error) => return Err(error),
                 _ => {}
@@ -245,7 +244,7 @@ pub(crate) async fn applying_cast(
 
 /// The result of binding a descriptor's definitions again.
 struct Rebound {
-    table: TableDescriptor,
+    table: Descriptor,
     /// True if a definition changed.
     differs: bool,
     /// True if index entries may have been computed under different session settings.
@@ -253,19 +252,19 @@ struct Rebound {
 }
 
 async fn rebind(
-    changer: &mut SchemaChanger<'_>,
-    old: &Table,
+    cx: &mut StatementContext<'_>,
+    old: &Descriptor,
     new_type: Option<UserType>,
 ) -> SqlResult<Rebound> {
-    let mut new = Rebound { table: (**old).clone(), differs: false, has_stale_index: false };
+    let mut new = Rebound { table: old.clone(), differs: false, has_stale_index: false };
     let reading = ConstantMode::Stored(new_type);
     for (site, text) in old.definitions() {
         let bind = |env: &bind::Environment<'_>| bind_at(old, site, text, &reading, env);
-        let mut bound = changer.cx.bind_with(&[], bind).await;
+        let mut bound = cx.bind_with(&[], bind).await;
         if old.is_unbound && bound.as_ref().is_err_and(is_permanent) {
             // The author's search path is unknown, but it probably had the object's schema.
-            let settings = changer.cx.session.settings.with_schema_first(&old.schema)?;
-            bound = changer.with_settings(&settings).cx.bind_with(&[], bind).await;
+            let settings = cx.session.settings.with_schema_first(&old.schema)?;
+            bound = cx.with_settings(&settings).bind_with(&[], bind).await;
         }
         let bound = match bound {
             Err(error) if is_permanent(&error) => {
@@ -276,8 +275,8 @@ async fn rebind(
         };
         new.differs |= bound.text != text;
         new.has_stale_index |= bound.depended_on_session
-            && matches!(site, Site::Generated(at) if old.columns[at].hidden);
-        match (site, new.table.view_mut()) {
+            && matches!(site, Site::Generated(at) if old.columns()[at].hidden);
+        match (site, new.table.relation_mut().and_then(TableDescriptor::view_mut)) {
             (Site::View, Some(view)) => set_query(view, bound),
             _ => new.table.set_definition(site, bound.text)?,
         }
@@ -286,46 +285,62 @@ async fn rebind(
 }
 
 /// Writes the definitions of `new` to the current version of its descriptor.
-async fn store(changer: &mut SchemaChanger<'_>, new: &TableDescriptor) -> SqlResult<()> {
-    let old = changer.cx.follow_change(new.id).await?;
-    let mut table = TableDescriptor { is_unbound: new.is_unbound, ..(*old).clone() };
-    if let Some(view) = new.view() {
-        table = table.with_view(view.clone());
+async fn store(cx: &mut StatementContext<'_>, new: &Descriptor) -> SqlResult<()> {
+    let old = cx.follow_object_change(new.id).await?;
+    let mut table = old.clone();
+    table.is_unbound = new.is_unbound;
+    if let (Some(view), Some(own)) = (new.view(), table.relation_mut()) {
+        *own = own.clone().with_view(view.clone());
     }
     for (site, text) in new.definitions() {
         table.set_definition(site, text.to_owned())?;
     }
     let domain = table.user_type().filter(|_| table.definitions() != old.definitions());
-    changer.put_table(&old, table)?;
+    Catalog::of(cx).update(&old, table)?;
     match domain {
         // Columns hold copies of their domain.
-        Some(domain) => type_users::put_users_of_type(changer, domain).await,
+        Some(domain) => type_users::put_users_of_type(cx, domain).await,
         None => Ok(()),
     }
 }
 
 /// Binds the `regclass` constants with which a new table names itself.
 pub(crate) async fn bind_self_references(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
 ) -> SqlResult<()> {
-    let old = changer.cx.follow_change(id).await?;
+    let old = cx.follow_object_change(id).await?;
     let may_refer = |text: &str| text.contains("reg") && mentions(text, &old.name);
     if !old.definitions().iter().any(|(_, text)| may_refer(text)) {
         return Ok(());
     }
-    let new = rebind(changer, &old, None).await?;
-    store(changer, &new.table).await
+    let new = rebind(cx, &old, None).await?;
+    store(cx, &new.table).await
 }
 
 /// Upgrades a descriptor written before version 17.
 #[txn::boxed]
-pub async fn upgrade(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<()> {
-    let old = changer.cx.follow_change(id).await?;
+pub async fn upgrade(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+    let old = cx.follow_object_change(id).await?;
     if !old.is_unbound {
         return Ok(());
     }
-    let Rebound { mut table, has_stale_index, .. } = rebind(changer, &old, None).await?;
+    let Rebound { mut table, has_stale_index, .. } = rebind(cx, &old, None).await?;
+    if let (Some(old), Some(table)) = (old.relation(), table.relation_mut()) {
+        repair(cx, old, table, has_stale_index).await?;
+    }
+    zone::publish_existing(&mut Catalog::of(cx), &old).await?;
+    table.is_unbound = false;
+    store(cx, &table).await
+}
+
+/// Corrects the defaults and index expressions that earlier releases stored wrongly.
+async fn repair(
+    cx: &mut StatementContext<'_>,
+    old: &Table,
+    table: &mut TableDescriptor,
+    has_stale_index: bool,
+) -> SqlResult<()> {
     for column in &mut table.columns {
         // ADD COLUMN used to turn `'USD'::bpchar` into `'USD'::character`, which yields 'U'.
         if let (SqlType::Char(_), Some(default)) = (column.ty.underlying(), &mut column.default)
@@ -335,19 +350,16 @@ pub async fn upgrade(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<
         }
     }
     if has_stale_index {
-        rows::check_none_is_built(&old)?;
-        let mut values = rows::values_of_rows(&old, &table)?;
+        rows::check_no_index_build(old)?;
+        let mut values = rows::values_of_rows(old, table)?;
         for (at, column) in table.columns.iter().enumerate().filter(|(_, column)| column.hidden) {
             if let Some(text) = table.generation(column) {
-                values[at] =
-                    rows::generated_value(changer, &old, &text, &column.name, column.ty).await?;
+                values[at] = rows::generated_value(cx, old, &text, &column.name, column.ty).await?;
             }
         }
-        rows::rewrite(changer, &old, &table, values).await?;
+        rows::rewrite(cx, old, table, values).await?;
     }
-    zone::publish_existing(changer, &old).await?;
-    table.is_unbound = false;
-    store(changer, &table).await
+    Ok(())
 }
 
 /// True if a text may contain a name or label. Quoting may have doubled or escaped other characters
@@ -357,17 +369,20 @@ fn mentions(text: &str, name: &str) -> bool {
     name.to_lowercase().split(|c: char| !c.is_alphanumeric()).all(|part| text.contains(part))
 }
 
-async fn mentioning(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Vec<Table>> {
-    changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
-    let has = |table: &&Table| table.definitions().iter().any(|(_, text)| mentions(text, name));
-    Ok(changer.cx.open.catalog.known().filter(has).cloned().collect())
+async fn mentioning(catalog: &mut Catalog<'_>, name: &str) -> SqlResult<Vec<Descriptor>> {
+    catalog.search_dependents().await?;
+    let has =
+        |table: &&Descriptor| table.definitions().iter().any(|(_, text)| mentions(text, name));
+    Ok(catalog.store.known().filter(has).cloned().collect())
 }
 
 /// Upgrades the descriptors that may still refer to an object by name. Call this before the object
 /// is renamed or dropped.
-pub(crate) async fn upgrade_users(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
-    for table in mentioning(changer, name).await?.into_iter().filter(|table| table.is_unbound) {
-        Box::pin(upgrade(changer, table.id)).await?;
+pub(crate) async fn upgrade_users(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
+    for table in
+        mentioning(&mut Catalog::of(cx), name).await?.into_iter().filter(|table| table.is_unbound)
+    {
+        Box::pin(upgrade(cx, table.id)).await?;
     }
     Ok(())
 }
@@ -375,30 +390,34 @@ pub(crate) async fn upgrade_users(changer: &mut SchemaChanger<'_>, name: &str) -
 /// Converts constants and field names to the next version of a type, before that is stored. Only
 /// descriptors with a definition that contains `word` can be affected.
 pub(crate) async fn convert_to(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     new: UserType,
     word: &str,
 ) -> SqlResult<()> {
-    upgrade_users(changer, word).await?;
-    let users = mentioning(changer, word).await?;
-    convert(changer, &users, new).await
+    upgrade_users(cx, word).await?;
+    let users = mentioning(&mut Catalog::of(cx), word).await?;
+    convert(cx, &users, new).await
 }
 
-async fn convert(changer: &mut SchemaChanger<'_>, users: &[Table], new: UserType) -> SqlResult<()> {
+async fn convert(
+    cx: &mut StatementContext<'_>,
+    users: &[Descriptor],
+    new: UserType,
+) -> SqlResult<()> {
     // Bind all before storing any: a converted domain or view does not bind with the old type.
     let mut converted = Vec::new();
     for table in users {
-        converted.push(rebind(changer, table, Some(new)).await?);
+        converted.push(rebind(cx, table, Some(new)).await?);
     }
     for new in converted.iter().filter(|new| new.differs) {
-        store(changer, &new.table).await?;
+        store(cx, &new.table).await?;
     }
     Ok(())
 }
 
 /// Converts the definitions that use a table's row type, before `action` changes its columns.
 pub(crate) async fn convert_rows(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     action: &AlterAction,
 ) -> SqlResult<()> {
@@ -422,7 +441,7 @@ pub(crate) async fn convert_rows(
     };
     let Some(changed) = changed else { return Ok(()) };
     fields[changed].name = name.to_owned().into();
-    let mut users = users_of_rows(changer, table).await?;
+    let mut users = users_of_rows(&mut Catalog::of(cx), table).await?;
     // `bodies::follow_rename` rewrites the bodies of functions.
     let is_rename = matches!(action, RenameColumn { .. });
     users.retain(|user| !(user.is_unbound || is_rename && !user.routines().is_empty()));
@@ -430,26 +449,25 @@ pub(crate) async fn convert_rows(
         return Ok(());
     }
     let new = CompositeType { fields: fields.into(), ..old }.kept()?;
-    convert(changer, &users, UserType::Composite(new)).await
+    convert(cx, &users, UserType::Composite(new)).await
 }
 
 /// Returns the other descriptors whose definitions may hold a value of a table's row type.
-async fn users_of_rows(changer: &mut SchemaChanger<'_>, table: &Table) -> SqlResult<Vec<Table>> {
+async fn users_of_rows(catalog: &mut Catalog<'_>, table: &Table) -> SqlResult<Vec<Descriptor>> {
     let oid = system::row_type(table);
-    let (mut pending, mut users) = (vec![table.clone()], BTreeMap::new());
+    let (mut pending, mut users) = (vec![Descriptor::from(table)], BTreeMap::new());
     while let Some(source) = pending.pop() {
         let mut found = Vec::new();
         if source.routines().is_empty() {
-            let open = &mut *changer.cx.open;
-            for id in links::views(&mut open.txn, source.place()).await? {
-                found.extend(open.catalog.table_by_id(&mut open.txn, id).await?);
+            for id in links::views(catalog.txn, source.place()).await? {
+                found.extend(catalog.descriptor_by_id(id).await?);
             }
         } else {
             // Calls have no links.
-            found = mentioning(changer, &ObjectRef::to(source.id).qualifier()).await?;
+            found = mentioning(catalog, &ObjectRef::to(source.id).qualifier()).await?;
         }
         for user in found.into_iter().filter(|user| user.id != table.id) {
-            let columns = user.columns.iter().map(|column| column.ty);
+            let columns = user.columns().iter().map(|column| column.ty);
             let mut types =
                 user.routines().iter().flat_map(RoutineDescriptor::types).chain(columns);
             if types.any(|ty| ty.holds(oid)) && !users.contains_key(&user.id) {
@@ -464,13 +482,13 @@ async fn users_of_rows(changer: &mut SchemaChanger<'_>, table: &Table) -> SqlRes
 /// Updates references to a renamed object, so that equal expressions keep equal texts. Views and
 /// bodies keep the old label, because it may name a column of a subquery.
 pub(crate) async fn follow_rename(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     from: ObjectRef,
     to: ObjectRef,
     name: &str,
 ) -> SqlResult<()> {
-    for old in mentioning(changer, &from.qualifier()).await? {
-        let mut table = (*old).clone();
+    for old in mentioning(&mut Catalog::of(cx), &from.qualifier()).await? {
+        let mut table = old.clone();
         for (site, text) in old.definitions() {
             let new = map_references(text, |object, label| {
                 (object == from).then(|| match site {
@@ -483,8 +501,26 @@ pub(crate) async fn follow_rename(
             table.set_definition(site, new.into_owned())?;
         }
         if table.definitions() != old.definitions() {
-            store(changer, &table).await?;
+            store(cx, &table).await?;
         }
+    }
+    Ok(())
+}
+
+/// Stores the next version of a type and updates everything that uses it.
+pub(crate) async fn put_type(
+    cx: &mut StatementContext<'_>,
+    old: &Descriptor,
+    ty: UserType,
+) -> SqlResult<()> {
+    let mut table = old.with_definition(ObjectDefinition::Type(ty));
+    table.schema = ty.schema();
+    table.name = ty.name();
+    Catalog::of(cx).update(old, table)?;
+    type_users::put_users_of_type(cx, ty).await?;
+    if ty.name() != old.name {
+        let object = ObjectRef::to(old.id);
+        follow_rename(cx, object, object, &ty.name()).await?;
     }
     Ok(())
 }

@@ -2,20 +2,23 @@
 
 use futures::future::BoxFuture;
 use sql_parse::Ddl;
-use sql_statement::context::loads;
+use sql_statement::context::{StatementContext, loads};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{self, Done, Run};
 use crate::{level, type_users};
 
 macro_rules! dispatch {
     ($($statement:ident: $word:literal;)*) => {
         /// Runs a change of the schema.
-        pub async fn run(mut changer: SchemaChanger<'_>, change: &Ddl) -> SqlResult<Done> {
+        pub async fn run(cx: &mut StatementContext<'_>, change: &Ddl) -> SqlResult<Done> {
+            // The change neither sees a function's variables nor alters its caller's role.
+            let cx = &mut cx.as_role(None);
             // The statements of a DO block are checked one by one.
             if !matches!(change, Ddl::DoBlock(_)) {
                 let name = match change { $(Ddl::$statement(statement) => name_of(statement),)* };
-                Box::pin(begin(&mut changer, change, name)).await?;
+                Box::pin(begin(cx, change, name)).await?;
             }
             let done = match change {
                 $(Ddl::$statement(statement) => {
@@ -23,16 +26,16 @@ macro_rules! dispatch {
                     // statement type.
                     fn boxed<'w>(
                         statement: &'w sql_parse::$statement,
-                        changer: &'w mut SchemaChanger<'_>,
+                        cx: &'w mut StatementContext<'_>,
                     ) -> BoxFuture<'w, SqlResult<Done>> {
-                        Box::pin(statement.run(changer))
+                        Box::pin(statement.run(cx))
                     }
-                    let done = boxed(statement, &mut changer).await;
-                    done.map_err(|error| unplaced(statement, error))
+                    let done = boxed(statement, cx).await;
+                    done.map_err(|error| without_position(statement, error))
                 })*
             }?;
-            Box::pin(type_users::renew_copied_enums(&mut changer)).await?;
-            changer.keep_named_roles().await.map(|()| done)
+            Box::pin(type_users::renew_copied_enums(&mut Catalog::of(cx))).await?;
+            change::keep_named_roles(cx.open).await.map(|()| done)
         }
 
         /// Returns the statement's name if it cannot run in a transaction block.
@@ -50,20 +53,20 @@ pub fn changes_schemas(change: &Ddl) -> bool {
 }
 
 /// Does what precedes every schema change.
-async fn begin(changer: &mut SchemaChanger<'_>, change: &Ddl, name: &str) -> SqlResult<()> {
-    loads::apply_all(&mut changer.cx).await?;
+async fn begin(cx: &mut StatementContext<'_>, change: &Ddl, name: &str) -> SqlResult<()> {
+    loads::apply_all(cx).await?;
     // As in PostgreSQL, maintenance counts as no write.
     if !matches!(change, Ddl::Reindex(_) | Ddl::Cluster(_)) {
-        changer.cx.check_not_read_only(name)?;
+        cx.check_not_read_only(name)?;
     }
-    changer.enter().await?;
-    let level = Box::pin(level::of(changer, change)).await?;
-    changer.cx.open.catalog.set_change_level(level);
+    change::enter(cx).await?;
+    let level = Box::pin(level::of(cx, change)).await?;
+    cx.open.catalog.set_change_level(level);
     Ok(())
 }
 
-fn unplaced<R: Run>(_: &R, error: SqlError) -> SqlError {
-    let is_named = error.state == SqlState::UNDEFINED_TABLE && !R::SHOWS_PLACES;
+fn without_position<R: Run>(_: &R, error: SqlError) -> SqlError {
+    let is_named = error.state == SqlState::UNDEFINED_TABLE && !R::KEEPS_POSITION;
     SqlError { position: error.position.filter(|_| !is_named), ..error }
 }
 

@@ -1,16 +1,17 @@
 //! DO.
 
 use sql_parse::DoBlock;
+use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::change::{Done, Run};
 
 impl Run for DoBlock {
     const NAME: &str = "DO";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        changer.cx.run_block(&self.0).await?;
-        let notices = changer.cx.session.advisory.notices();
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        cx.run_block(&self.0).await?;
+        let notices = cx.session.resources.advisory.notices();
         Ok((Self::NAME.into(), notices))
     }
 }

@@ -6,7 +6,7 @@ use sql_parse::Name;
 use sql_values::error::{ErrorObject, SqlError, SqlState};
 use sql_values::types::{Datum, TextFormat};
 
-use crate::changer::Table;
+use crate::change::Table;
 
 pub(crate) fn taken(name: &str) -> SqlError {
     let text = format!("relation \"{name}\" already exists");

@@ -6,16 +6,19 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
-use sql_exec::bulk::{BulkWriter, Pages};
-use sql_exec::{Execution, OrSql, Row, row};
+use sql_exec::Execution;
+use sql_exec::bulk::BulkWriter;
 use sql_plan::Expr;
+use sql_rows::pages::Pages;
+use sql_rows::{OrSql, Row, row};
 use sql_schema::staging::Staging;
-use sql_statement::context::loads;
+use sql_statement::context::{StatementContext, loads};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::rows::Rows;
 
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Table};
 use crate::computed::IndexExpressions;
 use crate::rows;
 
@@ -24,17 +27,17 @@ const PROBE_ROWS: usize = 1_500;
 
 /// Returns whether the table has enough rows for ingestion.
 pub(crate) async fn is_worthwhile(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<bool> {
-    let Some(mut missing) = loads::threshold(&changer.cx) else { return Ok(false) };
-    if changer.dry_run(table.id).is_some() {
+    let Some(mut missing) = loads::threshold(cx) else { return Ok(false) };
+    if change::dry_run(cx.open, table.id).is_some() {
         return Ok(false);
     }
     let span = row::index_span(table.place(), table.primary_id());
     let mut pages = Pages::with_first(span, missing.min(PROBE_ROWS));
     while missing > 0 {
-        let Some(page) = pages.next(&mut changer.cx.open.txn).await? else { return Ok(false) };
+        let Some(page) = pages.next(&mut cx.open.txn).await? else { return Ok(false) };
         missing = missing.saturating_sub(page.len());
     }
     Ok(true)
@@ -42,11 +45,11 @@ pub(crate) async fn is_worthwhile(
 
 /// Stages replacements for some indexes, and returns a writer for them.
 pub(crate) async fn stage(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     replaced: Vec<IndexId>,
 ) -> SqlResult<(Arc<Staging>, BulkWriter)> {
-    let (engine, pool) = (changer.cx.session.engine, changer.cx.memory());
+    let (engine, pool) = (cx.session.engine, cx.memory());
     let staging = Staging::begin(&engine.leases, table, replaced).await?;
     let writer = BulkWriter::new(&engine.db, staging.table.clone(), &staging.staged, pool);
     Ok((staging, writer))
@@ -88,12 +91,12 @@ pub(crate) fn add_page(
 /// Validates the staged indexes and puts them into `table`. Returns false if the transaction
 /// cannot see them.
 async fn publish(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &mut TableDescriptor,
     staging: &Arc<Staging>,
     mut writer: BulkWriter,
 ) -> SqlResult<bool> {
-    let (open, interrupt) = (&mut *changer.cx.open, changer.cx.session.interrupt);
+    let (open, interrupt) = (&mut *cx.open, cx.session.interrupt);
     let written = writer.finish(&mut open.txn, interrupt).await?;
     let ts = written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
     writer.verify(ts, interrupt).await?;
@@ -106,72 +109,72 @@ async fn publish(
 
 /// Like [`rows::backfill`]. The index may get another ID.
 pub(crate) async fn backfill(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
-    match try_backfill(changer, table, index).await? {
+    match try_backfill(cx, table, index).await? {
         true => Ok(()),
-        false => rows::backfill(changer, table, index).await,
+        false => rows::backfill(cx, table, index).await,
     }
 }
 
 /// Replaces an index with an ingested one. Returns false if the caller must write the entries.
 pub(crate) async fn try_backfill(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<bool> {
-    if !is_worthwhile(changer, table).await? {
+    if !is_worthwhile(cx, table).await? {
         return Ok(false);
     }
-    let old = changer.cx.follow_change(table.id).await?;
-    let (staging, mut writer) = stage(changer, &old, vec![index.id]).await?;
+    let old = cx.follow_change(table.id).await?;
+    let (staging, mut writer) = stage(cx, &old, vec![index.id]).await?;
     let (mut pages, mut count) = (Pages::new(row::index_span(old.place(), old.primary_id())), 0);
-    while let Some(page) = pages.next(&mut changer.cx.open.txn).await? {
+    while let Some(page) = pages.next(&mut cx.open.txn).await? {
         add_page(&mut writer, &staging, &page, count)?;
         count += page.len() as u64;
-        writer.make_room(changer.cx.session.interrupt).await?;
-        changer.cx.session.interrupt.give_way().await?;
+        writer.make_room(cx.session.interrupt).await?;
+        cx.session.interrupt.give_way().await?;
     }
     let mut new = (*old).clone();
-    if !publish(changer, &mut new, &staging, writer).await? {
+    if !publish(cx, &mut new, &staging, writer).await? {
         return Ok(false);
     }
-    changer.put_table(&old, new.clone())?;
+    Catalog::of(cx).update(&old, new.clone())?;
     if let Some(index) = new.indexes.iter().find(|it| it.oid == index.oid && it.is_checked_late()) {
-        rows::check_constraint(changer, &new, index).await?;
+        rows::check_constraint(cx, &new, index).await?;
     }
     Ok(true)
 }
 
 /// Like [`rows::rewrite`]. The indexes of `new`, which the caller then writes, may get other IDs.
 pub(crate) async fn rewrite(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     new: &mut TableDescriptor,
     values: Vec<Expr>,
 ) -> SqlResult<()> {
-    if !old.building.is_empty() || !is_worthwhile(changer, old).await? {
-        return rows::rewrite(changer, old, new, values).await;
+    if !old.building.is_empty() || !is_worthwhile(cx, old).await? {
+        return rows::rewrite(cx, old, new, values).await;
     }
     let replaced = new.indexes.iter().map(|index| index.id).collect();
-    let (staging, mut writer) = stage(changer, new, replaced).await?;
+    let (staging, mut writer) = stage(cx, new, replaced).await?;
     let mut planned = values.clone();
     let index_expressions = IndexExpressions::take(old, new, &mut planned);
     let plan = rows::plan_of_rewrite(old, planned);
-    let (mut execution, mut count) = (Execution::new(&plan, &changer.cx.memory()), 0);
+    let (mut execution, mut count) = (Execution::new(&plan, &cx.memory()), 0);
     while !execution.is_done() {
-        let batch = changer.cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
-        for row in index_expressions.complete(changer, batch).await? {
+        let batch = cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
+        for row in index_expressions.complete(cx, batch).await? {
             rows::check_not_null(new, &row)?;
             writer.add(&row, count)?;
             count += 1;
         }
-        writer.make_room(changer.cx.session.interrupt).await?;
+        writer.make_room(cx.session.interrupt).await?;
     }
-    match publish(changer, new, &staging, writer).await? {
+    match publish(cx, new, &staging, writer).await? {
         true => Ok(()),
-        false => rows::rewrite(changer, old, new, values).await,
+        false => rows::rewrite(cx, old, new, values).await,
     }
 }

@@ -3,11 +3,13 @@
 use sql_catalog::descriptor::ObjectKind;
 use sql_parse::{AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, Name, Refresh};
 use sql_schema::level::{Level, may_gain_children};
+use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
-use txn::db::Isolation;
+use txn::db::{Isolation, Txn};
 use txn::version::Gate;
 
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 
 /// Prefixes of the storage parameters that no statement depends on.
 const PASSIVE_OPTIONS: [&str; 6] =
@@ -15,7 +17,7 @@ const PASSIVE_OPTIONS: [&str; 6] =
 
 /// Returns the level at which a statement changes existing descriptors. The catalog refuses a write
 /// that exceeds it.
-pub(crate) async fn of(changer: &mut SchemaChanger<'_>, change: &Ddl) -> SqlResult<Level> {
+pub(crate) async fn of(cx: &mut StatementContext<'_>, change: &Ddl) -> SqlResult<Level> {
     Ok(match change {
         Ddl::Grant(_) | Ddl::Revoke(_) => Level::Privileges,
         // Such a table changes others only by referring to them.
@@ -23,33 +25,33 @@ pub(crate) async fn of(changer: &mut SchemaChanger<'_>, change: &Ddl) -> SqlResu
             Level::Writes
         }
         Ddl::AlterTable(alter) if alter.actions.iter().all(adds_foreign_key) => Level::Writes,
-        _ if !has_narrow_levels(changer) => Level::Structure,
-        Ddl::AlterTable(alter) => of_alter_table(changer, alter).await?,
+        _ if !has_narrow_levels(&cx.open.txn) => Level::Structure,
+        Ddl::AlterTable(alter) => of_alter_table(cx, alter).await?,
         Ddl::CreateTable(create) if create.partition_of.is_none() => {
-            of_new_child(changer, &create.inherits).await?
+            of_new_child(cx, &create.inherits).await?
         }
-        Ddl::CreateIndex(create) => of_new_index(changer, create).await?,
+        Ddl::CreateIndex(create) => of_new_index(cx, create).await?,
         Ddl::CreateTrigger(_) => Level::Writes,
-        Ddl::Refresh(refresh) => of_refresh(changer, refresh).await?,
+        Ddl::Refresh(refresh) => of_refresh(cx, refresh).await?,
         _ => Level::Structure,
     })
 }
 
 /// Returns whether all nodes know which changes the weaker levels permit. An earlier release would
 /// read a new index at a snapshot in which it is empty.
-fn has_narrow_levels(changer: &SchemaChanger<'_>) -> bool {
-    changer.cx.open.txn.version().is_active(Gate::ScopedLocks)
+fn has_narrow_levels(txn: &Txn) -> bool {
+    txn.version().is_active(Gate::ScopedLocks)
 }
 
 /// Makes the statement's further changes use `level`, if all nodes know it. Returns the previous one.
-pub(crate) fn narrow_to(changer: &mut SchemaChanger<'_>, level: Level) -> Level {
-    let level = if has_narrow_levels(changer) { level } else { Level::Structure };
-    changer.cx.open.catalog.set_change_level(level)
+pub(crate) fn narrow_to(catalog: &mut Catalog<'_>, level: Level) -> Level {
+    let level = if has_narrow_levels(catalog.txn) { level } else { Level::Structure };
+    catalog.store.set_change_level(level)
 }
 
 /// Returns the level at which a job publishes an index or a validated constraint.
-pub(crate) fn of_finished_build(changer: &SchemaChanger<'_>) -> Level {
-    if has_narrow_levels(changer) { Level::Writes } else { Level::Structure }
+pub(crate) fn of_finished_build(txn: &Txn) -> Level {
+    if has_narrow_levels(txn) { Level::Writes } else { Level::Structure }
 }
 
 pub(crate) fn adds_foreign_key(action: &AlterAction) -> bool {
@@ -59,55 +61,51 @@ pub(crate) fn adds_foreign_key(action: &AlterAction) -> bool {
 fn is_passive(action: &AlterAction) -> bool {
     match action {
         AlterAction::Nothing | AlterAction::TuneColumn { .. } | AlterAction::Cluster(_) => true,
-        AlterAction::Options { said, .. } => {
-            said.iter().all(|(name, _)| PASSIVE_OPTIONS.iter().any(|it| name.starts_with(it)))
+        AlterAction::Options { options, .. } => {
+            options.iter().all(|(name, _)| PASSIVE_OPTIONS.iter().any(|it| name.starts_with(it)))
         }
         _ => false,
     }
 }
 
-async fn of_alter_table(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> SqlResult<Level> {
+async fn of_alter_table(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlResult<Level> {
     let actions = alter.actions.as_slice();
     if actions.iter().all(|action| matches!(action, AlterAction::EnableTriggers { .. })) {
         return Ok(Level::Writes);
     }
-    let open = &*changer.cx.open;
+    let open = &*cx.open;
     // Writers already obey the constraint, so the commit need not depend on the validated rows.
     // SERIALIZABLE cannot leave reads out, and a lone statement reads some to decide on a job.
     let validates_freely = !open.alone && open.txn.isolation() != Isolation::Serializable;
     Ok(match actions {
         [AlterAction::ValidateConstraint(_)] if validates_freely => Level::Privileges,
         [AlterAction::ValidateConstraint(_)] => Level::Writes,
-        [AlterAction::Attach { .. }] => {
-            of_new_child(changer, std::slice::from_ref(&alter.name)).await?
-        }
+        [AlterAction::Attach { .. }] => of_new_child(cx, std::slice::from_ref(&alter.name)).await?,
         // ALTER INDEX is parsed as ALTER TABLE.
-        [AlterAction::Rename(_)] if changer.cx.find_table(&alter.name).await?.is_none() => {
+        [AlterAction::Rename(_)] if cx.find_table(&alter.name).await?.is_none() => {
             Level::Privileges
         }
-        _ if actions.iter().all(is_passive)
-            && changer.cx.find_table(&alter.name).await?.is_some() =>
-        {
+        _ if actions.iter().all(is_passive) && cx.find_table(&alter.name).await?.is_some() => {
             // No job is needed, and the rows that are read to decide on one could change.
-            changer.cx.open.change = None;
+            cx.open.change = None;
             Level::Privileges
         }
         _ => Level::Structure,
     })
 }
 
-async fn of_new_index(changer: &mut SchemaChanger<'_>, create: &CreateIndex) -> SqlResult<Level> {
-    let Some(table) = changer.cx.find_table(&create.table).await? else {
+async fn of_new_index(cx: &mut StatementContext<'_>, create: &CreateIndex) -> SqlResult<Level> {
+    let Some(table) = cx.find_table(&create.table).await? else {
         return Ok(Level::Structure);
     };
     let admits_readers = if is_on_columns(create) {
-        !table.is_partitioned() || Box::pin(has_complete_indexes(changer, &table)).await?
+        !table.is_partitioned() || Box::pin(has_complete_indexes(cx, &table)).await?
     } else {
         // The rows are rewritten, so the build waits for their locks. A reader that has locked a row
         // may go on to write, and would then deadlock with it. A lone statement can restart unseen,
         // and a further change of the same table runs that risk at any level.
-        let open = &*changer.cx.open;
-        may_extend_rows(changer, &table) && (open.alone || open.catalog.is_changed(table.id))
+        let open = &*cx.open;
+        may_extend_rows(&cx.open.txn, &table) && (open.alone || open.catalog.is_changed(table.id))
     };
     Ok(if admits_readers { Level::Writes } else { Level::Structure })
 }
@@ -118,19 +116,19 @@ fn is_on_columns(create: &CreateIndex) -> bool {
 
 /// Returns whether readers can ignore the hidden column of an index expression or predicate. A query
 /// of a parent needs that column in all children or in none.
-pub(crate) fn may_extend_rows(changer: &SchemaChanger<'_>, table: &Table) -> bool {
-    has_narrow_levels(changer) && !table.has_family() && !table.is_unbound
+pub(crate) fn may_extend_rows(txn: &Txn, table: &Table) -> bool {
+    has_narrow_levels(txn) && !table.has_family() && !table.is_unbound
 }
 
 /// Returns whether all partitions have their parents' indexes. A new index adds the missing ones,
 /// which may rewrite rows.
-async fn has_complete_indexes(changer: &mut SchemaChanger<'_>, root: &Table) -> SqlResult<bool> {
+async fn has_complete_indexes(cx: &mut StatementContext<'_>, root: &Table) -> SqlResult<bool> {
     // A statement that is about to be denied must not lease the partitions.
-    changer.cx.check_owns(root)?;
-    let (open, mut pending) = (&mut *changer.cx.open, vec![root.clone()]);
+    cx.check_owns(root)?;
+    let (mut catalog, mut pending) = (Catalog::of(cx), vec![root.clone()]);
     while let Some(parent) = pending.pop() {
         for child in &parent.family.children {
-            let Some(child) = open.catalog.table_by_id(&mut open.txn, child.table).await? else {
+            let Some(child) = catalog.table_by_id(child.table).await? else {
                 return Ok(false);
             };
             let has_part = |oid| child.indexes.iter().any(|part| part.parent == Some(oid));
@@ -143,9 +141,9 @@ async fn has_complete_indexes(changer: &mut SchemaChanger<'_>, root: &Table) -> 
     Ok(true)
 }
 
-async fn of_new_child(changer: &mut SchemaChanger<'_>, parents: &[Name]) -> SqlResult<Level> {
+async fn of_new_child(cx: &mut StatementContext<'_>, parents: &[Name]) -> SqlResult<Level> {
     for parent in parents {
-        let found = changer.cx.find_table(parent).await?;
+        let found = cx.find_table(parent).await?;
         if !found.is_some_and(|parent| may_gain_children(&parent) && !parent.is_unbound) {
             return Ok(Level::Structure);
         }
@@ -153,8 +151,8 @@ async fn of_new_child(changer: &mut SchemaChanger<'_>, parents: &[Name]) -> SqlR
     Ok(Level::Writes)
 }
 
-async fn of_refresh(changer: &mut SchemaChanger<'_>, refresh: &Refresh) -> SqlResult<Level> {
-    let found = changer.cx.find_table(&refresh.name).await?;
+async fn of_refresh(cx: &mut StatementContext<'_>, refresh: &Refresh) -> SqlResult<Level> {
+    let found = cx.find_table(&refresh.name).await?;
     let view = found.as_ref().filter(|found| found.object_kind() == ObjectKind::MaterializedView);
     let is_populated = view.and_then(|view| view.view()).is_some_and(|view| view.populated);
     let changes_only_rows = refresh.concurrently && refresh.with_data && is_populated;

@@ -13,13 +13,16 @@
 //!   missed.
 //! - D3. Every expression stored in a descriptor has been bound against its table.
 //!
-//! The modules are listed in reading order: [`SchemaChanger`] and shared steps, then the statements
-//! in `access`, `table`, `objects` and `jobs`. A statement reaches a later module only through a
-//! method of [`SchemaChanger`].
+//! The modules are listed in reading order: catalog access and shared steps, then the statements in
+//! `access`, `table`, `objects` and `jobs`. A statement reaches a later module only through a trait
+//! in `recursion`.
 
 mod virtual_column;
 
-mod changer;
+mod change;
+mod errors;
+
+mod catalog;
 mod level;
 mod type_users;
 
@@ -27,21 +30,23 @@ mod columns;
 mod computed;
 mod dispatch;
 mod do_block;
-mod errors;
 mod xmin;
 
 mod lookup;
 mod names;
 mod object_address;
+mod rights;
 mod rows;
 
 mod ingestion;
+mod recursion;
 pub mod zone;
 
 mod access;
 pub mod definition;
 
 mod bodies;
+mod relocate;
 
 mod table;
 
@@ -52,11 +57,11 @@ mod cascade;
 mod nested;
 
 pub use access::login::set_initial_root_password;
-pub use changer::SchemaChanger;
 pub use dispatch::{changes_schemas, run, runs_alone};
 pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
 pub use jobs::expire::expire_batch;
 pub use jobs::rebuild::Rebuild;
+pub use lookup::{all_databases, type_named};
 pub use nested::run_nested;
 pub use objects::database::prepare_copy;
 pub use table::temporary::{drop_temporary, end_temporary};

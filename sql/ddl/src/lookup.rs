@@ -3,339 +3,322 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
-use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
-use sql_catalog::descriptor::{IndexDescriptor, Object, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::{Descriptor, IndexDescriptor, Object, ObjectKind, TableDescriptor};
 use sql_catalog::function::ParamType;
 use sql_catalog::{FoundCollation, system};
-use sql_exec::OrSql;
 use sql_parse::types::NamedType;
 use sql_parse::{
     ColumnSpec, Name, ParameterModeSpec, RoutineKind, RoutineName, TypeSpec, no_collation,
     not_collatable,
 };
 use sql_planner::bind::{Environment, find_provided_type};
+use sql_rows::OrSql;
 use sql_schema::databases;
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Derivation, SqlType, UserType};
 
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
 use crate::columns;
 use crate::errors::{undefined_object, undefined_type};
 
-impl SchemaChanger<'_> {
-    pub(crate) async fn find_collation(
-        &mut self,
-        name: &Name,
-    ) -> SqlResult<Option<FoundCollation>> {
-        name.within(self.cx.session.database)?;
-        let find = |environment: &Environment<'_>| {
-            environment.catalog.collation(name.schema.as_deref(), &name.name)
-        };
-        self.cx.bind_with(&[], find).await
-    }
+pub(crate) async fn find_collation(
+    cx: &mut StatementContext<'_>,
+    name: &Name,
+) -> SqlResult<Option<FoundCollation>> {
+    name.within(cx.session.database)?;
+    let find = |environment: &Environment<'_>| {
+        environment.catalog.collation(name.schema.as_deref(), &name.name)
+    };
+    cx.bind_with(&[], find).await
+}
 
-    pub(crate) async fn collation_named(&mut self, name: &Name) -> SqlResult<FoundCollation> {
-        self.find_collation(name).await?.ok_or_else(|| no_collation(name))
-    }
+pub(crate) async fn collation_named(
+    cx: &mut StatementContext<'_>,
+    name: &Name,
+) -> SqlResult<FoundCollation> {
+    find_collation(cx, name).await?.ok_or_else(|| no_collation(name))
+}
 
-    /// Applies an optional COLLATE clause to a column type.
-    pub(crate) async fn collated(
-        &mut self,
-        ty: SqlType,
-        name: Option<&Name>,
-    ) -> SqlResult<SqlType> {
-        let Some(name) = name else { return Ok(ty) };
-        let (collation, _) = self.collation_named(name).await?;
-        if !ty.is_collatable() {
-            return Err(not_collatable(ty).at_if(name.position));
-        }
-        // Naming the type's own collation has no effect.
-        ty.collated(
-            (ty.collation_oid() != collation.def.oid).then_some(Derivation::Implicit(collation)),
-        )
+/// Applies an optional COLLATE clause to a column type.
+pub(crate) async fn collated(
+    cx: &mut StatementContext<'_>,
+    ty: SqlType,
+    name: Option<&Name>,
+) -> SqlResult<SqlType> {
+    let Some(name) = name else { return Ok(ty) };
+    let (collation, _) = collation_named(cx, name).await?;
+    if !ty.is_collatable() {
+        return Err(not_collatable(ty).at_if(name.position));
     }
+    // Naming the type's own collation has no effect.
+    ty.collated(
+        (ty.collation_oid() != collation.def.oid).then_some(Derivation::Implicit(collation)),
+    )
+}
 
-    pub(crate) async fn find_database(&mut self, name: &str) -> SqlResult<Option<Database>> {
-        if name == self.cx.session.database && self.cx.session.engine.database == DatabaseId::FIRST
-        {
-            return Ok(Some(Database::new(DatabaseId::FIRST, name)));
-        }
-        databases::find(&mut self.cx.open.txn, name).await.or_sql()
+pub(crate) async fn find_database(
+    cx: &mut StatementContext<'_>,
+    name: &str,
+) -> SqlResult<Option<Database>> {
+    if name == cx.session.database && cx.session.engine.database == DatabaseId::FIRST {
+        return Ok(Some(Database::new(DatabaseId::FIRST, name)));
     }
+    databases::find(&mut cx.open.txn, name).await.or_sql()
+}
 
-    /// The database of a name; 3D000 if there is none.
-    pub(crate) async fn database_named(&mut self, name: &str) -> SqlResult<Database> {
-        self.find_database(name).await?.ok_or_else(|| databases::unknown(name))
+/// The database of a name; 3D000 if there is none.
+pub(crate) async fn database_named(
+    cx: &mut StatementContext<'_>,
+    name: &str,
+) -> SqlResult<Database> {
+    find_database(cx, name).await?.ok_or_else(|| databases::unknown(name))
+}
+
+/// Returns all databases, using the session's name for the current one.
+#[txn::boxed]
+pub async fn all_databases(cx: &mut StatementContext<'_>) -> SqlResult<Vec<Database>> {
+    let mut all = databases::all(&mut cx.open.txn).await?;
+    let own = all.iter_mut().filter(|known| known.id == cx.session.engine.database);
+    own.for_each(|own| cx.session.database.clone_into(&mut own.name));
+    Ok(all)
+}
+
+/// Fails with 42809 if the named object has another kind.
+pub(crate) async fn check_kind(
+    cx: &mut StatementContext<'_>,
+    name: &Name,
+    wanted: ObjectKind,
+) -> SqlResult<()> {
+    let Some(Object { kind, .. }) = cx.find_object(name).await? else { return Ok(()) };
+    if kind == wanted {
+        return Ok(());
     }
+    let text = format!("\"{}\" is not {}", name.name, wanted.noun());
+    let hint = format!("Use DROP {} to remove {}.", kind.keyword(), kind.noun());
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint(hint))
+}
 
-    /// Returns all databases, using the session's name for the current one.
-    #[txn::boxed]
-    pub async fn all_databases(&mut self) -> SqlResult<Vec<Database>> {
-        let mut all = databases::all(&mut self.cx.open.txn).await?;
-        let own = all.iter_mut().filter(|known| known.id == self.cx.session.engine.database);
-        own.for_each(|own| self.cx.session.database.clone_into(&mut own.name));
-        Ok(all)
+/// Resolves an index name, or a table name to its primary index.
+pub(crate) async fn index_or_primary(
+    cx: &mut StatementContext<'_>,
+    name: &Name,
+    of_index: bool,
+) -> SqlResult<(Arc<TableDescriptor>, IndexDescriptor)> {
+    if !of_index {
+        let table = cx.stored_table(name).await?;
+        let index = table.primary().cloned();
+        return Ok((table, index.ok_or_else(|| undefined_object(name.name.clone()))?));
     }
-
-    /// Fails with 42809 if the named object has another kind.
-    pub(crate) async fn check_kind(&mut self, name: &Name, wanted: ObjectKind) -> SqlResult<()> {
-        let Some(Object { kind, .. }) = self.cx.find_object(name).await? else { return Ok(()) };
-        if kind == wanted {
-            return Ok(());
-        }
-        let text = format!("\"{}\" is not {}", name.name, wanted.noun());
-        let hint = format!("Use DROP {} to remove {}.", kind.keyword(), kind.noun());
-        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint(hint))
+    if let Some(found) = find_index(cx, name).await? {
+        return Ok(found);
     }
+    check_kind(cx, name, ObjectKind::Index).await?;
+    Err(undefined_object(format!("index \"{}\" does not exist", name.name)))
+}
 
-    /// Resolves an index name, or a table name to its primary index.
-    pub async fn index_or_primary(
-        &mut self,
-        name: &Name,
-        of_index: bool,
-    ) -> SqlResult<(Arc<TableDescriptor>, IndexDescriptor)> {
-        if !of_index {
-            let table = self.cx.stored_table(name).await?;
-            let index = table.primary().cloned();
-            return Ok((table, index.ok_or_else(|| undefined_object(name.name.clone()))?));
-        }
-        if let Some(found) = self.find_index(name).await? {
+pub(crate) async fn find_index(
+    cx: &mut StatementContext<'_>,
+    name: &Name,
+) -> SqlResult<Option<(Arc<TableDescriptor>, IndexDescriptor)>> {
+    name.within(cx.session.database)?;
+    let schemas = cx.schemas_for(name).await?;
+    for schema in schemas {
+        let table = cx.open.catalog.table_of_index(&mut cx.open.txn, &schema, &name.name).await?;
+        let found = table.and_then(|table| {
+            let index = table.maintained().find(|index| index.name == name.name)?;
+            let index = index.clone();
+            Some((table, index))
+        });
+        if found.is_some() {
             return Ok(found);
         }
-        self.check_kind(name, ObjectKind::Index).await?;
-        Err(undefined_object(format!("index \"{}\" does not exist", name.name)))
     }
+    Ok(None)
+}
 
-    pub(crate) async fn find_index(
-        &mut self,
-        name: &Name,
-    ) -> SqlResult<Option<(Arc<TableDescriptor>, IndexDescriptor)>> {
-        name.within(self.cx.session.database)?;
-        let schemas = self.cx.schemas_for(name).await?;
-        for schema in schemas {
-            let open = &mut *self.cx.open;
-            let table = open.catalog.table_of_index(&mut open.txn, &schema, &name.name).await?;
-            let found = table.and_then(|table| {
-                let index = table.maintained().find(|index| index.name == name.name)?;
-                let index = index.clone();
-                Some((table, index))
-            });
-            if found.is_some() {
-                return Ok(found);
-            }
-        }
-        Ok(None)
+pub(crate) async fn parameter_type(
+    cx: &mut StatementContext<'_>,
+    spec: &TypeSpec,
+) -> SqlResult<ParamType> {
+    if let Some((table, column)) = spec.of_column.as_deref() {
+        let found = cx.find_table(table).await?.ok_or_else(|| undefined(table))?;
+        return Ok(ParamType::Exact(
+            columns::column(&found, column)?.ty.uncollated().with_typmod(-1),
+        ));
     }
-
-    /// Returns a table's parents.
-    pub(crate) async fn parents(&mut self, table: &TableDescriptor) -> SqlResult<Vec<Table>> {
-        let mut found = Vec::new();
-        for id in &table.family.parents {
-            found.extend(self.cx.open.catalog.table_by_id(&mut self.cx.open.txn, *id).await?);
-        }
-        Ok(found)
-    }
-
-    /// Returns a table's distinct descendants, breadth-first.
-    pub(crate) async fn tables_below(&mut self, table: TableId) -> SqlResult<Vec<TableId>> {
-        let mut all = vec![table];
-        let mut at = 0;
-        while let Some(id) = all.get(at).copied() {
-            at += 1;
-            let found = self.cx.open.catalog.table_by_id(&mut self.cx.open.txn, id).await?;
-            for child in found.iter().flat_map(|table| &table.family.children) {
-                if !all.contains(&child.table) {
-                    all.push(child.table);
-                }
-            }
-        }
-        all.remove(0);
-        Ok(all)
-    }
-
-    pub(crate) async fn parameter_type(&mut self, spec: &TypeSpec) -> SqlResult<ParamType> {
-        if let Some((table, column)) = spec.of_column.as_deref() {
-            let found = self.cx.find_table(table).await?.ok_or_else(|| undefined(table))?;
-            return Ok(ParamType::Exact(
-                columns::column(&found, column)?.ty.uncollated().with_typmod(-1),
-            ));
-        }
-        let Some(named) = &spec.named else {
-            // Some polymorphic types also parse as ordinary types.
-            let several = ParamType::named(&spec.ty.typname());
-            return Ok(several.unwrap_or(ParamType::Exact(spec.ty.with_typmod(-1))));
-        };
-        let name = &named.name;
-        let is_ours = matches!(name.schema.as_deref(), None | Some("pg_catalog"));
-        if is_ours && !named.is_array {
-            if let Some(ty) = ParamType::named(&name.name) {
-                return Ok(ty);
-            }
-            if name.name == "event_trigger" {
-                return Err(SqlError::unsupported("a function of type event_trigger"));
-            }
-        }
-        if self.find_type(name).await?.is_none()
-            && let Some(table) = self.cx.find_table(name).await?
-        {
-            // The type of a table's rows.
-            let ty = system::type_of_rows(&table)?;
-            let ty = if named.is_array { ty.array() } else { Some(ty) };
-            return ty.map(ParamType::Exact).ok_or_else(|| named.undefined());
-        }
-        Ok(ParamType::Exact(self.type_named(named).await?.with_typmod(-1)))
-    }
-
-    /// All functions of a name in a schema.
-    pub(crate) async fn group(&mut self, schema: &str, name: &str) -> SqlResult<Option<Table>> {
-        self.cx.open.catalog.table(&mut self.cx.open.txn, schema, &group_name(name)).await
-    }
-
-    /// Resolves a function to its descriptor and OID.
-    pub(crate) async fn find_routine(
-        &mut self,
-        kind: RoutineKind,
-        wanted: &RoutineName,
-    ) -> SqlResult<Option<(Table, u32)>> {
-        let name = &wanted.name;
-        name.within(self.cx.session.database)?;
-        let types = match &wanted.parameters {
-            None => None,
-            Some(parameters) => {
-                let mut types = Vec::new();
-                for parameter in
-                    parameters.iter().filter(|parameter| parameter.way != ParameterModeSpec::Out)
-                {
-                    types.push(self.parameter_type(&parameter.ty).await?);
-                }
-                Some(types)
-            }
-        };
-        let fits = |routine: &&RoutineDescriptor| {
-            let is_kind = match kind {
-                RoutineKind::Aggregate => routine.aggregate.is_some(),
-                RoutineKind::Function => !routine.is_procedure,
-                RoutineKind::Procedure => routine.is_procedure,
-                RoutineKind::Any => true,
-            };
-            let inputs = || routine.parameters.iter().filter(|parameter| parameter.mode.is_input());
-            is_kind
-                && types
-                    .as_ref()
-                    .is_none_or(|types| inputs().map(|input| input.ty).eq(types.iter().copied()))
-        };
-        for schema in self.cx.schemas_for(name).await? {
-            if system::is_virtual_schema(&schema) {
-                continue;
-            }
-            let Some(group) = self.group(&schema, &name.name).await? else { continue };
-            let mut found = group.routines().iter().filter(fits);
-            match (found.next(), found.next()) {
-                (Some(_), Some(_)) => {
-                    let what = word(kind).to_lowercase();
-                    let text = format!("{what} name \"{}\" is not unique", name.name);
-                    return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, text).hint(format!(
-                        "Specify the argument list to select the {what} unambiguously."
-                    )));
-                }
-                (Some(routine), None) => return Ok(Some((group.clone(), routine.oid))),
-                _ => {}
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns the undefined function error (42883).
-    pub(crate) async fn no_routine(&mut self, kind: RoutineKind, wanted: &RoutineName) -> SqlError {
-        let Name { schema, name, .. } = &wanted.name;
-        let name = match schema {
-            Some(schema) => format!("{schema}.{name}"),
-            None => name.clone(),
-        };
-        let what = word(kind).to_lowercase();
-        let is_of_other_kind = wanted.parameters.is_some()
-            && matches!(self.find_routine(RoutineKind::Any, wanted).await, Ok(Some(_)));
-        let text = match &wanted.parameters {
-            None => format!("could not find a {what} named \"{name}\""),
-            Some(parameters) => {
-                let mut types = Vec::new();
-                for parameter in parameters {
-                    match self.parameter_type(&parameter.ty).await {
-                        Ok(ty) => types.push(ty.name()),
-                        Err(error) => return error,
-                    }
-                }
-                let types = types.join(", ");
-                if is_of_other_kind {
-                    let text = match kind {
-                        RoutineKind::Aggregate => {
-                            format!("function {name}({types}) is not an aggregate")
-                        }
-                        _ => format!("{name}({types}) is not a {what}"),
-                    };
-                    return SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
-                }
-                format!("{what} {name}({types}) does not exist")
-            }
-        };
-        SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
-    }
-
-    /// Returns all descriptors in a schema.
-    pub(crate) async fn tables_of_schema(&mut self, schema: &str) -> SqlResult<Vec<Table>> {
-        let mut tables = self.cx.open.catalog.relations(&mut self.cx.open.txn, schema).await?;
-        tables.sort_by_key(|table| table.id);
-        Ok(tables)
-    }
-
-    /// Looks up a user-defined type.
-    pub(crate) async fn find_type(&mut self, name: &Name) -> SqlResult<Option<Table>> {
-        name.within(self.cx.session.database)?;
-        let schemas = self.cx.schemas_for(name).await?;
-        for schema in schemas.iter().filter(|schema| !system::is_virtual_schema(schema)) {
-            let found =
-                self.cx.open.catalog.table(&mut self.cx.open.txn, schema, &name.name).await?;
-            if let Some(found) = found.filter(|found| found.is_type()) {
-                return Ok(Some(found));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Resolves a column's user-defined type and collation, and checks USAGE on the type.
-    pub(crate) async fn typed(&mut self, spec: &ColumnSpec) -> SqlResult<ColumnSpec> {
-        let mut spec = spec.clone();
-        if let Some(named) = spec.named.take() {
-            spec.ty = self.type_named(&named).await.map_err(|error| error.at_if(spec.position))?;
-        }
-        sql_statement::context::usage::check_type(&mut self.cx, spec.ty).await?;
-        spec.ty = self.collated(spec.ty, spec.collation.take().as_ref()).await?;
-        Ok(spec)
-    }
-
-    /// Resolves a type name through the catalog.
-    #[txn::boxed]
-    pub async fn type_named(&mut self, named: &NamedType) -> SqlResult<SqlType> {
-        let found = self.find_type(&named.name).await?;
-        let ty = found.and_then(|found| found.user_type()).map(UserType::ty);
-        let ty = ty.and_then(|ty| if named.is_array { ty.array() } else { Some(ty) });
-        if named.may_be_user_defined()
-            && let (None, Some(table)) = (ty, self.cx.find_table(&named.name).await?)
-        {
-            // The rows of a table have a type too.
-            let rows = system::type_of_rows(&table)?;
-            let ty = if named.is_array { rows.array() } else { Some(rows) };
-            return ty.ok_or_else(|| undefined_type(&named.name));
-        }
-        if let Some(ty) = ty.filter(|_| named.may_be_user_defined()) {
+    let Some(named) = &spec.named else {
+        // Some polymorphic types also parse as ordinary types.
+        let several = ParamType::named(&spec.ty.typname());
+        return Ok(several.unwrap_or(ParamType::Exact(spec.ty.with_typmod(-1))));
+    };
+    let name = &named.name;
+    let is_ours = matches!(name.schema.as_deref(), None | Some("pg_catalog"));
+    if is_ours && !named.is_array {
+        if let Some(ty) = ParamType::named(&name.name) {
             return Ok(ty);
         }
-        let provided =
-            |environment: &Environment<'_>| Ok(find_provided_type(environment.catalog, named)?.0);
-        let found = Box::pin(self.cx.bind_with(&[], provided)).await;
-        found.map_err(|error| SqlError { position: None, ..error })
+        if name.name == "event_trigger" {
+            return Err(SqlError::unsupported("a function of type event_trigger"));
+        }
     }
+    if find_type(cx, name).await?.is_none()
+        && let Some(table) = cx.find_table(name).await?
+    {
+        // The type of a table's rows.
+        let ty = system::type_of_rows(&table)?;
+        let ty = if named.is_array { ty.array() } else { Some(ty) };
+        return ty.map(ParamType::Exact).ok_or_else(|| named.undefined());
+    }
+    Ok(ParamType::Exact(type_named(cx, named).await?.with_typmod(-1)))
+}
+
+/// Resolves a function to its descriptor and OID.
+pub(crate) async fn find_routine(
+    cx: &mut StatementContext<'_>,
+    kind: RoutineKind,
+    wanted: &RoutineName,
+) -> SqlResult<Option<(Descriptor, u32)>> {
+    let name = &wanted.name;
+    name.within(cx.session.database)?;
+    let types = match &wanted.parameters {
+        None => None,
+        Some(parameters) => {
+            let mut types = Vec::new();
+            for parameter in
+                parameters.iter().filter(|parameter| parameter.mode != ParameterModeSpec::Out)
+            {
+                types.push(parameter_type(cx, &parameter.ty).await?);
+            }
+            Some(types)
+        }
+    };
+    let fits = |routine: &&RoutineDescriptor| {
+        let is_kind = match kind {
+            RoutineKind::Aggregate => routine.aggregate.is_some(),
+            RoutineKind::Function => !routine.is_procedure,
+            RoutineKind::Procedure => routine.is_procedure,
+            RoutineKind::Any => true,
+        };
+        let inputs = || routine.parameters.iter().filter(|parameter| parameter.mode.is_input());
+        is_kind
+            && types
+                .as_ref()
+                .is_none_or(|types| inputs().map(|input| input.ty).eq(types.iter().copied()))
+    };
+    for schema in cx.schemas_for(name).await? {
+        if system::is_virtual_schema(&schema) {
+            continue;
+        }
+        let Some(group) = Catalog::of(cx).group(&schema, &name.name).await? else { continue };
+        let mut found = group.routines().iter().filter(fits);
+        match (found.next(), found.next()) {
+            (Some(_), Some(_)) => {
+                let what = word(kind).to_lowercase();
+                let text = format!("{what} name \"{}\" is not unique", name.name);
+                return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, text).hint(format!(
+                    "Specify the argument list to select the {what} unambiguously."
+                )));
+            }
+            (Some(routine), None) => return Ok(Some((group.clone(), routine.oid))),
+            _ => {}
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the undefined function error (42883).
+pub(crate) async fn no_routine(
+    cx: &mut StatementContext<'_>,
+    kind: RoutineKind,
+    wanted: &RoutineName,
+) -> SqlError {
+    let Name { schema, name, .. } = &wanted.name;
+    let name = match schema {
+        Some(schema) => format!("{schema}.{name}"),
+        None => name.clone(),
+    };
+    let what = word(kind).to_lowercase();
+    let is_of_other_kind = wanted.parameters.is_some()
+        && matches!(find_routine(cx, RoutineKind::Any, wanted).await, Ok(Some(_)));
+    let text = match &wanted.parameters {
+        None => format!("could not find a {what} named \"{name}\""),
+        Some(parameters) => {
+            let mut types = Vec::new();
+            for parameter in parameters {
+                match parameter_type(cx, &parameter.ty).await {
+                    Ok(ty) => types.push(ty.name()),
+                    Err(error) => return error,
+                }
+            }
+            let types = types.join(", ");
+            if is_of_other_kind {
+                let text = match kind {
+                    RoutineKind::Aggregate => {
+                        format!("function {name}({types}) is not an aggregate")
+                    }
+                    _ => format!("{name}({types}) is not a {what}"),
+                };
+                return SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
+            }
+            format!("{what} {name}({types}) does not exist")
+        }
+    };
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
+}
+
+/// Looks up a user-defined type.
+pub(crate) async fn find_type(
+    cx: &mut StatementContext<'_>,
+    name: &Name,
+) -> SqlResult<Option<Descriptor>> {
+    name.within(cx.session.database)?;
+    let schemas = cx.schemas_for(name).await?;
+    for schema in schemas.iter().filter(|schema| !system::is_virtual_schema(schema)) {
+        let found = Catalog::of(cx).descriptor(schema, &name.name).await?;
+        if let Some(found) = found.filter(|found| found.is_type()) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// Resolves a column's user-defined type and collation, and checks USAGE on the type.
+pub(crate) async fn typed(
+    cx: &mut StatementContext<'_>,
+    spec: &ColumnSpec,
+) -> SqlResult<ColumnSpec> {
+    let mut spec = spec.clone();
+    if let Some(named) = spec.named.take() {
+        spec.ty = type_named(cx, &named).await.map_err(|error| error.at_if(spec.position))?;
+    }
+    sql_statement::context::usage::check_type(cx, spec.ty).await?;
+    spec.ty = collated(cx, spec.ty, spec.collation.take().as_ref()).await?;
+    Ok(spec)
+}
+
+/// Resolves a type name through the catalog.
+#[txn::boxed]
+pub async fn type_named(cx: &mut StatementContext<'_>, named: &NamedType) -> SqlResult<SqlType> {
+    let found = find_type(cx, &named.name).await?;
+    let ty = found.and_then(|found| found.user_type()).map(UserType::ty);
+    let ty = ty.and_then(|ty| if named.is_array { ty.array() } else { Some(ty) });
+    if named.may_be_user_defined()
+        && let (None, Some(table)) = (ty, cx.find_table(&named.name).await?)
+    {
+        // The rows of a table have a type too.
+        let rows = system::type_of_rows(&table)?;
+        let ty = if named.is_array { rows.array() } else { Some(rows) };
+        return ty.ok_or_else(|| undefined_type(&named.name));
+    }
+    if let Some(ty) = ty.filter(|_| named.may_be_user_defined()) {
+        return Ok(ty);
+    }
+    let provided =
+        |environment: &Environment<'_>| Ok(find_provided_type(environment.catalog, named)?.0);
+    let found = Box::pin(cx.bind_with(&[], provided)).await;
+    found.map_err(|error| SqlError { position: None, ..error })
 }
 
 pub(crate) fn word(kind: RoutineKind) -> &'static str {

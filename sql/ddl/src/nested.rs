@@ -5,7 +5,8 @@ use sql_statement::context::{StatementContext, loads};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{self, Done, Run};
 use crate::objects::view::create_table_as;
 use crate::{dispatch, type_users};
 
@@ -16,13 +17,13 @@ pub async fn run_nested(
     parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<Done> {
     let variables = cx.arguments.clone();
-    let mut changer = SchemaChanger::new(cx);
     let Ddl::CreateTableAs(create) = change else {
-        return Box::pin(dispatch::run(changer, change)).await;
+        return Box::pin(dispatch::run(cx, change)).await;
     };
-    changer.cx.check_not_read_only(CreateTableAs::NAME)?;
-    loads::apply_all(&mut changer.cx).await?;
-    changer.enter().await?;
-    let done = Box::pin(create_table_as(&mut changer, create, variables, parameters)).await?;
-    Box::pin(type_users::renew_copied_enums(&mut changer)).await.map(|()| done)
+    let cx = &mut cx.as_role(None);
+    cx.check_not_read_only(CreateTableAs::NAME)?;
+    loads::apply_all(cx).await?;
+    change::enter(cx).await?;
+    let done = Box::pin(create_table_as(cx, create, variables, parameters)).await?;
+    Box::pin(type_users::renew_copied_enums(&mut Catalog::of(cx))).await.map(|()| done)
 }

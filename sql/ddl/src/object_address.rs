@@ -4,11 +4,11 @@ use sql_catalog::descriptor::extension::installed_by;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
-use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, Descriptor, Header, IndexId, TableDescriptor};
 use sql_statement::context::authority::name_in_errors;
 use sql_values::identifier::quoted_identifier;
 
-use crate::changer::Table;
+use crate::change::Table;
 use crate::columns::column_name;
 
 /// A droppable object.
@@ -16,8 +16,12 @@ use crate::columns::column_name;
 pub(crate) enum ObjectAddress {
     /// A schema, with its oid.
     Schema(String, u32),
-    /// A table, a view, a sequence, a type.
-    Relation(Table),
+    /// An object with its own descriptor.
+    Object(Descriptor),
+    /// A function: the descriptor of its overloads, and its OID.
+    Routine(Descriptor, u32),
+    /// A domain's check, by its name.
+    DomainCheck(Descriptor, String),
     /// A part of a relation.
     Part(Table, Part),
 }
@@ -35,8 +39,7 @@ pub(crate) enum Part {
     Index(IndexId),
     /// A check, by its name.
     Check(String),
-    /// A function, by its oid.
-    Routine(u32),
+
     /// A trigger, by its oid.
     Trigger(u32),
     /// A row security policy, by its oid.
@@ -44,10 +47,14 @@ pub(crate) enum Part {
 }
 
 impl ObjectAddress {
-    pub(crate) fn table(&self) -> Option<&Table> {
+    /// Returns the descriptor that is the object or holds it.
+    pub(crate) fn descriptor(&self) -> Option<Descriptor> {
         match self {
             ObjectAddress::Schema(..) => None,
-            ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => Some(table),
+            ObjectAddress::Object(owner)
+            | ObjectAddress::Routine(owner, _)
+            | ObjectAddress::DomainCheck(owner, _) => Some(owner.clone()),
+            ObjectAddress::Part(table, _) => Some(table.into()),
         }
     }
 
@@ -55,10 +62,13 @@ impl ObjectAddress {
     pub(crate) fn is_within(&self, other: &ObjectAddress) -> bool {
         match (self, other) {
             (ObjectAddress::Schema(_, a), ObjectAddress::Schema(_, b)) => a == b,
-            (
-                ObjectAddress::Relation(a) | ObjectAddress::Part(a, _),
-                ObjectAddress::Relation(b),
-            ) => a.id == b.id,
+            (_, ObjectAddress::Object(b)) => self.descriptor().is_some_and(|a| a.id == b.id),
+            (ObjectAddress::Routine(a, oid), ObjectAddress::Routine(b, other)) => {
+                (a.id, oid) == (b.id, other)
+            }
+            (ObjectAddress::DomainCheck(a, name), ObjectAddress::DomainCheck(b, other)) => {
+                (a.id, name) == (b.id, other)
+            }
             (ObjectAddress::Part(a, part), ObjectAddress::Part(b, other)) if a.id == b.id => {
                 match (part, other) {
                     (Part::Default(column), Part::Column(gone)) => column == gone,
@@ -73,26 +83,28 @@ impl ObjectAddress {
     pub(crate) fn oid(&self) -> u32 {
         match self {
             ObjectAddress::Schema(_, oid)
+            | ObjectAddress::Routine(_, oid)
             | ObjectAddress::Part(
                 _,
-                Part::ForeignKey(oid) | Part::Routine(oid) | Part::Trigger(oid) | Part::Policy(oid),
+                Part::ForeignKey(oid) | Part::Trigger(oid) | Part::Policy(oid),
             ) => *oid,
-            ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => table.id.0,
+            ObjectAddress::Object(owner) | ObjectAddress::DomainCheck(owner, _) => owner.id.0,
+            ObjectAddress::Part(table, _) => table.id.0,
         }
     }
 
     /// Describes the object as PostgreSQL does under this search path.
     pub(crate) fn noun(&self, path: &[String]) -> String {
-        let named = |table: &TableDescriptor, name: &str| match path.contains(&table.schema) {
+        let named = |table: &Header, name: &str| match path.contains(&table.schema) {
             true => name.to_owned(),
             false => format!("{}.{name}", table.schema),
         };
         let (table, part) = match self {
             ObjectAddress::Schema(name, _) => return format!("schema {name}"),
-            ObjectAddress::Relation(table) if let Some(cast) = table.cast() => {
+            ObjectAddress::Object(table) if let Some(cast) = table.cast() => {
                 return cast.label.clone();
             }
-            ObjectAddress::Relation(table) => {
+            ObjectAddress::Object(table) => {
                 let kind = table.object_kind().keyword().to_ascii_lowercase();
                 let name = match table.user_type() {
                     Some(ty) => named(table, &ty.ty().name()),
@@ -103,6 +115,12 @@ impl ObjectAddress {
                 };
                 return format!("{kind} {name}");
             }
+            ObjectAddress::Routine(group, oid) => {
+                let Some(routine) = group.routine(*oid) else { return String::new() };
+                let kind = if routine.is_procedure { "procedure" } else { "function" };
+                return format!("{kind} {}", shown(&named(group, group.routine_name()), routine));
+            }
+            ObjectAddress::DomainCheck(_, name) => return format!("constraint {name}"),
             ObjectAddress::Part(table, part) => (table, part),
         };
         let of = named(table, &table.name);
@@ -122,7 +140,7 @@ impl ObjectAddress {
                 Some(index) => format!("index {}", named(table, &index.name)),
                 None => String::new(),
             },
-            Part::Check(check) if table.is_type() => format!("constraint {check}"),
+
             Part::Check(check) => format!("constraint {check} on table {of}"),
             Part::Policy(oid) => {
                 let name = table.row_security.policy(*oid).map_or("", |policy| &policy.name);
@@ -133,19 +151,12 @@ impl ObjectAddress {
                 let kind = table.object_kind().keyword().to_lowercase();
                 format!("trigger {name} on {kind} {of}")
             }
-            Part::Routine(oid) => match table.routine(*oid) {
-                Some(routine) => {
-                    let kind = if routine.is_procedure { "procedure" } else { "function" };
-                    format!("{kind} {}", shown(&named(table, table.routine_name()), routine))
-                }
-                None => String::new(),
-            },
         }
     }
 
     /// Describes the object as a dependency target, naming a constraint's index instead of the
     /// constraint.
-    pub(crate) fn noun_of_ground(&self, path: &[String]) -> String {
+    pub(crate) fn noun_as_target(&self, path: &[String]) -> String {
         match self {
             ObjectAddress::Part(table, Part::Index(id)) => {
                 let index = table.maintained().find(|index| index.id == *id);

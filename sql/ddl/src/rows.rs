@@ -7,14 +7,16 @@ use bytes::Bytes;
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor,
 };
-use sql_exec::{Execution, OrSql, Row, bulk, row, search, store};
+use sql_exec::{Execution, bulk, search, store};
 use sql_plan::{Expr, Node, Plan, node};
+use sql_rows::{OrSql, Row, pages, row};
 use sql_schema::level::Level;
-use sql_statement::context::{quote, quoted};
+use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
+use txn::db::Txn;
 
-use crate::changer::{SchemaChanger, Table};
+use crate::change::{self, Table};
 use crate::columns::column_name;
 use crate::computed::IndexExpressions;
 pub(crate) use crate::computed::generated_value;
@@ -27,13 +29,13 @@ const ROW_ID: u32 = 15_520;
 /// Entries read at a time.
 const BATCH: usize = 1_000;
 
-async fn clear(changer: &mut SchemaChanger<'_>, span: Range<Bytes>) -> SqlResult<()> {
+async fn clear(txn: &mut Txn, span: Range<Bytes>) -> SqlResult<()> {
     let mut start = span.start;
-    let txn = &mut changer.cx.open.txn;
+
     loop {
         let rows = txn.scan(start, span.end.clone(), BATCH).await.or_sql()?;
         let Some(last) = rows.last() else { return Ok(()) };
-        start = store::after(&last.key);
+        start = row::after(&last.key);
         let is_end = rows.len() < BATCH;
         for row in rows {
             txn.delete(row.key).or_sql()?;
@@ -46,62 +48,57 @@ async fn clear(changer: &mut SchemaChanger<'_>, span: Range<Bytes>) -> SqlResult
 }
 
 pub(crate) async fn clear_index(
-    changer: &mut SchemaChanger<'_>,
+    txn: &mut Txn,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
-    clear(changer, row::index_span(table.place(), index.id)).await
+    clear(txn, row::index_span(table.place(), index.id)).await
 }
 
 /// Returns whether the table is large enough to justify a job.
-pub(crate) async fn has_many_rows(
-    changer: &mut SchemaChanger<'_>,
-    table: &TableDescriptor,
-) -> SqlResult<bool> {
-    has_more_rows_than(changer, table, FEW).await
+pub(crate) async fn has_many_rows(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<bool> {
+    has_more_rows_than(txn, table, FEW).await
 }
 
 pub(crate) async fn has_more_rows_than(
-    changer: &mut SchemaChanger<'_>,
+    txn: &mut Txn,
     table: &TableDescriptor,
     count: usize,
 ) -> SqlResult<bool> {
     let span = row::index_span(table.place(), table.primary_id());
-    Ok(changer.cx.open.txn.scan(span.start, span.end, count + 1).await.or_sql()?.len() > count)
+    Ok(txn.scan(span.start, span.end, count + 1).await.or_sql()?.len() > count)
 }
 
 /// Deletes every entry of every index.
 pub(crate) async fn clear_table(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<()> {
-    if changer.cx.open.is_read_committed() && !changer.cx.open.alone && !table.is_temporary() {
+    if cx.open.is_read_committed() && !cx.open.alone && !table.is_temporary() {
         // A concurrent write would fail the commit, which this level must avoid.
-        let open = &mut *changer.cx.open;
-        open.catalog
-            .begin_change_at(&mut open.txn, changer.cx.schema_locks, table.id, Level::Writes)
+        cx.open
+            .catalog
+            .begin_change_at(&mut cx.open.txn, cx.schema_locks, table.id, Level::Writes)
             .await?;
     }
     // The rest of the table's span may hold indexes that other transactions have staged.
     let ids: Vec<_> = table.maintained().map(|index| index.id).collect();
     for id in ids.iter().chain(&table.layout.change_logs) {
-        clear(changer, row::index_span(table.place(), *id)).await?;
+        clear(&mut cx.open.txn, row::index_span(table.place(), *id)).await?;
     }
-    let open = &mut *changer.cx.open;
-    Box::pin(open.catalog.statistics.truncate(&mut open.txn, table)).await
+    Box::pin(cx.open.catalog.statistics.truncate(&mut cx.open.txn, table)).await
 }
 
 /// Reads a batch of rows and returns the resume key.
 pub(crate) async fn some_rows(
-    changer: &mut SchemaChanger<'_>,
+    txn: &mut Txn,
     table: &TableDescriptor,
     from: Option<Bytes>,
 ) -> SqlResult<(Vec<Row>, Option<Bytes>)> {
     let span = row::index_span(table.place(), table.primary_id());
-    let entries =
-        changer.cx.open.txn.scan(from.unwrap_or(span.start), span.end, BATCH).await.or_sql()?;
+    let entries = txn.scan(from.unwrap_or(span.start), span.end, BATCH).await.or_sql()?;
     let next = match entries.last() {
-        Some(last) if entries.len() == BATCH => Some(store::after(&last.key)),
+        Some(last) if entries.len() == BATCH => Some(row::after(&last.key)),
         _ => None,
     };
     let rows = entries.iter().map(|entry| row::decode_row(table, &entry.value));
@@ -110,42 +107,42 @@ pub(crate) async fn some_rows(
 
 /// Backfills a new index.
 pub(crate) async fn backfill(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
-    if changer.dry_run(table.id).is_some() {
+    if change::dry_run(cx.open, table.id).is_some() {
         return Ok(());
     }
     let mut from = None;
     loop {
-        let (rows, next) = some_rows(changer, table, from).await?;
-        add_entries(changer, table, index, &rows).await?;
+        let (rows, next) = some_rows(&mut cx.open.txn, table, from).await?;
+        add_entries(cx, table, index, &rows).await?;
         match next {
             Some(next) => from = Some(next),
             None => break,
         }
     }
-    if index.is_checked_late() { check_constraint(changer, table, index).await } else { Ok(()) }
+    if index.is_checked_late() { check_constraint(cx, table, index).await } else { Ok(()) }
 }
 
 /// Checks all rows against an index whose entries do not enforce its constraint (23505, 23P01).
 pub(crate) async fn check_constraint(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
-    if changer.dry_run(table.id).is_some() {
+    if change::dry_run(cx.open, table.id).is_some() {
         return Ok(());
     }
     if index.is_exclusion() {
-        let mut pages = bulk::Pages::new(row::index_span(table.place(), table.primary_id()));
-        while let Some(page) = pages.next(&mut changer.cx.open.txn).await? {
+        let mut pages = pages::Pages::new(row::index_span(table.place(), table.primary_id()));
+        while let Some(page) = pages.next(&mut cx.open.txn).await? {
             let key =
                 |stored| Ok(search::key_values(table, index, &row::decode_row(table, stored)?));
             let keys: Vec<Row> = page.iter().map(|(_, row)| key(row)).collect::<SqlResult<_>>()?;
             let keys: Vec<&[Datum]> = keys.iter().map(Vec::as_slice).collect();
-            changer.cx.check_exclusion(table, index, &keys, true).await?;
+            cx.check_exclusion(table, index, &keys, true).await?;
         }
         return Ok(());
     }
@@ -157,7 +154,7 @@ pub(crate) async fn check_constraint(
     let text = format!(
         "select {names} from only {table_name} where {is_set} group by {names} having count(*) > 1 limit 1"
     );
-    match changer.cx.query(&text).await?.pop() {
+    match cx.query(&text).await?.pop() {
         Some(values) => Err(duplicated_key(table, index, &values)),
         None => Ok(()),
     }
@@ -165,16 +162,16 @@ pub(crate) async fn check_constraint(
 
 /// Writes the entries of rows to an inverted or vector index.
 pub(crate) async fn add_search_entries(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
     rows: &[Row],
 ) -> SqlResult<()> {
     for row in rows {
         for entry in bulk::entries(table, index, row)? {
-            changer.cx.session.interrupt.spend(1)?;
-            changer.cx.open.txn.put(entry.key, entry.value).or_sql()?;
-            changer.cx.open.txn.make_room().await.or_sql()?;
+            cx.session.interrupt.spend(1)?;
+            cx.open.txn.put(entry.key, entry.value).or_sql()?;
+            cx.open.txn.make_room().await.or_sql()?;
         }
     }
     Ok(())
@@ -183,15 +180,15 @@ pub(crate) async fn add_search_entries(
 /// Writes entries to an index being built. An existing unique key is a duplicate from this
 /// build.
 async fn add_entries(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
     rows: &[Row],
 ) -> SqlResult<()> {
     if !index.is_ordered() {
-        return add_search_entries(changer, table, index, rows).await;
+        return add_search_entries(cx, table, index, rows).await;
     }
-    let txn = &mut changer.cx.open.txn;
+    let txn = &mut cx.open.txn;
     let mut entries = Vec::new();
     let mut exclusive = Vec::new();
     let mut seen = BTreeSet::new();
@@ -236,23 +233,23 @@ pub(crate) fn values_of_rows(old: &TableDescriptor, new: &TableDescriptor) -> Sq
 /// Old and new rows share a span, and their keys may collide. All old rows are therefore
 /// deleted first, and read from a snapshot that precedes the deletion.
 pub(crate) async fn rewrite(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     new: &TableDescriptor,
     values: Vec<Expr>,
 ) -> SqlResult<()> {
-    if changer.dry_run(old.id).is_some() {
+    if change::dry_run(cx.open, old.id).is_some() {
         return Ok(());
     }
-    let begun = changer.cx.open.txn.savepoint().or_sql()?;
-    changer.cx.open.txn.pin();
-    let moved = move_rows(changer, old, new, values).await;
-    changer.cx.open.txn.unpin();
+    let begun = cx.open.txn.savepoint().or_sql()?;
+    cx.open.txn.pin();
+    let moved = move_rows(cx, old, new, values).await;
+    cx.open.txn.unpin();
     if let Err(error) = moved {
-        changer.cx.open.txn.rollback_to(begun).or_sql()?;
+        cx.open.txn.rollback_to(begun).or_sql()?;
         return Err(error);
     }
-    changer.cx.open.txn.release(begun).or_sql()?;
+    cx.open.txn.release(begun).or_sql()?;
     Ok(())
 }
 
@@ -275,38 +272,38 @@ pub(crate) fn plan_of_rewrite(old: &Table, values: Vec<Expr>) -> Plan {
 }
 
 async fn move_rows(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     new: &TableDescriptor,
     mut values: Vec<Expr>,
 ) -> SqlResult<()> {
     for index in &old.indexes {
-        clear_index(changer, old, index).await?;
+        clear_index(&mut cx.open.txn, old, index).await?;
     }
     // Buffered writes would hide the old rows.
-    changer.cx.open.txn.write_through([]).await.or_sql()?;
+    cx.open.txn.write_through([]).await.or_sql()?;
     let index_expressions = IndexExpressions::take(old, new, &mut values);
     let plan = plan_of_rewrite(old, values);
-    let mut execution = Execution::new(&plan, &changer.cx.memory());
+    let mut execution = Execution::new(&plan, &cx.memory());
     // A called function resets the statement's snapshot, so restore it for each batch.
-    let before = changer.cx.open.txn.suspend();
+    let before = cx.open.txn.suspend();
     loop {
-        changer.cx.open.txn.resume(before);
-        let rows = changer.cx.fetch_rows(&plan, &mut execution, &[], BATCH).await?;
+        cx.open.txn.resume(before);
+        let rows = cx.fetch_rows(&plan, &mut execution, &[], BATCH).await?;
         if rows.is_empty() {
             return Ok(());
         }
-        let rows = index_expressions.complete(changer, rows).await?;
+        let rows = index_expressions.complete(cx, rows).await?;
         rows.iter().try_for_each(|row| check_not_null(new, row))?;
         for index in &new.indexes {
-            add_entries(changer, new, index, &rows).await?;
+            add_entries(cx, new, index, &rows).await?;
         }
-        changer.cx.open.txn.write_through([]).await.or_sql()?;
+        cx.open.txn.write_through([]).await.or_sql()?;
     }
 }
 
 /// Fails with 55006 during an index backfill, which a rewrite of the rows would invalidate.
-pub(crate) fn check_none_is_built(table: &TableDescriptor) -> SqlResult<()> {
+pub(crate) fn check_no_index_build(table: &TableDescriptor) -> SqlResult<()> {
     if table.building.is_empty() {
         return Ok(());
     }
@@ -363,33 +360,29 @@ pub(crate) fn violated(table: &Table, check: &str) -> SqlError {
 
 /// 23514 if a row does not satisfy a check.
 pub(crate) async fn check_rows(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     check: &CheckDescriptor,
 ) -> SqlResult<()> {
-    if let Some(dry_run) = changer.dry_run(table.id) {
+    if let Some(dry_run) = change::dry_run(cx.open, table.id) {
         dry_run.checks.push(check.name.clone());
         return Ok(());
     }
     let text = format!("select 1 from only {} where not ({}) limit 1", quoted(table), check.expr);
-    if changer.cx.query(&text).await?.is_empty() {
-        Ok(())
-    } else {
-        Err(violated(table, &check.name))
-    }
+    if cx.query(&text).await?.is_empty() { Ok(()) } else { Err(violated(table, &check.name)) }
 }
 
 pub(crate) async fn check_no_nulls(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     name: &str,
 ) -> SqlResult<()> {
-    if changer.dry_run(table.id).is_some() {
+    if change::dry_run(cx.open, table.id).is_some() {
         return Ok(());
     }
     let (target, column) = (quoted(table), quote(name));
     // IS NULL would test each field of a composite value.
     let text =
         format!("select 1 from only {target} where {column} is not distinct from null limit 1");
-    if changer.cx.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
+    if cx.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
 }

@@ -1,15 +1,19 @@
 //! Finds and updates the descriptors that embed a user-defined type or a row type.
 
 use sql_catalog::descriptor::family::{Bound, BoundValue, Partitioning};
-use sql_catalog::descriptor::{ColumnId, DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnId, Descriptor, ObjectDefinition, RelationKind, TableDescriptor, TableId,
+};
 use sql_catalog::system;
 use sql_schema::level::Level;
 use sql_schema::links;
 use sql_schema::store::enums_in;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
 
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 
 /// Fails with 0A000 if an index key contains the composite type, as a new field would change the
 /// keys.
@@ -29,82 +33,77 @@ pub(crate) fn check_in_no_key(table: &TableDescriptor, oid: u32) -> SqlResult<()
 
 /// Updates the copies of a type that other descriptors hold.
 pub(crate) async fn put_users_of_type(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     ty: UserType,
 ) -> SqlResult<()> {
-    for (user, _) in users_of_type(changer, ty).await? {
-        let level = changer.cx.open.catalog.change_level();
+    for (user, _) in users_of_type(&mut Catalog::of(cx), ty).await? {
+        let level = cx.open.catalog.change_level();
         // Views, functions and other types convert values to a domain without being written.
-        if level == Level::Writes && user.kind != DescriptorKind::Table {
-            changer.cx.open.catalog.set_change_level(Level::Structure);
+        if level == Level::Writes && user.relation().is_none_or(|it| it.kind != RelationKind::Table)
+        {
+            cx.open.catalog.set_change_level(Level::Structure);
         }
-        let old = changer.cx.follow_change(user.id).await?;
-        changer.cx.open.catalog.set_change_level(level);
-        put_user_of_type(changer, &old, ty)?;
+        let old = cx.follow_object_change(user.id).await?;
+        cx.open.catalog.set_change_level(level);
+        put_user_of_type(&mut Catalog::of(cx), &old, ty)?;
     }
     Ok(())
 }
 
-fn put_user_of_type(changer: &mut SchemaChanger<'_>, old: &Table, ty: UserType) -> SqlResult<()> {
-    let mut table = (**old).clone();
-    if let DescriptorKind::Type(user) = table.kind {
-        let user = UserType::of(user.ty().with_type(ty)?);
-        if let Some(user) = user {
-            table.kind = DescriptorKind::Type(user);
-        }
+fn put_user_of_type(catalog: &mut Catalog<'_>, old: &Descriptor, ty: UserType) -> SqlResult<()> {
+    let mut new = old.clone();
+    if let Some(ObjectDefinition::Type(user)) = new.definition_mut() {
+        *user = UserType::of(user.ty().with_type(ty)?).unwrap_or(*user);
     }
-    for routine in table.routines_mut() {
+    for routine in new.routines_mut() {
         for known in routine.types_mut() {
             *known = known.with_type(ty)?;
         }
     }
-    for column in table.columns.iter_mut().filter(|column| column.ty.holds(ty.oid())) {
-        column.ty = column.ty.with_type(ty)?;
-        column.missing = column.missing.take().map(|value| column.ty.renewed(value));
-    }
-    if let Some(by) = &mut table.family.partitioning {
-        for part in &mut by.key {
-            part.ty = part.ty.with_type(ty)?;
+    if let Some(table) = new.relation_mut() {
+        for column in table.columns.iter_mut().filter(|column| column.ty.holds(ty.oid())) {
+            column.ty = column.ty.with_type(ty)?;
+            column.missing = column.missing.take().map(|value| column.ty.renewed(value));
         }
-        let bounds = table.family.children.iter_mut().filter_map(|child| child.bound.as_mut());
-        bounds.for_each(|bound| renew_bound(bound, by));
+        if let Some(by) = &mut table.family.partitioning {
+            for part in &mut by.key {
+                part.ty = part.ty.with_type(ty)?;
+            }
+            let bounds = table.family.children.iter_mut().filter_map(|child| child.bound.as_mut());
+            bounds.for_each(|bound| renew_bound(bound, by));
+        }
     }
-    changer.put_table(old, table)
+    catalog.update(old, new)
 }
 
 /// Keeps the enums that a statement has copied from gaining labels until the commit, and adds the
 /// labels that the copies have missed.
 ///
 /// A new label waits for no user of a table, so a statement can copy an outdated enum from one.
-pub(crate) async fn renew_copied_enums(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
-    for (user, oid) in changer.cx.open.catalog.take_copied_enums() {
-        let open = &mut *changer.cx.open;
-        let Some(user) = open.catalog.known_by_id(user).cloned() else { continue };
-        if !open.catalog.is_changed(user.id) {
+pub(crate) async fn renew_copied_enums(catalog: &mut Catalog<'_>) -> SqlResult<()> {
+    for (user, oid) in catalog.store.take_copied_enums() {
+        let Some(user) = catalog.store.known_by_id(user).cloned() else { continue };
+        if !catalog.store.is_changed(user.id) {
             continue;
         }
-        let found = open.catalog.table_for_writes(&mut open.txn, TableId(oid)).await?;
+        let found = catalog.store.descriptor_for_writes(catalog.txn, TableId(oid)).await?;
         let Some(UserType::Enum(ty)) = found.and_then(|found| found.user_type()) else { continue };
         let is_behind = |copy: UserType| {
             matches!(copy, UserType::Enum(copy)
                 if copy == ty && copy.get().labels.len() < ty.get().labels.len())
         };
         if enums_in(&user).any(is_behind) {
-            put_user_of_type(changer, &user, UserType::Enum(ty))?;
+            put_user_of_type(catalog, &user, UserType::Enum(ty))?;
         }
     }
     Ok(())
 }
 
 /// Fails with 0A000 if a column uses the table's row type.
-pub(crate) async fn check_rows_unused(
-    changer: &mut SchemaChanger<'_>,
-    table: &Table,
-) -> SqlResult<()> {
+pub(crate) async fn check_rows_unused(catalog: &mut Catalog<'_>, table: &Table) -> SqlResult<()> {
     let oid = system::row_type(table);
-    for user in links::views(&mut changer.cx.open.txn, table.place()).await? {
-        let open = &mut *changer.cx.open;
-        let user = open.catalog.table_by_id(&mut open.txn, user).await?;
+    for user in links::views(catalog.txn, table.place()).await? {
+        let user = catalog.table_by_id(user).await?;
         let Some(user) = user.filter(|user| user.view().is_none()) else { continue };
         // PostgreSQL reports an array column first.
         let columns = user.columns.iter().filter(|column| column.ty.holds(oid));
@@ -117,13 +116,12 @@ pub(crate) async fn check_rows_unused(
 }
 
 /// Updates the columns that use a changed table's row type.
-pub(crate) async fn renew_rows(changer: &mut SchemaChanger<'_>, before: &Table) -> SqlResult<()> {
-    let users = links::views(&mut changer.cx.open.txn, before.place()).await?;
+pub(crate) async fn renew_rows(cx: &mut StatementContext<'_>, before: &Table) -> SqlResult<()> {
+    let users = links::views(&mut cx.open.txn, before.place()).await?;
     if users.is_empty() {
         return Ok(());
     }
-    let open = &mut *changer.cx.open;
-    let Some(now) = open.catalog.table_by_id(&mut open.txn, before.id).await? else {
+    let Some(now) = Catalog::of(cx).table_by_id(before.id).await? else {
         return Ok(());
     };
     let (old, new) = (system::type_of_rows(before)?, system::type_of_rows(&now)?);
@@ -134,8 +132,7 @@ pub(crate) async fn renew_rows(changer: &mut SchemaChanger<'_>, before: &Table) 
         return Ok(());
     }
     for user in users {
-        let open = &mut *changer.cx.open;
-        let Some(user) = open.catalog.table_by_id(&mut open.txn, user).await? else {
+        let Some(user) = Catalog::of(cx).table_by_id(user).await? else {
             continue;
         };
         let oid = old.oid();
@@ -155,26 +152,26 @@ pub(crate) async fn renew_rows(changer: &mut SchemaChanger<'_>, before: &Table) 
         if old.get().fields.len() < new.get().fields.len() {
             check_in_no_key(&user, oid)?;
         }
-        let old = changer.cx.follow_change(user.id).await?;
+        let old = cx.follow_change(user.id).await?;
         let mut table = (*old).clone();
         for column in table.columns.iter_mut().filter(|column| column.ty.holds(oid)) {
             column.ty = column.ty.with_type(UserType::Composite(new))?;
             column.missing = column.missing.take().map(|value| column.ty.renewed(value));
         }
-        changer.put_table(&old, table)?;
+        Catalog::of(cx).update(&old, table)?;
     }
     Ok(())
 }
 
 /// Returns the tables, columns and other types that use a type.
 pub(crate) async fn users_of_type(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     ty: UserType,
-) -> SqlResult<Vec<(Table, Vec<ColumnId>)>> {
-    changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
+) -> SqlResult<Vec<(Descriptor, Vec<ColumnId>)>> {
+    catalog.search_dependents().await?;
     let oid = ty.oid();
-    let tables = changer.cx.open.catalog.known().filter_map(|table| {
-        let columns = table.columns.iter().filter(|column| column.ty.holds(oid));
+    let tables = catalog.store.known().filter_map(|table| {
+        let columns = table.columns().iter().filter(|column| column.ty.holds(oid));
         let columns: Vec<_> = columns.map(|column| column.id).collect();
         let made = table.user_type().filter(|made| made.oid() != oid);
         let is_made_of = made.is_some_and(|made| made.ty().holds(oid));
@@ -183,6 +180,15 @@ pub(crate) async fn users_of_type(
         (!columns.is_empty() || is_made_of || is_taken).then(|| (table.clone(), columns))
     });
     Ok(tables.collect())
+}
+
+/// Like [`users_of_type`], but returns only relations.
+pub(crate) async fn relations_using(
+    catalog: &mut Catalog<'_>,
+    ty: UserType,
+) -> SqlResult<Vec<(Table, Vec<ColumnId>)>> {
+    let users = users_of_type(catalog, ty).await?.into_iter();
+    Ok(users.filter_map(|(user, columns)| Some((user.into_relation()?, columns))).collect())
 }
 
 fn rows_used(table: &Table, user: &Table, column: &str) -> SqlError {

@@ -6,33 +6,30 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::layout::XMIN;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
-use sql_exec::{Row, row};
 use sql_plan::Expr;
+use sql_rows::{Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
+use txn::db::Txn;
 use txn::version::Gate;
 
-use crate::changer::{SchemaChanger, Table};
+use crate::change::Table;
 
 /// A transition changes the rows themselves, and earlier releases would misread a stored digest.
-fn is_kept(changer: &SchemaChanger<'_>, table: &TableDescriptor) -> bool {
-    table.layout.transition.is_none() && changer.cx.open.txn.version().is_active(Gate::NewerSql)
+fn is_kept(txn: &Txn, table: &TableDescriptor) -> bool {
+    table.layout.transition.is_none() && txn.version().is_active(Gate::NewerSql)
 }
 
 /// Decodes a row that will be stored again.
-pub(crate) fn decode_row(
-    changer: &SchemaChanger<'_>,
-    table: &TableDescriptor,
-    stored: &[u8],
-) -> SqlResult<Row> {
-    let xmin = is_kept(changer, table).then_some(XMIN);
+pub(crate) fn decode_row(txn: &Txn, table: &TableDescriptor, stored: &[u8]) -> SqlResult<Row> {
+    let xmin = is_kept(txn, table).then_some(XMIN);
     let wanted: Vec<_> = table.columns.iter().map(|column| column.id).chain(xmin).collect();
     row::decode_wanted(table, &wanted, stored)
 }
 
 /// Adds `xmin` to the values of a rewrite, and returns the table from which to read them.
-pub(crate) fn carry(changer: &SchemaChanger<'_>, old: &Table, values: &mut Vec<Expr>) -> Table {
-    if !is_kept(changer, old) {
+pub(crate) fn carry(txn: &Txn, old: &Table, values: &mut Vec<Expr>) -> Table {
+    if !is_kept(txn, old) {
         return Arc::clone(old);
     }
     let mut source = TableDescriptor::clone(old);

@@ -4,19 +4,21 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::system::ZONE_LABEL;
-use sql_exec::{OrSql, row};
 use sql_parse::{ConfigureZone, Name, ZoneTarget, ZoneValue};
+use sql_rows::{OrSql, row};
 use sql_schema::comments::{self, Comment, PG_CLASS, PG_DATABASE};
 use sql_schema::zone::{PARAMETERS, invalid};
-use sql_statement::context::{quote, quoted};
+use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnError;
 use txn::zone_config::{MAX_ZONE_CONFIGS, ResolvedZoneConfig, ZoneConfig};
 
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Done, Run, Table};
 use crate::errors::notice;
+use crate::lookup;
 
 /// A key span that can have its own zone configuration.
 pub struct Zone {
@@ -35,10 +37,10 @@ pub struct Zone {
 impl Run for ConfigureZone {
     const NAME: &str = "ALTER ... CONFIGURE ZONE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        changer.cx.check_superuser("configure zones")?;
-        let zone = resolve(changer, &self.of).await?;
-        let old = config_at(changer, &zone.span.start).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        cx.check_superuser("configure zones")?;
+        let zone = resolve(cx, &self.of).await?;
+        let old = config_at(cx, &zone.span.start).await?;
         let mut rule = old.clone().filter(|_| !self.replaces).unwrap_or_default();
         for (name, value) in self.parameters.iter().flatten() {
             let known = PARAMETERS.iter().find(|known| known.name == name);
@@ -53,7 +55,7 @@ impl Run for ConfigureZone {
             };
             (known.set)(&mut rule, value)?;
         }
-        let terms = inherited_config(changer, &zone).await?.with(&rule);
+        let terms = inherited_config(cx, &zone).await?.with(&rule);
         check_voters(&terms)?;
         let demanded: u32 = terms.constraints.iter().map(|demand| demand.replicas).sum();
         if demanded as usize > terms.replicas {
@@ -65,27 +67,27 @@ impl Run for ConfigureZone {
         }
         let rule = (rule != ZoneConfig::default()).then_some(rule);
         if let Some(object) = zone.object {
-            publish(changer, object, rule.as_ref())?;
+            publish(&mut Catalog::of(cx), object, rule.as_ref())?;
         }
         if rule != old {
-            let set = changer.cx.open.txn.set_zone_config(zone.span.clone(), rule).await;
+            let set = cx.open.txn.set_zone_config(zone.span.clone(), rule).await;
             set.map_err(|error| match error {
                 TxnError::TooLarge => {
                     let text = format!("more than {MAX_ZONE_CONFIGS} zone configurations");
                     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
                 }
-                error => sql_exec::from_txn(error),
+                error => sql_rows::from_txn(error),
             })?;
         }
-        let unmet = unmet(changer, &terms).await;
-        let told = unmet.map(|unmet| notice(format!("cannot be had for now: {unmet}")));
-        Ok(("CONFIGURE ZONE".into(), told.into_iter().collect()))
+        let unmet = unmet(cx, &terms).await;
+        let notices = unmet.map(|unmet| notice(format!("cannot be had for now: {unmet}")));
+        Ok(("CONFIGURE ZONE".into(), notices.into_iter().collect()))
     }
 }
 
 /// Stores a rule as text beside the object's comments, where the system tables find it for dumps.
 fn publish(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     (class, oid): (u32, u32),
     rule: Option<&ZoneConfig>,
 ) -> SqlResult<()> {
@@ -95,16 +97,15 @@ fn publish(
             .filter_map(|one| Some(format!("{} = {}", one.name, (one.show)(rule)?)));
         Comment { class, text: set.collect::<Vec<_>>().join(", ") }
     });
-    let database =
-        if class == PG_DATABASE { comments::SHARED } else { changer.cx.session.engine.database };
-    changer.cx.open.catalog.forget_comments();
-    comments::put(&mut changer.cx.open.txn, database, (oid, ZONE_LABEL), label)
+    let database = if class == PG_DATABASE { comments::SHARED } else { catalog.store.database() };
+    catalog.store.forget_comments();
+    comments::put(catalog.txn, database, (oid, ZONE_LABEL), label)
 }
 
 /// Publishes the rules of a table, its indexes and its database that an earlier release stored.
 pub(crate) async fn publish_existing(
-    changer: &mut SchemaChanger<'_>,
-    table: &TableDescriptor,
+    catalog: &mut Catalog<'_>,
+    table: &Descriptor,
 ) -> SqlResult<()> {
     let mut spans = vec![
         ((PG_DATABASE, table.database.0), Bytes::from(row::database_prefix(table.database))),
@@ -112,13 +113,13 @@ pub(crate) async fn publish_existing(
     ];
     spans.extend(
         table
-            .indexes
+            .indexes()
             .iter()
             .map(|index| ((PG_CLASS, index.oid), row::index_span(table.place(), index.id).start)),
     );
     for (object, start) in spans {
-        if let Some(rule) = config_at(changer, &start).await? {
-            publish(changer, object, Some(&rule))?;
+        if let Some(rule) = catalog.txn.zone_config(&start).await.or_sql()? {
+            publish(catalog, object, Some(&rule))?;
         }
     }
     Ok(())
@@ -126,10 +127,10 @@ pub(crate) async fn publish_existing(
 
 /// Turns the `zone` storage parameter of a table's indexes into their zone configurations.
 pub(crate) async fn apply_index_options(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(id).await?;
+    let old = cx.begin_change(id).await?;
     let (mut table, mut labels) = ((*old).clone(), Vec::new());
     for index in table.indexes.iter_mut().chain(&mut table.building) {
         for (_, label) in index.options.extract_if(.., |(name, _)| name == "zone") {
@@ -145,13 +146,13 @@ pub(crate) async fn apply_index_options(
     if labels.is_empty() {
         return Ok(());
     }
-    if let Some(dry_run) = changer.dry_run(id) {
+    if let Some(dry_run) = change::dry_run(cx.open, id) {
         // A job would build the index in another key span.
         dry_run.is_beyond_jobs = true;
     }
-    changer.put_table(&old, table)?;
+    Catalog::of(cx).update(&old, table)?;
     for label in labels {
-        Box::pin(label.run(changer)).await?;
+        Box::pin(label.run(cx)).await?;
     }
     Ok(())
 }
@@ -174,9 +175,8 @@ fn check_voters(terms: &ResolvedZoneConfig) -> SqlResult<()> {
 
 /// Resolves a statement's target zone.
 #[txn::boxed]
-pub async fn resolve(changer: &mut SchemaChanger<'_>, of: &ZoneTarget) -> SqlResult<Zone> {
-    let (all, data) =
-        (Bytes::new(), Bytes::from(row::database_prefix(changer.cx.session.engine.database)));
+pub async fn resolve(cx: &mut StatementContext<'_>, of: &ZoneTarget) -> SqlResult<Zone> {
+    let (all, data) = (Bytes::new(), Bytes::from(row::database_prefix(cx.session.engine.database)));
     let end = Bytes::from_static(&[0xff]);
     Ok(match of {
         ZoneTarget::All => Zone {
@@ -188,13 +188,15 @@ pub async fn resolve(changer: &mut SchemaChanger<'_>, of: &ZoneTarget) -> SqlRes
         },
         ZoneTarget::Database(name) => Zone {
             name: format!("DATABASE {}", quote(name)),
-            span: row::prefix_span(&row::database_prefix(changer.database_named(name).await?.id)),
+            span: row::prefix_span(&row::database_prefix(
+                lookup::database_named(cx, name).await?.id,
+            )),
             around: vec![all],
-            object: Some((PG_DATABASE, changer.database_named(name).await?.id.0)),
+            object: Some((PG_DATABASE, lookup::database_named(cx, name).await?.id.0)),
             table: None,
         },
         ZoneTarget::Table(name) => {
-            let table = changer.cx.stored_table(name).await?;
+            let table = cx.stored_table(name).await?;
             Zone {
                 name: format!("TABLE {}", quoted(&table)),
                 span: row::table_span(table.place()),
@@ -204,7 +206,7 @@ pub async fn resolve(changer: &mut SchemaChanger<'_>, of: &ZoneTarget) -> SqlRes
             }
         }
         ZoneTarget::Index(name) => {
-            let (table, index) = changer.index_or_primary(name, true).await?;
+            let (table, index) = lookup::index_or_primary(cx, name, true).await?;
             Zone {
                 name: format!("INDEX {}.{}", quote(&table.schema), quote(&index.name)),
                 span: row::index_span(table.place(), index.id),
@@ -219,21 +221,21 @@ pub async fn resolve(changer: &mut SchemaChanger<'_>, of: &ZoneTarget) -> SqlRes
 /// Reads the configuration of the zone that begins at `start`.
 #[txn::boxed]
 pub async fn config_at(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     start: &Bytes,
 ) -> SqlResult<Option<ZoneConfig>> {
-    changer.cx.open.txn.zone_config(start).await.or_sql()
+    cx.open.txn.zone_config(start).await.or_sql()
 }
 
 /// Returns the configuration inherited from enclosing zones.
 #[txn::boxed]
 pub async fn inherited_config(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     zone: &Zone,
 ) -> SqlResult<ResolvedZoneConfig> {
-    let mut terms = (*changer.cx.session.engine.db.default_zone_config()).clone();
+    let mut terms = (*cx.session.engine.db.default_zone_config()).clone();
     for start in &zone.around {
-        if let Some(rule) = config_at(changer, start).await? {
+        if let Some(rule) = config_at(cx, start).await? {
             terms = terms.with(&rule);
         }
     }
@@ -242,8 +244,8 @@ pub async fn inherited_config(
 
 /// Describes the requirements that the known nodes cannot satisfy.
 #[txn::boxed]
-pub async fn unmet(changer: &SchemaChanger<'_>, terms: &ResolvedZoneConfig) -> Option<String> {
-    let nodes = changer.cx.session.engine.db.nodes().await.ok()?;
+pub async fn unmet(cx: &StatementContext<'_>, terms: &ResolvedZoneConfig) -> Option<String> {
+    let nodes = cx.session.engine.db.nodes().await.ok()?;
     let places: Vec<_> =
         nodes.iter().filter(|node| node.stays()).map(|node| node.place()).collect();
     let unmet = terms.unmet(&places);

@@ -1,7 +1,6 @@
 //! Ends a session's transaction: by a commit, a rollback or an error.
 
 use sql_auth::redact;
-use sql_ddl::SchemaChanger;
 use sql_statement::boxed::pin_in_place;
 use sql_statement::context::conflict;
 use sql_statement::context::transaction::State;
@@ -196,10 +195,7 @@ impl Session {
     async fn end_temporary(&mut self) -> SqlResult<()> {
         match &self.state {
             State::Open(open) if !open.temporary.is_empty() => {
-                Box::pin(sql_ddl::end_temporary(&mut SchemaChanger::new(
-                    &mut self.statement_context()?,
-                )))
-                .await?;
+                Box::pin(sql_ddl::end_temporary(&mut self.statement_context()?)).await?;
                 self.settings.note_shadows();
                 Ok(())
             }

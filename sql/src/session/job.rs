@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_ddl::{Rebuild, SchemaChanger};
+use sql_ddl::Rebuild;
 use sql_rows::OrSql;
 use sql_schema::databases;
 use sql_schema::jobs::{self, Job, JobKey, Progress, Status};
@@ -350,15 +350,14 @@ impl Runner {
         if is_transfer {
             Box::pin(sql_backup::job::finish(&mut cx, &mut job)).await?;
         } else if job.status() == Status::Reverting {
-            sql_ddl::revert_job(&mut SchemaChanger::new(&mut cx), &job).await?;
+            sql_ddl::revert_job(&mut cx, &job).await?;
             job.reverted();
         } else if job.progress.is_through {
-            sql_ddl::complete_job(&mut SchemaChanger::new(&mut cx), &job).await?;
+            sql_ddl::complete_job(&mut cx, &job).await?;
             job.set_status(Status::Succeeded);
         } else if job.writes() {
-            let changer = &mut SchemaChanger::new(&mut cx);
-            if !Box::pin(self.rebuild.step(changer, &mut job)).await? {
-                let progress = sql_ddl::write_batch(changer, &job, self.batch_rows).await?;
+            if !Box::pin(self.rebuild.step(&mut cx, &mut job)).await? {
+                let progress = sql_ddl::write_batch(&mut cx, &job, self.batch_rows).await?;
                 job.advance(progress);
             }
         } else {
@@ -369,9 +368,7 @@ impl Runner {
             self.keeps = Some(keeps);
             cx.open.txn.look_back(as_of).or_sql()?;
             cx.open.catalog.set_historical();
-            job.progress =
-                sql_ddl::validate_batch(&mut SchemaChanger::new(&mut cx), &job, self.batch_rows)
-                    .await?;
+            job.progress = sql_ddl::validate_batch(&mut cx, &job, self.batch_rows).await?;
             self.session.roll_back(&mut Collected::default())?;
             return record_alone(&engine, &job).await;
         }

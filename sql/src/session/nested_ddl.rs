@@ -5,7 +5,6 @@ use std::sync::OnceLock;
 
 use futures::future::BoxFuture;
 use sql_auth::redact;
-use sql_ddl::SchemaChanger;
 use sql_parse::{Control, Ddl, Discard, Parsed, Statement};
 use sql_schema::temporary::TemporarySchema;
 use sql_statement::LoggedChange;
@@ -98,9 +97,7 @@ async fn maintain(cx: &mut StatementContext<'_>, control: &Control) -> SqlResult
             return Box::pin(statistics::analyze(cx, &analyze.tables)).await;
         }
         Control::LockTable(lock) => cx.lock_tables(lock).await?,
-        Control::Discard(Discard::Temp) => {
-            sql_ddl::drop_temporary(&mut SchemaChanger::new(cx)).await?
-        }
+        Control::Discard(Discard::Temp) => sql_ddl::drop_temporary(cx).await?,
         Control::Vacuum(_) => return Err(needs_own_transaction("VACUUM")),
         _ => return Err(SqlError::internal("expected a maintenance statement")),
     }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::database::FIRST_NAME;
 use sql_catalog::descriptor::roles::BOOTSTRAP_NAME;
-use sql_ddl::SchemaChanger;
 use sql_statement::engine::SqlEngine;
 use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;
@@ -24,8 +23,7 @@ pub async fn set_initial_root_password(engine: &Arc<SqlEngine>, password: &str) 
 
 async fn set(session: &mut Session, password: &str) -> SqlResult<bool> {
     let mut cx = session.statement_context()?;
-    let is_set =
-        sql_ddl::set_initial_root_password(&mut SchemaChanger::new(&mut cx), password).await?;
+    let is_set = sql_ddl::set_initial_root_password(&mut cx, password).await?;
     session.commit(&mut Collected::default()).await?;
     Ok(is_set)
 }

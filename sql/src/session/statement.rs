@@ -1,7 +1,6 @@
 //! Runs and retries one statement, dispatching to `control`, `copy_in`, `copy_out`, `sql_ddl` or
 //! [`StatementContext`].
 
-use sql_ddl::SchemaChanger;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_rows::OrSql;
@@ -296,8 +295,7 @@ impl Session {
                 self.state.validate_reads(self.running.changes_schema);
                 let mut cx = self.statement_context()?;
                 cx.open.change = cx.open.alone.then(|| parsed.text.clone());
-                let (tag, notices) =
-                    Box::pin(sql_ddl::run(SchemaChanger::new(&mut cx), change)).await?;
+                let (tag, notices) = Box::pin(sql_ddl::run(&mut cx, change)).await?;
                 self.state.validate_reads(false);
                 self.apply_loads(false).await?;
                 if self.temporary.is_some() {

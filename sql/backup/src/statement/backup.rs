@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_exec::row;
 use sql_parse::BackupTargets;
+use sql_rows::row;
 use sql_schema::{databases, image};
 use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_exec::OrSql;
 use sql_parse::BackupAction;
+use sql_rows::OrSql;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlResult, SqlState};
 use txn::Mutant;

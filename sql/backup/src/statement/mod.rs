@@ -239,7 +239,7 @@ async fn create_job(
         role: cx.current_role.role,
         user: cx.session.identity.name(cx.session.settings.present()).to_owned(),
         created: cx.session.statement_time,
-        awaited_by: jobs::awaited_by(&cx.open.txn, cx.session.advisory.owner())
+        awaited_by: jobs::awaited_by(&cx.open.txn, cx.session.resources.advisory.owner())
             .filter(|_| !is_detached),
         ..Job::default()
     };

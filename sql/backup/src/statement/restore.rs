@@ -1,9 +1,9 @@
 //! RESTORE and CREATE DATABASE with a template: chooses the objects and their names.
 
 use sql_catalog::descriptor::database::{Database, TEMPLATES};
-use sql_ddl::SchemaChanger;
-use sql_exec::row;
-use sql_parse::{BackupTargets, CreateDatabase};
+
+use sql_parse::BackupTargets;
+use sql_rows::row;
 use sql_schema::databases::{self, MAX_DATABASES};
 use sql_schema::image;
 use sql_statement::context::StatementContext;
@@ -17,26 +17,26 @@ use super::choice::choose;
 use super::{Execution, Work, check_gate, create_job, database_of};
 use crate::errors::{invalid, refused};
 use crate::manifest::{Scope, TableName};
-use crate::restore::{Outlook, prepare};
+use crate::restore::{Preview, prepare};
 use crate::selection::{self, MAX_NAME_BYTES};
 use crate::source::{Source, snapshot_time};
 use crate::state::{Access, CopyOptions, DatabasePlan, Plan, RestorePlan};
 
-/// Checks CREATE DATABASE with a template, and creates the job that makes the copy.
+/// Creates the job that copies `template` to the database `new`, which the caller has checked.
 #[txn::boxed]
 pub async fn start_copy(
     cx: &mut StatementContext<'_>,
-    create: &CreateDatabase,
+    new: Database,
+    template: &Database,
     as_of: Option<Timestamp>,
 ) -> SqlResult<Vec<SqlError>> {
     let engine = cx.session.engine;
     cx.current_role = cx.current_role().await?;
-    let (new, template, mut notices) =
-        Box::pin(sql_ddl::prepare_copy(SchemaChanger::new(cx), create, as_of.is_some())).await?;
+
     check_gate(engine)?;
     let source = Source::cluster(engine, snapshot_time(engine, as_of).await?).await;
     if as_of.is_some() {
-        Box::pin(crate::past_copy::check_owner(cx, &source, &template)).await?;
+        Box::pin(crate::past_copy::check_owner(cx, &source, template)).await?;
     }
     let Database { id, name, first_owner: owner, allows_connections, is_template } = new;
     let subject = [&name, &template.name].map(|name| quoted_identifier(name)).join(" TEMPLATE ");
@@ -54,7 +54,7 @@ pub async fn start_copy(
         resumes_schedules: as_of.is_none(),
         ..RestorePlan::default()
     };
-    notices.extend(Box::pin(prepare(cx, &source, &mut plan)).await?.notices);
+    let notices = Box::pin(prepare(cx, &source, &mut plan)).await?.notices;
     let plan = Plan { restore: Some(plan), ..Plan::default() };
     create_job(cx, ("CREATE DATABASE", subject), plan, Access::default(), false).await?;
     Ok(notices)
@@ -79,7 +79,7 @@ pub(super) async fn start(
     repository.check_chain(&header.id).await?;
     let source = Source::backup(engine, repository, cipher, &header.id, at).await?;
     let (mut plan, scope) = Box::pin(resolve(cx, execution, &source, &header.scope)).await?;
-    let Outlook { tables, notices } = Box::pin(prepare(cx, &source, &mut plan)).await?;
+    let Preview { tables, notices } = Box::pin(prepare(cx, &source, &mut plan)).await?;
     execution.notices.extend(notices);
     let subject =
         format!("{} FROM {} IN {}", scope.describe(), header.id, execution.repository.name);

@@ -7,13 +7,14 @@ use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_exec::sink::Notice;
 use sql_parse::{DatabaseOption, LoginSpec, SetHbaRules};
+use sql_statement::context::{SessionContext, StatementContext};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::secret::Secret;
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Env;
 use txn::version::Gate;
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::change::{self, Done, Run};
 use crate::errors::notice;
 
 const MAX_PASSWORD_BYTES: usize = 1_024;
@@ -21,34 +22,35 @@ const MAX_PASSWORD_BYTES: usize = 1_024;
 impl Run for SetHbaRules {
     const NAME: &str = "ALTER SYSTEM";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        changer.cx.check_superuser("change hba_rules")?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        cx.check_superuser("change hba_rules")?;
         if let Some(text) = &self.0
             && rules::parse(text)?.iter().any(|rule| rule.method == rules::Method::Jwt)
         {
             // An earlier binary cannot parse the rule, and would refuse every login.
-            let version = &changer.cx.session.engine.env.version;
+            let version = &cx.session.engine.env.version;
             version.require(Gate::Revocation).map_err(|closed| {
                 let text = format!("the method jwt is not available: {closed}");
                 SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
             })?;
         }
-        change_logins(changer, |logins| logins.rules.clone_from(&self.0)).await?;
+        change_logins(cx, |logins| logins.rules.clone_from(&self.0)).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
 /// Applies a role's login options. The caller has checked the privileges.
 pub(super) async fn set_role_login(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     role: u32,
     spec: &LoginSpec,
 ) -> SqlResult<Vec<Notice>> {
     if spec.password.is_none() && !spec.has_limits() {
         return Ok(Vec::new());
     }
-    let (env, mut notices) = (changer.cx.session.engine.env.clone(), Vec::new());
-    let valid_until = spec.valid_until.as_deref().map(|text| expiry(changer, text)).transpose()?;
+    let (env, mut notices) = (cx.session.engine.env.clone(), Vec::new());
+    let valid_until =
+        spec.valid_until.as_deref().map(|text| expiry(&cx.session, text)).transpose()?;
     let limit = spec.connection_limit.as_deref().map(connection_limit).transpose()?;
     let mut verifier = None;
     if let Some(Some(password)) = &spec.password {
@@ -59,7 +61,7 @@ pub(super) async fn set_role_login(
             notices.push(notice("empty string is not a valid password, clearing password".into()));
         }
     }
-    let changed = change_logins(changer, |logins| {
+    let changed = change_logins(cx, |logins| {
         if verifier.is_some() && logins.mock_key.0.is_empty() {
             logins.mock_key = Secret(random_bytes::<32>(|| env.rng.next_u64()).to_vec());
         }
@@ -80,11 +82,11 @@ pub(super) async fn set_role_login(
 /// `password` afterwards.
 #[txn::boxed]
 pub async fn set_initial_root_password(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     password: &str,
 ) -> SqlResult<bool> {
-    changer.enter().await?;
-    let table = changer.cx.roles().await?;
+    change::enter(cx).await?;
+    let table = cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());
     let known = roles.and_then(|roles| roles.logins.roles.get(&BOOTSTRAP_ROLE).cloned());
     if let Some(known) = known {
@@ -92,12 +94,12 @@ pub async fn set_initial_root_password(
         return Ok(verifier.is_some_and(|verifier| verifier.matches(password)));
     }
     let spec = LoginSpec { password: Some(Some(Secret(password.into()))), ..LoginSpec::default() };
-    Ok(set_role_login(changer, BOOTSTRAP_ROLE, &spec).await?.is_empty())
+    Ok(set_role_login(cx, BOOTSTRAP_ROLE, &spec).await?.is_empty())
 }
 
 /// Applies the CONNECTION LIMIT among a database's options, if there is one.
 pub(crate) async fn set_database_limit(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     database: DatabaseId,
     options: &[DatabaseOption],
 ) -> SqlResult<()> {
@@ -105,7 +107,7 @@ pub(crate) async fn set_database_limit(
         return Ok(());
     };
     let limit = option.value.as_deref().map_or(Ok(None), connection_limit)?;
-    let changed = change_logins(changer, |logins| {
+    let changed = change_logins(cx, |logins| {
         logins.database_limits.remove(&database);
         logins.database_limits.extend(limit.map(|limit| (database, limit)));
     });
@@ -115,11 +117,11 @@ pub(crate) async fn set_database_limit(
 /// Changes the login settings. Storing any requires the version gate, because a node of the
 /// previous version would not enforce them.
 async fn change_logins(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     change: impl FnOnce(&mut Logins),
 ) -> SqlResult<()> {
-    let gate = changer.cx.session.engine.env.version.require(Gate::Authentication);
-    let changed = changer.change_roles(|roles| {
+    let gate = cx.session.engine.env.version.require(Gate::Authentication);
+    let changed = cx.change_roles(|roles| {
         change(&mut roles.logins);
         match gate {
             Err(closed) if roles.logins != Logins::default() => {
@@ -151,8 +153,7 @@ fn verifier_of(password: &str, env: &Env) -> SqlResult<Option<Verifier>> {
     Ok((!verifier.matches("")).then_some(verifier))
 }
 
-fn expiry(changer: &SchemaChanger<'_>, text: &str) -> SqlResult<i64> {
-    let session = &changer.cx.session;
+fn expiry(session: &SessionContext<'_>, text: &str) -> SqlResult<i64> {
     let present = session.settings.present();
     let format = TextFormat::new(&present.time_zone, session.statement_time);
     match Datum::parse_text(SqlType::TimestampTz(None), text, &format.with_style(present.style))? {

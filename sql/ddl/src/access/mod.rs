@@ -4,7 +4,6 @@ mod grant;
 mod large_object;
 pub(crate) mod login;
 pub(crate) mod owner;
-mod rights;
 mod role;
 pub(crate) mod schedule;
 mod stored_settings;

@@ -2,31 +2,34 @@
 
 use sql_catalog::descriptor::rights::{Privileges, Securable, TableRights};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::system;
 use sql_parse::{DropOwned, ReassignOwned, RoleSpec};
 use sql_schema::level::Level;
 use sql_schema::links;
 use sql_schema::store::concurrent_change;
+use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
 use sql_values::error::SqlResult;
 
 use super::{large_object, schedule};
-use crate::changer::{Done, Run, SchemaChanger};
-use crate::object_address::{ObjectAddress, Part};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
+use crate::object_address::ObjectAddress;
+use crate::recursion::Cascade;
+use crate::{lookup, rights};
 
 impl Run for ReassignOwned {
     const NAME: &str = "REASSIGN OWNED";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let to = changer.role_of(&self.to).await?;
-        changer.check_may_become(to, &self.to).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let to = rights::role_of(cx, &self.to).await?;
+        rights::check_may_become(&cx.current_role, to, &self.to)?;
         let mut notices = Vec::new();
         for from in &self.from {
-            let role = changer.role_of(from).await?;
-            changer.check_may_become(role, from).await?;
-            if changer
-                .cx
+            let role = rights::role_of(cx, from).await?;
+            rights::check_may_become(&cx.current_role, role, from)?;
+            if cx
                 .current_role
                 .bound
                 .as_ref()
@@ -34,41 +37,40 @@ impl Run for ReassignOwned {
             {
                 return Err(denied("permission denied to reassign objects"));
             }
-            let roles = changer.cx.roles().await?;
+            let roles = cx.roles().await?;
             let has_schema = |roles: &Roles| roles.schemas.iter().any(|(_, own)| own.owner == role);
             if roles.is_some_and(|table| table.roles().is_some_and(has_schema)) {
-                changer.check_may_create_schemas().await?;
+                rights::check_may_create_schemas(cx).await?;
             }
-            for (table, part) in things_of(changer, role).await? {
-                let old = changer.cx.follow_change(table).await?;
+            for (table, part) in objects_of(&mut Catalog::of(cx), role).await? {
+                let old = cx.follow_object_change(table).await?;
                 if !owns(role, &old, part) {
                     continue;
                 }
-                let mut new = (*old).clone();
+                let mut new = old.clone();
                 match part {
                     None => give_table(&mut new.rights, to),
                     Some(part) => new.rights.parts.entry(part).or_default().give_to(to),
                 }
-                changer.put_table(&old, new)?;
+                Catalog::of(cx).update(&old, new)?;
             }
-            notices.extend(schedule::disown(changer, role, Some(to)).await?);
-            large_object::disown(changer, role, Some(to)).await?;
-            let databases = changer.all_databases().await?;
-            changer
-                .change_roles(|roles| {
-                    for (_, rights) in roles.schemas.iter_mut().filter(|(_, r)| r.owner == role) {
+            notices.extend(schedule::disown(cx, role, Some(to)).await?);
+            large_object::disown(cx, role, Some(to)).await?;
+            let databases = lookup::all_databases(cx).await?;
+            cx.change_roles(|roles| {
+                for (_, rights) in roles.schemas.iter_mut().filter(|(_, r)| r.owner == role) {
+                    rights.give_to(to);
+                }
+                for database in &databases {
+                    let mut rights = roles.of(database);
+                    if rights.owner == role {
                         rights.give_to(to);
+                        roles.set_of(database, rights);
                     }
-                    for database in &databases {
-                        let mut rights = roles.of(database);
-                        if rights.owner == role {
-                            rights.give_to(to);
-                            roles.set_of(database, rights);
-                        }
-                    }
-                    Ok(())
-                })
-                .await?;
+                }
+                Ok(())
+            })
+            .await?;
         }
         Ok((Self::NAME.into(), notices))
     }
@@ -77,15 +79,14 @@ impl Run for ReassignOwned {
 impl Run for DropOwned {
     const NAME: &str = "DROP OWNED";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let (mut doomed, mut all) = (Vec::new(), Vec::new());
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let (mut dropped, mut all) = (Vec::new(), Vec::new());
         for spec in &self.roles {
-            let role = changer.role_of(spec).await?;
-            changer.check_may_become(role, spec).await?;
+            let role = rights::role_of(cx, spec).await?;
+            rights::check_may_become(&cx.current_role, role, spec)?;
             all.push(role);
-            for (id, part) in things_of(changer, role).await? {
-                let open = &mut *changer.cx.open;
-                let Some(table) = open.catalog.table_by_id(&mut open.txn, id).await? else {
+            for (id, part) in objects_of(&mut Catalog::of(cx), role).await? {
+                let Some(table) = Catalog::of(cx).descriptor_by_id(id).await? else {
                     continue;
                 };
                 // An owned sequence is dropped with its column.
@@ -93,28 +94,27 @@ impl Run for DropOwned {
                 if is_part || !owns(role, &table, part) {
                     continue;
                 }
-                doomed.push(match part {
-                    None => ObjectAddress::Relation(table),
-                    Some(oid) => ObjectAddress::Part(table, Part::Routine(oid)),
+                dropped.push(match part {
+                    None => ObjectAddress::Object(table),
+                    Some(oid) => ObjectAddress::Routine(table, oid),
                 });
             }
-            let table = changer.cx.roles().await?;
+            let table = cx.roles().await?;
             let roles = table.as_ref().and_then(|table| table.roles());
             for (name, rights) in roles.iter().flat_map(|roles| &roles.schemas) {
-                let open = &mut *changer.cx.open;
                 if rights.owner == role
                     && !system::exists(name)
-                    && let Some(oid) = open.catalog.schema(&mut open.txn, name).await?
+                    && let Some(oid) = Catalog::of(cx).schema(name).await?
                 {
-                    doomed.push(ObjectAddress::Schema(name.clone(), oid));
+                    dropped.push(ObjectAddress::Schema(name.clone(), oid));
                 }
             }
         }
-        let notices = changer.drop_all(doomed, self.cascade).await?;
+        let notices = cx.drop_all(dropped, self.cascade).await?;
         for role in all {
-            schedule::disown(changer, role, None).await?;
-            large_object::disown(changer, role, None).await?;
-            forget_grants(changer, role).await?;
+            schedule::disown(cx, role, None).await?;
+            large_object::disown(cx, role, None).await?;
+            forget_grants(cx, role).await?;
         }
         Ok((Self::NAME.into(), notices))
     }
@@ -127,18 +127,18 @@ fn give_table(rights: &mut TableRights, to: u32) {
 }
 
 /// Returns whether a role owns an object, or a function of a group.
-fn owns(role: u32, table: &TableDescriptor, routine: Option<u32>) -> bool {
+fn owns(role: u32, table: &Descriptor, routine: Option<u32>) -> bool {
     routine.map_or(table.rights.own.owner, |oid| table.rights.of_routine(oid).owner) == role
 }
 
 /// Returns a role's relations, types and functions by descriptor ID, plus the OID for
 /// functions. Their owner may change until the caller has acquired them.
-async fn things_of(
-    changer: &mut SchemaChanger<'_>,
+async fn objects_of(
+    catalog: &mut Catalog<'_>,
     role: u32,
 ) -> SqlResult<Vec<(TableId, Option<u32>)>> {
-    changer.cx.open.catalog.browse_present(&mut changer.cx.open.txn).await?;
-    let known = changer.cx.open.catalog.known().filter(|table| table.id != ROLES);
+    catalog.store.browse_present(catalog.txn).await?;
+    let known = catalog.store.known().filter(|table| table.id != ROLES);
     let mut found = Vec::new();
     for table in known {
         if table.is_routine_group() {
@@ -153,83 +153,81 @@ async fn things_of(
 }
 
 /// Revokes all of a role's grants, and removes it from policies.
-async fn forget_grants(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<()> {
-    changer.cx.open.catalog.browse_present(&mut changer.cx.open.txn).await?;
-    let named = changer.cx.open.catalog.known().filter(|table| {
-        table.rights.names(role) || table.row_security.naming(role).next().is_some()
-    });
-    let has_policy = |table: &TableDescriptor| table.row_security.naming(role).next().is_some();
+async fn forget_grants(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<()> {
+    cx.open.catalog.browse_present(&mut cx.open.txn).await?;
+    let has_policy = |object: &Descriptor| {
+        object.relation().is_some_and(|table| table.row_security.naming(role).next().is_some())
+    };
+    let named = cx.open.catalog.known().filter(|it| it.rights.names(role) || has_policy(it));
     let named = named.filter(|table| table.id != ROLES);
     for (id, had_policy) in named.map(|table| (table.id, has_policy(table))).collect::<Vec<_>>() {
         // A role may drop its own grants on any table, which must not block the table's users.
         let level = if had_policy { Level::Structure } else { Level::Privileges };
-        let outer = changer.cx.open.catalog.set_change_level(level);
-        let old = changer.cx.follow_change(id).await?;
-        changer.cx.open.catalog.set_change_level(outer);
+        let outer = cx.open.catalog.set_change_level(level);
+        let old = cx.follow_object_change(id).await?;
+        cx.open.catalog.set_change_level(outer);
         if has_policy(&old) && !had_policy {
             return Err(concurrent_change());
         }
-        let mut new = (*old).clone();
-        new.row_security.policies.retain_mut(|policy| {
-            policy.roles.retain(|named| *named != role);
-            !policy.roles.is_empty()
-        });
+        let mut new = old.clone();
+        if let Some(table) = new.relation_mut() {
+            table.row_security.policies.retain_mut(|policy| {
+                policy.roles.retain(|named| *named != role);
+                !policy.roles.is_empty()
+            });
+        }
         new.rights.own.forget(role);
         new.rights.parts.values_mut().for_each(|part| part.forget(role));
-        changer.put_table(&old, new)?;
+        Catalog::of(cx).update(&old, new)?;
     }
-    changer
-        .change_roles(|roles| {
-            roles.schemas.iter_mut().for_each(|(_, rights)| rights.forget(role));
-            roles.languages.values_mut().for_each(|rights| rights.forget(role));
-            roles.database.forget(role);
-            roles.elsewhere.values_mut().for_each(|there| there.database.forget(role));
-            roles.defaults.retain(|known| {
-                let mut grants = known.grants.iter();
-                known.role != role && !grants.any(|grant| grant.grantee == role)
-            });
-            Ok(())
-        })
-        .await
+    cx.change_roles(|roles| {
+        roles.schemas.iter_mut().for_each(|(_, rights)| rights.forget(role));
+        roles.languages.values_mut().for_each(|rights| rights.forget(role));
+        roles.database.forget(role);
+        roles.elsewhere.values_mut().for_each(|there| there.database.forget(role));
+        roles.defaults.retain(|known| {
+            let mut grants = known.grants.iter();
+            known.role != role && !grants.any(|grant| grant.grantee == role)
+        });
+        Ok(())
+    })
+    .await
 }
 
 /// Changes the owner of a relation or type, including owned sequences.
 pub(crate) async fn give_to(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     to: &RoleSpec,
 ) -> SqlResult<()> {
-    if let Some(seen) = changer.cx.before_lock(table).await? {
-        changer.cx.check_owns(&seen)?;
-        new_owner(changer, &seen.schema, to).await?;
+    if let Some(seen) = cx.before_lock(table).await? {
+        cx.check_owns(&seen)?;
+        new_owner(cx, &seen.schema, to).await?;
     }
-    let old = changer.cx.begin_change(table).await?;
-    let role = new_owner(changer, &old.schema, to).await?;
+    let old = cx.begin_object_change(table).await?;
+    let role = new_owner(cx, &old.schema, to).await?;
     let mut all = vec![old];
-    for (_, id) in
-        links::owned(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(table))
-            .await?
-    {
-        all.push(changer.cx.follow_change(id).await?);
+    for (_, id) in links::owned(&mut cx.open.txn, cx.session.engine.database.place(table)).await? {
+        all.push(cx.follow_object_change(id).await?);
     }
     for old in all.into_iter().filter(|old| old.rights.own.owner != role) {
-        let mut new: TableDescriptor = (*old).clone();
+        let mut new = old.clone();
         give_table(&mut new.rights, role);
-        changer.put_table(&old, new)?;
+        Catalog::of(cx).update(&old, new)?;
     }
     Ok(())
 }
 
 /// Resolves the new owner of an object in `schema`. Fails with 42501 if not permitted.
 pub(crate) async fn new_owner(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     schema: &str,
     to: &RoleSpec,
 ) -> SqlResult<u32> {
-    let role = changer.role_of(to).await?;
-    changer.check_may_become(role, to).await?;
-    if changer.cx.current_role.bound.is_some() {
-        let table = changer.cx.roles().await?;
+    let role = rights::role_of(cx, to).await?;
+    rights::check_may_become(&cx.current_role, role, to)?;
+    if cx.current_role.bound.is_some() {
+        let table = cx.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles());
         let may = roles.is_none_or(|roles| {
             let known = roles.authority(role).privileges(&roles.schema(schema), Securable::Schema);
@@ -243,8 +241,8 @@ pub(crate) async fn new_owner(
 }
 
 /// Removes a dropped schema's ACL and default privileges.
-pub(crate) async fn forget_schema(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
-    let table = changer.cx.roles().await?;
+pub(crate) async fn forget_schema(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
+    let table = cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());
     let is_named = |roles: &Roles| {
         let mut defaults = roles.defaults.iter();
@@ -254,11 +252,10 @@ pub(crate) async fn forget_schema(changer: &mut SchemaChanger<'_>, name: &str) -
     if !roles.is_some_and(is_named) {
         return Ok(());
     }
-    changer
-        .change_roles(|roles| {
-            roles.schemas.retain(|(known, _)| known != name);
-            roles.defaults.retain(|known| known.schema.as_deref() != Some(name));
-            Ok(())
-        })
-        .await
+    cx.change_roles(|roles| {
+        roles.schemas.retain(|(known, _)| known != name);
+        roles.defaults.retain(|known| known.schema.as_deref() != Some(name));
+        Ok(())
+    })
+    .await
 }

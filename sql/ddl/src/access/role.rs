@@ -1,19 +1,22 @@
 //! CREATE ROLE, ALTER ROLE, DROP ROLE.
 
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights};
 use sql_catalog::descriptor::roles::{
     DATABASE_OWNER, Membership, ROLES, Role, RoleOptions, Roles, predefined_name,
 };
+use sql_catalog::descriptor::{Descriptor, Header};
 use sql_parse::{AlterRole, AlterRoleAction, CreateRole, DropRole, RoleSpec};
 use sql_schema::store::MAX_ROLES;
+use sql_statement::context::StatementContext;
 use sql_statement::context::authority::{denied, name_in_errors, noun};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::login::set_role_login;
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::errors::notice;
 use crate::object_address::shown;
+use crate::rights;
 
 /// Maximum lines in an error detail.
 const MAX_LINES: usize = 100;
@@ -21,7 +24,7 @@ const MAX_LINES: usize = 100;
 impl Run for CreateRole {
     const NAME: &str = "CREATE ROLE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let mut options = RoleOptions {
             superuser: false,
             inherit: true,
@@ -31,45 +34,44 @@ impl Run for CreateRole {
             replication: false,
             bypass_rls: false,
         };
-        set_options(&mut options, &self.said.options);
-        check_may_make_roles(changer, &options, "create").await?;
+        set_options(&mut options, &self.options.options);
+        check_may_make_roles(cx, &options, "create").await?;
         check_name(&self.name)?;
         let spec = RoleSpec::Named(self.name.clone());
-        if changer.role_of(&spec).await.is_ok() {
+        if rights::role_of(cx, &spec).await.is_ok() {
             return Err(exists(&self.name));
         }
-        let oid = changer.allocate(1).await?;
+        let oid = Catalog::of(cx).allocate(1).await?;
         let mut members = Vec::new();
-        for role in &self.said.within {
-            members.push((changer.role_of(role).await?, oid, false));
+        for role in &self.options.within {
+            members.push((rights::role_of(cx, role).await?, oid, false));
         }
-        for (member, admin) in &self.said.members {
-            members.push((oid, changer.role_of(member).await?, *admin));
+        for (member, admin) in &self.options.members {
+            members.push((oid, rights::role_of(cx, member).await?, *admin));
         }
-        let (name, grantor) = (self.name.clone(), changer.cx.current_role.role);
-        changer
-            .change_roles(|roles| {
-                if roles.roles.len() >= MAX_ROLES {
-                    let text = format!("there are {MAX_ROLES} roles at most");
-                    return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
-                }
-                roles.roles.push(Role { oid, name, options });
-                let one = |(role, member, admin)| Membership { role, member, grantor, admin };
-                roles.members.extend(members.into_iter().map(one));
-                Ok(())
-            })
-            .await?;
-        Ok((Self::NAME.into(), set_role_login(changer, oid, &self.said.login).await?))
+        let (name, grantor) = (self.name.clone(), cx.current_role.role);
+        cx.change_roles(|roles| {
+            if roles.roles.len() >= MAX_ROLES {
+                let text = format!("there are {MAX_ROLES} roles at most");
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+            }
+            roles.roles.push(Role { oid, name, options });
+            let one = |(role, member, admin)| Membership { role, member, grantor, admin };
+            roles.members.extend(members.into_iter().map(one));
+            Ok(())
+        })
+        .await?;
+        Ok((Self::NAME.into(), set_role_login(cx, oid, &self.options.login).await?))
     }
 }
 
 impl Run for AlterRole {
     const NAME: &str = "ALTER ROLE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let role = changer.role_of(&self.role).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let role = rights::role_of(cx, &self.role).await?;
         if let AlterRoleAction::Options(attributes, login) = &self.action {
-            let is_own_password = role == changer.cx.current_role.role
+            let is_own_password = role == cx.current_role.role
                 && predefined_name(role).is_none()
                 && login.password.is_some()
                 && attributes.is_empty()
@@ -77,70 +79,60 @@ impl Run for AlterRole {
             // The bootstrap role has every attribute, and pg_dumpall restates them.
             let is_bootstrap = role == BOOTSTRAP_ROLE && attributes.iter().all(|(_, is_on)| *is_on);
             if is_bootstrap {
-                changer
-                    .cx
-                    .check_superuser("alter superuser roles or change superuser attribute")?;
+                cx.check_superuser("alter superuser roles or change superuser attribute")?;
             }
             if is_own_password || is_bootstrap {
-                return Ok((Self::NAME.into(), set_role_login(changer, role, login).await?));
+                return Ok((Self::NAME.into(), set_role_login(cx, role, login).await?));
             }
         }
-        let table = changer.cx.roles().await?;
+        let table = cx.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles());
         let Some(known) = roles.and_then(|roles| roles.role(role)).cloned() else {
             return Err(SqlError::unsupported("changing the role that a cluster begins with"));
         };
         let mut options = known.options;
-        if let AlterRoleAction::Options(said, _) = &self.action {
-            set_options(&mut options, said);
+        if let AlterRoleAction::Options(attributes, _) = &self.action {
+            set_options(&mut options, attributes);
         }
-        check_may_make_roles(changer, &options, "alter").await?;
+        check_may_make_roles(cx, &options, "alter").await?;
         if known.options.superuser {
-            changer.cx.check_superuser("alter superuser roles or change superuser attribute")?;
+            cx.check_superuser("alter superuser roles or change superuser attribute")?;
         }
         let mut notices = Vec::new();
         match &self.action {
             AlterRoleAction::Options(_, login) => {
-                notices = set_role_login(changer, role, login).await?;
-                changer
-                    .change_roles(|roles| {
-                        let found = roles.roles.iter_mut().find(|known| known.oid == role);
-                        found.into_iter().for_each(|found| found.options = options);
-                        Ok(())
-                    })
-                    .await?;
+                notices = set_role_login(cx, role, login).await?;
+                cx.change_roles(|roles| {
+                    let found = roles.roles.iter_mut().find(|known| known.oid == role);
+                    found.into_iter().for_each(|found| found.options = options);
+                    Ok(())
+                })
+                .await?;
             }
             AlterRoleAction::Rename(name) => {
-                if known.name
-                    == changer
-                        .cx
-                        .session
-                        .identity
-                        .session_name(changer.cx.session.settings.present())
-                {
+                if known.name == cx.session.identity.session_name(cx.session.settings.present()) {
                     let text = "session user cannot be renamed";
                     return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
                 }
                 check_name(name)?;
-                if changer.role_of(&RoleSpec::Named(name.clone())).await.is_ok() {
+                if rights::role_of(cx, &RoleSpec::Named(name.clone())).await.is_ok() {
                     return Err(exists(name));
                 }
-                changer
-                    .change_roles(|roles| {
-                        let found = roles.roles.iter_mut().find(|known| known.oid == role);
-                        found.into_iter().for_each(|found| found.name.clone_from(name));
-                        Ok(())
-                    })
-                    .await?;
+                cx.change_roles(|roles| {
+                    let found = roles.roles.iter_mut().find(|known| known.oid == role);
+                    found.into_iter().for_each(|found| found.name.clone_from(name));
+                    Ok(())
+                })
+                .await?;
             }
             AlterRoleAction::Members(members, adds) => {
                 let mut all = Vec::new();
                 for member in members {
-                    all.push(changer.role_of(member).await?);
+                    all.push(rights::role_of(cx, member).await?);
                 }
-                let grantor = changer.cx.current_role.role;
+                let grantor = cx.current_role.role;
                 let change = MemberChange { revokes: !adds, option: false, inherit: None, grantor };
-                notices = change_members(changer, &[role], &all, change).await?;
+                notices = change_members(cx, &[role], &all, change).await?;
             }
         }
         Ok((Self::NAME.into(), notices))
@@ -150,15 +142,15 @@ impl Run for AlterRole {
 impl Run for DropRole {
     const NAME: &str = "DROP ROLE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let (mut notices, mut doomed) = (Vec::new(), Vec::new());
-        check_may_drop_roles(changer).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let (mut notices, mut dropped) = (Vec::new(), Vec::new());
+        check_may_drop_roles(cx).await?;
         for spec in &self.roles {
             let RoleSpec::Named(name) = spec else {
                 let text = "cannot use special role specifier in DROP ROLE";
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
             };
-            let role = match changer.role_of(spec).await {
+            let role = match rights::role_of(cx, spec).await {
                 Ok(role) => role,
                 Err(_) if self.if_exists => {
                     let text = format!("role \"{name}\" does not exist, skipping");
@@ -168,28 +160,26 @@ impl Run for DropRole {
                 Err(error) => return Err(error),
             };
             let in_use = |text: &str| Err(SqlError::new(SqlState::OBJECT_IN_USE, text));
-            if role == changer.cx.current_role.role {
+            if role == cx.current_role.role {
                 return in_use("current user cannot be dropped");
             }
-            if *name
-                == changer.cx.session.identity.session_name(changer.cx.session.settings.present())
-            {
+            if *name == cx.session.identity.session_name(cx.session.settings.present()) {
                 return in_use("session user cannot be dropped");
             }
-            if role < sql_statement::context::FIRST_USER_ID {
+            if role < sql_catalog::descriptor::FIRST_USER_OID {
                 let text = format!(
                     "cannot drop role {name} because it is required by the database system"
                 );
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text));
             }
-            let table = changer.cx.roles().await?;
+            let table = cx.roles().await?;
             let known = table.as_ref().and_then(|table| table.roles()?.role(role));
             if known.is_some_and(|known| known.options.superuser) {
-                changer.cx.check_superuser("drop superusers")?;
+                cx.check_superuser("drop superusers")?;
             }
-            let (open, schema_locks) = (&mut *changer.cx.open, &mut *changer.cx.schema_locks);
+            let (open, schema_locks) = (&mut *cx.open, &mut *cx.schema_locks);
             open.catalog.begin_drop_of_role(&mut open.txn, schema_locks, role).await?;
-            let uses = uses_of_role(changer, role).await?;
+            let uses = uses_of_role(cx, role).await?;
             if !uses.is_empty() {
                 let text =
                     format!("role \"{name}\" cannot be dropped because some objects depend on it");
@@ -198,28 +188,25 @@ impl Run for DropRole {
                     SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text).detail(lines)
                 );
             }
-            doomed.push(role);
+            dropped.push(role);
         }
-        changer
-            .change_roles(|roles| {
-                roles.roles.retain(|role| !doomed.contains(&role.oid));
-                let stays = |known: &Membership| {
-                    !doomed.contains(&known.role) && !doomed.contains(&known.member)
-                };
-                roles.members.retain(stays);
-                roles.logins.roles.retain(|role, _| !doomed.contains(role));
-                roles
-                    .settings
-                    .retain(|known| known.role.is_none_or(|role| !doomed.contains(&role)));
-                Ok(())
-            })
-            .await?;
+        cx.change_roles(|roles| {
+            roles.roles.retain(|role| !dropped.contains(&role.oid));
+            let stays = |known: &Membership| {
+                !dropped.contains(&known.role) && !dropped.contains(&known.member)
+            };
+            roles.members.retain(stays);
+            roles.logins.roles.retain(|role, _| !dropped.contains(role));
+            roles.settings.retain(|known| known.role.is_none_or(|role| !dropped.contains(&role)));
+            Ok(())
+        })
+        .await?;
         Ok((Self::NAME.into(), notices))
     }
 }
 
-fn set_options(options: &mut RoleOptions, said: &[(&'static str, bool)]) {
-    for (word, is) in said {
+fn set_options(options: &mut RoleOptions, attributes: &[(&'static str, bool)]) {
+    for (word, is) in attributes {
         let option = match *word {
             "superuser" => &mut options.superuser,
             "inherit" => &mut options.inherit,
@@ -252,28 +239,28 @@ fn check_name(name: &str) -> SqlResult<()> {
 }
 
 async fn check_may_make_roles(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     options: &RoleOptions,
     how: &str,
 ) -> SqlResult<()> {
     if options.superuser {
-        changer.cx.check_superuser(match how {
+        cx.check_superuser(match how {
             "create" => "create superusers",
             _ => "alter superuser roles or change superuser attribute",
         })?;
     }
     if options.replication || options.bypass_rls {
-        changer.cx.check_superuser(&format!("{how} replication or bypassrls users"))?;
+        cx.check_superuser(&format!("{how} replication or bypassrls users"))?;
     }
-    match changer.has_option(|own| own.create_role).await? {
+    match rights::has_option(cx, |own| own.create_role).await? {
         true => Ok(()),
         false if how == "create" => Err(denied("permission denied to create role")),
         false => Err(denied("permission denied")),
     }
 }
 
-async fn check_may_drop_roles(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
-    match changer.has_option(|own| own.create_role).await? {
+async fn check_may_drop_roles(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+    match rights::has_option(cx, |own| own.create_role).await? {
         true => Ok(()),
         false => Err(denied("permission denied to drop role")),
     }
@@ -281,8 +268,8 @@ async fn check_may_drop_roles(changer: &mut SchemaChanger<'_>) -> SqlResult<()> 
 
 /// Lists the dependencies that block DROP ROLE, in PostgreSQL's wording. All descriptors of the
 /// session's database must be loaded.
-async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<Vec<String>> {
-    let path = changer.cx.session.settings.present().search_path.clone();
+async fn uses_of_role(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<Vec<String>> {
+    let path = cx.session.settings.present().search_path.clone();
     let mut found: Vec<(u32, String)> = Vec::new();
     let mut use_of = |oid: u32, rights: &Rights, what: String| {
         if rights.owner == role {
@@ -291,11 +278,11 @@ async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<V
             found.push((oid, format!("privileges for {what}")));
         }
     };
-    let named = |table: &TableDescriptor, name: &str| match path.contains(&table.schema) {
+    let named = |table: &Header, name: &str| match path.contains(&table.schema) {
         true => name.to_owned(),
         false => format!("{}.{name}", table.schema),
     };
-    for table in changer.cx.open.catalog.known().filter(|table| table.id != ROLES) {
+    for table in cx.open.catalog.known().filter(|table| table.id != ROLES) {
         if table.is_routine_group() {
             for routine in table.routines() {
                 let name = shown(&named(table, table.routine_name()), routine);
@@ -306,13 +293,13 @@ async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<V
         }
         let what = format!("{} {}", noun(table), named(table, name_in_errors(table)));
         use_of(table.id.0, &table.rights.own, what.clone());
-        for column in &table.columns {
+        for column in table.columns() {
             if let Some(rights) = table.rights.parts.get(&column.id.0.into()) {
                 use_of(table.id.0, rights, format!("column {} of {what}", column.name));
             }
         }
     }
-    for table in changer.cx.open.catalog.known() {
+    for table in cx.open.catalog.known().filter_map(Descriptor::relation) {
         for policy in table.row_security.naming(role) {
             let (name, table) = (&policy.name, named(table, &table.name));
             found.push((policy.oid, format!("target of policy {name} on table {table}")));
@@ -320,7 +307,7 @@ async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<V
     }
     found.sort();
     let mut lines: Vec<String> = found.into_iter().map(|(_, line)| line).collect();
-    let table = changer.cx.roles().await?;
+    let table = cx.roles().await?;
     let none = Roles::default();
     let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
     for (name, rights) in &roles.schemas {
@@ -336,18 +323,18 @@ async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<V
         let mut grants = known.grants.iter();
         if known.role == role || grants.any(|grant| grant.grantee == role) {
             let kind = known.kind.noun();
-            let (maker, place) = (changer.cx.name_of_role(roles, known.role), &known.schema);
+            let (maker, place) = (cx.name_of_role(roles, known.role), &known.schema);
             let place = place.as_ref().map_or(String::new(), |s| format!(" in schema {s}"));
             lines.push(format!(
                 "privileges for default privileges on new {kind}s belonging to role {maker}{place}"
             ));
         }
     }
-    let database = changer.cx.session.engine.database;
-    lines.extend(super::large_object::uses_of_role(changer, database, role).await?);
-    let schedules = super::schedule::owned_by(changer, role).await?;
+    let database = cx.session.engine.database;
+    lines.extend(super::large_object::uses_of_role(cx, database, role).await?);
+    let schedules = super::schedule::owned_by(cx, role).await?;
     lines.extend(schedules.iter().map(|schedule| format!("owner of schedule {}", schedule.name)));
-    lines.extend(uses_in_databases(changer, role).await?);
+    lines.extend(uses_in_databases(cx, role).await?);
     Ok(lines)
 }
 
@@ -363,106 +350,104 @@ pub(super) struct MemberChange {
 
 /// Grants or revokes role memberships.
 pub(super) async fn change_members(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     of: &[u32],
     members: &[u32],
     change: MemberChange,
 ) -> SqlResult<Vec<SqlError>> {
     let MemberChange { revokes, option, inherit, grantor } = change;
-    let may_any = changer.has_option(|own| own.create_role).await?;
-    let (current_role, who) = (changer.cx.current_role.clone(), changer.cx.session.identity);
+    let may_any = rights::has_option(cx, |own| own.create_role).await?;
+    let (current_role, who) = (cx.current_role.clone(), cx.session.identity);
     let bootstrap = who.connected.bootstrap_name();
     let name_of = |roles: &Roles, role: u32| {
         let name = sql_catalog::descriptor::roles::name_of_role(Some(roles), bootstrap, role);
         name.unwrap_or_default()
     };
-    changer
-        .change_roles(|roles| {
-            let mut notices = Vec::new();
-            for role in of {
-                let name = name_of(roles, *role);
-                if *role == DATABASE_OWNER {
-                    let text = format!("role \"{name}\" cannot have explicit members");
-                    return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
+    cx.change_roles(|roles| {
+        let mut notices = Vec::new();
+        for role in of {
+            let name = name_of(roles, *role);
+            if *role == DATABASE_OWNER {
+                let text = format!("role \"{name}\" cannot have explicit members");
+                return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
+            }
+            let is_superuser = roles.authority(*role).is_superuser;
+            let admins = |known: &&Membership| {
+                let has = current_role.bound.as_ref().is_some_and(|b| b.has_role(known.member));
+                known.role == *role && known.admin && has
+            };
+            let is_admin = roles.members.iter().any(|known| admins(&known));
+            if current_role.bound.is_some() && is_superuser {
+                return Err(denied("must be superuser to alter superusers"));
+            }
+            if current_role.bound.is_some() && !may_any && !is_admin {
+                let text = format!("must have admin option on role \"{name}\"");
+                return Err(denied(text));
+            }
+            for member in members {
+                let other = name_of(roles, *member);
+                let stored = roles.roles.iter().find(|known| known.oid == *member);
+                let inherits = stored.is_none_or(|known| known.options.inherit);
+                if inherit.is_some_and(|inherit| inherit != inherits) {
+                    let text = format!("an INHERIT option that differs from role \"{other}\"'s");
+                    return Err(SqlError::unsupported(text).hint(
+                        "ALTER ROLE ... INHERIT or NOINHERIT applies to all its memberships.",
+                    ));
                 }
-                let is_superuser = roles.authority(*role).is_superuser;
-                let admins = |known: &&Membership| {
-                    let has = current_role.bound.as_ref().is_some_and(|b| b.has_role(known.member));
-                    known.role == *role && known.admin && has
-                };
-                let is_admin = roles.members.iter().any(|known| admins(&known));
-                if current_role.bound.is_some() && is_superuser {
-                    return Err(denied("must be superuser to alter superusers"));
-                }
-                if current_role.bound.is_some() && !may_any && !is_admin {
-                    let text = format!("must have admin option on role \"{name}\"");
-                    return Err(denied(text));
-                }
-                for member in members {
-                    let other = name_of(roles, *member);
-                    let stored = roles.roles.iter().find(|known| known.oid == *member);
-                    let inherits = stored.is_none_or(|known| known.options.inherit);
-                    if inherit.is_some_and(|inherit| inherit != inherits) {
+                let is_it = |known: &Membership| (known.role, known.member) == (*role, *member);
+                let known = roles.members.iter().position(is_it);
+                match (known, revokes) {
+                    (Some(at), true) if option => roles.members[at].admin = false,
+                    (Some(at), true) => drop(roles.members.remove(at)),
+                    (None, true) => {
+                        let text = format!("role \"{other}\" is not a member of role \"{name}\"");
+                        notices.push(SqlError::new(SqlState::WARNING, text));
+                    }
+                    (Some(at), false) if roles.members[at].admin || !option => {
                         let text =
-                            format!("an INHERIT option that differs from role \"{other}\"'s");
-                        return Err(SqlError::unsupported(text).hint(
-                            "ALTER ROLE ... INHERIT or NOINHERIT applies to all its memberships.",
-                        ));
+                            format!("role \"{other}\" is already a member of role \"{name}\"");
+                        notices.push(notice(text));
                     }
-                    let is_it = |known: &Membership| (known.role, known.member) == (*role, *member);
-                    let known = roles.members.iter().position(is_it);
-                    match (known, revokes) {
-                        (Some(at), true) if option => roles.members[at].admin = false,
-                        (Some(at), true) => drop(roles.members.remove(at)),
-                        (None, true) => {
-                            let text =
-                                format!("role \"{other}\" is not a member of role \"{name}\"");
-                            notices.push(SqlError::new(SqlState::WARNING, text));
-                        }
-                        (Some(at), false) if roles.members[at].admin || !option => {
-                            let text =
-                                format!("role \"{other}\" is already a member of role \"{name}\"");
-                            notices.push(notice(text));
-                        }
-                        (Some(at), false) => roles.members[at].admin = true,
-                        (None, false) if roles.authority(*role).is_member_of(*member) => {
-                            let text = format!("role \"{name}\" is a member of role \"{other}\"");
-                            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
-                        }
-                        (None, false) => roles.members.push(Membership {
-                            role: *role,
-                            member: *member,
-                            grantor,
-                            admin: option,
-                        }),
+                    (Some(at), false) => roles.members[at].admin = true,
+                    (None, false) if roles.authority(*role).is_member_of(*member) => {
+                        let text = format!("role \"{name}\" is a member of role \"{other}\"");
+                        return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
                     }
+                    (None, false) => roles.members.push(Membership {
+                        role: *role,
+                        member: *member,
+                        grantor,
+                        admin: option,
+                    }),
                 }
             }
-            Ok(notices)
-        })
-        .await
+        }
+        Ok(notices)
+    })
+    .await
 }
 
 /// Lists a role's dependencies on databases and within other databases, in PostgreSQL's
 /// wording.
-async fn uses_in_databases(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<Vec<String>> {
+async fn uses_in_databases(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<Vec<String>> {
     let (mut lines, mut elsewhere) = (Vec::new(), Vec::new());
-    let table = changer.cx.roles().await?;
+    let table = cx.roles().await?;
     let Some(roles) = table.as_ref().and_then(|table| table.roles()) else {
         return Ok(lines);
     };
     let is_named = |rights: &Rights| rights.owner == role || rights.names(role);
     let mut databases = Vec::new();
-    let count_uses = |database, tables: Vec<TableDescriptor>| {
-        let policies = tables.iter().flat_map(|table| table.row_security.naming(role)).count();
+    let count_uses = |database, tables: Vec<Descriptor>| {
+        let relations = tables.iter().filter_map(Descriptor::relation);
+        let policies = relations.flat_map(|table| table.row_security.naming(role)).count();
         let tables = tables.iter().filter(|table| table.id != ROLES);
         let all = tables.flat_map(|table| table.rights.parts.values().chain([&table.rights.own]));
         databases.push((database, policies + all.filter(|rights| is_named(rights)).count()));
     };
-    changer.cx.open.catalog.search_databases(&mut changer.cx.open.txn, count_uses).await?;
+    cx.open.catalog.search_databases(&mut cx.open.txn, count_uses).await?;
     for (database, mut count) in databases {
-        let is_own = database.id == changer.cx.session.engine.database;
-        let name = if is_own { changer.cx.session.database } else { &database.name };
+        let is_own = database.id == cx.session.engine.database;
+        let name = if is_own { cx.session.database } else { &database.name };
         let rights = roles.of(&database);
         if is_named(&rights) {
             let what = if rights.owner == role { "owner of" } else { "privileges for" };
@@ -471,7 +456,7 @@ async fn uses_in_databases(changer: &mut SchemaChanger<'_>, role: u32) -> SqlRes
         if is_own {
             continue;
         }
-        count += super::large_object::uses_of_role(changer, database.id, role).await?.len();
+        count += super::large_object::uses_of_role(cx, database.id, role).await?.len();
         if let Some(there) = roles.elsewhere.get(&database.id) {
             count += there.schemas.iter().filter(|(_, rights)| is_named(rights)).count();
             count += there.languages.values().filter(|rights| is_named(rights)).count();

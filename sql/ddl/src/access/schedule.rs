@@ -8,12 +8,15 @@ use sql_parse::{
     Control, CreateSchedule, DropSchedule, PauseSchedule, ResumeSchedule, Script, Statement,
 };
 use sql_schema::schedules::{self, Schedule, TTL_PREFIX};
+use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
+use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnOptions;
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::change::{Done, Run};
 use crate::errors::{notice, undefined_object};
+use crate::rights;
 
 /// The limits keep the schedulers' periodic scan small.
 const MAX_SCHEDULES: usize = 1_000;
@@ -28,59 +31,57 @@ const SETTINGS: [&str; 4] = ["search_path", "TimeZone", "DateStyle", "IntervalSt
 impl Run for CreateSchedule {
     const NAME: &str = "CREATE SCHEDULE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        schedules::check_available(&changer.cx.open.txn)?;
-        changer.check_may_create_schemas().await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        schedules::check_available(&cx.open.txn)?;
+        rights::check_may_create_schemas(cx).await?;
         if self.name.starts_with(TTL_PREFIX) {
             let text = format!("the prefix \"{TTL_PREFIX}\" is reserved for row-level TTL");
             return Err(SqlError::new(SqlState::RESERVED_NAME, text));
         }
-        let database = changer.cx.session.engine.database.0;
-        if schedules::get(&mut changer.cx.open.txn, database, &self.name).await?.is_some() {
+        let database = cx.session.engine.database.0;
+        if schedules::get(&mut cx.open.txn, database, &self.name).await?.is_some() {
             let text = format!("schedule \"{}\" already exists", self.name);
             return match self.if_not_exists {
                 true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
                 false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
             };
         }
-        let next_run = Some(schedules::next_time(&self.cron, changer.cx.session.statement_time)?);
-        let checked = check_statement(changer, &self.statement).await;
+        let next_run = Some(schedules::next_time(&self.cron, cx.session.statement_time)?);
+        let checked = check_statement(cx, &self.statement).await;
         checked.map_err(|error| SqlError { position: None, ..error })?;
-        Box::pin(take_room(changer, &self.name)).await?;
-        let setting = |name: &str| Some((name.to_owned(), changer.cx.session.settings.get(name)?));
+        Box::pin(take_room(cx, &self.name)).await?;
+        let setting = |name: &str| Some((name.to_owned(), cx.session.settings.get(name)?));
         let schedule = Schedule {
             database,
             name: self.name.clone(),
             cron: self.cron.clone(),
             statement: self.statement.clone(),
             description: redact::statement(&self.statement).into_owned(),
-            owner: changer.cx.current_role.role,
+            owner: cx.current_role.role,
             settings: SETTINGS.into_iter().filter_map(setting).collect(),
             next_run,
             ..Schedule::default()
         };
-        schedules::put(&mut changer.cx.open.txn, &schedule)?;
+        schedules::put(&mut cx.open.txn, &schedule)?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
 /// Counts a new schedule against the limits of the cluster and of the current role.
-async fn take_room(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
-    let (role, is_superuser) =
-        (changer.cx.current_role.role, changer.cx.current_role.bound.is_none());
+async fn take_room(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
+    let (role, is_superuser) = (cx.current_role.role, cx.current_role.bound.is_none());
     if !is_superuser {
         // Concurrent transactions would each see the whole share as free.
-        schedules::lock_quota(&mut changer.cx.open.txn, role).await?;
+        schedules::lock_quota(&mut cx.open.txn, role).await?;
     }
-    let mut all = committed(changer, |known| known.ttl_table.is_none()).await?;
-    let database = changer.cx.session.engine.database.0;
-    let created = changer.cx.open.call_state.lock().new_schedules.clone();
+    let mut all = committed(cx.session.engine, |known| known.ttl_table.is_none()).await?;
+    let database = cx.session.engine.database.0;
+    let created = cx.open.call_state.lock().new_schedules.clone();
     let here = all.iter().filter(|known| known.database == database);
     let names: BTreeSet<String> = here.map(|known| known.name.clone()).collect();
     let mut pending = vec![name.to_owned()];
     for earlier in created {
-        if let Some(schedule) = schedules::get(&mut changer.cx.open.txn, database, &earlier).await?
-        {
+        if let Some(schedule) = schedules::get(&mut cx.open.txn, database, &earlier).await? {
             // It may replace a committed schedule that the transaction has dropped.
             if !names.contains(&earlier) {
                 all.push(schedule);
@@ -97,31 +98,31 @@ async fn take_room(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()>
     } else if !is_superuser && all.iter().filter(|one| one.owner == role).count() >= MAX_PER_ROLE {
         format!("a role can have at most {MAX_PER_ROLE} schedules")
     } else {
-        changer.cx.open.call_state.lock().new_schedules = pending;
+        cx.open.call_state.lock().new_schedules = pending;
         return Ok(());
     };
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text))
 }
 
 /// Reports the errors that would fail every run.
-async fn check_statement(changer: &mut SchemaChanger<'_>, text: &str) -> SqlResult<()> {
+async fn check_statement(cx: &mut StatementContext<'_>, text: &str) -> SqlResult<()> {
     if text.len() > MAX_STATEMENT_BYTES {
         let text = format!("a scheduled statement can have at most {MAX_STATEMENT_BYTES} bytes");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
             .hint("Put the work into a procedure, and schedule a CALL."));
     }
-    let mut script = Script::read(text, &changer.cx.memory())?;
+    let mut script = Script::read(text, &cx.memory())?;
     let (Some(parsed), None) = (script.next().transpose()?, script.next()) else {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a schedule needs one statement"));
     };
     match &parsed.statement {
         Statement::Query(query) => {
-            let plan = changer.cx.plan(query, &parsed.text, &[]).await?;
+            let plan = cx.plan(query, &parsed.text, &[]).await?;
             if !plan.parameters.is_empty() {
                 let text = "a scheduled statement cannot have parameters";
                 return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
             }
-            changer.cx.check_needs(&plan).await.map(drop)
+            cx.check_needs(&plan).await.map(drop)
         }
         Statement::Unsupported(what) => Err(SqlError::unsupported(what)),
         Statement::Copy(_)
@@ -143,9 +144,9 @@ async fn check_statement(changer: &mut SchemaChanger<'_>, text: &str) -> SqlResu
 impl Run for PauseSchedule {
     const NAME: &str = "PAUSE SCHEDULE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let schedule = find_owned(changer, &self.0).await?;
-        schedules::put(&mut changer.cx.open.txn, &Schedule { next_run: None, ..schedule })?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let schedule = find_owned(cx, &self.0).await?;
+        schedules::put(&mut cx.open.txn, &Schedule { next_run: None, ..schedule })?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -153,11 +154,11 @@ impl Run for PauseSchedule {
 impl Run for ResumeSchedule {
     const NAME: &str = "RESUME SCHEDULE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let mut schedule = find_owned(changer, &self.0).await?;
-        let next = schedules::next_time(&schedule.cron, changer.cx.session.statement_time)?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let mut schedule = find_owned(cx, &self.0).await?;
+        let next = schedules::next_time(&schedule.cron, cx.session.statement_time)?;
         schedule.next_run.get_or_insert(next);
-        schedules::put(&mut changer.cx.open.txn, &schedule)?;
+        schedules::put(&mut cx.open.txn, &schedule)?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -165,8 +166,8 @@ impl Run for ResumeSchedule {
 impl Run for DropSchedule {
     const NAME: &str = "DROP SCHEDULE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let schedule = match find_owned(changer, &self.name).await {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let schedule = match find_owned(cx, &self.name).await {
             Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
                 let text = format!("{}, skipping", error.message);
                 return Ok((Self::NAME.into(), vec![notice(text)]));
@@ -178,18 +179,18 @@ impl Run for DropSchedule {
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
                 .hint("Use ALTER TABLE ... RESET (ttl)."));
         }
-        schedules::delete(&mut changer.cx.open.txn, schedule.database, &schedule.name)?;
+        schedules::delete(&mut cx.open.txn, schedule.database, &schedule.name)?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
 /// Reads a schedule that the current role may change.
-async fn find_owned(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Schedule> {
-    let (txn, database) = (&mut changer.cx.open.txn, changer.cx.session.engine.database.0);
+async fn find_owned(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<Schedule> {
+    let (txn, database) = (&mut cx.open.txn, cx.session.engine.database.0);
     let unknown = || undefined_object(format!("schedule \"{name}\" does not exist"));
     let mut schedule = schedules::get(txn, database, name).await?.ok_or_else(unknown)?;
     schedules::resolve(txn, &mut schedule).await?;
-    if changer.cx.current_role.bound.as_ref().is_some_and(|role| !role.has_role(schedule.owner)) {
+    if cx.current_role.bound.as_ref().is_some_and(|role| !role.has_role(schedule.owner)) {
         return Err(denied(format!("must be owner of schedule {name}")));
     }
     Ok(schedule)
@@ -197,22 +198,19 @@ async fn find_owned(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Sc
 
 /// Lists schedules outside the statement's transaction, which would conflict with every run.
 async fn committed(
-    changer: &mut SchemaChanger<'_>,
+    engine: &SqlEngine,
     filter: impl Fn(&Schedule) -> bool,
 ) -> SqlResult<Vec<Schedule>> {
-    let mut txn = changer.cx.session.engine.db.begin(TxnOptions::default());
+    let mut txn = engine.db.begin(TxnOptions::default());
     Ok(schedules::all(&mut txn).await?.into_iter().filter(filter).collect())
 }
 
 /// Lists a role's schedules in all databases. TTL schedules follow their tables instead.
-pub(super) async fn owned_by(
-    changer: &mut SchemaChanger<'_>,
-    role: u32,
-) -> SqlResult<Vec<Schedule>> {
+pub(super) async fn owned_by(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<Vec<Schedule>> {
     let is_owned = |schedule: &Schedule| schedule.owner == role && schedule.ttl_table.is_none();
     let mut owned = Vec::new();
-    for listed in committed(changer, is_owned).await? {
-        let txn = &mut changer.cx.open.txn;
+    for listed in committed(cx.session.engine, is_owned).await? {
+        let txn = &mut cx.open.txn;
         owned.extend(schedules::get(txn, listed.database, &listed.name).await?.filter(is_owned));
     }
     Ok(owned)
@@ -221,13 +219,13 @@ pub(super) async fn owned_by(
 /// Gives a role's schedules in this database to `heir`, or drops them. A transferred schedule is
 /// paused, because its statement would otherwise gain the new owner's privileges unseen.
 pub(super) async fn disown(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     role: u32,
     heir: Option<u32>,
 ) -> SqlResult<Vec<Notice>> {
-    let (database, mut notices) = (changer.cx.session.engine.database.0, Vec::new());
-    for schedule in owned_by(changer, role).await? {
-        let txn = &mut changer.cx.open.txn;
+    let (database, mut notices) = (cx.session.engine.database.0, Vec::new());
+    for schedule in owned_by(cx, role).await? {
+        let txn = &mut cx.open.txn;
         match heir {
             _ if schedule.database != database => {}
             None => schedules::delete(txn, database, &schedule.name)?,
@@ -242,9 +240,9 @@ pub(super) async fn disown(
 }
 
 /// Drops the schedules of a database.
-pub(crate) async fn drop_all_in(changer: &mut SchemaChanger<'_>, database: u32) -> SqlResult<()> {
-    for schedule in committed(changer, |known| known.database == database).await? {
-        schedules::delete(&mut changer.cx.open.txn, database, &schedule.name)?;
+pub(crate) async fn drop_all_in(cx: &mut StatementContext<'_>, database: u32) -> SqlResult<()> {
+    for schedule in committed(cx.session.engine, |known| known.database == database).await? {
+        schedules::delete(&mut cx.open.txn, database, &schedule.name)?;
     }
     Ok(())
 }

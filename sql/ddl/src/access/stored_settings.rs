@@ -6,13 +6,15 @@ use sql_parse::{
     AlterDatabaseSettings, AlterRoleSettings, Reset, RoleSpec, SetValue, SettingClause,
 };
 use sql_schema::databases;
+use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
 use sql_statement::context::set_config::check_may_set;
 use sql_system::settings::is_for_superusers;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnOptions;
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::change::{Done, Run};
+use crate::{lookup, rights};
 
 /// The most defaults of one role, database, or role in a database.
 const MAX_PER_SCOPE: usize = 200;
@@ -26,8 +28,8 @@ const SHARE_BYTES: usize = MAX_BYTES / 16;
 impl Run for AlterRoleSettings {
     const NAME: &str = "ALTER ROLE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        alter(changer, self.role.as_ref(), self.database.as_deref(), &self.clause).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        alter(cx, self.role.as_ref(), self.database.as_deref(), &self.clause).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -35,29 +37,29 @@ impl Run for AlterRoleSettings {
 impl Run for AlterDatabaseSettings {
     const NAME: &str = "ALTER DATABASE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        alter(changer, None, Some(&self.name), &self.clause).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        alter(cx, None, Some(&self.name), &self.clause).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
 async fn alter(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     role: Option<&RoleSpec>,
     database: Option<&str>,
     clause: &SettingClause,
 ) -> SqlResult<()> {
     let role = match role {
-        Some(spec) => Some(alterable_role(changer, spec).await?),
+        Some(spec) => Some(alterable_role(cx, spec).await?),
         None => None,
     };
     let database = match database {
-        Some(name) => Some(changer.database_named(name).await?),
+        Some(name) => Some(lookup::database_named(cx, name).await?),
         None => None,
     };
     match (role, &database) {
-        (None, None) => changer.cx.check_superuser("alter settings globally")?,
-        (None, Some(database)) => changer.check_owns_database(database).await?,
+        (None, None) => cx.check_superuser("alter settings globally")?,
+        (None, Some(database)) => rights::check_owns_database(cx, database).await?,
         (Some(_), _) => {}
     }
     let database = database.map(|database| database.id);
@@ -66,16 +68,16 @@ async fn alter(
             SetValue::Default => (&set.name, None),
             SetValue::Values(values) => (&set.name, Some(values.join(", "))),
         },
-        SettingClause::FromCurrent(name) => (name, changer.cx.session.settings.get(name)),
+        SettingClause::FromCurrent(name) => (name, cx.session.settings.get(name)),
         SettingClause::Reset(Reset(Some(name))) => (name, None),
-        SettingClause::Reset(Reset(None)) => return reset_all(changer, role, database).await,
+        SettingClause::Reset(Reset(None)) => return reset_all(cx, role, database).await,
     };
-    check_may_set(&mut changer.cx, name).await?;
-    let name = changer.cx.session.settings.storable(name, value.as_deref())?;
-    let is_superuser = changer.cx.current_role.bound.is_none();
-    let mut txn = changer.cx.session.engine.db.begin(TxnOptions::default());
+    check_may_set(cx, name).await?;
+    let name = cx.session.settings.storable(name, value.as_deref())?;
+    let is_superuser = cx.current_role.bound.is_none();
+    let mut txn = cx.session.engine.db.begin(TxnOptions::default());
     let databases = if is_superuser { Vec::new() } else { databases::all(&mut txn).await? };
-    let changed = changer.change_roles(|roles| {
+    let changed = cx.change_roles(|roles| {
         let before = usage(roles, &databases, role, database);
         let all = &mut roles.settings;
         let in_scope = |known: &StoredSetting| (known.role, known.database) == (role, database);
@@ -126,12 +128,12 @@ fn usage(
 
 /// RESET ALL, which keeps the settings that the current user may not change.
 async fn reset_all(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     role: Option<u32>,
     database: Option<DatabaseId>,
 ) -> SqlResult<()> {
-    let is_superuser = changer.cx.current_role.bound.is_none();
-    let changed = changer.change_roles(|roles| {
+    let is_superuser = cx.current_role.bound.is_none();
+    let changed = cx.change_roles(|roles| {
         roles.settings.retain(|known| {
             (known.role, known.database) != (role, database)
                 || is_for_superusers(&known.name) && !is_superuser
@@ -143,18 +145,17 @@ async fn reset_all(
 
 /// Resolves a role whose defaults the current user may change: itself or, with CREATEROLE, any
 /// non-superuser.
-async fn alterable_role(changer: &mut SchemaChanger<'_>, spec: &RoleSpec) -> SqlResult<u32> {
-    let role = changer.role_of(spec).await?;
+async fn alterable_role(cx: &mut StatementContext<'_>, spec: &RoleSpec) -> SqlResult<u32> {
+    let role = rights::role_of(cx, spec).await?;
     if let Some(name) = predefined_name(role) {
         let text = format!("role name \"{name}\" is reserved");
         return Err(SqlError::new(SqlState::RESERVED_NAME, text));
     }
-    let table = changer.cx.roles().await?;
+    let table = cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());
     if roles.is_none_or(|roles| roles.authority(role).is_superuser) {
-        changer.cx.check_superuser("alter superusers")?;
-    } else if role != changer.cx.current_role.role
-        && !changer.has_option(|own| own.create_role).await?
+        cx.check_superuser("alter superusers")?;
+    } else if role != cx.current_role.role && !rights::has_option(cx, |own| own.create_role).await?
     {
         return Err(denied("permission denied"));
     }

@@ -27,19 +27,21 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::layout::{MARK, Transition};
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_exec::{OrSql, Row, row, store};
+use sql_catalog::descriptor::{ColumnId, Descriptor, IndexDescriptor, TableDescriptor};
+use sql_exec::store;
 use sql_plan::{Expr, Node, node};
+use sql_rows::{OrSql, Row, row};
 use sql_schema::jobs::{Job, NamedCheck, Progress, Task};
 use sql_schema::level::Level;
 use sql_schema::staging::change_log_of;
-use sql_statement::context::quoted;
+use sql_statement::context::{StatementContext, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::db::{Txn, TxnOptions};
 
 use super::transition;
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::columns::column;
 use crate::computed::{computed, rows_of, values};
 use crate::ingestion;
@@ -68,7 +70,7 @@ async fn next_rows(
     let start = job.progress.next.clone().unwrap_or(span.start);
     let rows = txn.scan(start, span.end, count).await.or_sql()?;
     let progress = Progress {
-        next: rows.last().map(|last| store::after(&last.key)),
+        next: rows.last().map(|last| row::after(&last.key)),
         rows: job.progress.rows + rows.len() as u64,
         is_through: rows.len() < count,
         as_of: job.progress.as_of,
@@ -76,25 +78,22 @@ async fn next_rows(
     Ok((rows.into_iter().map(|row| (row.key, row.value)).collect(), progress))
 }
 
-pub(super) async fn table_of_job(
-    changer: &mut SchemaChanger<'_>,
-    job: &Job,
-) -> SqlResult<Option<Table>> {
-    changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, job.place().id).await
+pub(super) async fn table_of_job(catalog: &mut Catalog<'_>, job: &Job) -> SqlResult<Option<Table>> {
+    catalog.table_by_id(job.place().id).await
 }
 
 /// Backfills the next batch for an index or transition, under row locks (U2).
 #[txn::boxed]
 pub async fn write_batch(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     job: &Job,
     count: usize,
 ) -> SqlResult<Progress> {
-    let table = table_of_job(changer, job).await?.ok_or_else(|| gone(job))?;
+    let table = table_of_job(&mut Catalog::of(cx), job).await?.ok_or_else(|| gone(job))?;
     // The job's table version is committed at this read timestamp, so scan no earlier (U6).
-    changer.cx.session.engine.env.clock.reach(changer.cx.open.txn.read_ts()).await;
+    cx.session.engine.env.clock.reach(cx.open.txn.read_ts()).await;
     // Scan in a separate transaction, so concurrent inserts into the span do not conflict.
-    let mut beside = changer.cx.session.engine.db.begin(TxnOptions::default());
+    let mut beside = cx.session.engine.db.begin(TxnOptions::default());
     let (found, progress) = next_rows(&mut beside, &table, job, count).await?;
     let transition = transition_of(job, &table);
     let (indexes, columns): (_, Vec<_>) = match (building_of(job, &table), transition) {
@@ -108,32 +107,33 @@ pub async fn write_batch(
         (None, None) => return Err(gone(job)),
     };
     let keys: Vec<Bytes> = found.into_iter().map(|(key, _)| key).collect();
-    let found = changer.cx.open.txn.get_many_for_update(&keys).await.or_sql()?;
-    let rows = found.iter().flatten().map(|value| crate::xmin::decode_row(changer, &table, value));
+    let found = cx.open.txn.get_many_for_update(&keys).await.or_sql()?;
+    let rows =
+        found.iter().flatten().map(|value| crate::xmin::decode_row(&cx.open.txn, &table, value));
     let mut rows = rows.collect::<SqlResult<Vec<Row>>>()?;
     rows.retain(|row| transition.is_none_or(|transition| transition.is_due(row)));
     if let (Some(computed), Some(primary)) =
-        (computed(changer, &table, &columns, &rows).await?, table.primary())
+        (computed(cx, &table, &columns, &rows).await?, table.primary())
     {
         rows = computed;
         for row in &rows {
             let entry = store::entry(&table, primary, row)?;
-            changer.cx.open.txn.put(entry.key, entry.value).or_sql()?;
+            cx.open.txn.put(entry.key, entry.value).or_sql()?;
         }
     }
     if let Some(transition) = transition {
-        check_next_form(changer, &table, transition, &rows).await?;
-        check_next_keys(changer, &table, transition, &rows, true).await?;
+        check_next_form(cx, &table, transition, &rows).await?;
+        check_next_keys(cx, &table, transition, &rows, true).await?;
     }
     for index in indexes {
-        put_entries(changer, &table, index, &rows).await?;
+        put_entries(cx, &table, index, &rows).await?;
     }
     Ok(progress)
 }
 
 /// Fails with 23502 or 23514 if a row and its shadow columns violate the new schema.
 pub(super) async fn check_next_form(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     transition: &Transition,
     rows: &[Row],
@@ -144,7 +144,7 @@ pub(super) async fn check_next_form(
         }
     }
     for (name, condition) in &transition.checks {
-        if !all_satisfy(changer, table, condition, rows).await? {
+        if !all_satisfy(cx, table, condition, rows).await? {
             return Err(violated(table, name));
         }
     }
@@ -153,38 +153,38 @@ pub(super) async fn check_next_form(
 
 /// Fails with 23503 if a row violates a foreign key of the new schema (U4, U5).
 async fn check_next_keys(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     transition: &Transition,
     rows: &[Row],
     holds: bool,
 ) -> SqlResult<()> {
     for key in table.foreign_keys.iter().filter(|key| transition.foreign_keys.contains(&key.oid)) {
-        changer.cx.check_referring(table, key, rows, holds).await?;
+        cx.check_referring(table, key, rows, holds).await?;
     }
     Ok(())
 }
 
 async fn all_satisfy(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     condition: &str,
     rows: &[Row],
 ) -> SqlResult<bool> {
-    let condition = changer.cx.bind_condition(condition, table).await?;
+    let condition = cx.bind_condition(condition, table).await?;
     let (input, predicate) = (values(table, rows), Expr::Not(Box::new(condition)));
-    Ok(rows_of(changer, Node::Filter(node::Filter { input, predicate })).await?.is_empty())
+    Ok(rows_of(cx, Node::Filter(node::Filter { input, predicate })).await?.is_empty())
 }
 
 /// Writes the entries of rows that are locked (U3).
 async fn put_entries(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     index: &IndexDescriptor,
     rows: &[Row],
 ) -> SqlResult<()> {
     if !index.is_ordered() {
-        return rows::add_search_entries(changer, table, index, rows).await;
+        return rows::add_search_entries(cx, table, index, rows).await;
     }
     let (mut entries, mut exclusive) = (BTreeMap::new(), Vec::new());
     for row in rows {
@@ -196,7 +196,7 @@ async fn put_entries(
             return Err(duplicated(table, index, row));
         }
     }
-    let txn = &mut changer.cx.open.txn;
+    let txn = &mut cx.open.txn;
     let found = txn.get_many_for_update(&exclusive).await.or_sql()?;
     for (key, found) in exclusive.iter().zip(found) {
         if let (Some(found), Some((value, row))) = (found, entries.get(key))
@@ -210,23 +210,19 @@ async fn put_entries(
 
 /// Validates a constraint of a large table with one query.
 async fn validate_at_once(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     job: &Job,
     table: &Table,
     constraint: Constraint,
 ) -> SqlResult<Progress> {
     match (constraint, not_null_of(job)) {
         (Constraint::ForeignKey(at), _) => {
-            foreign_key::check_foreign_key(changer, table, &table.foreign_keys[at]).await?
+            foreign_key::check_foreign_key(cx, table, &table.foreign_keys[at]).await?
         }
-        (Constraint::Check(_), Some(column)) => {
-            rows::check_no_nulls(changer, table, column).await?
-        }
-        (Constraint::Check(at), None) => {
-            rows::check_rows(changer, table, &table.checks[at]).await?
-        }
+        (Constraint::Check(_), Some(column)) => rows::check_no_nulls(cx, table, column).await?,
+        (Constraint::Check(at), None) => rows::check_rows(cx, table, &table.checks[at]).await?,
     }
-    let counted = changer.cx.query(&format!("select count(*) from only {}", quoted(table))).await?;
+    let counted = cx.query(&format!("select count(*) from only {}", quoted(table))).await?;
     let [Datum::Int8(rows)] = counted.concat()[..] else {
         return Err(SqlError::internal("expected a row count"));
     };
@@ -236,42 +232,41 @@ async fn validate_at_once(
 /// Validates the next batch. The transaction must read at the job's fixed timestamp (U4).
 #[txn::boxed]
 pub async fn validate_batch(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     job: &Job,
     count: usize,
 ) -> SqlResult<Progress> {
-    let table = table_of_job(changer, job).await?.ok_or_else(|| gone(job))?;
+    let table = table_of_job(&mut Catalog::of(cx), job).await?.ok_or_else(|| gone(job))?;
     if job.progress.next.is_none()
         && let Some(constraint) = constraint_of(job, &table)
-        && ingestion::is_worthwhile(changer, &table).await?
+        && ingestion::is_worthwhile(cx, &table).await?
     {
-        match validate_at_once(changer, job, &table, constraint).await {
+        match validate_at_once(cx, job, &table, constraint).await {
             // Batches need neither much memory nor temporary files.
             Err(error) if error.state.0.starts_with("53") => {}
             validated => return validated,
         }
     }
-    let (found, progress) = next_rows(&mut changer.cx.open.txn, &table, job, count).await?;
+    let (found, progress) = next_rows(&mut cx.open.txn, &table, job, count).await?;
     let rows = found.iter().map(|(_, value)| row::decode_row(&table, value));
     let rows = rows.collect::<SqlResult<Vec<Row>>>()?;
     if let Some(transition) = transition_of(job, &table) {
         // Backfilled rows were checked as they were written.
         if transition.mark.is_none() {
             let computed =
-                computed(changer, &table, &shadow_columns(transition).collect::<Vec<_>>(), &rows)
+                computed(cx, &table, &shadow_columns(transition).collect::<Vec<_>>(), &rows)
                     .await?;
-            check_next_form(changer, &table, transition, computed.as_ref().unwrap_or(&rows))
-                .await?;
+            check_next_form(cx, &table, transition, computed.as_ref().unwrap_or(&rows)).await?;
         }
-        check_next_keys(changer, &table, transition, &rows, false).await?;
+        check_next_keys(cx, &table, transition, &rows, false).await?;
         return Ok(progress);
     }
     match constraint_of(job, &table).ok_or_else(|| gone(job))? {
         Constraint::ForeignKey(at) => {
-            changer.cx.check_referring(&table, &table.foreign_keys[at], &rows, false).await?
+            cx.check_referring(&table, &table.foreign_keys[at], &rows, false).await?
         }
         Constraint::Check(at) => {
-            if !all_satisfy(changer, &table, &table.checks[at].expr, &rows).await? {
+            if !all_satisfy(cx, &table, &table.checks[at].expr, &rows).await? {
                 return Err(match not_null_of(job) {
                     Some(column) => contains_null(&table, column),
                     None => violated(&table, &table.checks[at].name),
@@ -283,8 +278,8 @@ pub async fn validate_batch(
 }
 
 /// Acquires the schema lock of the job's table. Returns `None` if the table was dropped.
-async fn change_for(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<Option<Table>> {
-    match changer.cx.follow_change(job.place().id).await {
+async fn change_for(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<Option<Table>> {
+    match cx.follow_change(job.place().id).await {
         Err(error) if error.state == SqlState::UNDEFINED_TABLE => Ok(None),
         table => table.map(Some),
     }
@@ -292,37 +287,37 @@ async fn change_for(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<Opt
 
 /// Finishes a job by publishing its index, validated constraint or new schema.
 #[txn::boxed]
-pub async fn complete_job(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
-    publish_result(changer, job).await?;
-    drop_change_log(changer, job).await
+pub async fn complete_job(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
+    publish_result(cx, job).await?;
+    drop_change_log(&mut Catalog::of(cx), job).await
 }
 
 /// Drops the job's change log, if it has one (`rebuild`).
-async fn drop_change_log(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
-    let (open, log) = (&mut *changer.cx.open, change_log_of(job.id));
+async fn drop_change_log(catalog: &mut Catalog<'_>, job: &Job) -> SqlResult<()> {
+    let log = change_log_of(job.id);
     // A job with a log has locked its table by now.
-    let known = open.catalog.known_by_id(job.place().id).cloned();
+    let known = catalog.store.known_by_id(job.place().id).and_then(Descriptor::relation).cloned();
     let Some(old) = known.filter(|old| old.layout.change_logs.contains(&log)) else {
         return Ok(());
     };
     let mut table = (*old).clone();
     table.layout.change_logs.retain(|other| *other != log);
-    open.catalog.drop_index(&mut open.txn, &old, log)?;
-    open.catalog.update(&mut open.txn, &old, table)
+    catalog.drop_index(&old, log)?;
+    catalog.store.update(catalog.txn, &old, table)
 }
 
-async fn publish_result(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
+async fn publish_result(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
     if matches!(job.task, Some(Task::ForeignKey(_))) {
-        changer.cx.open.catalog.set_change_level(Level::Writes);
+        cx.open.catalog.set_change_level(Level::Writes);
     } else if matches!(job.task, Some(Task::Index(_) | Task::Check(_)))
         && not_null_of(job).is_none()
     {
-        let level = crate::level::of_finished_build(changer);
-        changer.cx.open.catalog.set_change_level(level);
+        let level = crate::level::of_finished_build(&cx.open.txn);
+        cx.open.catalog.set_change_level(level);
     }
-    let old = change_for(changer, job).await?.ok_or_else(|| gone(job))?;
+    let old = change_for(cx, job).await?.ok_or_else(|| gone(job))?;
     if let Some(Task::Transition(left)) = &job.task {
-        return transition::complete_transition(changer, &old, &left.text).await;
+        return transition::complete_transition(cx, &old, &left.text).await;
     }
     let mut table = (*old).clone();
     match (building_of(job, &old), constraint_of(job, &old)) {
@@ -338,34 +333,33 @@ async fn publish_result(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult
         (_, Some(Constraint::ForeignKey(at))) => table.foreign_keys[at].validated = true,
         (None, None) => return Err(gone(job)),
     }
-    changer.put_table(&old, table)
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Undoes any remaining effects of the job's statement.
 #[txn::boxed]
-pub async fn revert_job(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
-    undo_statement(changer, job).await?;
-    drop_change_log(changer, job).await
+pub async fn revert_job(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
+    undo_statement(cx, job).await?;
+    drop_change_log(&mut Catalog::of(cx), job).await
 }
 
-async fn undo_statement(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
+async fn undo_statement(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
     if !job.adds && !matches!(job.task, Some(Task::Index(_))) {
         return Ok(());
     }
-    let Some(old) = change_for(changer, job).await? else { return Ok(()) };
+    let Some(old) = change_for(cx, job).await? else { return Ok(()) };
     if let Some(Task::Column(_) | Task::Transition(_)) = job.task {
-        return transition::revert_transition(changer, &old).await;
+        return transition::revert_transition(cx, &old).await;
     }
     match (building_of(job, &old), constraint_of(job, &old)) {
-        (Some(at), _) => index::remove_index(changer, &old, old.building[at].id).await,
+        (Some(at), _) => index::remove_index(cx, &old, old.building[at].id).await,
         (_, Some(Constraint::Check(at))) => {
             let mut table = (*old).clone();
             table.checks.remove(at);
-            changer.put_table(&old, table)
+            Catalog::of(cx).update(&old, table)
         }
         (_, Some(Constraint::ForeignKey(at))) => {
-            foreign_key::remove_foreign_key(changer, old.id, old.foreign_keys[at].oid, |_| false)
-                .await
+            foreign_key::remove_foreign_key(cx, old.id, old.foreign_keys[at].oid, |_| false).await
         }
         (None, None) => Ok(()),
     }

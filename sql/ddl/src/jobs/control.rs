@@ -1,19 +1,20 @@
 //! PAUSE JOB, RESUME JOB and CANCEL JOB.
 
-use sql_exec::OrSql;
 use sql_parse::{CancelJob, PauseJob, ResumeJob};
+use sql_rows::OrSql;
 use sql_schema::jobs::{self, Job, Status};
+use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::change::{Done, Run};
 use crate::errors::undefined_object;
 
 impl Run for PauseJob {
     const NAME: &str = "PAUSE JOB";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        steer(changer, self.0, "paused", |job| match job.status() {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        steer(cx, self.0, "paused", |job| match job.status() {
             Status::Running | Status::Paused => {
                 job.set_status(Status::Paused);
                 true
@@ -28,8 +29,8 @@ impl Run for PauseJob {
 impl Run for ResumeJob {
     const NAME: &str = "RESUME JOB";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        steer(changer, self.0, "resumed", |job| match job.status() {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        steer(cx, self.0, "resumed", |job| match job.status() {
             Status::Running | Status::Paused => {
                 job.set_status(Status::Running);
                 true
@@ -44,8 +45,8 @@ impl Run for ResumeJob {
 impl Run for CancelJob {
     const NAME: &str = "CANCEL JOB";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        steer(changer, self.0, "canceled", |job| match job.status() {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        steer(cx, self.0, "canceled", |job| match job.status() {
             Status::Running | Status::Paused => {
                 job.cancel();
                 true
@@ -60,26 +61,22 @@ impl Run for CancelJob {
 /// Changes a job's status; `change` returns false if that is not allowed. Fences the current
 /// runner (J2 of `sql_schema::jobs`). Any new runner starts on this node.
 async fn steer(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: u64,
     done: &str,
     change: impl Fn(&mut Job) -> bool,
 ) -> SqlResult<()> {
-    let found = jobs::all(&changer.cx.session.engine.db)
-        .await?
-        .into_iter()
-        .find(|job| u64::from(job.id) == id);
+    let found =
+        jobs::all(&cx.session.engine.db).await?.into_iter().find(|job| u64::from(job.id) == id);
     let found =
         found.ok_or_else(|| undefined_object(format!("job with ID {id} does not exist")))?;
-    if changer.cx.current_role.bound.as_ref().is_some_and(|bound| !bound.has_role(found.role)) {
+    if cx.current_role.bound.as_ref().is_some_and(|bound| !bound.has_role(found.role)) {
         return Err(denied(format!("permission denied for job {id}")));
     }
-    changer.cx.open.txn.catch_up().await.or_sql()?;
-    let old = match jobs::lock(&mut changer.cx.open.txn, found.key()).await.or_sql()? {
+    cx.open.txn.catch_up().await.or_sql()?;
+    let old = match jobs::lock(&mut cx.open.txn, found.key()).await.or_sql()? {
         Some(active) => active,
-        None => {
-            jobs::read(&changer.cx.session.engine.db, found.key()).await.or_sql()?.unwrap_or(found)
-        }
+        None => jobs::read(&cx.session.engine.db, found.key()).await.or_sql()?.unwrap_or(found),
     };
     let mut job = old.clone();
     if !change(&mut job) {
@@ -89,7 +86,7 @@ async fn steer(
     if job == old {
         return Ok(());
     }
-    (job.runner, job.modified) = (None, changer.cx.session.statement_time);
-    changer.cx.open.jobs.push((job.key(), false));
-    jobs::put(&mut changer.cx.open.txn, &job).or_sql()
+    (job.runner, job.modified) = (None, cx.session.statement_time);
+    cx.open.jobs.push((job.key(), false));
+    jobs::put(&mut cx.open.txn, &job).or_sql()
 }

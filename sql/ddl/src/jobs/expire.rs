@@ -7,8 +7,8 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::ttl::Ttl;
-use sql_exec::{OrSql, Row, row, store};
 use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RowLock, WaitPolicy, node};
+use sql_rows::{OrSql, Row, row};
 use sql_schema::jobs::Progress;
 use sql_statement::context::{StatementContext, quoted};
 use sql_statement::sinks::Collected;
@@ -17,7 +17,8 @@ use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::TxnOptions;
 
-use crate::changer::Table;
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::computed::values;
 use crate::table::ttl;
 
@@ -31,18 +32,20 @@ pub async fn expire_batch(
     failures: u32,
 ) -> SqlResult<Progress> {
     let finished = Progress { is_through: true, ..progress.clone() };
-    let Some(root) = cx.open.catalog.table_by_id(&mut cx.open.txn, id).await? else {
+    let Some(root) = Catalog::of(cx).table_by_id(id).await? else {
         return Ok(finished);
     };
     let start = progress.next.clone().unwrap_or_default();
-    let (Some(settings), Some(table)) = (Ttl::of(&root), next_table(cx, id, &start).await?) else {
+    let (Some(settings), Some(table)) =
+        (Ttl::of(&root), next_table(&mut Catalog::of(cx), id, &start).await?)
+    else {
         return Ok(finished);
     };
     let limit = settings.batch_size.unbounded_shr(failures).max(1);
     let span = row::index_span(table.place(), table.primary_id());
     let mut reader = cx.session.engine.db.begin(TxnOptions::default());
     let found = reader.scan(start.max(span.start), span.end.clone(), limit).await.or_sql()?;
-    let next = found.get(limit - 1).map_or(span.end, |last| store::after(&last.key));
+    let next = found.get(limit - 1).map_or(span.end, |last| row::after(&last.key));
     let rows: Vec<Row> =
         found.iter().map(|row| row::decode_row(&table, &row.value)).collect::<SqlResult<_>>()?;
     let is_expired = cx.bind_condition(&ttl::condition(&settings)?, &table).await?;
@@ -54,13 +57,13 @@ pub async fn expire_batch(
 
 /// Among a table and its descendants, returns the first that has keys at or after `start`.
 async fn next_table(
-    cx: &mut StatementContext<'_>,
+    catalog: &mut Catalog<'_>,
     root: TableId,
     start: &Bytes,
 ) -> SqlResult<Option<Table>> {
     let (mut pending, mut remaining) = (vec![root], Vec::new());
     while let Some(id) = pending.pop() {
-        let Some(table) = cx.open.catalog.table_by_id(&mut cx.open.txn, id).await? else {
+        let Some(table) = catalog.table_by_id(id).await? else {
             continue;
         };
         pending.extend(table.family.children.iter().map(|child| child.table));

@@ -27,11 +27,13 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::channel::mpsc::{self, UnboundedReceiver};
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
-use sql_exec::bulk::{self, BulkWriter, Pages};
-use sql_exec::{OrSql, Row, row};
+use sql_exec::bulk::{self, BulkWriter};
+use sql_rows::pages::Pages;
+use sql_rows::{OrSql, Row, pages, row};
 use sql_schema::jobs::{Job, Status, Task};
 use sql_schema::level::Level;
 use sql_schema::staging::{Staging, change_log_of};
+use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -42,7 +44,8 @@ use txn::version::Gate;
 use txn::{Mutant, Timestamp};
 
 use super::backfill;
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Table};
 use crate::{ingestion, level, rows};
 
 /// Builds that a runner starts before it falls back to batches.
@@ -100,19 +103,15 @@ pub struct Rebuild {
 impl Rebuild {
     /// Runs the job's next step and updates `job`. Returns false if the job must work in batches.
     #[txn::boxed]
-    pub async fn step(
-        &mut self,
-        changer: &mut SchemaChanger<'_>,
-        job: &mut Job,
-    ) -> SqlResult<bool> {
-        let table = backfill::table_of_job(changer, job).await?.filter(|table| {
+    pub async fn step(&mut self, cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<bool> {
+        let table = backfill::table_of_job(&mut Catalog::of(cx), job).await?.filter(|table| {
             table.layout.change_logs.contains(&change_log_of(job.id))
                 && job.progress.next.is_none()
-                && changer.cx.open.txn.version().is_active(Gate::Ingestion)
+                && cx.open.txn.version().is_active(Gate::Ingestion)
         });
         self.build.take_if(|build| table.as_ref().is_none_or(|table| !build.is_valid(job, table)));
         if let Some(build) = &mut self.build {
-            build.step(changer, job).await?;
+            build.step(cx, job).await?;
             return Ok(true);
         }
         if job.progress.next.is_none() {
@@ -121,7 +120,7 @@ impl Rebuild {
         let Some(table) = table.filter(|_| self.attempts < MAX_ATTEMPTS) else { return Ok(false) };
         let Some(recipe) = Recipe::of(job, &table) else { return Ok(false) };
         self.attempts += 1;
-        self.build = Some(Box::new(Build::begin(changer, job, table, recipe).await?));
+        self.build = Some(Box::new(Build::begin(cx, job, table, recipe).await?));
         Ok(true)
     }
 }
@@ -148,15 +147,15 @@ struct Build {
 
 impl Build {
     async fn begin(
-        changer: &mut SchemaChanger<'_>,
+        cx: &mut StatementContext<'_>,
         job: &Job,
         table: Table,
         recipe: Recipe,
     ) -> SqlResult<Build> {
-        let engine = changer.cx.session.engine;
+        let engine = cx.session.engine;
         let log = Bytes::from(row::index_prefix(table.place(), change_log_of(job.id)));
-        let (staging, writer) = ingestion::stage(changer, &table, recipe.replaced.clone()).await?;
-        engine.env.clock.reach(changer.cx.open.txn.read_ts()).await;
+        let (staging, writer) = ingestion::stage(cx, &table, recipe.replaced.clone()).await?;
+        engine.env.clock.reach(cx.open.txn.read_ts()).await;
         let mut txn = engine.db.begin(TxnOptions::default());
         let token = txn.id().clone();
         txn.put(log.clone(), token.clone()).or_sql()?;
@@ -168,7 +167,7 @@ impl Build {
             staging,
             log,
             token,
-            snapshot: bulk::snapshot(&engine.db, ts),
+            snapshot: pages::snapshot(&engine.db, ts),
             written: ts,
             scan: Some((pages, writer)),
             rows: 0,
@@ -186,27 +185,27 @@ impl Build {
             && Recipe::of(job, table).as_ref() == Some(&self.recipe)
     }
 
-    async fn step(&mut self, changer: &mut SchemaChanger<'_>, job: &mut Job) -> SqlResult<()> {
+    async fn step(&mut self, cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<()> {
         let done = if self.scan.is_some() {
-            self.scan(changer).await
+            self.scan(cx).await
         } else if self.rounds_left > 0 {
-            let now = changer.cx.session.engine.env.clock.now();
-            self.catch_up(changer, now).await
+            let now = cx.session.engine.env.clock.now();
+            self.catch_up(cx, now).await
         } else {
-            self.publish(changer, job).await
+            self.publish(cx, job).await
         };
         self.is_intact &= !done.as_ref().is_err_and(|why| why.state == SqlState::SNAPSHOT_TOO_OLD);
         job.progress.rows = self.rows;
         done
     }
 
-    async fn scan(&mut self, changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
+    async fn scan(&mut self, cx: &mut StatementContext<'_>) -> SqlResult<()> {
         let Some((pages, writer)) = &mut self.scan else { return Ok(()) };
-        let (table, interrupt) = (&self.table, changer.cx.session.interrupt);
+        let (table, interrupt) = (&self.table, cx.session.interrupt);
         let is_plain = self.recipe.computed.is_empty()
             && table.layout.transition.as_ref().is_none_or(|next| next.checks.is_empty());
-        let mut txn = bulk::snapshot(&changer.cx.session.engine.db, self.snapshot.read_ts());
-        let mut ahead = read_ahead(changer.cx.session.engine, pages.clone(), txn.read_ts());
+        let mut txn = pages::snapshot(&cx.session.engine.db, self.snapshot.read_ts());
+        let mut ahead = read_ahead(cx.session.engine, pages.clone(), txn.read_ts());
         while let Some((page, position)) = ahead.next().await {
             let page = page?;
             *pages = position;
@@ -224,9 +223,9 @@ impl Build {
             } else {
                 let rows: SqlResult<_> = page
                     .iter()
-                    .map(|(_, value)| crate::xmin::decode_row(changer, table, value))
+                    .map(|(_, value)| crate::xmin::decode_row(&cx.open.txn, table, value))
                     .collect();
-                let rows = convert(changer, table, &self.recipe, rows?).await?;
+                let rows = convert(cx, table, &self.recipe, rows?).await?;
                 (self.rows..).zip(&rows).try_for_each(|(number, row)| writer.add(row, number))?;
             }
             self.rows += page.len() as u64;
@@ -240,16 +239,15 @@ impl Build {
     /// Returns the keys of the rows that have changed up to `to`, unless there are too many.
     async fn changed_keys(
         &mut self,
-        changer: &mut SchemaChanger<'_>,
+        cx: &mut StatementContext<'_>,
         to: Timestamp,
     ) -> SqlResult<Option<Vec<Bytes>>> {
-        let (engine, span) = (changer.cx.session.engine, row::prefix_span(&self.log));
-        let span = sql_exec::store::after(&span.start)..span.end;
+        let (engine, span) = (cx.session.engine, row::prefix_span(&self.log));
+        let span = sql_rows::row::after(&span.start)..span.end;
         let mut feed = engine.db.subscribe(span, self.snapshot.read_ts(), FeedOptions::default());
         let (mut keys, mut bytes) = (BTreeSet::new(), 0);
         while feed.resolved() < to {
-            let (waits, txn) =
-                (changer.cx.open.catalog.session_waits(), changer.cx.open.txn.meta());
+            let (waits, txn) = (cx.open.catalog.session_waits(), cx.open.txn.meta());
             let next = Box::pin(engine.env.clock.timeout(LOG_TIMEOUT, feed.catch_up(to)));
             let next = waits.behind_writers(txn.clone(), self.table.id, next);
             let Some(batch) = next.await.or_sql()? else {
@@ -269,16 +267,16 @@ impl Build {
     }
 
     /// Runs a round that advances the staged indexes to `to`, or abandons the build.
-    async fn catch_up(&mut self, changer: &mut SchemaChanger<'_>, to: Timestamp) -> SqlResult<()> {
-        let db = &changer.cx.session.engine.db;
+    async fn catch_up(&mut self, cx: &mut StatementContext<'_>, to: Timestamp) -> SqlResult<()> {
+        let db = &cx.session.engine.db;
         let (mut before, mut after) =
-            (bulk::snapshot(db, self.snapshot.read_ts()), bulk::snapshot(db, to));
-        let keys = self.changed_keys(changer, to).await?;
+            (pages::snapshot(db, self.snapshot.read_ts()), pages::snapshot(db, to));
+        let keys = self.changed_keys(cx, to).await?;
         let has_token = after.get(self.log.clone()).await.or_sql()?.as_ref() == Some(&self.token);
         self.is_intact = false;
         self.staging.check_claimed(&mut after).await?;
         let Some(keys) = keys.filter(|_| has_token) else { return Ok(()) };
-        if !keys.is_empty() && !has_stable_keys(changer, &self.table, &self.recipe).await? {
+        if !keys.is_empty() && !has_stable_keys(cx, &self.table, &self.recipe).await? {
             return Ok(());
         }
         // Remove all old entries first, because a unique key may have moved to another row.
@@ -288,9 +286,9 @@ impl Build {
                 let rows: SqlResult<_> = found
                     .iter()
                     .flatten()
-                    .map(|value| crate::xmin::decode_row(changer, &self.table, value))
+                    .map(|value| crate::xmin::decode_row(&cx.open.txn, &self.table, value))
                     .collect();
-                let rows = convert(changer, &self.table, &self.recipe, rows?).await?;
+                let rows = convert(cx, &self.table, &self.recipe, rows?).await?;
                 let mut txn = db.begin(TxnOptions::default());
                 for index in self.staging.table.maintained() {
                     if self.staging.staged.contains(&index.id) {
@@ -298,7 +296,7 @@ impl Build {
                     }
                 }
                 let committed = txn.commit().await.or_sql()?;
-                self.written = changer.cx.session.engine.env.clock.reach(committed).await;
+                self.written = cx.session.engine.env.clock.reach(committed).await;
             }
         }
         (self.snapshot, self.is_intact) = (after, true);
@@ -308,32 +306,36 @@ impl Build {
     }
 
     /// Runs the last round (I3) and completes the job, unless the build must be abandoned.
-    async fn publish(&mut self, changer: &mut SchemaChanger<'_>, job: &mut Job) -> SqlResult<()> {
+    async fn publish(&mut self, cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<()> {
         let adds_only_an_index = matches!(job.task, Some(Task::Index(_)))
             && !self.staging.replaced.contains(&self.table.primary_id());
-        let level =
-            if adds_only_an_index { level::of_finished_build(changer) } else { Level::Structure };
-        let open = &mut *changer.cx.open;
-        let locks = &mut *changer.cx.schema_locks;
+        let level = if adds_only_an_index {
+            level::of_finished_build(&cx.open.txn)
+        } else {
+            Level::Structure
+        };
+        let open = &mut *cx.open;
+        let locks = &mut *cx.schema_locks;
         let old = open.catalog.keep_others_from(&mut open.txn, locks, self.table.id, level).await?;
+        let old = change::as_relation(&old)?.clone();
         let token = open.txn.get(self.log.clone()).await.or_sql()?;
         open.txn.rely_on(&self.log);
         self.is_intact = self.is_valid(job, &old) && token.as_ref() == Some(&self.token);
-        let now = changer.cx.session.engine.env.clock.reach(open.txn.read_ts()).await;
+        let now = cx.session.engine.env.clock.reach(open.txn.read_ts()).await;
         if self.is_intact && !open.txn.mutation(Mutant::RebuildSkipsChanges) {
-            self.catch_up(changer, now).await?;
+            self.catch_up(cx, now).await?;
         }
         if !self.is_intact {
             return Ok(());
         }
-        let (open, mut table) = (&mut *changer.cx.open, (*old).clone());
+        let (open, mut table) = (&mut *cx.open, (*old).clone());
         open.txn.commit_after(self.written);
         open.catalog.publish(&mut open.txn, &mut table, &self.staging).await?;
         open.catalog.update(&mut open.txn, &old, table)?;
         if let (Some(Task::Index(id)), Some(staged)) = (&mut job.task, self.staging.staged.last()) {
             *id = staged.0;
         }
-        backfill::complete_job(changer, job).await?;
+        backfill::complete_job(cx, job).await?;
         job.progress.is_through = true;
         job.set_status(Status::Succeeded);
         Ok(())
@@ -346,7 +348,7 @@ type Page = (SqlResult<Option<Rows>>, Pages);
 /// Reads the pages of one step in a task of its own, while the caller encodes earlier ones.
 fn read_ahead(engine: &SqlEngine, mut pages: Pages, ts: Timestamp) -> UnboundedReceiver<Page> {
     let (sender, receiver) = mpsc::unbounded();
-    let (mut txn, env) = (bulk::snapshot(&engine.db, ts), engine.env.clone());
+    let (mut txn, env) = (pages::snapshot(&engine.db, ts), engine.env.clone());
     let read = async move {
         for _ in 0..STEP_PAGES {
             let page = pages.next(&mut txn).await;
@@ -363,24 +365,24 @@ fn read_ahead(engine: &SqlEngine, mut pages: Pages, ts: Timestamp) -> UnboundedR
 
 /// Gives stored rows their hidden values, and checks them against the new schema.
 async fn convert(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     recipe: &Recipe,
     rows: Vec<Row>,
 ) -> SqlResult<Vec<Row>> {
     let mut rows =
-        crate::computed::computed(changer, table, &recipe.computed, &rows).await?.unwrap_or(rows);
+        crate::computed::computed(cx, table, &recipe.computed, &rows).await?.unwrap_or(rows);
     if let Some(transition) = &table.layout.transition {
         // The rows become visible only when the transition ends, so they need no mark.
         rows.iter_mut().filter_map(|row| row.last_mut()).for_each(|mark| *mark = Datum::Null);
-        backfill::check_next_form(changer, table, transition, &rows).await?;
+        backfill::check_next_form(cx, table, transition, &rows).await?;
     }
     Ok(rows)
 }
 
 /// Returns whether converting a row again yields the same keys, which a round relies on.
 async fn has_stable_keys(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     recipe: &Recipe,
 ) -> SqlResult<bool> {
@@ -391,7 +393,7 @@ async fn has_stable_keys(
         if recipe.computed.contains(&column.id)
             && let Some(text) = table.generation(column)
         {
-            let value = rows::generated_value(changer, table, &text, &column.name, column.ty);
+            let value = rows::generated_value(cx, table, &text, &column.name, column.ty);
             if !value.await?.is_immutable() {
                 return Ok(false);
             }

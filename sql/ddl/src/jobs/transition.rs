@@ -31,20 +31,23 @@ use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::layout::MARK;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_exec::sink::Notice;
-use sql_exec::{OrSql, row};
 use sql_parse::{AlterTable, Ddl, Parsed, Statement};
+use sql_rows::{OrSql, row};
 use sql_schema::jobs::{Alteration, Task};
+use sql_statement::context::StatementContext;
 use sql_statement::dry_run::{DryRun, Origin};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::Txn;
 
-use super::transition_plan::{Strategy, TransitionPlan, way};
-use crate::changer::{SchemaChanger, Table};
+use super::transition_plan::{Strategy, TransitionPlan, plan};
+use crate::catalog::Catalog;
+use crate::change::{self, Table};
 use crate::object_address::{ObjectAddress, Part};
+use crate::recursion::{Cascade, Transition};
 use crate::table::{alter_table, foreign_key, generated, online};
-use crate::zone;
 
 /// Returns whether a column exists only for the transition.
-fn is_passing(table: &TableDescriptor, column: ColumnId) -> bool {
+fn is_transitional(table: &TableDescriptor, column: ColumnId) -> bool {
     column == MARK || table.layout.shadow_column(column).is_some()
 }
 
@@ -69,34 +72,32 @@ fn is_as_planned(table: &TableDescriptor, form: &TransitionPlan) -> bool {
         && held.map(link).eq(form.foreign_keys.iter().map(link))
 }
 
-impl SchemaChanger<'_> {
-    /// Runs ALTER TABLE online. Returns `None`, with no effect, if that is impossible or not
-    /// worthwhile.
-    pub(crate) async fn alter_by_transition(
+impl Transition for StatementContext<'_> {
+    async fn alter_by_transition(
         &mut self,
         old: &Table,
         alter: &AlterTable,
     ) -> SqlResult<Option<Vec<Notice>>> {
-        let Some(text) = self.cx.open.change.take() else { return Ok(None) };
+        let Some(text) = self.open.change.take() else { return Ok(None) };
         if !old.building.is_empty() || !online::needs_job(self, old).await? {
             return Ok(None);
         }
-        let begun = self.cx.open.txn.savepoint().or_sql()?;
+        let begun = self.open.txn.savepoint().or_sql()?;
         let (notices, notes, after) = dry_run_actions(self, old, alter, Vec::new()).await?;
         // Versions only increase, so no earlier transition used this mark.
-        let way = way(
+        let strategy = plan(
             old,
             &after,
             &notes,
             old.version.cast_signed(),
-            &self.cx.session.settings.present().time_zone,
+            &self.session.settings.present().time_zone,
         )?;
-        if !matches!(way, Strategy::Nothing) {
-            self.cx.open.txn.rollback_to(begun).or_sql()?;
-            self.cx.open.catalog.forget_read();
+        if !matches!(strategy, Strategy::Nothing) {
+            self.open.txn.rollback_to(begun).or_sql()?;
+            self.open.catalog.forget_read();
         }
-        self.cx.open.txn.release(begun).or_sql()?;
-        match way {
+        self.open.txn.release(begun).or_sql()?;
+        match strategy {
             Strategy::Nothing => {}
             Strategy::Job(form) => begin_transition(self, *form, &notes, text).await?,
             Strategy::Alone => return Ok(None),
@@ -108,24 +109,20 @@ impl SchemaChanger<'_> {
 /// Runs the actions without touching rows. Returns the notices, skipped work and new
 /// descriptor.
 async fn dry_run_actions(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     alter: &AlterTable,
     prepared: Vec<ColumnDescriptor>,
 ) -> SqlResult<(Vec<Notice>, Box<DryRun>, Table)> {
-    changer.cx.open.dry_run = Some(Box::new(DryRun::new(old.id, prepared)));
-    let notices = alter_table::take_actions(changer, old, alter).await;
-    let notes = changer
-        .cx
-        .open
-        .dry_run
-        .take()
-        .ok_or_else(|| SqlError::internal("missing dry run state"))?;
-    Ok((notices?, notes, changer.cx.follow_change(old.id).await?))
+    cx.open.dry_run = Some(Box::new(DryRun::new(old.id, prepared)));
+    let notices = alter_table::take_actions(cx, old, alter).await;
+    let notes =
+        cx.open.dry_run.take().ok_or_else(|| SqlError::internal("missing dry run state"))?;
+    Ok((notices?, notes, cx.follow_change(old.id).await?))
 }
 
 async fn begin_transition(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     form: TransitionPlan,
     notes: &DryRun,
     text: String,
@@ -138,61 +135,61 @@ async fn begin_transition(
         };
         // The dry run's sequence was rolled back.
         let mut alone = TableDescriptor { columns: vec![value.column.clone()], ..during.clone() };
-        generated::generate(changer, &mut alone, spec).await?;
+        generated::generate(cx, &mut alone, spec).await?;
         if let Some(column) = alone.columns.pop().filter(|_| !spec.generated.is_empty()) {
             (during.columns[at].generated, during.columns[at].default) =
                 (column.default.clone(), column.default);
         }
     }
     for key in &mut foreign_keys {
-        key.oid = changer.allocate(1).await?;
-        foreign_key::enter_reference(changer, during.id, key).await?;
+        key.oid = Catalog::of(cx).allocate(1).await?;
+        foreign_key::enter_reference(cx, during.id, key).await?;
     }
-    keep_zones(changer, &during).await?;
-    let old = changer.cx.follow_change(during.id).await?;
+    keep_zones(&mut cx.open.txn, &during).await?;
+    let old = cx.follow_change(during.id).await?;
     let transition =
         during.layout.transition.as_mut().ok_or_else(|| SqlError::internal("no transition"))?;
     transition.foreign_keys = foreign_keys.iter().map(|key| key.oid).collect();
     let writes = transition.mark.is_some();
     let left = Alteration { writes, validates: !writes || !foreign_keys.is_empty(), text };
-    let job = online::create_job(changer, &old, &old.name, Task::Transition(left), true).await?;
+    let job = online::create_job(cx, &old, &old.name, Task::Transition(left), true).await?;
     // Rows that gain a reference must lock its key (U5 of `backfill`), which needs batches.
     if writes && foreign_keys.is_empty() {
-        online::offer_ingestion(changer, &mut during, job).await?;
+        online::offer_ingestion(cx, &mut during, job).await?;
     }
     during.foreign_keys.extend(foreign_keys);
     during.references.clone_from(&old.references);
-    changer.put_table(&old, during)
+    Catalog::of(cx).update(&old, during)
 }
 
 /// Copies each index's zone configuration to its replacement.
-async fn keep_zones(changer: &mut SchemaChanger<'_>, table: &TableDescriptor) -> SqlResult<()> {
+async fn keep_zones(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
     let span = |id| row::index_span(table.place(), id);
     for index in &table.building {
         if let Some(before) = table.indexes.iter().find(|before| before.oid == index.oid)
-            && let Some(rule) = zone::config_at(changer, &span(before.id).start).await?
+            && let Some(rule) = txn.zone_config(&span(before.id).start).await.or_sql()?
         {
-            changer.cx.open.txn.set_zone_config(span(index.id), Some(rule)).await.or_sql()?;
+            txn.set_zone_config(span(index.id), Some(rule)).await.or_sql()?;
         }
     }
     Ok(())
 }
 
 /// Stops writes for the new schema, keeping shadow columns and built entries.
-async fn end_transition(changer: &mut SchemaChanger<'_>, during: &Table) -> SqlResult<Table> {
+async fn end_transition(cx: &mut StatementContext<'_>, during: &Table) -> SqlResult<Table> {
     let mut table = (**during).clone();
     table.building.clear();
     let transition = table.layout.transition.take().unwrap_or_default();
-    changer.put_table(during, table)?;
+    Catalog::of(cx).update(during, table)?;
     for oid in transition.foreign_keys {
-        foreign_key::remove_foreign_key(changer, during.id, oid, |_| false).await?;
+        foreign_key::remove_foreign_key(cx, during.id, oid, |_| false).await?;
     }
-    changer.cx.follow_change(during.id).await
+    cx.follow_change(during.id).await
 }
 
 /// Runs the statement again once all rows are migrated.
 pub(super) async fn complete_transition(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     during: &Table,
     text: &str,
 ) -> SqlResult<()> {
@@ -201,18 +198,18 @@ pub(super) async fn complete_transition(
     else {
         return Err(SqlError::internal("a job without its transition, or its statement"));
     };
-    changer.enter().await?;
-    let ended = end_transition(changer, during).await?;
+    change::enter(cx).await?;
+    let ended = end_transition(cx, during).await?;
     let mut before = TableDescriptor { next_column: transition.next_column, ..(*ended).clone() };
     let shadow_columns =
-        before.columns.extract_if(.., |column| is_passing(during, column.id)).collect();
-    changer.put_table(&ended, before)?;
-    let before = changer.cx.begin_change(during.id).await?;
-    let (_, notes, after) = dry_run_actions(changer, &before, alter, shadow_columns).await?;
-    match way(&before, &after, &notes, transition.mark.unwrap_or_default(), &transition.time_zone)?
+        before.columns.extract_if(.., |column| is_transitional(during, column.id)).collect();
+    Catalog::of(cx).update(&ended, before)?;
+    let before = cx.begin_change(during.id).await?;
+    let (_, notes, after) = dry_run_actions(cx, &before, alter, shadow_columns).await?;
+    match plan(&before, &after, &notes, transition.mark.unwrap_or_default(), &transition.time_zone)?
     {
         Strategy::Job(form) if is_as_planned(during, &form) => {
-            arrive(changer, during, &after, &form)
+            adopt_shadow_data(&mut Catalog::of(cx), during, &after, &form)
         }
         _ => {
             let text = format!(
@@ -226,8 +223,8 @@ pub(super) async fn complete_transition(
 }
 
 /// Points the final descriptor at the shadow columns and built indexes.
-fn arrive(
-    changer: &mut SchemaChanger<'_>,
+fn adopt_shadow_data(
+    catalog: &mut Catalog<'_>,
     during: &Table,
     after: &Table,
     form: &TransitionPlan,
@@ -242,26 +239,24 @@ fn arrive(
             Some(at) => std::mem::replace(&mut table.indexes[*at].id, built.id),
             None => built.id,
         };
-        let open = &mut *changer.cx.open;
-        open.catalog.drop_index(&mut open.txn, during, unused)?;
+        catalog.drop_index(during, unused)?;
     }
-    changer.put_table(after, table)
+    catalog.update(after, table)
 }
 
 /// Drops the transition's columns and indexes, restoring the old schema.
 pub(super) async fn revert_transition(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     during: &Table,
 ) -> SqlResult<()> {
     if during.layout.transition.is_none() {
         return Ok(());
     }
     for index in &during.building {
-        let open = &mut *changer.cx.open;
-        open.catalog.drop_index(&mut open.txn, during, index.id)?;
+        Catalog::of(cx).drop_index(during, index.id)?;
     }
-    let ended = end_transition(changer, during).await?;
-    let passing = during.columns.iter().filter(|column| is_passing(during, column.id));
+    let ended = end_transition(cx, during).await?;
+    let passing = during.columns.iter().filter(|column| is_transitional(during, column.id));
     let passing = passing.map(|column| ObjectAddress::Part(ended.clone(), Part::Column(column.id)));
-    changer.drop_all(passing.collect(), true).await.map(drop)
+    cx.drop_all(passing.collect(), true).await.map(drop)
 }

@@ -56,7 +56,7 @@ struct Planner<'p> {
 }
 
 /// Plans the migration from `before` to `after`. No row may have `mark` yet.
-pub(super) fn way(
+pub(super) fn plan(
     before: &TableDescriptor,
     after: &TableDescriptor,
     notes: &DryRun,

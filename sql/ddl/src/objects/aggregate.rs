@@ -9,22 +9,25 @@ use sql_catalog::function::{Callable, ParamType, Volatility};
 use sql_parse::{CreateAggregate, Name};
 use sql_plan::RequiredPrivilege;
 use sql_planner::bind::{self, Environment};
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::routine::{self, invalid};
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
+use crate::{lookup, names};
 
 impl Run for CreateAggregate {
     const NAME: &str = "CREATE AGGREGATE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let warning = |name: &String| {
             let text = format!("aggregate attribute \"{name}\" not recognized");
             SqlError::new(SqlState::WARNING, text)
         };
         let notices = self.unknown.iter().map(warning).collect();
-        create_aggregate(changer, self).await?;
+        create_aggregate(cx, self).await?;
         Ok((Self::NAME.into(), notices))
     }
 }
@@ -117,7 +120,7 @@ impl Candidate {
 
 /// Resolves a function by name and argument types.
 async fn function_for(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     given: &[ParamType],
 ) -> SqlResult<Found> {
@@ -130,8 +133,8 @@ async fn function_for(
             Candidate { callable, args, result: known.result, strict: known.strict }
         }));
     }
-    for schema in changer.cx.schemas_for(name).await? {
-        let Some(group) = changer.group(&schema, &name.name).await? else { continue };
+    for schema in cx.schemas_for(name).await? {
+        let Some(group) = Catalog::of(cx).group(&schema, &name.name).await? else { continue };
         for known in group
             .routines()
             .iter()
@@ -165,7 +168,7 @@ async fn function_for(
                     None,
                 );
                 need.add(Privileges::EXECUTE, []);
-                changer.cx.check_definition(&[need], true).await?;
+                cx.check_definition(&[need], true).await?;
             }
             Ok(found)
         }
@@ -177,15 +180,15 @@ async fn function_for(
 }
 
 async fn create_aggregate(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateAggregate,
 ) -> SqlResult<()> {
-    let schema = changer.target_schema(&create.name).await?;
+    let schema = names::target_schema(cx, &create.name).await?;
     let mut parameters: Vec<Parameter> = Vec::with_capacity(create.parameters.len());
     for spec in &create.parameters {
-        parameters.push(routine::parameter(changer, spec).await?);
+        parameters.push(routine::parameter(cx, spec).await?);
     }
-    let state = changer.parameter_type(&create.state).await?;
+    let state = lookup::parameter_type(cx, &create.state).await?;
     let inputs: Vec<ParamType> = parameters.iter().map(|parameter| parameter.ty).collect();
     if let Some(names) = state.lacks(inputs.iter().copied()) {
         let ty = state.name();
@@ -193,7 +196,7 @@ async fn create_aggregate(
         return Err(invalid("cannot determine transition data type").detail(detail));
     }
     let given: Vec<ParamType> = [state].into_iter().chain(inputs.iter().copied()).collect();
-    let step = function_for(changer, &create.step, &given).await?;
+    let step = function_for(cx, &create.step, &given).await?;
     if step.result != state {
         let text = format!(
             "return type of transition function {} is not {}",
@@ -210,7 +213,7 @@ async fn create_aggregate(
     let mut end = None;
     if let Some(name) = &create.end {
         let count = if create.end_takes_all { given.len() } else { 1 };
-        let found = function_for(changer, name, &given[..count]).await?;
+        let found = function_for(cx, name, &given[..count]).await?;
         (result, end) = (found.result, Some(found.callable));
     }
     if let Some(names) = result.lacks(inputs.iter().copied()) {
@@ -224,7 +227,7 @@ async fn create_aggregate(
         let bind = |environment: &Environment<'_>| {
             bind::bind_expression(&expression, None, ty, environment)
         };
-        changer.cx.bind_with(&[], bind).await?;
+        cx.bind_with(&[], bind).await?;
     }
     let routine = RoutineDescriptor {
         oid: 0,
@@ -249,5 +252,5 @@ async fn create_aggregate(
             end_takes_all: create.end_takes_all,
         }),
     };
-    routine::add_routine(changer, &schema, &create.name.name, create.replace, routine).await
+    routine::add_routine(cx, &schema, &create.name.name, create.replace, routine).await
 }

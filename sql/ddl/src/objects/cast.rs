@@ -6,29 +6,32 @@
 use sql_catalog::descriptor::cast::{Conversion, UserCast, descriptor_name};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights};
 use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
-use sql_catalog::descriptor::{DescriptorKind, TableId, table_of_row_type};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId, table_of_row_type};
 use sql_catalog::function::{Body, Callable, CastContext, CastMethod, Function, ParamType};
 use sql_catalog::system;
 use sql_parse::{CastMethodSpec, CastTypes, CreateCast, DropCast, RoutineKind, RoutineName};
+use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
 use sql_statement::context::usage::check_type;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::unscoped;
-use crate::changer::{Done, Run, SchemaChanger, Table};
-use crate::definition;
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::errors::{notice, undefined_object, wrong_type};
 use crate::object_address::ObjectAddress;
+use crate::recursion::Cascade;
+use crate::{definition, lookup};
 
 fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
-async fn resolve(changer: &mut SchemaChanger<'_>, specs: &CastTypes) -> SqlResult<[SqlType; 2]> {
+async fn resolve(cx: &mut StatementContext<'_>, specs: &CastTypes) -> SqlResult<[SqlType; 2]> {
     let mut types = [SqlType::Unknown; 2];
     for (at, side) in ["source", "target"].into_iter().enumerate() {
-        types[at] = match changer.parameter_type(&specs[at]).await? {
+        types[at] = match lookup::parameter_type(cx, &specs[at]).await? {
             ParamType::Exact(ty) if !is_pseudo(ty) => ty,
             ty => {
                 return Err(wrong_type(format!("{side} data type {} is a pseudo-type", ty.name())));
@@ -44,7 +47,7 @@ fn is_pseudo(ty: SqlType) -> bool {
 }
 
 /// Returns the descriptor that defines a type, or the elements of an array type.
-async fn definer(changer: &mut SchemaChanger<'_>, ty: SqlType) -> SqlResult<Option<Table>> {
+async fn definer(catalog: &mut Catalog<'_>, ty: SqlType) -> SqlResult<Option<Descriptor>> {
     let oid = match ty {
         SqlType::Array(element) => element.scalar().oid(),
         ty => ty.oid(),
@@ -53,15 +56,16 @@ async fn definer(changer: &mut SchemaChanger<'_>, ty: SqlType) -> SqlResult<Opti
         return Ok(None);
     }
     let id = TableId(table_of_row_type(oid).map_or(oid, |(table, _)| table));
-    changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, id).await
+    catalog.descriptor_by_id(id).await
 }
 
 /// Fails with 42501 unless the current role owns one of the types.
-async fn check_owns(changer: &mut SchemaChanger<'_>, types: [SqlType; 2]) -> SqlResult<()> {
+async fn check_owns(cx: &mut StatementContext<'_>, types: [SqlType; 2]) -> SqlResult<()> {
     for ty in types {
         let built_in = Rights { owner: BOOTSTRAP_ROLE, grants: None };
-        let rights = definer(changer, ty).await?.map_or(built_in, |it| it.rights.own.clone());
-        if changer.cx.check_owner(&rights, "type").is_ok() {
+        let rights =
+            definer(&mut Catalog::of(cx), ty).await?.map_or(built_in, |it| it.rights.own.clone());
+        if cx.check_owner(&rights, "type").is_ok() {
             return Ok(());
         }
     }
@@ -80,16 +84,16 @@ fn is_built_in([source, target]: [SqlType; 2]) -> bool {
 
 /// Looks up a cast that the current role may change. Fails with 42704 if it is missing.
 pub(super) async fn find_own(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     specs: &CastTypes,
-) -> SqlResult<Table> {
-    let types = resolve(changer, specs).await?;
+) -> SqlResult<Descriptor> {
+    let types = resolve(cx, specs).await?;
     let name = descriptor_name(types.map(SqlType::oid));
-    let found = changer.cx.open.catalog.table(&mut changer.cx.open.txn, NO_SCHEMA, &name).await?;
+    let found = Catalog::of(cx).descriptor(NO_SCHEMA, &name).await?;
     if found.is_none() && !is_built_in(types) {
         return Err(undefined_object(format!("{} does not exist", described(types))));
     }
-    check_owns(changer, types).await?;
+    check_owns(cx, types).await?;
     found.ok_or_else(|| {
         let [source, target] = types.map(SqlType::name);
         let text = format!(
@@ -100,10 +104,10 @@ pub(super) async fn find_own(
 }
 
 async fn find_function(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     wanted: &RoutineName,
 ) -> SqlResult<(Callable, &'static Function)> {
-    if let Some((group, oid)) = changer.find_routine(RoutineKind::Any, wanted).await?
+    if let Some((group, oid)) = lookup::find_routine(cx, RoutineKind::Any, wanted).await?
         && let Some(routine) = group.routine(oid)
     {
         return Ok((Callable { group: group.id.0, oid }, routine.function(&group)?));
@@ -112,13 +116,13 @@ async fn find_function(
     if let Some(parameters) = &wanted.parameters {
         let mut types = Vec::new();
         for parameter in parameters {
-            types.push(changer.parameter_type(&parameter.ty).await?);
+            types.push(lookup::parameter_type(cx, &parameter.ty).await?);
         }
         all.retain(|function| function.args == types);
     }
     match (all.as_slice(), wanted.name.schema.as_deref()) {
         (&[only], None | Some("pg_catalog")) => Ok((Callable { group: 0, oid: only.oid }, only)),
-        _ => Err(changer.no_routine(RoutineKind::Function, wanted).await),
+        _ => Err(lookup::no_routine(cx, RoutineKind::Function, wanted).await),
     }
 }
 
@@ -165,8 +169,8 @@ fn check_function(function: &Function, [source, target]: [SqlType; 2]) -> SqlRes
     }))
 }
 
-fn check_binary(changer: &SchemaChanger<'_>, types: [SqlType; 2]) -> SqlResult<()> {
-    changer.cx.check_superuser("create a cast WITHOUT FUNCTION")?;
+fn check_binary(cx: &StatementContext<'_>, types: [SqlType; 2]) -> SqlResult<()> {
+    cx.check_superuser("create a cast WITHOUT FUNCTION")?;
     let [source, target] = types.map(|ty| (ty.typlen(), ty.def().align));
     if source != target {
         return Err(invalid("source and target data types are not physically compatible"));
@@ -189,12 +193,11 @@ fn check_binary(changer: &SchemaChanger<'_>, types: [SqlType; 2]) -> SqlResult<(
 }
 
 /// Fails if a stored definition, which so far converts through text, would call the new cast.
-async fn check_changes_nothing(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<()> {
-    let Some((user, _)) = definition::applying_cast(changer, id).await?.pop() else {
+async fn check_changes_nothing(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+    let Some((user, _)) = definition::applying_cast(cx, id).await?.pop() else {
         return Ok(());
     };
-    let user =
-        ObjectAddress::Relation(user).noun(&changer.cx.session.settings.present().search_path);
+    let user = ObjectAddress::Object(user).noun(&cx.session.settings.present().search_path);
     Err(SqlError::unsupported(format!("a cast that changes the meaning of {user}"))
         .hint("Create the cast before the views and expressions that convert between its types."))
 }
@@ -202,12 +205,14 @@ async fn check_changes_nothing(changer: &mut SchemaChanger<'_>, id: TableId) -> 
 impl Run for CreateCast {
     const NAME: &str = "CREATE CAST";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let types = resolve(changer, &self.types).await?;
-        check_owns(changer, types).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let types = resolve(cx, &self.types).await?;
+        check_owns(cx, types).await?;
         for ty in types {
-            check_type(&mut changer.cx, ty).await?;
-            if definer(changer, ty).await?.is_some_and(|it| system::is_temporary_schema(&it.schema))
+            check_type(cx, ty).await?;
+            if definer(&mut Catalog::of(cx), ty)
+                .await?
+                .is_some_and(|it| system::is_temporary_schema(&it.schema))
             {
                 return Err(SqlError::unsupported("a cast of a temporary type"));
             }
@@ -222,11 +227,9 @@ impl Run for CreateCast {
         }
         let (conversion, arguments) = match &self.method {
             CastMethodSpec::InOut => (Conversion::InOut, 0),
-            CastMethodSpec::Binary => {
-                check_binary(changer, types).map(|()| (Conversion::Binary, 0))?
-            }
+            CastMethodSpec::Binary => check_binary(cx, types).map(|()| (Conversion::Binary, 0))?,
             CastMethodSpec::Function(name) => {
-                let (callable, function) = find_function(changer, name).await?;
+                let (callable, function) = find_function(cx, name).await?;
                 check_function(function, types)?;
                 (Conversion::Function(callable), function.args.len())
             }
@@ -239,7 +242,7 @@ impl Run for CreateCast {
             });
         }
         let name = descriptor_name(oids);
-        if is_built_in(types) || changer.is_named(NO_SCHEMA, &name).await? {
+        if is_built_in(types) || Catalog::of(cx).is_named(NO_SCHEMA, &name).await? {
             let text = format!("{} already exists", described(types));
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
         }
@@ -249,14 +252,14 @@ impl Run for CreateCast {
             _ => CastContext::Explicit,
         };
         let label = format!("cast from {} to {}", types[0].name(), types[1].name());
-        unscoped::mark(changer, Marker::Casts).await?;
+        unscoped::mark(cx, Marker::Casts).await?;
         let cast = UserCast { types: oids, context, conversion, label };
-        let id = unscoped::create(changer, &name, DescriptorKind::Cast(cast)).await?;
+        let id = unscoped::create(cx, &name, ObjectDefinition::Cast(cast)).await?;
         // Only between these types is there a conversion without the cast.
         let has_default = types.iter().any(|ty| ty.category() == 'S')
             || types.iter().all(|ty| ty.element().is_some());
         if has_default {
-            Box::pin(check_changes_nothing(changer, id)).await?;
+            Box::pin(check_changes_nothing(cx, id)).await?;
         }
         Ok((Self::NAME.into(), notices))
     }
@@ -265,15 +268,15 @@ impl Run for CreateCast {
 impl Run for DropCast {
     const NAME: &str = "DROP CAST";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let notices = match find_own(changer, &self.types).await {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let notices = match find_own(cx, &self.types).await {
             Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
                 vec![notice(format!("{}, skipping", error.message))]
             }
             found => {
                 // The schema lock prevents new uses of the cast.
-                let found = changer.cx.follow_change(found?.id).await?;
-                changer.drop_all(vec![ObjectAddress::Relation(found)], self.cascade).await?
+                let found = cx.follow_object_change(found?.id).await?;
+                cx.drop_all(vec![ObjectAddress::Object(found)], self.cascade).await?
             }
         };
         Ok((Self::NAME.into(), notices))

@@ -5,22 +5,26 @@
 
 use std::collections::BTreeMap;
 
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId, collation_name};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId, collation_name};
 use sql_parse::{AlterCollation, CreateCollation, DropCollation, no_collation};
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CollationDef, DEFAULT_COLLATION, Datum, SqlType, TextFormat};
 
 use crate::access::owner;
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::errors::notice;
 use crate::object_address::ObjectAddress;
+use crate::recursion::Cascade;
+use crate::{lookup, names};
 
 fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
 /// Parses CREATE COLLATION options into `(locale, is_icu, is_deterministic)`.
-fn said(options: &[(String, String)]) -> SqlResult<(String, bool, bool)> {
+fn parse_options(options: &[(String, String)]) -> SqlResult<(String, bool, bool)> {
     let mut known = BTreeMap::new();
     for (name, value) in options {
         let names = ["locale", "lc_collate", "lc_ctype", "provider", "deterministic", "version"];
@@ -67,11 +71,11 @@ fn said(options: &[(String, String)]) -> SqlResult<(String, bool, bool)> {
 impl Run for CreateCollation {
     const NAME: &str = "CREATE COLLATION";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let schema = changer.target_schema(&self.name).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let schema = names::target_schema(cx, &self.name).await?;
         let (locale, is_icu, is_deterministic) = match &self.from {
-            None => said(&self.options)?,
-            Some(from) => match &changer.collation_named(from).await?.0.def {
+            None => parse_options(&self.options)?,
+            Some(from) => match &lookup::collation_named(cx, from).await?.0.def {
                 def if def.oid == DEFAULT_COLLATION => {
                     return Err(invalid("collation \"default\" cannot be copied"));
                 }
@@ -79,23 +83,23 @@ impl Run for CreateCollation {
             },
         };
         let (name, stored) = (self.name.name.clone(), collation_name(&self.name.name));
-        if changer.is_named(&schema, &stored).await? {
+        if Catalog::of(cx).is_named(&schema, &stored).await? {
             let text = format!("collation \"{name}\" already exists");
             return match self.if_not_exists {
                 true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
                 false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
             };
         }
-        let oid = changer.allocate(1).await?;
+        let oid = Catalog::of(cx).allocate(1).await?;
         let def =
             CollationDef { oid, schema: schema.clone(), name, locale, is_icu, is_deterministic };
-        let table = TableDescriptor::new(
+        let table = Descriptor::object(
             TableId(oid),
             &schema,
             &stored,
-            DescriptorKind::Collation(def.kept()?),
+            ObjectDefinition::Collation(def.kept()?),
         );
-        changer.cx.open.catalog.create(&mut changer.cx.open.txn, table)?;
+        Catalog::of(cx).create(table)?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -103,11 +107,11 @@ impl Run for CreateCollation {
 impl Run for DropCollation {
     const NAME: &str = "DROP COLLATION";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let (mut doomed, mut notices) = (Vec::new(), Vec::new());
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for name in &self.0.names {
-            match changer.find_collation(name).await? {
-                Some((_, Some(made))) => doomed.push(ObjectAddress::Relation(made)),
+            match lookup::find_collation(cx, name).await? {
+                Some((_, Some(made))) => dropped.push(ObjectAddress::Object(made)),
                 Some((found, None)) => {
                     let name = sql_values::identifier::quoted_identifier(&found.def.name);
                     let text = format!(
@@ -120,7 +124,7 @@ impl Run for DropCollation {
                 None => return Err(no_collation(name)),
             }
         }
-        notices.extend(changer.drop_all(doomed, self.0.cascade).await?);
+        notices.extend(cx.drop_all(dropped, self.0.cascade).await?);
         Ok((Self::NAME.into(), notices))
     }
 }
@@ -128,9 +132,9 @@ impl Run for DropCollation {
 impl Run for AlterCollation {
     const NAME: &str = "ALTER COLLATION";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        match (changer.collation_named(&self.name).await?, &self.owner) {
-            ((_, Some(made)), Some(owner)) => owner::give_to(changer, made.id, owner).await?,
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        match (lookup::collation_named(cx, &self.name).await?, &self.owner) {
+            ((_, Some(made)), Some(owner)) => owner::give_to(cx, made.id, owner).await?,
             (_, Some(_)) => {
                 return Err(SqlError::unsupported("changing the owner of a built-in collation"));
             }

@@ -7,15 +7,17 @@ use sql_catalog::descriptor::{Object, ObjectKind};
 use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT, LARGE_OBJECT_PAGES};
 use sql_parse::{Comment, CommentTarget, Name};
 use sql_schema::comments::{self, PG_CLASS, PG_CONSTRAINT, PG_DATABASE};
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::UserType;
 
 use super::extension;
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run, Table};
 use crate::columns::column;
 use crate::errors::{no_constraint, no_schema, undefined_type};
 use crate::table::trigger::no_trigger;
+use crate::{lookup, rights};
 
 /// The catalogs that commented objects are in.
 const PG_TYPE: u32 = 1_247;
@@ -27,8 +29,8 @@ const PG_EXTENSION: u32 = 3_079;
 impl Run for Comment {
     const NAME: &str = "COMMENT";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let commented = match commented(changer, &self.on).await {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let commented = match commented(cx, &self.on).await {
             // A dump may be restored into a database with another name.
             Err(error) if error.state == SqlState::INVALID_CATALOG_NAME => {
                 return Ok((Self::NAME.into(), vec![error]));
@@ -38,16 +40,13 @@ impl Run for Comment {
         if let Some((class, place)) = commented {
             let text = self.text.clone().filter(|text| !text.is_empty());
             let comment = text.map(|text| comments::Comment { class, text });
-            let with = if class == PG_DATABASE {
-                comments::SHARED
-            } else {
-                changer.cx.session.engine.database
-            };
+            let with =
+                if class == PG_DATABASE { comments::SHARED } else { cx.session.engine.database };
             if matches!((class, place.1), (PG_CLASS, 0) | (_, KEY_COMMENT)) {
-                comments::separate_key(&mut changer.cx.open.txn, with, place.0).await?;
+                comments::separate_key(&mut cx.open.txn, with, place.0).await?;
             }
-            comments::put(&mut changer.cx.open.txn, with, place, comment)?;
-            changer.cx.open.catalog.forget_comments();
+            comments::put(&mut cx.open.txn, with, place, comment)?;
+            cx.open.catalog.forget_comments();
         }
         Ok((Self::NAME.into(), Vec::new()))
     }
@@ -55,16 +54,15 @@ impl Run for Comment {
 
 /// Resolves a comment's target, or returns `None` if the comment could never be read.
 async fn commented(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     on: &CommentTarget,
 ) -> SqlResult<Option<(u32, comments::Place)>> {
     Ok(Some(match on {
         CommentTarget::Relation(kind, name) => {
-            let found = changer.cx.find_object(name).await?;
+            let found = cx.find_object(name).await?;
             let Object { kind: found, oid, table } = found.ok_or_else(|| undefined(name))?;
-            let open = &mut *changer.cx.open;
-            if let Some(table) = open.catalog.table_by_id(&mut open.txn, table).await? {
-                changer.cx.check_owns(&table)?;
+            if let Some(table) = Catalog::of(cx).descriptor_by_id(table).await? {
+                cx.check_owns(&table)?;
             }
             if found.keyword().to_lowercase() != *kind {
                 let kind = ObjectKind::with_keyword(kind).map_or("", ObjectKind::noun);
@@ -74,16 +72,16 @@ async fn commented(
             (PG_CLASS, (oid, 0))
         }
         CommentTarget::Column(table, name) => {
-            if changer.cx.find_table(table).await?.is_none()
-                && changer.find_type(table).await?.is_some()
+            if cx.find_table(table).await?.is_none()
+                && lookup::find_type(cx, table).await?.is_some()
             {
                 return Err(SqlError::unsupported("a comment on an attribute of a type"));
             }
-            let table = found_table(changer, table).await?;
+            let table = found_table(cx, table).await?;
             (PG_CLASS, (table.id.0, column(&table, name)?.id.0))
         }
         CommentTarget::Constraint(name, table) => {
-            let table = found_table(changer, table).await?;
+            let table = found_table(cx, table).await?;
             let index = table.maintained().find(|index| index.constraint && index.name == *name);
             let key = table.foreign_keys.iter().find(|key| key.name == *name);
             let check = table.checks.iter().position(|check| check.name == *name);
@@ -99,8 +97,9 @@ async fn commented(
             (PG_CONSTRAINT, (oid.ok_or_else(missing)?, column))
         }
         CommentTarget::DomainConstraint(name, domain) => {
-            let found = changer.find_type(domain).await?.ok_or_else(|| undefined_type(domain))?;
-            changer.cx.check_owns(&found)?;
+            let found =
+                lookup::find_type(cx, domain).await?.ok_or_else(|| undefined_type(domain))?;
+            cx.check_owns(&found)?;
             let oid = match found.user_type() {
                 Some(UserType::Domain(ty)) => {
                     ty.get().checks.iter().find(|check| check.name == *name).map(|check| check.oid)
@@ -112,75 +111,72 @@ async fn commented(
             (PG_CONSTRAINT, (oid, 0))
         }
         CommentTarget::Policy(name, table) => {
-            let table = found_table(changer, table).await?;
+            let table = found_table(cx, table).await?;
             (PG_POLICY, (crate::table::policy::find(&table, name)?.oid, 0))
         }
         CommentTarget::LargeObject(oid) => {
-            sql_statement::context::large_objects::lock_owned(&mut changer.cx, *oid).await?;
+            sql_statement::context::large_objects::lock_owned(cx, *oid).await?;
             (LARGE_OBJECT_PAGES.0, (*oid, LARGE_OBJECT_COMMENT))
         }
         CommentTarget::Trigger(name, table) => {
-            let table = found_table(changer, table).await?;
+            let table = found_table(cx, table).await?;
             let trigger = table.trigger(name).ok_or_else(|| no_trigger(&table, name))?;
             (PG_TRIGGER, (trigger.oid, 0))
         }
         CommentTarget::Type(name) | CommentTarget::Domain(name) => {
-            let found = changer.find_type(name).await?;
+            let found = lookup::find_type(cx, name).await?;
             let found = found.ok_or_else(|| undefined_type(name))?;
             let is_domain = matches!(found.user_type(), Some(UserType::Domain(_)));
             if matches!(on, CommentTarget::Domain(_)) && !is_domain {
                 let text = format!("\"{}\" is not a domain", name.name);
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
             }
-            changer.cx.check_owns(&found)?;
+            cx.check_owns(&found)?;
             (PG_TYPE, (found.id.0, 0))
         }
         CommentTarget::Statistics(name) => {
-            let found = super::statistics::find(changer, name).await?;
-            changer.cx.check_owns(&found)?;
+            let found = super::statistics::find(cx, name).await?;
+            cx.check_owns(&found)?;
             (PG_STATISTIC_EXT, (found.id.0, 0))
         }
-        CommentTarget::Cast(types) => {
-            (PG_CAST, (super::cast::find_own(changer, types).await?.id.0, 0))
-        }
+        CommentTarget::Cast(types) => (PG_CAST, (super::cast::find_own(cx, types).await?.id.0, 0)),
         CommentTarget::SearchObject(kind, name) => {
-            let found = super::text_search::find_stored(changer, *kind, name).await?;
-            changer.cx.check_owns(&found)?;
+            let found = super::text_search::find_stored(cx, *kind, name).await?;
+            cx.check_owns(&found)?;
             (found.search_object().map_or(0, |(_, object)| object.class()), (found.id.0, 0))
         }
-        CommentTarget::Routine(kind, name) => match changer.find_routine(*kind, name).await? {
+        CommentTarget::Routine(kind, name) => match lookup::find_routine(cx, *kind, name).await? {
             Some((group, oid)) => {
                 let what = format!("function {}", group.routine_name());
-                changer.cx.check_owner(&group.rights.of_routine(oid), &what)?;
+                cx.check_owner(&group.rights.of_routine(oid), &what)?;
                 (PG_PROC, (oid, 0))
             }
-            None => return Err(changer.no_routine(*kind, name).await),
+            None => return Err(lookup::no_routine(cx, *kind, name).await),
         },
         CommentTarget::Schema(name) => {
-            let open = &mut *changer.cx.open;
-            let oid = open.catalog.schema(&mut open.txn, name).await?;
+            let oid = Catalog::of(cx).schema(name).await?;
             let oid = oid.ok_or_else(|| no_schema(name))?;
-            let rights = changer.rights_of_schema(name).await?;
-            changer.cx.check_owner(&rights, &format!("schema {name}"))?;
+            let rights = rights::rights_of_schema(cx, name).await?;
+            cx.check_owner(&rights, &format!("schema {name}"))?;
             (PG_NAMESPACE, (oid, 0))
         }
         CommentTarget::Database(name) => {
-            let database = changer.database_named(name).await?;
-            changer.check_owns_database(&database).await?;
+            let database = lookup::database_named(cx, name).await?;
+            rights::check_owns_database(cx, &database).await?;
             (PG_DATABASE, (database.id.0, 0))
         }
         CommentTarget::Extension(name) if extension::is_built_in(name) => return Ok(None),
         CommentTarget::Extension(name) => {
-            let found = extension::find(changer, name).await?;
+            let found = extension::find(cx, name).await?;
             let found = found.ok_or_else(|| extension::missing(name))?;
-            changer.cx.check_owns(&found)?;
+            cx.check_owns(&found)?;
             (PG_EXTENSION, (found.id.0, 0))
         }
     }))
 }
 
-async fn found_table(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlResult<Table> {
-    let found = changer.cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
-    changer.cx.check_owns(&found)?;
+async fn found_table(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Table> {
+    let found = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
+    cx.check_owns(&found)?;
     Ok(found)
 }

@@ -2,24 +2,28 @@
 
 use std::borrow::Cow;
 
+use sql_catalog::descriptor::Descriptor;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTypeAction, ColumnSpec, Name};
 use sql_plan::Expr;
 use sql_schema::links;
+use sql_statement::context::StatementContext;
 use sql_statement::context::schema_change::check_unused;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Datum, Field, Handle, Identity, SqlType, UserType};
+use txn::db::Txn;
 
 use super::types;
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Table};
 use crate::columns::{MAX_COLUMNS, is_pseudo};
 use crate::errors::{notice, type_exists};
 use crate::type_users::{self, check_in_no_key};
-use crate::{definition, rows};
+use crate::{definition, lookup, rows};
 
 /// Builds a field from its definition.
-async fn field(changer: &mut SchemaChanger<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
-    let spec = changer.typed(spec).await?;
+async fn field(cx: &mut StatementContext<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
+    let spec = lookup::typed(cx, spec).await?;
     if spec.not_null || spec.default.is_some() || !spec.generated.is_empty() {
         return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
@@ -35,7 +39,7 @@ async fn field(changer: &mut SchemaChanger<'_>, spec: &ColumnSpec) -> SqlResult<
 }
 
 pub(super) async fn create_composite(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     specs: &[ColumnSpec],
 ) -> SqlResult<()> {
@@ -45,7 +49,7 @@ pub(super) async fn create_composite(
     }
     let mut fields: Vec<Field> = Vec::with_capacity(specs.len());
     for spec in specs {
-        let field = field(changer, spec).await?;
+        let field = field(cx, spec).await?;
         if fields.iter().any(|known| known.name == field.name) {
             let text = format!("column \"{}\" specified more than once", field.name);
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
@@ -62,14 +66,14 @@ pub(super) async fn create_composite(
         let ty = CompositeType { identity, fields: Cow::Owned(fields), names: None };
         ty.kept().map(UserType::Composite)
     };
-    types::create_made(changer, name, 0, make).await
+    types::create_type(cx, name, 0, make).await
 }
 
 /// Runs ALTER TYPE … ATTRIBUTE. Fields are stored by position, so new ones go last, and
 /// dropping one rewrites the tables that use the type.
 pub(super) async fn alter_composite(
-    changer: &mut SchemaChanger<'_>,
-    old: &Table,
+    cx: &mut StatementContext<'_>,
+    old: &Descriptor,
     handle: Handle<CompositeType>,
     action: &AlterTypeAction,
 ) -> SqlResult<Vec<Notice>> {
@@ -88,7 +92,7 @@ pub(super) async fn alter_composite(
     };
     match action {
         AlterTypeAction::AddField(spec) => {
-            let field = field(changer, spec).await?;
+            let field = field(cx, spec).await?;
             if place(&field.name).is_some() {
                 return Err(exists(&field.name));
             }
@@ -100,7 +104,8 @@ pub(super) async fn alter_composite(
                 return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
             }
             for (table, _) in
-                type_users::users_of_type(changer, UserType::Composite(handle)).await?
+                type_users::relations_using(&mut Catalog::of(cx), UserType::Composite(handle))
+                    .await?
             {
                 check_in_no_key(&table, before.identity.oid)?;
             }
@@ -108,7 +113,9 @@ pub(super) async fn alter_composite(
         }
         AlterTypeAction::RetypeField(spec) => {
             let at = place(&spec.name).ok_or_else(|| missing(&spec.name))?;
-            let users = type_users::users_of_type(changer, UserType::Composite(handle)).await?;
+            let users =
+                type_users::relations_using(&mut Catalog::of(cx), UserType::Composite(handle))
+                    .await?;
             let columns = users.iter().flat_map(|(table, columns)| {
                 let columns = columns.iter().filter_map(|id| table.position(*id));
                 columns.map(move |at| (table, &table.columns[at]))
@@ -120,8 +127,8 @@ pub(super) async fn alter_composite(
                 );
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
             }
-            check_no_definition_uses(changer, old).await?;
-            fields[at] = field(changer, spec).await?;
+            check_no_definition_uses(&mut cx.open.txn, old).await?;
+            fields[at] = field(cx, spec).await?;
         }
         AlterTypeAction::RenameField { from, to } => {
             let at = place(from).ok_or_else(|| missing(from))?;
@@ -138,19 +145,20 @@ pub(super) async fn alter_composite(
                 let text = format!("{}, skipping", missing(name).message);
                 return Ok(vec![notice(text)]);
             };
-            check_no_definition_uses(changer, old).await?;
+            check_no_definition_uses(&mut cx.open.txn, old).await?;
             // Column aliases of functions that return the type lose the attribute too.
             let mut marked = handle.cloned();
             marked.fields.to_mut()[at].name = Cow::Borrowed("");
-            definition::convert_to(changer, UserType::Composite(marked.kept()?), "").await?;
+            definition::convert_to(cx, UserType::Composite(marked.kept()?), "").await?;
             fields.remove(at);
             let ty =
                 CompositeType { fields: Cow::Owned(fields.clone()), ..handle.cloned() }.kept()?;
             for (user, columns) in
-                type_users::users_of_type(changer, UserType::Composite(handle)).await?
+                type_users::relations_using(&mut Catalog::of(cx), UserType::Composite(handle))
+                    .await?
             {
                 if !columns.is_empty() {
-                    Box::pin(drop_from_rows(changer, &user, ty, at)).await?;
+                    Box::pin(drop_from_rows(cx, &user, ty, at)).await?;
                 }
             }
         }
@@ -162,27 +170,27 @@ pub(super) async fn alter_composite(
     let ty = CompositeType { fields: Cow::Owned(fields), ..handle.cloned() }.kept()?;
     match action {
         AlterTypeAction::RenameField { from, .. } => {
-            definition::convert_to(changer, UserType::Composite(ty), from).await?
+            definition::convert_to(cx, UserType::Composite(ty), from).await?
         }
         AlterTypeAction::AddField(_) => {
-            definition::convert_to(changer, UserType::Composite(ty), "").await?
+            definition::convert_to(cx, UserType::Composite(ty), "").await?
         }
         _ => {}
     }
-    types::put_type(changer, old, UserType::Composite(ty)).await?;
+    definition::put_type(cx, old, UserType::Composite(ty)).await?;
     Ok(Vec::new())
 }
 
 /// Rewrites a table's values of `ty` without the field that was at position `dropped`.
 async fn drop_from_rows(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     user: &Table,
     ty: Handle<CompositeType>,
     dropped: usize,
 ) -> SqlResult<()> {
-    check_unused(&mut changer.cx, "ALTER TABLE", user).await?;
-    let old = changer.cx.follow_change(user.id).await?;
-    let has_views = !links::views(&mut changer.cx.open.txn, old.place()).await?.is_empty();
+    check_unused(cx, "ALTER TABLE", user).await?;
+    let old = cx.follow_change(user.id).await?;
+    let has_views = !links::views(&mut cx.open.txn, old.place()).await?.is_empty();
     let (mut new, mut values) = ((*old).clone(), Vec::new());
     for (slot, column) in new.columns.iter_mut().enumerate() {
         let value = Expr::Slot(slot, column.ty);
@@ -216,14 +224,14 @@ async fn drop_from_rows(
             ty: column.ty,
         });
     }
-    rows::rewrite(changer, &old, &new, values).await?;
-    changer.put_table(&old, new.clone())?;
-    changer.check_expressions(&new).await
+    rows::rewrite(cx, &old, &new, values).await?;
+    Catalog::of(cx).update(&old, new.clone())?;
+    change::check_expressions(cx, &new).await
 }
 
 /// Fails with 0A000 if a stored expression constructs values of a type.
-async fn check_no_definition_uses(changer: &mut SchemaChanger<'_>, ty: &Table) -> SqlResult<()> {
-    if links::views(&mut changer.cx.open.txn, ty.place()).await?.is_empty() {
+async fn check_no_definition_uses(txn: &mut Txn, ty: &Descriptor) -> SqlResult<()> {
+    if links::views(txn, ty.place()).await?.is_empty() {
         return Ok(());
     }
     Err(SqlError::unsupported("changing an attribute of a type that a stored expression uses"))
@@ -231,15 +239,15 @@ async fn check_no_definition_uses(changer: &mut SchemaChanger<'_>, ty: &Table) -
 
 /// RENAME TO, of a type of any kind.
 pub(super) async fn rename_type(
-    changer: &mut SchemaChanger<'_>,
-    old: &Table,
+    cx: &mut StatementContext<'_>,
+    old: &Descriptor,
     name: &str,
 ) -> SqlResult<()> {
-    if changer.is_named(&old.schema, name).await? {
+    if Catalog::of(cx).is_named(&old.schema, name).await? {
         return Err(type_exists(name));
     }
     match old.user_type() {
-        Some(ty) => types::put_type(changer, old, ty.renamed(&old.schema, name)?).await,
+        Some(ty) => definition::put_type(cx, old, ty.renamed(&old.schema, name)?).await,
         None => Err(SqlError::internal("descriptor is not a type")),
     }
 }

@@ -7,37 +7,41 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::roles::StoredSetting;
-use sql_exec::{OrSql, row};
 use sql_parse::{
     AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase, RoleSpec,
 };
+use sql_rows::{OrSql, row};
 use sql_schema::databases::{self, MAX_DATABASES};
 use sql_schema::presence::{is_deserted, is_deserted_now};
+use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
 use sql_statement::context::monitoring::prepare_eviction;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
+use txn::db::Txn;
 
 use crate::access::login::set_database_limit;
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{self, Done, Run};
 use crate::errors::{notice, undefined_object};
+use crate::{lookup, rights};
 
 /// How long to wait for sessions to disconnect, as in PostgreSQL.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The wait with FORCE, which outlasts a dead node's presence record.
-const FORCED_PATIENCE: Duration = Duration::from_secs(30);
+const FORCED_DISCONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval for remaining sessions.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Run for CreateDatabase {
     const NAME: &str = "CREATE DATABASE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         if self.template().is_some() {
             return Err(SqlError::unsupported("copying a database from a function"));
         }
-        let (new, notices) = prepare(changer, self).await?;
-        databases::put(&mut changer.cx.open.txn, &new)?;
+        let (new, notices) = prepare(cx, self).await?;
+        databases::put(&mut cx.open.txn, &new)?;
         Ok((Self::NAME.into(), notices))
     }
 
@@ -48,18 +52,18 @@ impl Run for CreateDatabase {
 
 /// Does all of CREATE DATABASE except storing the new database.
 async fn prepare(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateDatabase,
 ) -> SqlResult<(Database, Vec<SqlError>)> {
     let mut new = Database::new(DatabaseId::FIRST, &create.name);
-    new.first_owner = changer.cx.current_role.role;
+    new.first_owner = cx.current_role.role;
     let mut notices = Vec::new();
     for option in &create.options {
         match (option.name.as_str(), option.value.as_deref()) {
             ("owner", Some(name)) => {
                 let spec = RoleSpec::Named(name.to_owned());
-                new.first_owner = changer.role_of(&spec).await?;
-                changer.check_may_become(new.first_owner, &spec).await?;
+                new.first_owner = rights::role_of(cx, &spec).await?;
+                rights::check_may_become(&cx.current_role, new.first_owner, &spec)?;
             }
             ("encoding", Some(name)) => check_encoding(name)?,
             ("locale" | "lc_collate" | "icu_locale", Some(name)) if !orders_by_bytes(name) => {
@@ -80,40 +84,42 @@ async fn prepare(
             _ => apply(&mut new, option)?,
         }
     }
-    if !changer.has_option(|own| own.create_db).await? {
+    if !rights::has_option(cx, |own| own.create_db).await? {
         return Err(denied("permission denied to create database"));
     }
-    check_no_database(changer, &create.name).await?;
+    check_no_database(cx, &create.name).await?;
     // Count in a separate transaction, so concurrent creations do not conflict.
-    let mut beside = changer.cx.session.engine.db.begin(txn::db::TxnOptions::default());
+    let mut beside = cx.session.engine.db.begin(txn::db::TxnOptions::default());
     if databases::all(&mut beside).await?.len() >= MAX_DATABASES {
         let text = format!("a cluster has {} databases at most", MAX_DATABASES);
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
-    new.id = DatabaseId(changer.cx.open.catalog.allocate(1).await?);
-    set_database_limit(changer, new.id, &create.options).await?;
-    confine_first_zone(changer).await?;
+    new.id = DatabaseId(Catalog::of(cx).allocate(1).await?);
+    set_database_limit(cx, new.id, &create.options).await?;
+    confine_first_zone(&mut cx.open.txn).await?;
     Ok((new, notices))
 }
 
 /// Checks CREATE DATABASE with a template. Returns the database that the copy will publish, the
 /// template and notices.
+#[txn::boxed]
 pub async fn prepare_copy(
-    mut changer: SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateDatabase,
     is_historical: bool,
 ) -> SqlResult<(Database, Database, Vec<SqlError>)> {
-    changer.cx.check_not_read_only(CreateDatabase::NAME)?;
-    changer.enter().await?;
-    let (new, notices) = prepare(&mut changer, create).await?;
+    let cx = &mut cx.as_role(None);
+    cx.check_not_read_only(CreateDatabase::NAME)?;
+    change::enter(cx).await?;
+    let (new, notices) = prepare(cx, create).await?;
     let name = create.template().unwrap_or_default();
-    let Some(template) = changer.find_database(name).await? else {
+    let Some(template) = lookup::find_database(cx, name).await? else {
         let text = format!("template database \"{name}\" does not exist");
         return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text));
     };
     // IS_TEMPLATE shares the present contents, not what the owner has deleted.
     if !template.is_template || is_historical {
-        changer.check_owns_database(&template).await.map_err(|error| {
+        rights::check_owns_database(cx, &template).await.map_err(|error| {
             match error.state == SqlState::INSUFFICIENT_PRIVILEGE {
                 true => denied(format!("permission denied to copy database \"{name}\"")),
                 false => error,
@@ -170,8 +176,8 @@ fn ignored_locale(name: &str) -> SqlError {
 impl Run for DropDatabase {
     const NAME: &str = "DROP DATABASE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let Some(database) = changer.find_database(&self.name).await? else {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let Some(database) = lookup::find_database(cx, &self.name).await? else {
             let error = databases::unknown(&self.name);
             let skipped = notice(format!("{}, skipping", error.message));
             return if self.if_exists {
@@ -180,22 +186,22 @@ impl Run for DropDatabase {
                 Err(error)
             };
         };
-        changer.check_owns_database(&database).await?;
+        rights::check_owns_database(cx, &database).await?;
         if database.is_template {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 "cannot drop a template database",
             ));
         }
-        if database.id == changer.cx.session.engine.database {
+        if database.id == cx.session.engine.database {
             return Err(SqlError::new(
                 SqlState::OBJECT_IN_USE,
                 "cannot drop the currently open database",
             ));
         }
         check_not_fixed(&database, "dropping")?;
-        wait_until_deserted(changer, &database, self.force).await?;
-        let table = changer.cx.roles().await?;
+        wait_until_unused(cx, &database, self.force).await?;
+        let table = cx.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles());
         let is_its = |setting: &StoredSetting| setting.database == Some(database.id);
         if roles.is_some_and(|roles| {
@@ -203,15 +209,15 @@ impl Run for DropDatabase {
                 || roles.logins.database_limits.contains_key(&database.id)
                 || roles.settings.iter().any(is_its)
         }) {
-            let forgotten = changer.change_roles(|roles| {
+            let forgotten = cx.change_roles(|roles| {
                 roles.settings.retain(|setting| !is_its(setting));
                 roles.logins.database_limits.remove(&database.id);
                 Ok(roles.elsewhere.remove(&database.id))
             });
             forgotten.await?;
         }
-        crate::access::schedule::drop_all_in(changer, database.id.0).await?;
-        changer.cx.open.catalog.drop_database(&mut changer.cx.open.txn, &database)?;
+        crate::access::schedule::drop_all_in(cx, database.id.0).await?;
+        cx.open.catalog.drop_database(&mut cx.open.txn, &database)?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 
@@ -230,42 +236,41 @@ fn check_not_fixed(database: &Database, doing: &str) -> SqlResult<()> {
 impl Run for AlterDatabase {
     const NAME: &str = "ALTER DATABASE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let old = changer.database_named(&self.name).await?;
-        changer.check_owns_database(&old).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let old = lookup::database_named(cx, &self.name).await?;
+        rights::check_owns_database(cx, &old).await?;
         let mut new = old.clone();
         match &self.action {
             AlterDatabaseAction::Rename(name) => {
-                if !changer.has_option(|own| own.create_db).await? {
+                if !rights::has_option(cx, |own| own.create_db).await? {
                     return Err(denied("permission denied to rename database"));
                 }
-                check_no_database(changer, name).await?;
-                if old.id == changer.cx.session.engine.database {
+                check_no_database(cx, name).await?;
+                if old.id == cx.session.engine.database {
                     let text = "current database cannot be renamed";
                     return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
                 }
                 check_not_fixed(&old, "renaming")?;
-                wait_until_deserted(changer, &old, false).await?;
-                databases::forget(&mut changer.cx.open.txn, &old.name)?;
+                wait_until_unused(cx, &old, false).await?;
+                databases::forget(&mut cx.open.txn, &old.name)?;
                 new.name.clone_from(name);
             }
             AlterDatabaseAction::Owner(spec) => {
-                let role = changer.role_of(spec).await?;
-                changer.check_may_become(role, spec).await?;
-                if !changer.has_option(|own| own.create_db).await? {
+                let role = rights::role_of(cx, spec).await?;
+                rights::check_may_become(&cx.current_role, role, spec)?;
+                if !rights::has_option(cx, |own| own.create_db).await? {
                     return Err(denied("permission denied to change owner of database"));
                 }
-                changer
-                    .change_rights_of(&old, |rights| {
-                        rights.give_to(role);
-                        Ok(())
-                    })
-                    .await?;
+                rights::change_rights_of(cx, &old, |rights| {
+                    rights.give_to(role);
+                    Ok(())
+                })
+                .await?;
             }
             AlterDatabaseAction::Options(options) => {
                 options.iter().try_for_each(|option| apply(&mut new, option))?;
-                set_database_limit(changer, old.id, options).await?;
-                if !new.allows_connections && old.id == changer.cx.session.engine.database {
+                set_database_limit(cx, old.id, options).await?;
+                if !new.allows_connections && old.id == cx.session.engine.database {
                     let text = "cannot disallow connections for current database";
                     return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
                 }
@@ -273,30 +278,31 @@ impl Run for AlterDatabase {
         }
         if new != old {
             check_not_fixed(&old, "changing")?;
-            databases::put(&mut changer.cx.open.txn, &new)?;
+            databases::put(&mut cx.open.txn, &new)?;
         }
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
-async fn check_no_database(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
-    if changer.find_database(name).await?.is_none() {
+async fn check_no_database(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
+    if lookup::find_database(cx, name).await?.is_none() {
         return Ok(());
     }
     Err(SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists")))
 }
 
 /// Waits until the database has no sessions (P1 of `sql_schema::presence`), or fails with 55006.
-async fn wait_until_deserted(
-    changer: &mut SchemaChanger<'_>,
+async fn wait_until_unused(
+    cx: &mut StatementContext<'_>,
     database: &Database,
     force: bool,
 ) -> SqlResult<()> {
-    let clock = &changer.cx.session.engine.env.clock;
-    let give_up = clock.monotonic() + if force { FORCED_PATIENCE } else { PATIENCE };
+    let clock = &cx.session.engine.env.clock;
+    let give_up =
+        clock.monotonic() + if force { FORCED_DISCONNECT_TIMEOUT } else { DISCONNECT_TIMEOUT };
     loop {
-        let evicts = force && prepare_eviction(&mut changer.cx, database.id).await?;
-        if is_deserted_now(&changer.cx.session.engine.db, database.id, evicts).await? {
+        let evicts = force && prepare_eviction(cx, database.id).await?;
+        if is_deserted_now(&cx.session.engine.db, database.id, evicts).await? {
             break;
         }
         if clock.monotonic() >= give_up {
@@ -304,10 +310,10 @@ async fn wait_until_deserted(
             let detail = "There are other sessions using the database.";
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, text).detail(detail));
         }
-        clock.sleep(LOOK).await;
+        clock.sleep(POLL_INTERVAL).await;
     }
-    changer.cx.open.txn.catch_up().await.or_sql()?;
-    if is_deserted(&mut changer.cx.open.txn, database.id, false).await.or_sql()? {
+    cx.open.txn.catch_up().await.or_sql()?;
+    if is_deserted(&mut cx.open.txn, database.id, false).await.or_sql()? {
         return Ok(());
     }
     let text = "could not serialize access due to a session that has begun in the database";
@@ -316,19 +322,14 @@ async fn wait_until_deserted(
 
 /// Trims the first database's zone to its own span. A zone set when it was the only database
 /// extends to the end of the keyspace.
-async fn confine_first_zone(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
+async fn confine_first_zone(txn: &mut Txn) -> SqlResult<()> {
     let span = row::prefix_span(&row::database_prefix(DatabaseId::FIRST));
-    let rules = changer
-        .cx
-        .open
-        .txn
-        .zone_configs(span.start.clone()..sql_exec::store::after(&span.start))
-        .await;
+    let rules = txn.zone_configs(span.start.clone()..sql_rows::row::after(&span.start)).await;
     let too_wide = |(known, _): &(std::ops::Range<bytes::Bytes>, _)| {
         known.start == span.start && known.end > span.end
     };
     match rules.or_sql()?.into_iter().find(too_wide) {
-        Some((_, rule)) => changer.cx.open.txn.set_zone_config(span, Some(rule)).await.or_sql(),
+        Some((_, rule)) => txn.set_zone_config(span, Some(rule)).await.or_sql(),
         None => Ok(()),
     }
 }

@@ -6,23 +6,24 @@ use sql_exec::sink::Notice;
 use sql_parse::{AlterDomain, AlterDomainAction, CreateDomain};
 use sql_planner::bind::{self, Environment};
 use sql_schema::level::Level;
-use sql_statement::context::{quote, quoted};
+use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DomainCheck, DomainType, Identity, SqlType, UserType};
 
 use super::{composite, types};
 use crate::access::owner;
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::columns::{column_name, is_pseudo};
 use crate::errors::{about, notice, undefined_object, undefined_type};
 use crate::names::MAX_NAME;
-use crate::{definition, level, type_users};
+use crate::{definition, level, lookup, relocate, type_users};
 
 impl Run for CreateDomain {
     const NAME: &str = "CREATE DOMAIN";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        create_domain(changer, self).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        create_domain(cx, self).await?;
         Ok(("CREATE DOMAIN".into(), Vec::new()))
     }
 }
@@ -30,8 +31,8 @@ impl Run for CreateDomain {
 impl Run for AlterDomain {
     const NAME: &str = "ALTER DOMAIN";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        Ok(("ALTER DOMAIN".into(), alter_domain(changer, self).await?))
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        Ok(("ALTER DOMAIN".into(), alter_domain(cx, self).await?))
     }
 }
 
@@ -66,18 +67,18 @@ fn missing(domain: &DomainType, name: &str) -> SqlError {
     ))
 }
 
-async fn create_domain(changer: &mut SchemaChanger<'_>, create: &CreateDomain) -> SqlResult<()> {
-    let value = changer.typed(&create.value).await?;
+async fn create_domain(cx: &mut StatementContext<'_>, create: &CreateDomain) -> SqlResult<()> {
+    let value = lookup::typed(cx, &create.value).await?;
     if is_pseudo(value.ty) {
         let text = format!("\"{}\" is not a valid base type for a domain", value.ty.name());
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
     }
-    let default = domain_default(changer, value.default.as_deref(), value.ty).await?;
+    let default = domain_default(cx, value.default.as_deref(), value.ty).await?;
     let count = create.checks.len() as u32;
     let mut checks = create.checks.clone();
     for (_, expr) in &mut checks {
-        *expr = definition::expression(changer, expr, bind::Usage::Domain(value.ty.underlying()))
-            .await?;
+        *expr =
+            definition::expression(cx, expr, bind::Usage::Domain(value.ty.underlying())).await?;
     }
     let make = |oid: u32, schema: &str| {
         let identity = Identity {
@@ -98,48 +99,48 @@ async fn create_domain(changer: &mut SchemaChanger<'_>, create: &CreateDomain) -
         }
         ty.kept().map(UserType::Domain)
     };
-    types::create_made(changer, &create.name, count, make).await?;
+    types::create_type(cx, &create.name, count, make).await?;
     // CREATE on the schema is enough; the lookup must not ask for USAGE.
-    let bound = changer.cx.current_role.bound.take();
-    let found = changer.find_type(&create.name).await;
-    changer.cx.current_role.bound = bound;
+    let bound = cx.current_role.bound.take();
+    let found = lookup::find_type(cx, &create.name).await;
+    cx.current_role.bound = bound;
     let found = found?;
     match found.and_then(|found| found.user_type()) {
-        Some(ty) => check_domain(changer, ty).await,
+        Some(ty) => check_domain(cx, ty).await,
         None => Err(SqlError::internal("domain not found")),
     }
 }
 
 /// Verifies that the domain's checks bind.
-async fn check_domain(changer: &mut SchemaChanger<'_>, ty: UserType) -> SqlResult<()> {
+async fn check_domain(cx: &mut StatementContext<'_>, ty: UserType) -> SqlResult<()> {
     let name = format!("{}.{}", quote(&ty.schema()), quote(&ty.name()));
-    changer.cx.bind_only(&format!("select null::{name}")).await
+    cx.bind_only(&format!("select null::{name}")).await
 }
 
 /// Type-checks a default and returns its stored form.
 async fn domain_default(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     default: Option<&str>,
     ty: SqlType,
 ) -> SqlResult<Option<Cow<'static, str>>> {
     let Some(default) = default else { return Ok(None) };
-    let default = definition::default(changer, default, ty).await?;
+    let default = definition::default(cx, default, ty).await?;
     let expression = sql_parse::parse_expression(&default)?;
     let bind =
         |environment: &Environment<'_>| bind::bind_expression(&expression, None, ty, environment);
-    changer.cx.bind_with(&[], bind).await?;
+    cx.bind_with(&[], bind).await?;
     Ok(Some(Cow::Owned(default)))
 }
 
 async fn alter_domain(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     alter: &AlterDomain,
 ) -> SqlResult<Vec<Notice>> {
     if matches!(alter.action, AlterDomainAction::Rename(_) | AlterDomainAction::SetSchema(_)) {
-        definition::upgrade_users(changer, &alter.name.name).await?;
+        definition::upgrade_users(cx, &alter.name.name).await?;
     }
-    let Some(found) = changer.find_type(&alter.name).await? else {
-        return Err(match changer.cx.find_table(&alter.name).await? {
+    let Some(found) = lookup::find_type(cx, &alter.name).await? else {
+        return Err(match cx.find_table(&alter.name).await? {
             Some(table) => {
                 let text = format!("{} is not a domain", table.name);
                 SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
@@ -151,7 +152,7 @@ async fn alter_domain(
         let text = format!("\"{}\" is not a domain", alter.name.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
     };
-    let old = changer.cx.begin_change(found.id).await?;
+    let old = cx.begin_object_change(found.id).await?;
     let (mut ty, loaded) = (before.cloned(), before.get());
     let before: &DomainType = &loaded;
     let place = |name: &str| before.checks.iter().position(|check| *check.name == *name);
@@ -159,26 +160,25 @@ async fn alter_domain(
     let mut demanded: Option<DomainCheck> = None;
     match &alter.action {
         AlterDomainAction::Owner(to) => {
-            owner::give_to(changer, found.id, to).await?;
+            owner::give_to(cx, found.id, to).await?;
             return Ok(Vec::new());
         }
         AlterDomainAction::Rename(name) => {
-            composite::rename_type(changer, &old, name).await?;
+            composite::rename_type(cx, &old, name).await?;
             return Ok(Vec::new());
         }
         AlterDomainAction::SetSchema(schema) => {
-            changer.set_schema(&old, schema).await?;
+            relocate::set_schema(cx, &old, schema).await?;
             return Ok(Vec::new());
         }
         AlterDomainAction::Default(default) => {
-            ty.default = domain_default(changer, default.as_deref(), ty.over).await?;
+            ty.default = domain_default(cx, default.as_deref(), ty.over).await?;
         }
         AlterDomainAction::NotNull(not_null) => ty.not_null = *not_null,
         AlterDomainAction::Add(name, expr, validate) => {
-            let oid = changer.allocate(1).await?;
-            let expr =
-                &definition::expression(changer, expr, bind::Usage::Domain(ty.over.underlying()))
-                    .await?;
+            let oid = Catalog::of(cx).allocate(1).await?;
+            let expr = &definition::expression(cx, expr, bind::Usage::Domain(ty.over.underlying()))
+                .await?;
             add_check(&mut ty, oid, name.as_deref(), expr, *validate)?;
             demanded = ty.checks.last().filter(|check| check.validated).cloned();
         }
@@ -208,11 +208,11 @@ async fn alter_domain(
     let wants_values = ty.not_null && !before.not_null;
     let ty = UserType::Domain(ty.kept()?);
     // Constraints and defaults concern only the writers of the tables that store the domain.
-    level::narrow_to(changer, Level::Writes);
-    types::put_type(changer, &old, ty).await?;
-    check_domain(changer, ty).await?;
+    level::narrow_to(&mut Catalog::of(cx), Level::Writes);
+    definition::put_type(cx, &old, ty).await?;
+    check_domain(cx, ty).await?;
     if wants_values || demanded.is_some() {
-        check_values(changer, ty, wants_values, demanded.as_ref()).await?;
+        check_values(cx, ty, wants_values, demanded.as_ref()).await?;
     }
     Ok(Vec::new())
 }
@@ -220,12 +220,12 @@ async fn alter_domain(
 /// Fails with 23514 or 23502 if a stored value violates the domain. Dependents' schema locks must
 /// be shut for writers.
 async fn check_values(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     ty: UserType,
     not_null: bool,
     check: Option<&DomainCheck>,
 ) -> SqlResult<()> {
-    for (table, columns) in type_users::users_of_type(changer, ty).await? {
+    for (table, columns) in type_users::relations_using(&mut Catalog::of(cx), ty).await? {
         for id in columns.into_iter().filter(|_| table.view().is_none()) {
             let Some(column) = table.position(id).map(|at| &table.columns[at]) else {
                 continue;
@@ -252,7 +252,7 @@ async fn check_values(
             let text = format!(
                 "select 1 from (select {name} as value from {target}) t where {condition} limit 1"
             );
-            if !changer.cx.query(&text).await?.is_empty() {
+            if !cx.query(&text).await?.is_empty() {
                 let name = column_name(&table, id);
                 let text = format!("column \"{name}\" of table \"{}\" contains {what}", table.name);
                 return Err(SqlError::new(state, text).about(about(&table, Some(name), None)));

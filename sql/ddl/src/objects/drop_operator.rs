@@ -2,19 +2,21 @@
 
 use sql_catalog::function::ParamType;
 use sql_parse::DropOperator;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::change::{Done, Run};
 use crate::errors::notice;
+use crate::lookup;
 
 impl Run for DropOperator {
     const NAME: &str = "DROP OPERATOR";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let mut sides = Vec::with_capacity(2);
         for side in &self.sides {
             sides.push(match side {
-                Some(spec) => Some(changer.parameter_type(spec).await?),
+                Some(spec) => Some(lookup::parameter_type(cx, spec).await?),
                 None => None,
             });
         }

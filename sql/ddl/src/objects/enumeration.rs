@@ -4,30 +4,32 @@ use std::borrow::Cow;
 
 use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
 use sql_schema::level::Level;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{EnumType, Label, UserType, place_between, places};
 
 use super::{composite, range, types};
 use crate::access::owner;
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::errors::{notice, undefined_type};
-use crate::{definition, level};
+use crate::{definition, level, lookup, relocate};
 
 /// Longest label, in bytes.
-const LABEL_MAX: usize = 63;
+const MAX_LABEL: usize = 63;
 /// Maximum labels per enum. Every copy of the type holds them all.
-const LABELS_MAX: usize = 10_000;
+const MAX_LABELS: usize = 10_000;
 
 impl Run for CreateType {
     const NAME: &str = "CREATE TYPE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         match &self.new {
-            NewType::Enum(labels) => create_enum(changer, &self.name, labels).await?,
+            NewType::Enum(labels) => create_enum(cx, &self.name, labels).await?,
             NewType::Composite(fields) => {
-                composite::create_composite(changer, &self.name, fields).await?
+                composite::create_composite(cx, &self.name, fields).await?
             }
-            NewType::Range(range) => range::create_range(changer, &self.name, range).await?,
+            NewType::Range(range) => range::create_range(cx, &self.name, range).await?,
         }
         Ok(("CREATE TYPE".into(), Vec::new()))
     }
@@ -36,34 +38,34 @@ impl Run for CreateType {
 impl Run for AlterType {
     const NAME: &str = "ALTER TYPE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let mut notices = Vec::new();
         // As in PostgreSQL, the drops come first.
         let mut actions: Vec<_> = self.actions.iter().collect();
         actions.sort_by_key(|action| !matches!(action, AlterTypeAction::DropField { .. }));
         for action in actions {
-            notices.extend(alter_type(changer, self, action).await?.1);
+            notices.extend(alter_type(cx, self, action).await?.1);
         }
         Ok((Self::NAME.into(), notices))
     }
 }
 
 fn check_label(label: &str) -> SqlResult<()> {
-    if label.len() > LABEL_MAX {
+    if label.len() > MAX_LABEL {
         let text = format!("invalid enum label \"{label}\"");
         return Err(SqlError::new(SqlState::INVALID_NAME, text)
-            .detail(format!("Labels must be {LABEL_MAX} bytes or less.")));
+            .detail(format!("Labels must be {MAX_LABEL} bytes or less.")));
     }
     Ok(())
 }
 
 async fn create_enum(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     labels: &[String],
 ) -> SqlResult<()> {
-    if labels.len() > LABELS_MAX {
-        let text = format!("an enum may have {LABELS_MAX} labels at most");
+    if labels.len() > MAX_LABELS {
+        let text = format!("an enum may have {MAX_LABELS} labels at most");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
     for (at, label) in labels.iter().enumerate() {
@@ -91,44 +93,50 @@ async fn create_enum(
         };
         ty.kept().map(UserType::Enum)
     };
-    types::create_made(changer, name, labels.len() as u32, make).await
+    types::create_type(cx, name, labels.len() as u32, make).await
 }
 
 async fn alter_type(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     alter: &AlterType,
     action: &AlterTypeAction,
 ) -> SqlResult<Done> {
     let done = |notices| Ok(("ALTER TYPE".to_owned(), notices));
-    let found = changer.find_type(&alter.name).await?;
+    let found = lookup::find_type(cx, &alter.name).await?;
     let found = found.ok_or_else(|| undefined_type(&alter.name))?;
     if let AlterTypeAction::Owner(to) = action {
-        owner::give_to(changer, found.id, to).await?;
+        owner::give_to(cx, found.id, to).await?;
         return done(Vec::new());
     }
-    changer.cx.check_owns(&found)?;
-    definition::upgrade_users(changer, &found.name).await?;
+    cx.check_owns(&found)?;
+    definition::upgrade_users(cx, &found.name).await?;
     let adds_label = matches!(
         (action, found.user_type()),
         (AlterTypeAction::Add { .. }, Some(UserType::Enum(_)))
     );
     // A new label waits only for DDL that copies the type, which counts as a writer of it.
-    level::narrow_to(changer, if adds_label { Level::Writes } else { Level::Structure });
-    let old = changer.cx.begin_change(found.id).await?;
-    level::narrow_to(changer, if adds_label { Level::Privileges } else { Level::Structure });
+    level::narrow_to(
+        &mut Catalog::of(cx),
+        if adds_label { Level::Writes } else { Level::Structure },
+    );
+    let old = cx.begin_object_change(found.id).await?;
+    level::narrow_to(
+        &mut Catalog::of(cx),
+        if adds_label { Level::Privileges } else { Level::Structure },
+    );
     match action {
         AlterTypeAction::Rename(name) => {
-            composite::rename_type(changer, &old, name).await?;
+            composite::rename_type(cx, &old, name).await?;
             return done(Vec::new());
         }
         AlterTypeAction::SetSchema(schema) => {
-            changer.set_schema(&old, schema).await?;
+            relocate::set_schema(cx, &old, schema).await?;
             return done(Vec::new());
         }
         _ => {}
     }
     if let Some(UserType::Composite(ty)) = old.user_type() {
-        return done(composite::alter_composite(changer, &old, ty, action).await?);
+        return done(composite::alter_composite(cx, &old, ty, action).await?);
     }
     let before = match old.user_type() {
         Some(UserType::Enum(ty)) => ty,
@@ -153,8 +161,8 @@ async fn alter_type(
                 }
                 return done(vec![notice(format!("{text}, skipping"))]);
             }
-            if before.labels.len() >= LABELS_MAX {
-                let text = format!("an enum may have {LABELS_MAX} labels at most");
+            if before.labels.len() >= MAX_LABELS {
+                let text = format!("an enum may have {MAX_LABELS} labels at most");
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
             }
             let at = match beside {
@@ -166,7 +174,7 @@ async fn alter_type(
             let place = |at: usize| before.labels.get(at).map(|label| &*label.place);
             let low = at.checked_sub(1).and_then(place).unwrap_or_default();
             let label = Label {
-                oid: changer.allocate(1).await?,
+                oid: Catalog::of(cx).allocate(1).await?,
                 place: Cow::Owned(place_between(low, place(at))),
                 text: Cow::Owned(label.clone()),
             };
@@ -188,8 +196,8 @@ async fn alter_type(
     }
     let ty = UserType::Enum(ty.kept()?);
     if let AlterTypeAction::RenameValue { from, .. } = action {
-        definition::convert_to(changer, ty, from).await?;
+        definition::convert_to(cx, ty, from).await?;
     }
-    types::put_type(changer, &old, ty).await?;
+    definition::put_type(cx, &old, ty).await?;
     done(Vec::new())
 }

@@ -2,31 +2,36 @@
 //! may request them. The others are descriptors.
 
 use sql_catalog::descriptor::extension::{descriptor_name, types_of};
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::system::{EXTENSIONS, is_temporary_schema, is_virtual_schema};
 use sql_parse::{AlterExtension, CreateExtension, DropExtension};
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::errors::{no_schema, notice, undefined_object};
 use crate::object_address::ObjectAddress;
+use crate::recursion::Cascade;
+use crate::{relocate, rights};
 
 pub(super) fn is_built_in(name: &str) -> bool {
     EXTENSIONS.iter().any(|(_, known, _)| *known == name)
 }
 
 /// Finds an installed extension. The reads conflict with a concurrent installation in any schema.
-pub(super) async fn find(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Option<Table>> {
+pub(super) async fn find(
+    cx: &mut StatementContext<'_>,
+    name: &str,
+) -> SqlResult<Option<Descriptor>> {
     let Some(extension) = Extension::named(name) else { return Ok(None) };
-    let open = &mut *changer.cx.open;
-    open.catalog.browse(&mut open.txn).await?;
-    let schemas =
-        changer.cx.bind_with(&[], |environment| Ok(environment.catalog.schemas())).await?;
+    Catalog::of(cx).browse().await?;
+    let schemas = cx.bind_with(&[], |environment| Ok(environment.catalog.schemas())).await?;
     let name = descriptor_name(extension);
     for (schema, _) in schemas {
-        if !is_virtual_schema(&schema) && changer.is_named(&schema, &name).await? {
-            return changer.cx.open.catalog.table(&mut changer.cx.open.txn, &schema, &name).await;
+        if !is_virtual_schema(&schema) && Catalog::of(cx).is_named(&schema, &name).await? {
+            return Catalog::of(cx).descriptor(&schema, &name).await;
         }
     }
     Ok(None)
@@ -51,13 +56,13 @@ fn check_version(extension: Extension, wanted: Option<&str>) -> SqlResult<()> {
 }
 
 async fn check_type_names(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     extension: Extension,
     schema: &str,
 ) -> SqlResult<()> {
     let names: Vec<String> = types_of(extension).map(|ty| ty.typname()).collect();
     for name in names {
-        if changer.is_named(schema, &name).await? {
+        if catalog.is_named(schema, &name).await? {
             let text = format!("type \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
         }
@@ -67,18 +72,14 @@ async fn check_type_names(
 
 /// Returns the named schema, or the first on the search path. The members are trusted, so the role
 /// needs no privilege on it.
-async fn target_schema(
-    changer: &mut SchemaChanger<'_>,
-    named: Option<String>,
-) -> SqlResult<String> {
-    let path = changer.cx.session.settings.present().search_path.to_vec();
+async fn target_schema(cx: &mut StatementContext<'_>, named: Option<String>) -> SqlResult<String> {
+    let path = cx.session.settings.present().search_path.to_vec();
     for schema in named.clone().map_or(path, |named| vec![named]) {
-        let open = &mut *changer.cx.open;
         if is_virtual_schema(&schema) || is_temporary_schema(&schema) {
             if named.is_some() {
                 return Err(SqlError::unsupported(format!("an extension in schema {schema}")));
             }
-        } else if open.catalog.schema(&mut open.txn, &schema).await?.is_some() {
+        } else if Catalog::of(cx).schema(&schema).await?.is_some() {
             return Ok(schema);
         }
     }
@@ -93,7 +94,7 @@ async fn target_schema(
 impl Run for CreateExtension {
     const NAME: &str = "CREATE EXTENSION";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let name = &self.name;
         if is_built_in(name) {
             return Ok((Self::NAME.into(), Vec::new()));
@@ -102,7 +103,7 @@ impl Run for CreateExtension {
             let text = format!("extension \"{name}\" is not available");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         };
-        if find(changer, name).await?.is_some() {
+        if find(cx, name).await?.is_some() {
             let suffix = if self.if_not_exists { ", skipping" } else { "" };
             let text = format!("extension \"{name}\" already exists{suffix}");
             let error = SqlError::new(SqlState::DUPLICATE_OBJECT, text);
@@ -113,7 +114,7 @@ impl Run for CreateExtension {
             };
         }
         check_version(extension, self.version.as_deref())?;
-        changer.check_may_create_schemas().await.map_err(|error| {
+        rights::check_may_create_schemas(cx).await.map_err(|error| {
             if error.state != SqlState::INSUFFICIENT_PRIVILEGE {
                 return error;
             }
@@ -127,12 +128,12 @@ impl Run for CreateExtension {
                 "installing extension \"{name}\" in schema public, because pg_catalog is read-only"
             )));
         }
-        let schema = target_schema(changer, schema).await?;
-        check_type_names(changer, extension, &schema).await?;
+        let schema = target_schema(cx, schema).await?;
+        check_type_names(&mut Catalog::of(cx), extension, &schema).await?;
         let (id, kind) =
-            (TableId(changer.allocate(1).await?), DescriptorKind::Extension(extension));
-        let descriptor = TableDescriptor::new(id, &schema, &descriptor_name(extension), kind);
-        changer.cx.open.catalog.create(&mut changer.cx.open.txn, descriptor)?;
+            (TableId(Catalog::of(cx).allocate(1).await?), ObjectDefinition::Extension(extension));
+        let descriptor = Descriptor::object(id, &schema, &descriptor_name(extension), kind);
+        Catalog::of(cx).create(descriptor)?;
         Ok((Self::NAME.into(), notices))
     }
 }
@@ -140,16 +141,16 @@ impl Run for CreateExtension {
 impl Run for AlterExtension {
     const NAME: &str = "ALTER EXTENSION";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let name = &self.name;
-        match (Extension::named(name).zip(find(changer, name).await?), &self.schema) {
+        match (Extension::named(name).zip(find(cx, name).await?), &self.schema) {
             (Some((extension, found)), Some(schema)) => {
-                check_type_names(changer, extension, schema).await?;
-                changer.set_schema(&found, schema).await?;
+                check_type_names(&mut Catalog::of(cx), extension, schema).await?;
+                relocate::set_schema(cx, &found, schema).await?;
                 return Ok((Self::NAME.into(), Vec::new()));
             }
             (Some((extension, found)), None) => {
-                changer.cx.check_owns(&found)?;
+                cx.check_owns(&found)?;
                 check_version(extension, self.version.as_deref())?;
             }
             (None, _) if !is_built_in(name) => return Err(missing(name)),
@@ -165,7 +166,7 @@ impl Run for AlterExtension {
 impl Run for DropExtension {
     const NAME: &str = "DROP EXTENSION";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for (at, name) in self.names.iter().enumerate() {
             if is_built_in(name) {
@@ -173,11 +174,11 @@ impl Run for DropExtension {
                     .push(notice(format!("extension \"{name}\" is built in and stays available")));
                 continue;
             }
-            match find(changer, name).await? {
+            match find(cx, name).await? {
                 Some(_) if self.names[..at].contains(name) => {}
                 Some(found) => {
-                    changer.cx.check_owns(&found)?;
-                    dropped.push(ObjectAddress::Relation(found));
+                    cx.check_owns(&found)?;
+                    dropped.push(ObjectAddress::Object(found));
                 }
                 None if self.if_exists => {
                     notices.push(notice(format!("{}, skipping", missing(name).message)));
@@ -185,7 +186,7 @@ impl Run for DropExtension {
                 None => return Err(missing(name)),
             }
         }
-        notices.extend(changer.drop_all(dropped, self.cascade).await?);
+        notices.extend(cx.drop_all(dropped, self.cascade).await?);
         Ok((Self::NAME.into(), notices))
     }
 }

@@ -2,14 +2,16 @@
 
 use std::borrow::Cow;
 
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::function::ParamType;
 use sql_parse::{Name, NewRange};
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Identity, RangeType, SqlType, UserType};
 
-use crate::changer::SchemaChanger;
+use crate::catalog::Catalog;
 use crate::errors::type_exists;
+use crate::{lookup, names};
 
 /// OIDs per range type: the range, the multirange, their arrays and their constructors
 /// (`sql_planner::bind`).
@@ -24,11 +26,11 @@ fn multirange_name(name: &str) -> String {
 }
 
 pub(super) async fn create_range(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     new: &NewRange,
 ) -> SqlResult<()> {
-    let ParamType::Exact(subtype) = changer.parameter_type(&new.subtype).await? else {
+    let ParamType::Exact(subtype) = lookup::parameter_type(cx, &new.subtype).await? else {
         let text = format!("range subtype cannot be {}", new.subtype.ty.name());
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
     };
@@ -41,32 +43,32 @@ pub(super) async fn create_range(
         ));
     }
     if let Some(difference) = &new.difference {
-        check_difference(changer, difference, subtype).await?;
+        check_difference(cx, difference, subtype).await?;
     }
-    let schema = changer.target_schema(name).await?;
-    if changer.is_named(&schema, &name.name).await? {
+    let schema = names::target_schema(cx, name).await?;
+    if Catalog::of(cx).is_named(&schema, &name.name).await? {
         return Err(type_exists(&name.name));
     }
     let multirange = match &new.multirange {
-        Some(said) => {
-            if let Some(known) = SqlType::from_name(&said.name) {
+        Some(given) => {
+            if let Some(known) = SqlType::from_name(&given.name) {
                 return Err(type_exists(&known.typname()));
             }
-            said.clone()
+            given.clone()
         }
         None => {
             let schema = Some(schema.clone());
             Name { schema, name: multirange_name(&name.name), ..name.clone() }
         }
     };
-    let other_schema = changer.target_schema(&multirange).await?;
-    if changer.is_named(&other_schema, &multirange.name).await? {
+    let other_schema = names::target_schema(cx, &multirange).await?;
+    if Catalog::of(cx).is_named(&other_schema, &multirange.name).await? {
         let what = format!("Failed while creating a multirange type for type \"{}\".", name.name);
         return Err(type_exists(&multirange.name).detail(what).hint(
             "You can manually specify a multirange type name using the \"multirange_type_name\" attribute.",
         ));
     }
-    let oid = changer.allocate(OIDS).await?;
+    let oid = Catalog::of(cx).allocate(OIDS).await?;
     let identity = |oid, schema: &str, name: &str| Identity {
         oid,
         array_oid: oid + 1,
@@ -82,23 +84,23 @@ pub(super) async fn create_range(
     for made in [UserType::Range(ty), UserType::Multirange(ty)] {
         let id = TableId(made.oid());
         let table =
-            TableDescriptor::new(id, &made.schema(), &made.name(), DescriptorKind::Type(made));
-        changer.cx.open.catalog.create(&mut changer.cx.open.txn, table)?;
+            Descriptor::object(id, &made.schema(), &made.name(), ObjectDefinition::Type(made));
+        Catalog::of(cx).create(table)?;
     }
     Ok(())
 }
 
 /// Fails with 42883 unless a matching `subtype_diff` function exists.
 async fn check_difference(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     subtype: SqlType,
 ) -> SqlResult<()> {
     let wanted = [ParamType::Exact(subtype); 2];
     let known = sql_functions::registry().functions(&name.name);
     let mut is_there = known.iter().any(|function| function.args == wanted);
-    for schema in changer.cx.session.settings.present().schemas_of(name) {
-        if let Some(group) = changer.group(&schema, &name.name).await? {
+    for schema in cx.session.settings.present().schemas_of(name) {
+        if let Some(group) = Catalog::of(cx).group(&schema, &name.name).await? {
             let mut own = group.routines().iter();
             is_there |= own.any(|own| own.inputs().map(|input| input.ty).eq(wanted));
         }

@@ -11,7 +11,7 @@ use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::routine::{
     BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor, group_name,
 };
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::function::{Callable, ParamType, Volatility};
 use sql_exec::sink::Notice;
 use sql_parse::procedural::Block;
@@ -21,11 +21,12 @@ use sql_parse::{
 };
 use sql_planner::bind::{self, Environment};
 use sql_schema::level::{Level, keeps_interfaces};
+use sql_schema::store::TxnCatalog;
 use sql_statement::context::authority::denied;
 use sql_statement::context::nested::is_utility;
 use sql_statement::context::routines::{arguments_of, is_row, query_of, statements_of};
 use sql_statement::context::set_config::check_may_set;
-use sql_statement::context::{schema_change, usage};
+use sql_statement::context::{StatementContext, schema_change, usage};
 use sql_statement::plpgsql::validate_function;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -33,17 +34,19 @@ use sql_values::extension::Extension;
 use sql_values::types::SqlType;
 
 use crate::access::owner;
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::errors::{no_schema, notice, undefined_object};
-use crate::lookup::word;
-use crate::object_address::{ObjectAddress, Part, shown};
-use crate::{bodies, definition, level};
+use crate::lookup::{self, word};
+use crate::object_address::{ObjectAddress, shown};
+use crate::recursion::Cascade;
+use crate::{bodies, definition, level, names, rights};
 
 impl Run for CreateRoutine {
     const NAME: &str = "CREATE FUNCTION";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        create_routine(changer, self).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        create_routine(cx, self).await?;
         let tag = if self.is_procedure { "CREATE PROCEDURE" } else { Self::NAME };
         Ok((tag.into(), Vec::new()))
     }
@@ -52,8 +55,8 @@ impl Run for CreateRoutine {
 impl Run for AlterRoutine {
     const NAME: &str = "ALTER FUNCTION";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        alter_routine(changer, self).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        alter_routine(cx, self).await?;
         Ok((format!("ALTER {}", word(self.kind)), Vec::new()))
     }
 }
@@ -61,8 +64,8 @@ impl Run for AlterRoutine {
 impl Run for DropRoutine {
     const NAME: &str = "DROP FUNCTION";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let notices = drop_routines(changer, self).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let notices = drop_routines(cx, self).await?;
         Ok((format!("DROP {}", word(self.kind)), notices))
     }
 }
@@ -72,8 +75,8 @@ pub(super) fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, text)
 }
 
-fn mode(way: ParameterModeSpec) -> ParameterMode {
-    match way {
+fn mode(spec: ParameterModeSpec) -> ParameterMode {
+    match spec {
         ParameterModeSpec::In => ParameterMode::In,
         ParameterModeSpec::Out => ParameterMode::Out,
         ParameterModeSpec::InOut => ParameterMode::InOut,
@@ -139,7 +142,7 @@ fn example(ty: ParamType) -> SqlType {
 /// Derives the result type from RETURNS and the output parameters.
 fn result_of(
     create: &CreateRoutine,
-    said: Option<ParamType>,
+    declared: Option<ParamType>,
     parameters: &[Parameter],
 ) -> SqlResult<ParamType> {
     let outputs: Vec<&Parameter> =
@@ -149,8 +152,8 @@ fn result_of(
         [only] if !create.is_procedure => Some(only.ty),
         _ => Some(ParamType::Exact(SqlType::Record)),
     };
-    match (said, of_outputs) {
-        (Some(said), Some(wanted)) if said != wanted => {
+    match (declared, of_outputs) {
+        (Some(declared), Some(wanted)) if declared != wanted => {
             let wanted = wanted.name();
             Err(invalid(format!("function result type must be {wanted} because of OUT parameters")))
         }
@@ -196,10 +199,10 @@ fn check_polymorphic(parameters: &[Parameter], result: ParamType) -> SqlResult<(
 }
 
 pub(super) async fn parameter(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     spec: &ParameterSpec,
 ) -> SqlResult<Parameter> {
-    let ty = changer.parameter_type(&spec.ty).await?;
+    let ty = lookup::parameter_type(cx, &spec.ty).await?;
     let default = match &spec.default {
         None => None,
         Some(text) => {
@@ -207,23 +210,23 @@ pub(super) async fn parameter(
             let free = |environment: &Environment<'_>| bind::bind_free(&expression, environment);
             let known = match ty {
                 ParamType::Exact(ty) => ty,
-                _ => changer.cx.bind_with(&[], free).await?.ty(),
+                _ => cx.bind_with(&[], free).await?.ty(),
             };
-            let text = definition::default(changer, text, known).await?;
+            let text = definition::default(cx, text, known).await?;
             let expression = sql_parse::parse_expression(&text)?;
             let bind = |environment: &Environment<'_>| {
                 bind::bind_expression(&expression, None, known, environment)
             };
-            changer.cx.bind_with(&[], bind).await?;
+            cx.bind_with(&[], bind).await?;
             Some(text)
         }
     };
-    Ok(Parameter { name: spec.name.clone(), mode: mode(spec.way), ty, default })
+    Ok(Parameter { name: spec.name.clone(), mode: mode(spec.mode), ty, default })
 }
 
-async fn create_routine(changer: &mut SchemaChanger<'_>, create: &CreateRoutine) -> SqlResult<()> {
+async fn create_routine(cx: &mut StatementContext<'_>, create: &CreateRoutine) -> SqlResult<()> {
     let name = &create.name.name;
-    let schema = changer.target_schema(&create.name).await?;
+    let schema = names::target_schema(cx, &create.name).await?;
     let (form, text) = match &create.body {
         None => return Err(invalid("no function body specified")),
         Some(RoutineBody::Text(text)) => (BodyForm::Text, text),
@@ -246,21 +249,21 @@ async fn create_routine(changer: &mut SchemaChanger<'_>, create: &CreateRoutine)
             return Err(undefined_object(text));
         }
     };
-    usage::check_language(&mut changer.cx, create.language.as_deref().unwrap_or("sql")).await?;
+    usage::check_language(cx, create.language.as_deref().unwrap_or("sql")).await?;
     let mut parameters = Vec::with_capacity(create.parameters.len());
     for spec in &create.parameters {
-        parameters.push(parameter(changer, spec).await?);
+        parameters.push(parameter(cx, spec).await?);
     }
     check_parameters(&parameters)?;
     if parameters.iter().any(|parameter| parameter.ty == ParamType::Any) {
         return Err(invalid("SQL functions cannot have arguments of type \"any\""));
     }
-    let (said, mut is_set) = match &create.returns {
-        Some((spec, is_set)) => (Some(changer.parameter_type(spec).await?), *is_set),
+    let (declared, mut is_set) = match &create.returns {
+        Some((spec, is_set)) => (Some(lookup::parameter_type(cx, spec).await?), *is_set),
         None => (None, false),
     };
     is_set |= parameters.iter().any(|column| column.mode == ParameterMode::Table);
-    let result = result_of(create, said, &parameters)?;
+    let result = result_of(create, declared, &parameters)?;
     check_polymorphic(&parameters, result)?;
     check_trigger(language, &parameters, result)?;
     let mut routine = RoutineDescriptor {
@@ -280,22 +283,22 @@ async fn create_routine(changer: &mut SchemaChanger<'_>, create: &CreateRoutine)
         writes: true,
         aggregate: None,
     };
-    set_options(changer, &mut routine, &create.options).await?;
+    set_options(cx, &mut routine, &create.options).await?;
     // Names in the body resolve with the function's own search path.
-    let mut settings = changer.cx.session.settings.clone();
+    let mut settings = cx.session.settings.clone();
     for (name, value) in routine.settings.iter().filter(|(name, _)| !Settings::is_role(name)) {
         settings.set(name, Some(value), true)?;
     }
-    check_body(&mut changer.with_settings(&settings), name, &mut routine).await?;
+    check_body(&mut cx.with_settings(&settings), name, &mut routine).await?;
     if form != BodyForm::Text {
-        definition::body(&mut changer.with_settings(&settings), name, &mut routine).await?;
+        definition::body(&mut cx.with_settings(&settings), name, &mut routine).await?;
     }
-    add_routine(changer, &schema, name, create.replace, routine).await
+    add_routine(cx, &schema, name, create.replace, routine).await
 }
 
 /// Adds a function to the overloads of its name.
 pub(super) async fn add_routine(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     schema: &str,
     name: &str,
     replace: bool,
@@ -306,17 +309,17 @@ pub(super) async fn add_routine(
         _ => None,
     };
     for ty in routine.types().chain(state).collect::<Vec<_>>() {
-        usage::check_type(&mut changer.cx, ty).await?;
+        usage::check_type(cx, ty).await?;
     }
-    let group = changer.group(schema, name).await?;
+    let group = Catalog::of(cx).group(schema, name).await?;
     let Some(found) = group else {
-        let id = changer.allocate(2).await?;
+        let id = Catalog::of(cx).allocate(2).await?;
         routine.oid = id + 1;
-        let kind = DescriptorKind::Routines(Vec::new());
-        let mut table = TableDescriptor::new(TableId(id), schema, &group_name(name), kind);
-        table.rights.parts = parts_of_new(changer, schema, routine.oid);
+        let kind = ObjectDefinition::Routines(Vec::new());
+        let mut table = Descriptor::object(TableId(id), schema, &group_name(name), kind);
+        table.rights.parts = parts_of_new(&cx.open.catalog, schema, routine.oid);
         table.overloads_mut()?.push(routine);
-        return changer.cx.open.catalog.create(&mut changer.cx.open.txn, table);
+        return Catalog::of(cx).create(table);
     };
     let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
     let is_same = |known: &&RoutineDescriptor| known.inputs().map(|it| it.ty).eq(inputs.clone());
@@ -327,26 +330,25 @@ pub(super) async fn add_routine(
     });
     let wanted =
         if is_compatible && !found.is_unbound { Level::Privileges } else { Level::Structure };
-    let outer = level::narrow_to(changer, wanted);
-    if changer.cx.open.catalog.change_level() == Level::Privileges {
+    let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
+    if cx.open.catalog.change_level() == Level::Privileges {
         // The steps below start from the locked version, so a concurrent replacement is no conflict.
-        let open = &mut *changer.cx.open;
-        open.catalog.do_without_lease(&mut open.txn, found.id);
+        cx.open.catalog.do_without_lease(&mut cx.open.txn, found.id);
     }
     let old = match found.routines().iter().find(is_same) {
         // This is refused below.
         Some(_) if !replace => found,
-        Some(known) => changer.begin_change_of_routine(found.id, known.oid).await?,
-        None => changer.cx.begin_change(found.id).await?,
+        Some(known) => rights::begin_change_of_routine(cx, found.id, known.oid).await?,
+        None => cx.begin_object_change(found.id).await?,
     };
-    let mut table = (*old).clone();
+    let mut table = old.clone();
     let same = |known: &&mut RoutineDescriptor| {
         known.inputs().map(|input| input.ty).eq(inputs.iter().copied())
     };
     match table.routines_mut().iter_mut().find(same) {
         None => {
-            routine.oid = changer.allocate(1).await?;
-            table.rights.parts.extend(parts_of_new(changer, schema, routine.oid));
+            routine.oid = Catalog::of(cx).allocate(1).await?;
+            table.rights.parts.extend(parts_of_new(&cx.open.catalog, schema, routine.oid));
             table.overloads_mut()?.push(routine);
         }
         Some(_) if !replace => {
@@ -356,26 +358,26 @@ pub(super) async fn add_routine(
         Some(known) => {
             check_may_replace(name, known, &routine)?;
             let rights = old.rights.of_routine(known.oid);
-            changer.cx.check_owner(&rights, &format!("function {name}"))?;
+            cx.check_owner(&rights, &format!("function {name}"))?;
             *known = RoutineDescriptor { oid: known.oid, ..routine };
         }
     }
-    changer.cx.open.catalog.set_change_level(outer);
+    cx.open.catalog.set_change_level(outer);
     if !keeps_interfaces(old.routines(), table.routines()) {
         // Another change came first, so the choice of level may no longer hold.
-        changer.cx.follow_change(old.id).await?;
+        cx.follow_object_change(old.id).await?;
     }
-    changer.put_table(&old, table)
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Returns a new function's privileges, unless they are the defaults.
-fn parts_of_new(changer: &SchemaChanger<'_>, schema: &str, oid: u32) -> BTreeMap<u32, Rights> {
-    let rights = changer.rights_of_new_routine(schema);
+fn parts_of_new(catalog: &TxnCatalog, schema: &str, oid: u32) -> BTreeMap<u32, Rights> {
+    let rights = rights::rights_of_new_routine(catalog, schema);
     [(oid, rights)].into_iter().filter(|(_, own)| *own != Rights::default()).collect()
 }
 
 async fn set_options(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     routine: &mut RoutineDescriptor,
     options: &RoutineOptions,
 ) -> SqlResult<()> {
@@ -391,7 +393,7 @@ async fn set_options(
         let text = "ROWS is not applicable when function does not return a set";
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
     }
-    if has("LEAKPROOF") && changer.cx.current_role.bound.is_some() {
+    if has("LEAKPROOF") && cx.current_role.bound.is_some() {
         return Err(denied("only superuser can define a leakproof function"));
     }
     routine.volatility = match options.volatility {
@@ -416,39 +418,37 @@ async fn set_options(
             }
             SettingClause::Reset(Reset(Some(name))) => (name, None),
             SettingClause::FromCurrent(name) => {
-                (name, Some(changer.cx.session.settings.get(name).unwrap_or_default()))
+                (name, Some(cx.session.settings.get(name).unwrap_or_default()))
             }
             SettingClause::Set(set) => match &set.value {
                 SetValue::Default => (&set.name, None),
                 SetValue::Values(values) => (&set.name, Some(values.join(", "))),
             },
         };
-        check_may_set(&mut changer.cx, name).await?;
+        check_may_set(cx, name).await?;
         routine.settings.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         let Some(value) = value else { continue };
         if Settings::is_of_transaction(name) {
             return Err(SqlError::unsupported(format!("SET {name} on a function")));
         }
-        routine
-            .settings
-            .push((name.clone(), changer.cx.session.settings.checked(name, Some(&value))?));
+        routine.settings.push((name.clone(), cx.session.settings.checked(name, Some(&value))?));
     }
     Ok(())
 }
 
 /// Binds a function body to report errors and determine whether it writes.
 async fn check_body(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &str,
     routine: &mut RoutineDescriptor,
 ) -> SqlResult<()> {
-    let is_off = changer.cx.session.settings.get("check_function_bodies").as_deref() == Some("off");
+    let is_off = cx.session.settings.get("check_function_bodies").as_deref() == Some("off");
     if routine.language == Language::Procedural {
-        let (text, mut trees) = (&routine.text, changer.cx.memory().reserve());
+        let (text, mut trees) = (&routine.text, cx.memory().reserve());
         trees.grow(sql_statement::plpgsql::body_bytes(text))?;
         return match is_off {
             true => Block::read(text).map(drop),
-            false => validate_function(&changer.cx, routine),
+            false => validate_function(cx, routine),
         };
     }
     let statements = statements_of(routine)?;
@@ -459,27 +459,27 @@ async fn check_body(
     if !routine.inputs().all(is_exact) {
         // Errors depend on the argument types. Use sample types only to detect writes.
         let types: Vec<SqlType> = routine.inputs().map(|input| example(input.ty)).collect();
-        let before = changer.cx.arguments.replace(arguments_of(name, routine));
+        let before = cx.arguments.replace(arguments_of(name, routine));
         let mut writes = statements.iter().any(schema_change::applies_to);
         for statement in statements.iter().filter(|statement| !is_utility(statement)) {
             let query = query_of(statement)?;
             let plain = |environment: &Environment<'_>| sql_planner::plan(query, environment);
-            writes |= changer.cx.bind_with(&types, plain).await.is_ok_and(|plan| plan.writes);
+            writes |= cx.bind_with(&types, plain).await.is_ok_and(|plan| plan.writes);
         }
-        changer.cx.arguments = before;
+        cx.arguments = before;
         routine.writes = writes;
         return Ok(());
     }
     let types: Vec<SqlType> = routine.inputs().map(|input| example(input.ty)).collect();
-    let before = changer.cx.arguments.replace(arguments_of(name, routine));
-    let checked = check_statements(changer, routine, &statements, &types).await;
-    changer.cx.arguments = before;
+    let before = cx.arguments.replace(arguments_of(name, routine));
+    let checked = check_statements(cx, routine, &statements, &types).await;
+    cx.arguments = before;
     routine.writes = checked.map_err(|error| SqlError { position: None, ..error })?;
     Ok(())
 }
 
 async fn check_statements(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     routine: &RoutineDescriptor,
     statements: &[sql_parse::Parsed],
     types: &[SqlType],
@@ -499,7 +499,7 @@ async fn check_statements(
         }
         let query = query_of(statement)?;
         let plain = |environment: &Environment<'_>| sql_planner::plan(query, environment);
-        let plan = changer.cx.bind_with(types, plain).await?;
+        let plan = cx.bind_with(types, plain).await?;
         if plan.parameters.len() > types.len() {
             let text = format!("there is no parameter ${}", types.len() + 1);
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
@@ -530,7 +530,7 @@ async fn check_statements(
         }
         let wanted =
             |environment: &Environment<'_>| sql_planner::plan_as(query, &fields, environment);
-        changer.cx.bind_with(types, wanted).await.map_err(|error| match error.state {
+        cx.bind_with(types, wanted).await.map_err(|error| match error.state {
             SqlState::INVALID_FUNCTION_DEFINITION => mismatch(error.message),
             _ => error,
         })?;
@@ -544,7 +544,7 @@ async fn check_statements(
 /// True for `ALTER FUNCTION unaccent(text) IMMUTABLE`, which migrations run before they index the
 /// function. It is already immutable.
 async fn makes_unaccent_immutable(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     alter: &AlterRoutine,
 ) -> SqlResult<bool> {
     let name = &alter.name.name;
@@ -556,40 +556,39 @@ async fn makes_unaccent_immutable(
     }
     let find =
         |it: &Environment<'_>| it.catalog.extension(name.schema.as_deref(), Extension::Unaccent);
-    Ok(changer.cx.bind_with(&[], find).await?.is_some())
+    Ok(cx.bind_with(&[], find).await?.is_some())
 }
 
-async fn alter_routine(changer: &mut SchemaChanger<'_>, alter: &AlterRoutine) -> SqlResult<()> {
+async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> SqlResult<()> {
     if matches!(alter.action, AlterRoutineAction::Rename(_) | AlterRoutineAction::SetSchema(_)) {
-        definition::upgrade_users(changer, &alter.name.name.name).await?;
+        definition::upgrade_users(cx, &alter.name.name.name).await?;
     }
-    let Some((group, oid)) = changer.find_routine(alter.kind, &alter.name).await? else {
-        if makes_unaccent_immutable(changer, alter).await? {
+    let Some((group, oid)) = lookup::find_routine(cx, alter.kind, &alter.name).await? else {
+        if makes_unaccent_immutable(cx, alter).await? {
             return Ok(());
         }
-        return Err(changer.no_routine(alter.kind, &alter.name).await);
+        return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
     };
-    let old = changer.begin_change_of_routine(group.id, oid).await?;
-    let mut table = (*old).clone();
+    let old = rights::begin_change_of_routine(cx, group.id, oid).await?;
+    let mut table = old.clone();
     let Some(at) = table.routines().iter().position(|routine| routine.oid == oid) else {
-        return Err(changer.no_routine(alter.kind, &alter.name).await);
+        return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
     };
     let what = format!("function {}", old.routine_name());
-    changer.cx.check_owner(&old.rights.of_routine(oid), &what)?;
+    cx.check_owner(&old.rights.of_routine(oid), &what)?;
     let (schema, name) = match &alter.action {
         AlterRoutineAction::Owner(to) => {
-            let role = owner::new_owner(changer, &old.schema, to).await?;
+            let role = owner::new_owner(cx, &old.schema, to).await?;
             table.rights.parts.entry(oid).or_default().give_to(role);
-            return changer.put_table(&old, table);
+            return Catalog::of(cx).update(&old, table);
         }
         AlterRoutineAction::Options(options) => {
-            set_options(changer, &mut table.routines_mut()[at], options).await?;
-            return changer.put_table(&old, table);
+            set_options(cx, &mut table.routines_mut()[at], options).await?;
+            return Catalog::of(cx).update(&old, table);
         }
         AlterRoutineAction::Rename(name) => (old.schema.clone(), name.clone()),
         AlterRoutineAction::SetSchema(schema) => {
-            let open = &mut *changer.cx.open;
-            if open.catalog.schema(&mut open.txn, schema).await?.is_none() {
+            if Catalog::of(cx).schema(schema).await?.is_none() {
                 return Err(no_schema(schema));
             }
             (schema.clone(), old.routine_name().to_owned())
@@ -598,27 +597,27 @@ async fn alter_routine(changer: &mut SchemaChanger<'_>, alter: &AlterRoutine) ->
     if (schema.as_str(), name.as_str()) == (old.schema.as_str(), old.routine_name()) {
         return Ok(());
     }
-    changer.cx.check_may_create(&schema).await?;
+    cx.check_may_create(&schema).await?;
     // Move the function to the descriptor for its new name.
     let mut routine = table.overloads_mut()?.remove(at);
-    bodies::rename_function(changer, &mut routine, old.routine_name(), &name).await?;
+    bodies::rename_function(cx, &mut routine, old.routine_name(), &name).await?;
     let rights = table.rights.parts.remove(&oid).map(|rights| (oid, rights));
     let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
-    let target = changer.group(&schema, &name).await?;
+    let target = Catalog::of(cx).group(&schema, &name).await?;
     let id = match &target {
         Some(target) => target.id.0,
-        None => changer.allocate(1).await?,
+        None => Catalog::of(cx).allocate(1).await?,
     };
     match target {
         None => {
-            let kind = DescriptorKind::Routines(Vec::new());
-            let mut new = TableDescriptor::new(TableId(id), &schema, &group_name(&name), kind);
+            let kind = ObjectDefinition::Routines(Vec::new());
+            let mut new = Descriptor::object(TableId(id), &schema, &group_name(&name), kind);
             new.overloads_mut()?.push(routine);
             new.rights.parts.extend(rights);
-            changer.cx.open.catalog.create(&mut changer.cx.open.txn, new)?;
+            Catalog::of(cx).create(new)?;
         }
         Some(target) => {
-            let target = changer.cx.begin_change(target.id).await?;
+            let target = cx.begin_object_change(target.id).await?;
             let same = |known: &RoutineDescriptor| {
                 known.inputs().map(|input| input.ty).eq(inputs.iter().copied())
             };
@@ -629,30 +628,26 @@ async fn alter_routine(changer: &mut SchemaChanger<'_>, alter: &AlterRoutine) ->
                 );
                 return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, text));
             }
-            let mut new = (*target).clone();
+            let mut new = target.clone();
             new.overloads_mut()?.push(routine);
             new.rights.parts.extend(rights);
             new.routines_mut().sort_by_key(|routine| routine.oid);
-            changer.put_table(&target, new)?;
+            Catalog::of(cx).update(&target, new)?;
         }
     }
     match table.routines().is_empty() {
-        true => changer.cx.open.catalog.drop_table(&mut changer.cx.open.txn, &old)?,
-        false => changer.put_table(&old, table)?,
+        true => Catalog::of(cx).drop_object(&old)?,
+        false => Catalog::of(cx).update(&old, table)?,
     }
     let [from, to] =
         [old.id, TableId(id)].map(|descriptor| ObjectRef { descriptor, routine: Some(oid) });
-    definition::follow_rename(changer, from, to, &name).await?;
-    follow_move(changer, Callable { group: old.id.0, oid }, id).await
+    definition::follow_rename(cx, from, to, &name).await?;
+    follow_move(cx, Callable { group: old.id.0, oid }, id).await
 }
 
 /// Updates triggers and aggregates after their function moves to another descriptor.
-async fn follow_move(
-    changer: &mut SchemaChanger<'_>,
-    moved: Callable,
-    group: u32,
-) -> SqlResult<()> {
-    let followed = |table: &TableDescriptor| {
+async fn follow_move(cx: &mut StatementContext<'_>, moved: Callable, group: u32) -> SqlResult<()> {
+    let followed = |table: &Descriptor| {
         let mut table = table.clone();
         let made = table.routines_mut().iter_mut().filter_map(|routine| routine.aggregate.as_mut());
         let parts = made.flat_map(|made| [&mut made.step].into_iter().chain(&mut made.end));
@@ -662,8 +657,10 @@ async fn follow_move(
             }
         };
         parts.for_each(follow);
-        table.triggers.iter_mut().map(|trigger| &mut trigger.function).for_each(follow);
-        if let DescriptorKind::Cast(cast) = &mut table.kind
+        if let Some(table) = table.relation_mut() {
+            table.triggers.iter_mut().map(|trigger| &mut trigger.function).for_each(follow);
+        }
+        if let Some(ObjectDefinition::Cast(cast)) = table.definition_mut()
             && let sql_catalog::descriptor::cast::Conversion::Function(function) =
                 &mut cast.conversion
         {
@@ -671,45 +668,43 @@ async fn follow_move(
         }
         table
     };
-    let users = changer.cx.open.catalog.known().filter(|table| followed(table) != ***table);
+    let users = cx.open.catalog.known().filter(|table| followed(table) != **table);
     for user in users.map(|user| user.id).collect::<Vec<_>>() {
-        let old = changer.cx.follow_change(user).await?;
-        changer.put_table(&old, followed(&old))?;
+        let old = cx.follow_object_change(user).await?;
+        Catalog::of(cx).update(&old, followed(&old))?;
     }
     Ok(())
 }
 
 async fn drop_routines(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     drop: &DropRoutine,
 ) -> SqlResult<Vec<Notice>> {
-    let (mut notices, mut doomed) = (Vec::new(), Vec::new());
+    let (mut notices, mut dropped) = (Vec::new(), Vec::new());
     for name in &drop.names {
-        let found = changer.find_routine(drop.kind, name).await;
+        let found = lookup::find_routine(cx, drop.kind, name).await;
         let is_missing = |error: &SqlError| {
             [SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME].contains(&error.state)
         };
         let lacks_type = drop.if_exists && found.as_ref().is_err_and(is_missing);
         match if lacks_type { None } else { found? } {
             Some((group, oid)) => {
-                changer
-                    .check_may_drop(&ObjectAddress::Part(group.clone(), Part::Routine(oid)))
-                    .await?;
-                let group = changer.cx.begin_change(group.id).await?;
-                doomed.push(ObjectAddress::Part(group, Part::Routine(oid)));
+                cx.check_may_drop(&ObjectAddress::Routine(group.clone(), oid)).await?;
+                let group = cx.begin_object_change(group.id).await?;
+                dropped.push(ObjectAddress::Routine(group, oid));
             }
             None if drop.if_exists => {
-                let error = changer.no_routine(drop.kind, name).await;
+                let error = lookup::no_routine(cx, drop.kind, name).await;
                 if error.state == SqlState::WRONG_OBJECT_TYPE {
                     return Err(error);
                 }
                 let text = error.message;
                 notices.push(notice(format!("{text}, skipping")));
             }
-            None => return Err(changer.no_routine(drop.kind, name).await),
+            None => return Err(lookup::no_routine(cx, drop.kind, name).await),
         }
     }
-    notices.extend(changer.drop_all(doomed, drop.cascade).await?);
+    notices.extend(cx.drop_all(dropped, drop.cascade).await?);
     Ok(notices)
 }
 

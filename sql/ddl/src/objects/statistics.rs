@@ -1,37 +1,38 @@
 //! CREATE, ALTER and DROP STATISTICS.
 
 use sql_catalog::descriptor::statistics_object::{KINDS, StatisticsObject, descriptor_name};
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition};
 use sql_parse::{AlterStatistics, AlterStatisticsAction, CreateStatistics, DropStatistics, Name};
 use sql_planner::bind::Usage;
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::Txn;
 use txn::version::Gate;
 
 use crate::access::owner;
-use crate::changer::{Done, Run, SchemaChanger, Table};
-use crate::definition;
+use crate::catalog::Catalog;
+use crate::change::{Done, Run, Table};
 use crate::errors::{not_supported_for, notice, undefined_object};
 use crate::object_address::ObjectAddress;
+use crate::recursion::Cascade;
 use crate::table::statistics_object;
+use crate::{definition, names, relocate};
 
 const MAX_PARTS: usize = 8;
 const MAX_TARGET: i32 = 10_000;
 
 /// Skips a statement until all nodes can read statistics objects, as the previous release does.
-fn skipped(changer: &SchemaChanger<'_>, command: &'static str) -> Option<Done> {
+fn skipped(txn: &Txn, command: &'static str) -> Option<Done> {
     let text = format!("{command} has no effect until the cluster's upgrade is finalized");
-    let is_active = changer.cx.open.txn.version().is_active(Gate::StatisticsObjects);
+    let is_active = txn.version().is_active(Gate::StatisticsObjects);
     (!is_active).then(|| (command.into(), vec![notice(text)]))
 }
 
 /// Looks a statistics object up. Fails with 42704 if it is missing.
-pub(super) async fn find(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlResult<Table> {
-    name.within(changer.cx.session.database)?;
-    for schema in changer.cx.schemas_for(name).await? {
-        let open = &mut *changer.cx.open;
-        let found =
-            open.catalog.table(&mut open.txn, &schema, &descriptor_name(&name.name)).await?;
+pub(super) async fn find(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Descriptor> {
+    name.within(cx.session.database)?;
+    for schema in cx.schemas_for(name).await? {
+        let found = Catalog::of(cx).descriptor(&schema, &descriptor_name(&name.name)).await?;
         if let Some(found) = found {
             return Ok(found);
         }
@@ -42,12 +43,12 @@ pub(super) async fn find(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlRes
 
 /// Like [`find`]. With `if_exists`, a missing object gives a notice instead.
 async fn find_or_skip(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     if_exists: bool,
     notices: &mut Vec<SqlError>,
-) -> SqlResult<Option<Table>> {
-    match find(changer, name).await {
+) -> SqlResult<Option<Descriptor>> {
+    match find(cx, name).await {
         Err(error) if if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
             notices.push(notice(format!("{}, skipping", error.message)));
             Ok(None)
@@ -58,7 +59,7 @@ async fn find_or_skip(
 
 /// Validates and binds a new definition.
 async fn define(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateStatistics,
     table: &Table,
 ) -> SqlResult<StatisticsObject> {
@@ -76,7 +77,7 @@ async fn define(
     columns.retain(|name| create.columns.contains(name));
     let mut expressions = Vec::new();
     for text in &create.expressions {
-        let bound = definition::expression(changer, text, Usage::Index(table)).await?;
+        let bound = definition::expression(cx, text, Usage::Index(table)).await?;
         if expressions.contains(&bound) {
             return refuse(
                 SqlState::DUPLICATE_COLUMN,
@@ -112,11 +113,11 @@ async fn define(
 impl Run for CreateStatistics {
     const NAME: &str = "CREATE STATISTICS";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let table = changer.cx.find_table(&self.table).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let table = cx.find_table(&self.table).await?;
         let table = table.ok_or_else(|| undefined(&self.table))?;
-        changer.cx.check_owns(&table)?;
-        if let Some(done) = skipped(changer, Self::NAME) {
+        cx.check_owns(&table)?;
+        if let Some(done) = skipped(&cx.open.txn, Self::NAME) {
             return Ok(done);
         }
         if !table.is_stored() {
@@ -125,15 +126,15 @@ impl Run for CreateStatistics {
         }
         let schema = match &self.name {
             // The object must vanish with a temporary table, even if the node dies.
-            Some(name) if !table.is_temporary() => changer.target_schema(name).await?,
+            Some(name) if !table.is_temporary() => names::target_schema(cx, name).await?,
             _ => {
-                changer.cx.check_may_create(&table.schema).await?;
+                cx.check_may_create(&table.schema).await?;
                 table.schema.clone()
             }
         };
         let name = self.name.as_ref().map(|name| name.name.as_str());
         if let Some(name) = name
-            && changer.is_named(&schema, &descriptor_name(name)).await?
+            && Catalog::of(cx).is_named(&schema, &descriptor_name(name)).await?
         {
             let text = format!("statistics object \"{name}\" already exists");
             return match self.if_not_exists {
@@ -141,8 +142,8 @@ impl Run for CreateStatistics {
                 false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
             };
         }
-        let object = Box::pin(define(changer, self, &table)).await?;
-        statistics_object::create(changer, &table, (&schema, name), object).await?;
+        let object = Box::pin(define(cx, self, &table)).await?;
+        statistics_object::create(&mut Catalog::of(cx), &table, (&schema, name), object).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -150,45 +151,46 @@ impl Run for CreateStatistics {
 impl Run for AlterStatistics {
     const NAME: &str = "ALTER STATISTICS";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        if let Some(done) = skipped(changer, Self::NAME) {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        if let Some(done) = skipped(&cx.open.txn, Self::NAME) {
             return Ok(done);
         }
         let mut notices = Vec::new();
-        let found = find_or_skip(changer, &self.name, self.if_exists, &mut notices).await?;
+        let found = find_or_skip(cx, &self.name, self.if_exists, &mut notices).await?;
         let Some(found) = found else { return Ok((Self::NAME.into(), notices)) };
-        let old = changer.cx.begin_change(found.id).await?;
-        let mut new = (*old).clone();
+        let old = cx.begin_object_change(found.id).await?;
+        let mut new = old.clone();
         match &self.action {
-            AlterStatisticsAction::Owner(role) => owner::give_to(changer, old.id, role).await?,
+            AlterStatisticsAction::Owner(role) => owner::give_to(cx, old.id, role).await?,
             AlterStatisticsAction::Rename(name) => {
-                changer.cx.check_may_create(&old.schema).await?;
-                check_free(changer, &old.schema, name).await?;
-                changer.put_table(&old, TableDescriptor { name: descriptor_name(name), ..new })?;
+                cx.check_may_create(&old.schema).await?;
+                check_free(&mut Catalog::of(cx), &old.schema, name).await?;
+                new.name = descriptor_name(name);
+                Catalog::of(cx).update(&old, new)?;
             }
             AlterStatisticsAction::SetSchema(schema) => {
                 if *schema != old.schema {
-                    check_free(changer, schema, &self.name.name).await?;
+                    check_free(&mut Catalog::of(cx), schema, &self.name.name).await?;
                 }
-                changer.set_schema(&old, schema).await?;
+                relocate::set_schema(cx, &old, schema).await?;
             }
             AlterStatisticsAction::SetTarget(target) => {
                 if *target > MAX_TARGET {
                     let text = format!("lowering statistics target to {MAX_TARGET}");
                     notices.push(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
                 }
-                if let DescriptorKind::Statistics(object) = &mut new.kind {
+                if let Some(ObjectDefinition::Statistics(object)) = new.definition_mut() {
                     object.target = MAX_TARGET.min(*target);
                 }
-                changer.put_table(&old, new)?;
+                Catalog::of(cx).update(&old, new)?;
             }
         }
         Ok((Self::NAME.into(), notices))
     }
 }
 
-async fn check_free(changer: &mut SchemaChanger<'_>, schema: &str, name: &str) -> SqlResult<()> {
-    if !changer.is_named(schema, &descriptor_name(name)).await? {
+async fn check_free(catalog: &mut Catalog<'_>, schema: &str, name: &str) -> SqlResult<()> {
+    if !catalog.is_named(schema, &descriptor_name(name)).await? {
         return Ok(());
     }
     let text = format!("statistics object \"{name}\" already exists in schema \"{schema}\"");
@@ -198,16 +200,16 @@ async fn check_free(changer: &mut SchemaChanger<'_>, schema: &str, name: &str) -
 impl Run for DropStatistics {
     const NAME: &str = "DROP STATISTICS";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        if let Some(done) = skipped(changer, Self::NAME) {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        if let Some(done) = skipped(&cx.open.txn, Self::NAME) {
             return Ok(done);
         }
-        let (mut doomed, mut notices) = (Vec::new(), Vec::new());
+        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for name in &self.0.names {
-            let found = find_or_skip(changer, name, self.0.if_exists, &mut notices).await?;
-            doomed.extend(found.map(ObjectAddress::Relation));
+            let found = find_or_skip(cx, name, self.0.if_exists, &mut notices).await?;
+            dropped.extend(found.map(ObjectAddress::Object));
         }
-        notices.extend(changer.drop_all(doomed, self.0.cascade).await?);
+        notices.extend(cx.drop_all(dropped, self.0.cascade).await?);
         Ok((Self::NAME.into(), notices))
     }
 }

@@ -4,22 +4,26 @@ use sql_catalog::descriptor::text_search::{
     Mappings, SearchDictionary, SearchObject, TEMPLATES, descriptor_name,
 };
 use sql_catalog::descriptor::unscoped::Marker;
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_parse::{
     AlterSearchAction, AlterSearchObject, CreateSearchObject, DropSearchObject, MappingChange,
     Name, SearchOption,
 };
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::{SqlType, regconfig};
 
 use super::unscoped;
 use crate::access::owner;
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::errors::{notice, undefined_object};
 use crate::object_address::ObjectAddress;
+use crate::recursion::Cascade;
+use crate::{names, relocate};
 
 /// The most dictionaries for one token type.
 const MAX_DICTIONARIES: usize = 100;
@@ -38,31 +42,30 @@ fn missing(noun: &str, name: &Name) -> SqlError {
 }
 
 /// Returns whether a name can mean the built-in object with this OID.
-async fn is_visible(changer: &mut SchemaChanger<'_>, oid: u32, name: &Name) -> SqlResult<bool> {
+async fn is_visible(cx: &mut StatementContext<'_>, oid: u32, name: &Name) -> SqlResult<bool> {
     let schema = name.schema.as_deref();
     let Some(extension) = Extension::of_oid(oid) else {
         return Ok(schema.is_none_or(|schema| schema == "pg_catalog"));
     };
-    let found = changer.cx.bind_with(&[], |env| env.catalog.extension(schema, extension)).await?;
+    let found = cx.bind_with(&[], |env| env.catalog.extension(schema, extension)).await?;
     Ok(found.is_some())
 }
 
 /// Returns an object's OID, with its descriptor unless it is built in.
 async fn find(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     kind: SqlType,
     name: &Name,
-) -> SqlResult<(u32, Option<Table>)> {
-    name.within(changer.cx.session.database)?;
+) -> SqlResult<(u32, Option<Descriptor>)> {
+    name.within(cx.session.database)?;
     if let Some(oid) = regconfig::built_in(kind, &name.name)
-        && is_visible(changer, oid, name).await?
+        && is_visible(cx, oid, name).await?
     {
         return Ok((oid, None));
     }
     let stored = descriptor_name(kind, &name.name);
-    for schema in changer.cx.schemas_for(name).await? {
-        let open = &mut *changer.cx.open;
-        if let Some(found) = open.catalog.table(&mut open.txn, &schema, &stored).await? {
+    for schema in cx.schemas_for(name).await? {
+        if let Some(found) = Catalog::of(cx).descriptor(&schema, &stored).await? {
             return Ok((found.id.0, Some(found)));
         }
     }
@@ -71,11 +74,11 @@ async fn find(
 
 /// Looks up an object that can be changed.
 pub(super) async fn find_stored(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     kind: SqlType,
     name: &Name,
-) -> SqlResult<Table> {
-    find(changer, kind, name).await?.1.ok_or_else(|| {
+) -> SqlResult<Descriptor> {
+    find(cx, kind, name).await?.1.ok_or_else(|| {
         SqlError::unsupported(format!("changing the built-in {} {}", noun(kind), name.name))
             .hint("Create a copy, and change that.")
     })
@@ -87,7 +90,7 @@ fn value_of((option, value): &SearchOption) -> SqlResult<&Name> {
 }
 
 async fn configuration(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     options: &[SearchOption],
 ) -> SqlResult<Mappings> {
     let refused = |text: String| Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
@@ -99,20 +102,17 @@ async fn configuration(
     };
     let name = value_of(option)?;
     if option.0 == "copy" {
-        let (oid, _) = find(changer, SqlType::RegConfig, name).await?;
-        return changer
-            .cx
-            .bind_with(&[], |env| sql_functions::search_mappings(env.catalog, oid))
-            .await;
+        let (oid, _) = find(cx, SqlType::RegConfig, name).await?;
+        return cx.bind_with(&[], |env| sql_functions::search_mappings(env.catalog, oid)).await;
     }
-    match name.name == "default" && is_visible(changer, regconfig::DEFAULT_PARSER, name).await? {
+    match name.name == "default" && is_visible(cx, regconfig::DEFAULT_PARSER, name).await? {
         true => Ok(Mappings::new()),
         false => Err(missing("text search parser", name)),
     }
 }
 
 async fn dictionary(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     options: &[SearchOption],
 ) -> SqlResult<SearchDictionary> {
     let Some(option) = options.iter().rfind(|(option, _)| option == "template") else {
@@ -124,7 +124,7 @@ async fn dictionary(
         return Err(SqlError::unsupported(format!("the text search template {}", name.name)));
     }
     let template = match TEMPLATES.into_iter().find(|(_, known)| *known == name.name) {
-        Some((oid, _)) if is_visible(changer, oid, name).await? => oid,
+        Some((oid, _)) if is_visible(cx, oid, name).await? => oid,
         _ => return Err(missing("text search template", name)),
     };
     let mut dictionary = SearchDictionary { template, options: Vec::new() };
@@ -135,12 +135,12 @@ async fn dictionary(
 }
 
 async fn check_free(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     kind: SqlType,
     schema: &str,
     name: &str,
 ) -> SqlResult<()> {
-    if !changer.is_named(schema, &descriptor_name(kind, name)).await? {
+    if !catalog.is_named(schema, &descriptor_name(kind, name)).await? {
         return Ok(());
     }
     let text = format!("{} \"{name}\" already exists in schema \"{schema}\"", noun(kind));
@@ -150,36 +150,40 @@ async fn check_free(
 impl Run for CreateSearchObject {
     const NAME: &str = "CREATE TEXT SEARCH";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let schema = changer.target_schema(&self.name).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let schema = names::target_schema(cx, &self.name).await?;
         if system::is_temporary_schema(&schema) {
             return Err(SqlError::unsupported(format!("a temporary {}", noun(self.kind))));
         }
         let object = match self.kind {
             SqlType::RegConfig => {
-                SearchObject::Configuration(configuration(changer, &self.options).await?)
+                SearchObject::Configuration(configuration(cx, &self.options).await?)
             }
-            _ => SearchObject::Dictionary(dictionary(changer, &self.options).await?),
+            _ => SearchObject::Dictionary(dictionary(cx, &self.options).await?),
         };
         // PostgreSQL leaves this to a unique index, and applications catch that error.
-        check_free(changer, self.kind, &schema, &self.name.name).await.map_err(|error| {
-            let is_taken = error.state == SqlState::DUPLICATE_OBJECT;
-            SqlError {
-                state: if is_taken { SqlState::UNIQUE_VIOLATION } else { error.state },
-                ..error
-            }
-        })?;
-        unscoped::mark(changer, Marker::TextSearch).await?;
-        let (id, name) =
-            (TableId(changer.allocate(1).await?), descriptor_name(self.kind, &self.name.name));
-        let table = TableDescriptor::new(id, &schema, &name, DescriptorKind::TextSearch(object));
-        changer.cx.open.catalog.create(&mut changer.cx.open.txn, table)?;
+        check_free(&mut Catalog::of(cx), self.kind, &schema, &self.name.name).await.map_err(
+            |error| {
+                let is_taken = error.state == SqlState::DUPLICATE_OBJECT;
+                SqlError {
+                    state: if is_taken { SqlState::UNIQUE_VIOLATION } else { error.state },
+                    ..error
+                }
+            },
+        )?;
+        unscoped::mark(cx, Marker::TextSearch).await?;
+        let (id, name) = (
+            TableId(Catalog::of(cx).allocate(1).await?),
+            descriptor_name(self.kind, &self.name.name),
+        );
+        let table = Descriptor::object(id, &schema, &name, ObjectDefinition::TextSearch(object));
+        Catalog::of(cx).create(table)?;
         Ok((tag("CREATE", self.kind), Vec::new()))
     }
 }
 
 async fn change_mappings(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     mappings: &mut Mappings,
     token_types: &[String],
     change: &MappingChange,
@@ -196,7 +200,7 @@ async fn change_mappings(
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         for name in names {
-            dictionaries.push(find(changer, SqlType::RegDictionary, name).await?.0);
+            dictionaries.push(find(cx, SqlType::RegDictionary, name).await?.0);
         }
     }
     if let (MappingChange::Replace(_), [old, new]) = (change, dictionaries.as_slice()) {
@@ -230,26 +234,26 @@ async fn change_mappings(
 impl Run for AlterSearchObject {
     const NAME: &str = "ALTER TEXT SEARCH";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let found = find_stored(changer, self.kind, &self.name).await?;
-        let old = changer.cx.begin_change(found.id).await?;
-        let (mut new, mut notices) = ((*old).clone(), Vec::new());
-        match (&self.action, &mut new.kind) {
-            (AlterSearchAction::Owner(role), _) => owner::give_to(changer, old.id, role).await?,
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let found = find_stored(cx, self.kind, &self.name).await?;
+        let old = cx.begin_object_change(found.id).await?;
+        let (mut new, mut notices) = (old.clone(), Vec::new());
+        match (&self.action, new.definition_mut()) {
+            (AlterSearchAction::Owner(role), _) => owner::give_to(cx, old.id, role).await?,
             (AlterSearchAction::Rename(name), _) => {
-                changer.cx.check_may_create(&old.schema).await?;
-                check_free(changer, self.kind, &old.schema, name).await?;
+                cx.check_may_create(&old.schema).await?;
+                check_free(&mut Catalog::of(cx), self.kind, &old.schema, name).await?;
                 new.name = descriptor_name(self.kind, name);
             }
             (AlterSearchAction::SetSchema(schema), _) => {
                 if *schema != old.schema {
-                    check_free(changer, self.kind, schema, &self.name.name).await?;
+                    check_free(&mut Catalog::of(cx), self.kind, schema, &self.name.name).await?;
                 }
-                changer.set_schema(&old, schema).await?;
+                relocate::set_schema(cx, &old, schema).await?;
             }
             (
                 AlterSearchAction::Options(options),
-                DescriptorKind::TextSearch(SearchObject::Dictionary(dictionary)),
+                Some(ObjectDefinition::TextSearch(SearchObject::Dictionary(dictionary))),
             ) => {
                 for (option, value) in options {
                     dictionary.options.retain(|(known, _)| known != option);
@@ -261,12 +265,12 @@ impl Run for AlterSearchObject {
             }
             (
                 AlterSearchAction::Mapping(types, change),
-                DescriptorKind::TextSearch(SearchObject::Configuration(mappings)),
-            ) => notices = change_mappings(changer, mappings, types, change).await?,
+                Some(ObjectDefinition::TextSearch(SearchObject::Configuration(mappings))),
+            ) => notices = change_mappings(cx, mappings, types, change).await?,
             _ => return Err(SqlError::internal("a text search object is of another kind")),
         }
-        if new != *old {
-            changer.put_table(&old, new)?;
+        if new != old {
+            Catalog::of(cx).update(&old, new)?;
         }
         Ok((tag("ALTER", self.kind), notices))
     }
@@ -275,22 +279,22 @@ impl Run for AlterSearchObject {
 impl Run for DropSearchObject {
     const NAME: &str = "DROP TEXT SEARCH";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let (mut doomed, mut notices) = (Vec::new(), Vec::new());
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for name in &self.drop.names {
-            match find_stored(changer, self.kind, name).await {
+            match find_stored(cx, self.kind, name).await {
                 Err(error) if self.drop.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
                     notices.push(notice(format!("{}, skipping", error.message)));
                 }
                 found => {
                     let found = found?;
-                    changer.check_may_drop(&ObjectAddress::Relation(found.clone())).await?;
+                    cx.check_may_drop(&ObjectAddress::Object(found.clone())).await?;
                     // The schema lock prevents new uses of the object.
-                    doomed.push(ObjectAddress::Relation(changer.cx.follow_change(found.id).await?));
+                    dropped.push(ObjectAddress::Object(cx.follow_object_change(found.id).await?));
                 }
             }
         }
-        notices.extend(changer.drop_all(doomed, self.drop.cascade).await?);
+        notices.extend(cx.drop_all(dropped, self.drop.cascade).await?);
         Ok((tag("DROP", self.kind), notices))
     }
 }

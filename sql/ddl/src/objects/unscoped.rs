@@ -1,31 +1,30 @@
 //! Creates the descriptors that belong to no schema.
 
+use crate::catalog::Catalog;
+use crate::change;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
+use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
-
-use crate::changer::SchemaChanger;
 
 /// Creates a descriptor. It belongs to the bootstrap role, so it keeps no role from being dropped.
 pub(super) async fn create(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &str,
-    kind: DescriptorKind,
+    kind: ObjectDefinition,
 ) -> SqlResult<TableId> {
-    let id = TableId(changer.allocate(1).await?);
-    let open = &mut *changer.cx.open;
-    open.catalog.make_for(BOOTSTRAP_ROLE, None);
-    let created =
-        open.catalog.create(&mut open.txn, TableDescriptor::new(id, NO_SCHEMA, name, kind));
-    changer.enter().await?;
+    let id = TableId(Catalog::of(cx).allocate(1).await?);
+    cx.open.catalog.set_creator(BOOTSTRAP_ROLE, None);
+    let created = Catalog::of(cx).create(Descriptor::object(id, NO_SCHEMA, name, kind));
+    change::enter(cx).await?;
     created.map(|()| id)
 }
 
 /// Creates a marker unless it exists.
-pub(super) async fn mark(changer: &mut SchemaChanger<'_>, marker: Marker) -> SqlResult<()> {
-    if !changer.is_named(NO_SCHEMA, marker.name()).await? {
-        create(changer, marker.name(), DescriptorKind::Marker).await?;
+pub(super) async fn mark(cx: &mut StatementContext<'_>, marker: Marker) -> SqlResult<()> {
+    if !Catalog::of(cx).is_named(NO_SCHEMA, marker.name()).await? {
+        create(cx, marker.name(), ObjectDefinition::Marker).await?;
     }
     Ok(())
 }

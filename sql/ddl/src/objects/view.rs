@@ -2,129 +2,128 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::view::{CheckOption, ViewDescriptor, ViewName};
+use sql_catalog::descriptor::view::{ViewDescriptor, ViewName};
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, DescriptorKind, Object, ObjectKind, TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Object, ObjectKind, RelationKind, TableDescriptor, TableId,
 };
 use sql_parse::{
     ColumnSpec, CommitAction, CreateTable, CreateTableAs, CreateView, DropView, Name, Parsed,
-    PersistenceSpec, Refresh, Statement, ViewCheck,
+    PersistenceSpec, Refresh, Statement,
 };
 use sql_plan::{Expr, Node, OutputColumn, node};
 use sql_planner::bind::Arguments;
-use sql_planner::bind::{Environment, QueryDescription, Writable};
+use sql_planner::bind::{Environment, QueryDescription};
 use sql_statement::context::exemption::{Exemption, exempt};
 use sql_statement::context::restricted::Restriction;
-use sql_statement::context::{quoted, undefined, usage};
+use sql_statement::context::{StatementContext, quoted, undefined, usage};
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run, Table};
 use crate::errors::{notice, taken};
+use crate::table::view_options::{check_option, writable};
 use crate::table::{create, drop};
-use crate::{definition, rows};
+use crate::{definition, names, rows};
 
 impl Run for CreateView {
     const NAME: &str = "CREATE VIEW";
-    const SHOWS_PLACES: bool = true;
+    const KEEPS_POSITION: bool = true;
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         match self.materialized {
-            true => create_materialized_view(changer, self).await,
-            false => create_view(changer, self).await,
+            true => create_materialized_view(cx, self).await,
+            false => create_view(cx, self).await,
         }
     }
 }
 
 impl Run for CreateTableAs {
     const NAME: &str = "CREATE TABLE AS";
-    const SHOWS_PLACES: bool = true;
+    const KEEPS_POSITION: bool = true;
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        create_table_as(changer, self, None, (&[], &[])).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        create_table_as(cx, self, None, (&[], &[])).await
     }
 }
 
 /// Runs CREATE TABLE AS. In a function, the query may use variables as its parameters.
 pub(crate) async fn create_table_as(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateTableAs,
     variables: Option<Arc<Arguments>>,
     parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<Done> {
-    let told =
-        skip_existing(changer, &create.name, create.persistence, create.if_not_exists).await?;
-    if let Some(told) = told {
-        return Ok((CreateTableAs::NAME.into(), vec![told]));
+    let skipped = skip_existing(cx, &create.name, create.persistence, create.if_not_exists).await?;
+    if let Some(skipped) = skipped {
+        return Ok((CreateTableAs::NAME.into(), vec![skipped]));
     }
     let output = match &create.query.statement {
         Statement::Query(query) if !parameters.0.is_empty() => {
-            let mut cx = changer.cx.as_role(None);
+            let mut cx = cx.as_role(None);
             cx.arguments.clone_from(&variables);
             let plan = cx.plan(query, &create.query.text, parameters.0).await?;
             cx.check_definition(plan.required_privileges(), false).await?;
             plan.columns.clone()
         }
-        _ => describe(changer, &create.query).await?.columns,
+        _ => describe(cx, &create.query).await?.columns,
     };
     let columns = named(&output, &create.columns, "too many column names were specified")?;
     let table =
-        create_plain_table(changer, &create.name, &columns, create.persistence, &create.parameters)
+        create_plain_table(cx, &create.name, &columns, create.persistence, &create.parameters)
             .await?;
     if !create.with_data {
         return Ok((CreateTableAs::NAME.into(), Vec::new()));
     }
-    let mut changer = changer.as_role(None);
-    changer.cx.arguments = variables;
-    let count = fill(&mut changer, &table, &create.query.text, parameters).await?;
+    let cx = &mut cx.as_role(None);
+    cx.arguments = variables;
+    let count = fill(cx, &table, &create.query.text, parameters).await?;
     Ok((format!("SELECT {count}"), Vec::new()))
 }
 
 impl Run for DropView {
     const NAME: &str = "DROP VIEW";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let kind = match self.materialized {
             true => ObjectKind::MaterializedView,
             false => ObjectKind::View,
         };
-        drop::drop_relations(changer, &self.drop, kind).await
+        drop::drop_relations(cx, &self.drop, kind).await
     }
 }
 
 impl Run for Refresh {
     const NAME: &str = "REFRESH MATERIALIZED VIEW";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let found = changer.cx.find_table(&self.name).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let found = cx.find_table(&self.name).await?;
         let found = found.ok_or_else(|| undefined(&self.name))?;
         if found.object_kind() != ObjectKind::MaterializedView {
             let text = format!("\"{}\" is not a materialized view", found.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
         }
         // Treat the view as an ordinary table while filling it.
-        let old = changer.cx.begin_change(found.id).await?;
+        let old = cx.begin_change(found.id).await?;
         let Some(definition) = old.view().cloned() else {
             return Err(SqlError::internal("a view without a query"));
         };
-        rows::clear_table(changer, &old).await?;
+        rows::clear_table(cx, &old).await?;
         if self.with_data {
-            changer.put_table(
-                &old,
-                TableDescriptor { kind: DescriptorKind::Table, ..(*old).clone() },
-            )?;
+            Catalog::of(cx)
+                .update(&old, TableDescriptor { kind: RelationKind::Table, ..(*old).clone() })?;
             // The view is a snapshot, which later writes to its sources do not invalidate.
-            let relied = changer.cx.open.txn.rely(false);
-            make_rows(changer, &old).await?;
-            changer.cx.open.txn.rely(relied);
+            let relied = cx.open.txn.rely(false);
+            make_rows(cx, &old).await?;
+            cx.open.txn.rely(relied);
         }
-        let old = changer.cx.begin_change(found.id).await?;
-        let kind = DescriptorKind::MaterializedView(ViewDescriptor {
+        let old = cx.begin_change(found.id).await?;
+        let kind = RelationKind::MaterializedView(ViewDescriptor {
             populated: self.with_data,
             ..definition
         });
-        changer.put_table(&old, TableDescriptor { kind, ..(*old).clone() })?;
+        Catalog::of(cx).update(&old, TableDescriptor { kind, ..(*old).clone() })?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -185,49 +184,18 @@ fn check_replaced(old: &TableDescriptor, columns: &[Column]) -> SqlResult<()> {
     Ok(())
 }
 
-fn check_option(said: ViewCheck) -> CheckOption {
-    match said {
-        ViewCheck::Local => CheckOption::Local,
-        ViewCheck::Cascaded => CheckOption::Cascaded,
-    }
-}
-
 fn descriptors(columns: &[Column]) -> Vec<ColumnDescriptor> {
     let column = |((name, ty), id): (&Column, u16)| ColumnDescriptor::new(ColumnId(id), name, *ty);
     columns.iter().zip(1..).map(column).collect()
 }
 
-impl SchemaChanger<'_> {
-    /// ALTER VIEW … SET and RESET.
-    pub(crate) async fn set_view_options(
-        &mut self,
-        id: TableId,
-        said: &[(String, String)],
-        is_reset: bool,
-    ) -> SqlResult<()> {
-        let old = self.cx.begin_change(id).await?;
-        let mut view =
-            old.view().cloned().ok_or_else(|| SqlError::internal("a view without a query"))?;
-        let is_said = |name: &str| said.iter().any(|(known, _)| known == name);
-        let (check, switches) = sql_parse::view_options(if is_reset { &[] } else { said })?;
-        if is_said("check_option") {
-            view.check = check.map(check_option);
-        }
-        view.options.retain(|(name, _)| !is_said(name));
-        view.options.extend(switches);
-        let table = (*old).clone().with_view(view);
-        writable(self, &Arc::new(table.clone())).await?;
-        self.put_table(&old, table)
-    }
-}
-
 /// Returns a defining query's columns and dependencies.
-async fn describe(changer: &mut SchemaChanger<'_>, query: &Parsed) -> SqlResult<QueryDescription> {
+async fn describe(cx: &mut StatementContext<'_>, query: &Parsed) -> SqlResult<QueryDescription> {
     let Statement::Query(query) = &query.statement else {
         return Err(SqlError::internal("one query was expected"));
     };
-    let described = changer.cx.bind_with(&[], |env| sql_planner::describe(query, env)).await?;
-    changer.cx.check_definition(&described.required_privileges, false).await?;
+    let described = cx.bind_with(&[], |env| sql_planner::describe(query, env)).await?;
+    cx.check_definition(&described.required_privileges, false).await?;
     Ok(described)
 }
 
@@ -240,20 +208,20 @@ fn check_only_reads(query: &QueryDescription, rule: &str) -> SqlResult<()> {
 }
 
 /// Expands `*` in a view's query and qualifies its columns.
-async fn spelled_out(changer: &mut SchemaChanger<'_>, text: &str) -> SqlResult<String> {
+async fn spelled_out(cx: &mut StatementContext<'_>, text: &str) -> SqlResult<String> {
     let bind = |environment: &Environment<'_>| sql_planner::spelled_out(text, environment);
-    changer.cx.bind_with(&[], bind).await
+    cx.bind_with(&[], bind).await
 }
 
 /// If the relation exists, returns a notice when `skips` and otherwise fails with 42P07.
 async fn skip_existing(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     persistence_spec: PersistenceSpec,
     skips: bool,
 ) -> SqlResult<Option<SqlError>> {
-    let (schema, _) = changer.place_of(name, persistence_spec).await?;
-    if !changer.is_named(&schema, &name.name).await? {
+    let (schema, _) = names::place_of(cx, name, persistence_spec).await?;
+    if !Catalog::of(cx).is_named(&schema, &name.name).await? {
         return Ok(None);
     }
     if !skips {
@@ -263,45 +231,44 @@ async fn skip_existing(
     Ok(Some(SqlError::new(SqlState::DUPLICATE_TABLE, text)))
 }
 
-async fn create_view(changer: &mut SchemaChanger<'_>, create: &CreateView) -> SqlResult<Done> {
+async fn create_view(cx: &mut StatementContext<'_>, create: &CreateView) -> SqlResult<Done> {
     let tag = || "CREATE VIEW".to_owned();
-    let described = describe(changer, &create.query).await?;
+    let described = describe(cx, &create.query).await?;
     check_only_reads(&described, "views must not contain")?;
     let too_many = "CREATE VIEW specifies more column names than columns";
     let columns = named(&described.columns, &create.columns, too_many)?;
     check_columns(&columns)?;
     for (_, ty) in &columns {
-        usage::check_type(&mut changer.cx, *ty).await?;
+        usage::check_type(cx, *ty).await?;
     }
-    let text = spelled_out(changer, &create.query.text).await?;
+    let text = spelled_out(cx, &create.query.text).await?;
     let mut view = described.definition(&text);
     view.check = create.check.map(check_option);
     view.options.clone_from(&create.options);
     let provisional =
-        TableDescriptor::new(TableId(0), "", &create.name.name, DescriptorKind::View(view.clone()));
+        TableDescriptor::new(TableId(0), "", &create.name.name, RelationKind::View(view.clone()));
     let provisional = provisional.with_columns(descriptors(&columns));
-    let mut view = definition::view(changer, &provisional, view).await?;
+    let mut view = definition::view(cx, &provisional, view).await?;
     let provisional = Arc::new(provisional.with_view(view.clone()));
-    let writable = writable(changer, &provisional).await?;
+    let writable = writable(cx, &provisional).await?;
     (view.written, view.updatable) = (writable.columns, writable.refused.is_none());
     let name = &create.name.name;
     let (mut persistence_spec, mut notices) = (create.persistence, Vec::new());
-    let read = |name: &ViewName| changer.cx.open.catalog.known_by_id(name.table);
+    let read = |name: &ViewName| cx.open.catalog.known_by_id(name.table);
     let reads_temporary = view.names.iter().filter_map(read).any(|table| table.is_temporary());
     if reads_temporary && !persistence_spec.is_temporary() {
         notices.push(notice(format!("view \"{name}\" will be a temporary view")));
         persistence_spec = PersistenceSpec::Temporary(CommitAction::PreserveRows);
     }
-    let (schema, persistence) = changer.place_of(&create.name, persistence_spec).await?;
-    let open = &mut *changer.cx.open;
+    let (schema, persistence) = names::place_of(cx, &create.name, persistence_spec).await?;
     let Some(Object { kind, table, .. }) =
-        open.catalog.object(&mut open.txn, &schema, name).await?
+        cx.open.catalog.object(&mut cx.open.txn, &schema, name).await?
     else {
-        let id = TableId(changer.allocate(1).await?);
-        let table = TableDescriptor::new(id, &schema, name, DescriptorKind::View(view));
+        let id = TableId(Catalog::of(cx).allocate(1).await?);
+        let table = TableDescriptor::new(id, &schema, name, RelationKind::View(view));
         let table = table.with_columns(descriptors(&columns));
         let table = TableDescriptor { persistence, ..table };
-        changer.cx.open.catalog.create(&mut changer.cx.open.txn, table)?;
+        Catalog::of(cx).create(table)?;
         return Ok((tag(), notices));
     };
     if !create.or_replace {
@@ -315,60 +282,48 @@ async fn create_view(changer: &mut SchemaChanger<'_>, create: &CreateView) -> Sq
         let text = format!("infinite recursion detected in rules for relation \"{name}\"");
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text));
     }
-    let old = changer.cx.begin_change(table).await?;
+    let old = cx.begin_change(table).await?;
     check_replaced(&old, &columns)?;
     // Existing columns keep their defaults.
     let added = descriptors(&columns).into_iter().skip(old.columns.len());
     let table = (*old).clone().with_columns(old.columns.iter().cloned().chain(added).collect());
-    changer.put_table(&old, table.with_view(view))?;
+    Catalog::of(cx).update(&old, table.with_view(view))?;
     Ok((tag(), notices))
 }
 
-/// Determines a view's updatability. Fails with 0A000 for CHECK OPTION on a read-only view.
-async fn writable(changer: &mut SchemaChanger<'_>, view: &Table) -> SqlResult<Writable> {
-    let writable =
-        changer.cx.bind_with(&[], |environment| sql_planner::writable(view, environment)).await?;
-    if let (Some(_), Some(reason)) = (view.view().and_then(|view| view.check), writable.refused) {
-        let text = "WITH CHECK OPTION is supported only on automatically updatable views";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).hint(reason));
-    }
-    Ok(writable)
-}
-
 async fn create_materialized_view(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateView,
 ) -> SqlResult<Done> {
-    let told =
-        skip_existing(changer, &create.name, create.persistence, create.if_not_exists).await?;
-    if let Some(told) = told {
-        return Ok(("CREATE MATERIALIZED VIEW".into(), vec![told]));
+    let skipped = skip_existing(cx, &create.name, create.persistence, create.if_not_exists).await?;
+    if let Some(skipped) = skipped {
+        return Ok(("CREATE MATERIALIZED VIEW".into(), vec![skipped]));
     }
-    let described = describe(changer, &create.query).await?;
+    let described = describe(cx, &create.query).await?;
     check_only_reads(&described, "materialized views must not use")?;
     let too_many = "too many column names were specified";
     let columns = named(&described.columns, &create.columns, too_many)?;
-    let read = |name: &ViewName| changer.cx.open.catalog.known_by_id(name.table);
+    let read = |name: &ViewName| cx.open.catalog.known_by_id(name.table);
     if described.names.iter().filter_map(read).any(|table| table.is_temporary()) {
         let text = "materialized views must not use temporary tables or views";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
     }
     let table =
-        create_plain_table(changer, &create.name, &columns, create.persistence, &create.parameters)
+        create_plain_table(cx, &create.name, &columns, create.persistence, &create.parameters)
             .await?;
     let mut count = 0;
     if create.with_data {
         // A query that REFRESH would refuse must fail now.
-        let restriction = Restriction::begin(&mut changer.cx, table.rights.own.owner).await?;
-        let owner = &mut changer.as_role(Some(restriction.role()));
+        let restriction = Restriction::begin(cx, table.rights.own.owner).await?;
+        let owner = &mut cx.as_role(Some(restriction.role()));
         count = fill(owner, &table, &create.query.text, (&[], &[])).await?;
-        restriction.finish(&mut changer.cx)?;
+        restriction.finish(cx)?;
     }
-    let text = spelled_out(changer, &create.query.text).await?;
-    let mut view = definition::view(changer, &table, described.definition(&text)).await?;
+    let text = spelled_out(cx, &create.query.text).await?;
+    let mut view = definition::view(cx, &table, described.definition(&text)).await?;
     view.populated = create.with_data;
-    let old = changer.cx.begin_change(table.id).await?;
-    changer.put_table(&old, (*old).clone().with_view(view))?;
+    let old = cx.begin_change(table.id).await?;
+    Catalog::of(cx).update(&old, (*old).clone().with_view(view))?;
     let tag = match create.with_data {
         true => format!("SELECT {count}"),
         false => "CREATE MATERIALIZED VIEW".into(),
@@ -378,14 +333,14 @@ async fn create_materialized_view(
 
 /// Makes a table with these columns.
 async fn create_plain_table(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     columns: &[Column],
     persistence_spec: PersistenceSpec,
     parameters: &[(String, String)],
 ) -> SqlResult<Table> {
     check_columns(columns)?;
-    let (schema, _) = changer.place_of(name, persistence_spec).await?;
+    let (schema, _) = names::place_of(cx, name, persistence_spec).await?;
     let name = Name { schema: Some(schema), ..name.clone() };
     let column = |(name, ty): &Column| ColumnSpec {
         name: name.clone(),
@@ -413,13 +368,13 @@ async fn create_plain_table(
         not_null: Vec::new(),
         options: parameters.to_vec(),
     };
-    create::create_table(changer, &create).await?;
-    changer.cx.stored_table(&name).await
+    create::create_table(cx, &create).await?;
+    cx.stored_table(&name).await
 }
 
 /// Inserts the rows of a query. Returns how many there were.
 async fn fill(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     query: &str,
     parameters: (&[SqlType], &[Datum]),
@@ -430,14 +385,14 @@ async fn fill(
             true => format!("insert into {} {query}", quoted(table)),
             false => format!("insert into {} select * from ({query}\n) q", quoted(table)),
         };
-    sql_statement::context::fill::run(&mut changer.cx, table.id, &text, parameters).await
+    sql_statement::context::fill::run(cx, table.id, &text, parameters).await
 }
 
 /// Gives a materialized view the rows of its query, which runs as the view's owner.
-async fn make_rows(changer: &mut SchemaChanger<'_>, view: &Table) -> SqlResult<()> {
+async fn make_rows(cx: &mut StatementContext<'_>, view: &Table) -> SqlResult<()> {
     let bind = |environment: &Environment<'_>| sql_planner::rows_of_view(view, environment);
-    let restriction = Restriction::begin(&mut changer.cx, view.rights.own.owner).await?;
-    let mut owner = changer.cx.as_role(Some(restriction.role()));
+    let restriction = Restriction::begin(cx, view.rights.own.owner).await?;
+    let mut owner = cx.as_role(Some(restriction.role()));
     let rows = owner.bind_with(&[], bind).await?;
     let mut plan = owner.bind_text(&format!("insert into {} default values", quoted(view))).await?;
     let rows = Box::new(plan.absorb(rows));
@@ -456,5 +411,5 @@ async fn make_rows(changer: &mut SchemaChanger<'_>, view: &Table) -> SqlResult<(
     exempt(&mut owner, Exemption::Target(view.id))
         .run(&plan, &[], &mut Collected::default())
         .await?;
-    restriction.finish(&mut changer.cx)
+    restriction.finish(cx)
 }

@@ -4,32 +4,34 @@ use sql_catalog::descriptor::{CheckDescriptor, IndexDescriptor, IndexId};
 use sql_exec::sink::Notice;
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::Usage;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::constraint::{self, key_constraint, several_primary_keys};
 use super::key::{check_covers, key_columns};
 use super::online::{self, of_check};
 use super::{exclusion, foreign_key, index};
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::columns::column_name;
-use crate::definition;
 use crate::errors::{check_conflict, duplicate_constraint, notice, undefined_object};
 use crate::ingestion;
 use crate::object_address::{ObjectAddress, Part};
-use crate::rows::{self, check_none_is_built};
+use crate::rows::{self, check_no_index_build};
+use crate::{definition, names};
 
 /// ADD CONSTRAINT.
 pub(super) async fn alter_add_constraint(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     constraint: &ConstraintSpec,
 ) -> SqlResult<()> {
     match &constraint.kind {
         ConstraintKind::PrimaryKey(columns) => {
-            return add_primary_key(changer, old, constraint, columns).await;
+            return add_primary_key(cx, old, constraint, columns).await;
         }
         ConstraintKind::ForeignKey(key) => {
-            return foreign_key::add_foreign_key(changer, old.id, constraint, key, false).await;
+            return foreign_key::add_foreign_key(cx, old.id, constraint, key, false).await;
         }
         ConstraintKind::Check { expr, .. } => {
             let is_namesake = |check: &CheckDescriptor| {
@@ -37,8 +39,7 @@ pub(super) async fn alter_add_constraint(
             };
             if let Some(at) = old.checks.iter().position(is_namesake)
                 && !old.family.is_partition
-                && definition::expression(changer, expr, Usage::Check(old)).await?
-                    == old.checks[at].expr
+                && definition::expression(cx, expr, Usage::Check(old)).await? == old.checks[at].expr
             {
                 // The inherited check becomes the table's own as well.
                 if constraint.no_inherit {
@@ -49,31 +50,31 @@ pub(super) async fn alter_add_constraint(
                 }
                 let mut table = (**old).clone();
                 table.checks[at].inherited = false;
-                return changer.put_table(old, table);
+                return Catalog::of(cx).update(old, table);
             }
         }
         ConstraintKind::Exclusion(spec) => {
-            return exclusion::add_exclusion(changer, old.id, constraint, spec).await;
+            return exclusion::add_exclusion(cx, old.id, constraint, spec).await;
         }
         ConstraintKind::Unique(_) => {}
     }
     let mut table = (**old).clone();
-    constraint::add_constraint(changer, &mut table, constraint).await?;
+    constraint::add_constraint(cx, &mut table, constraint).await?;
     if let Some(index) = table.indexes.get(old.indexes.len()).cloned() {
         table.indexes.pop();
-        return index::add_index(changer, old, table, index).await;
+        return index::add_index(cx, old, table, index).await;
     }
     if let Some(check) = table.checks.get_mut(old.checks.len()).filter(|check| check.validated)
-        && online::needs_job(changer, old).await?
+        && online::needs_job(cx, old).await?
     {
         // Report binding errors now rather than in the job.
-        changer.cx.bind_condition(&check.expr, old).await?;
+        cx.bind_condition(&check.expr, old).await?;
         check.validated = false;
-        online::create_job(changer, old, &check.name, of_check(check), true).await?;
+        online::create_job(cx, old, &check.name, of_check(check), true).await?;
     }
-    changer.put_table(old, table.clone())?;
+    Catalog::of(cx).update(old, table.clone())?;
     match table.checks.get(old.checks.len()) {
-        Some(check) if check.validated => rows::check_rows(changer, old, check).await,
+        Some(check) if check.validated => rows::check_rows(cx, old, check).await,
         _ => Ok(()),
     }
 }
@@ -81,7 +82,7 @@ pub(super) async fn alter_add_constraint(
 /// Runs ADD PRIMARY KEY, rewriting the rows under the new key. A deferrable key becomes a
 /// secondary index instead.
 async fn add_primary_key(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     constraint: &ConstraintSpec,
     columns: &[String],
@@ -90,7 +91,7 @@ async fn add_primary_key(
     if old.primary_key().is_some() {
         return Err(several_primary_keys(old));
     }
-    check_none_is_built(old)?;
+    check_no_index_build(old)?;
     let mut table = (**old).clone();
     let key = key_columns(old, columns.iter().map(|name| (name.as_str(), false)))?;
     check_covers(old, &key, "PRIMARY KEY")?;
@@ -101,32 +102,32 @@ async fn add_primary_key(
     }
     let name = match &constraint.name {
         Some(name) => {
-            constraint::check_constraint_name(changer, old, name).await?;
+            constraint::check_constraint_name(&mut Catalog::of(cx), old, name).await?;
             name.clone()
         }
-        None => changer.free_name(old, &[], "pkey", &[]).await?,
+        None => names::free_name(&mut Catalog::of(cx), old, &[], "pkey", &[]).await?,
     };
     let index = IndexDescriptor::new(primary.id, primary.oid, name, key);
     let mut index = key_constraint(old, constraint, index)?;
     if !index.unique {
         for name in columns {
-            rows::check_no_nulls(changer, old, name).await?;
+            rows::check_no_nulls(cx, old, name).await?;
         }
         index.id = IndexId(table.next_index);
-        index.oid = changer.allocate(1).await?;
+        index.oid = Catalog::of(cx).allocate(1).await?;
         table.next_index += 1;
-        return index::add_index(changer, old, table, index).await;
+        return index::add_index(cx, old, table, index).await;
     }
     table.columns.retain(|column| !column.is_row_id());
     table.indexes[0] = index;
     let values = rows::values_of_rows(old, &table)?;
-    ingestion::rewrite(changer, old, &mut table, values).await?;
-    changer.put_table(old, table)
+    ingestion::rewrite(cx, old, &mut table, values).await?;
+    Catalog::of(cx).update(old, table)
 }
 
 /// Runs ADD CONSTRAINT … USING INDEX, which renames a unique index and makes it a constraint.
 pub(super) async fn adopt_index(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     name: Option<&str>,
     index: &str,
@@ -138,7 +139,7 @@ pub(super) async fn adopt_index(
         found.ok_or_else(|| undefined_object(format!("index \"{index}\" does not exist")))?;
     if old.building.iter().any(|building| building.id == found.id) {
         // It may turn out not to be unique.
-        check_none_is_built(old)?;
+        check_no_index_build(old)?;
     }
     let (refused, state) = match () {
         () if found.constraint => (
@@ -178,7 +179,7 @@ pub(super) async fn adopt_index(
         notices.push(notice(format!(
             "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index}\" to \"{name}\""
         )));
-        constraint::check_constraint_name(changer, old, name).await?;
+        constraint::check_constraint_name(&mut Catalog::of(cx), old, name).await?;
     }
     if primary {
         let columns = found.key.iter().filter_map(|(id, _)| column(*id));
@@ -186,8 +187,8 @@ pub(super) async fn adopt_index(
         if old.primary_key().is_some() {
             return Err(several_primary_keys(old));
         }
-        index::remove_index(changer, old, found.id).await?;
-        let old = changer.cx.begin_change(old.id).await?;
+        index::remove_index(cx, old, found.id).await?;
+        let old = cx.begin_change(old.id).await?;
         let constraint = ConstraintSpec {
             name: Some(name.to_owned()),
             kind: ConstraintKind::PrimaryKey(columns.clone()),
@@ -199,7 +200,7 @@ pub(super) async fn adopt_index(
             options: found.options.clone(),
             no_inherit: false,
         };
-        return add_primary_key(changer, &old, &constraint, &columns).await;
+        return add_primary_key(cx, &old, &constraint, &columns).await;
     }
     let mut table = (**old).clone();
     let id = found.id;
@@ -208,7 +209,7 @@ pub(super) async fn adopt_index(
             (index.constraint, index.name) = (true, name.to_owned());
         }
     }
-    changer.put_table(old, table)
+    Catalog::of(cx).update(old, table)
 }
 
 /// The constraint of this name, if there is one.
@@ -227,7 +228,7 @@ pub(super) fn constraint_named(old: &Table, name: &str) -> Option<ObjectAddress>
 
 /// RENAME CONSTRAINT.
 pub(super) async fn rename_constraint(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     old: &Table,
     from: &str,
     to: &str,
@@ -238,7 +239,7 @@ pub(super) async fn rename_constraint(
     }
     match constraint_named(old, from) {
         Some(ObjectAddress::Part(_, Part::Index(id))) => {
-            constraint::check_constraint_name(changer, old, to).await?;
+            constraint::check_constraint_name(catalog, old, to).await?;
             let mut indexes = table.indexes.iter_mut().chain(&mut table.building);
             if let Some(index) = indexes.find(|index| index.id == id) {
                 index.name = to.to_owned();
@@ -259,5 +260,5 @@ pub(super) async fn rename_constraint(
             return Err(undefined_object(text));
         }
     }
-    changer.put_table(old, table)
+    catalog.update(old, table)
 }

@@ -5,14 +5,14 @@ use sql_catalog::descriptor::family::KeySource;
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, ColumnId, ObjectKind, TableDescriptor,
 };
-use sql_exec::row::encode_datum;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, AlterTable, ColumnSpec, ConstraintSpec};
 use sql_plan::{Node, node};
 use sql_planner::bind::bind_default;
+use sql_rows::row::encode_datum;
 use sql_schema::jobs::{NamedCheck, Task};
 use sql_statement::context::exemption::{Exemption, exempt};
-use sql_statement::context::{quote, quoted};
+use sql_statement::context::{StatementContext, quote, quoted};
 use sql_statement::dry_run::Origin;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -27,12 +27,14 @@ use super::{
     propagate, sequence, statistics_object, storage_parameters, temporary, trigger, ttl,
 };
 use crate::access::owner;
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Done, Run, Table};
 use crate::columns::column;
 use crate::errors::{no_constraint, not_supported_for, notice};
 use crate::object_address::{ObjectAddress, Part};
+use crate::recursion::{Alter, Cascade, Transition};
 use crate::rows::{self, contains_null};
-use crate::{bodies, definition, type_users, zone};
+use crate::{bodies, definition, lookup, names, relocate, type_users, zone};
 
 /// Largest default stored in the descriptor for existing rows. Larger ones are written to each row.
 const MAX_MISSING: usize = 8 << 10;
@@ -40,8 +42,8 @@ const MAX_MISSING: usize = 8 << 10;
 impl Run for AlterTable {
     const NAME: &str = "ALTER TABLE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        alter_table(changer, self).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        alter_table(cx, self).await
     }
 }
 
@@ -110,8 +112,8 @@ fn default_of_domain(ty: SqlType) -> Option<String> {
     domain.default.as_deref().map(str::to_owned).or_else(|| default_of_domain(domain.over))
 }
 
-impl SchemaChanger<'_> {
-    pub(super) async fn alter(
+impl Alter for StatementContext<'_> {
+    async fn alter(
         &mut self,
         old: Table,
         action: &AlterAction,
@@ -137,7 +139,7 @@ impl SchemaChanger<'_> {
                     notices.push(notice(text));
                     return Ok(());
                 }
-                let column = self.typed(column).await?;
+                let column = lookup::typed(self, column).await?;
                 self.alter_add_column(&old, &column, constraints).await
             }
             AlterAction::AddIdentity { column, always, options } => {
@@ -179,11 +181,11 @@ impl SchemaChanger<'_> {
                 foreign_key::validate_constraint(self, &old, name).await
             }
             AlterAction::RenameConstraint { from, to } => {
-                alter_constraint::rename_constraint(self, &old, from, to).await
+                alter_constraint::rename_constraint(&mut Catalog::of(self), &old, from, to).await
             }
             AlterAction::Rename(name) => {
-                self.cx.check_may_create(&old.schema).await?;
-                self.check_free(&old.schema, name).await?;
+                self.check_may_create(&old.schema).await?;
+                Catalog::of(self).check_free(&old.schema, name).await?;
                 table.name = name.clone();
                 if column(&old, &old.name).is_err() {
                     // A whole-row reference has the table's name.
@@ -199,7 +201,7 @@ impl SchemaChanger<'_> {
                         }
                     }
                 }
-                self.put_table(&old, table)
+                Catalog::of(self).update(&old, table)
             }
             AlterAction::RenameColumn { from, to } => rename_column(self, &old, from, to).await,
             AlterAction::SetType { .. } => {
@@ -208,9 +210,13 @@ impl SchemaChanger<'_> {
             AlterAction::SetExpression { column, expr } => {
                 Box::pin(column_type::set_expression(self, &old, column, expr)).await
             }
-            AlterAction::DropExpression { column, if_exists } => {
-                generated::drop_expression(self, &old, column, *if_exists, notices)
-            }
+            AlterAction::DropExpression { column, if_exists } => generated::drop_expression(
+                &mut Catalog::of(self),
+                &old,
+                column,
+                *if_exists,
+                notices,
+            ),
             AlterAction::AlterConstraint { name, deferrable } => {
                 let key = table.foreign_keys.iter_mut().find(|key| key.name == *name);
                 match key {
@@ -224,9 +230,9 @@ impl SchemaChanger<'_> {
                     }
                     None => return Err(no_constraint(&old, name)),
                 }
-                self.put_table(&old, table)
+                Catalog::of(self).update(&old, table)
             }
-            AlterAction::SetSchema(schema) => self.set_schema(&old, schema).await,
+            AlterAction::SetSchema(schema) => relocate::set_schema(self, &old.into(), schema).await,
             AlterAction::Attach { partition, bound } => {
                 partition::attach(self, &old, partition, bound).await
             }
@@ -243,29 +249,29 @@ impl SchemaChanger<'_> {
             AlterAction::TuneColumn { column, parameters } => tune_column(&old, column, parameters),
             AlterAction::EnableRowSecurity(is_enabled) => {
                 table.row_security.is_enabled = *is_enabled;
-                self.put_table(&old, table)
+                Catalog::of(self).update(&old, table)
             }
             AlterAction::ForceRowSecurity(is_forced) => {
                 table.row_security.is_forced = *is_forced;
-                self.put_table(&old, table)
+                Catalog::of(self).update(&old, table)
             }
             AlterAction::Cluster(index) => {
                 table.clustered_index =
                     index.as_deref().map(|name| index_marks::clustered(&old, name)).transpose()?;
-                self.put_table(&old, table)
+                Catalog::of(self).update(&old, table)
             }
             AlterAction::ReplicaIdentity { kind, index } => {
                 table.replica_identity = Some(*kind);
                 table.replica_index =
                     index.as_deref().map(|name| index_marks::replica(&old, name)).transpose()?;
-                self.put_table(&old, table)
+                Catalog::of(self).update(&old, table)
             }
-            AlterAction::Options { said, is_reset } => {
+            AlterAction::Options { options, is_reset } => {
                 if !is_reset {
-                    storage_parameters::check_table(said, old.is_partitioned())?;
+                    storage_parameters::check_table(options, old.is_partitioned())?;
                 }
-                change_options(&mut table.options, said, *is_reset);
-                self.put_table(&old, table)
+                change_options(&mut table.options, options, *is_reset);
+                Catalog::of(self).update(&old, table)
             }
             AlterAction::Owner(to) => owner::give_to(self, old.id, to).await,
             AlterAction::EnableTriggers { triggers, enabled } => {
@@ -289,8 +295,8 @@ impl SchemaChanger<'_> {
                 if let Some(at) = table.position(id) {
                     table.columns[at].default = default;
                 }
-                self.put_table(&old, table.clone())?;
-                self.check_expressions(&table).await
+                Catalog::of(self).update(&old, table.clone())?;
+                change::check_expressions(self, &table).await
             }
             AlterAction::SetNotNull { column: name, not_null } => {
                 set_not_null(self, &old, name, *not_null).await
@@ -298,9 +304,7 @@ impl SchemaChanger<'_> {
         }
     }
 
-    /// Runs ADD COLUMN. Existing rows get the current default; a volatile one is written to each
-    /// row.
-    pub(super) async fn alter_add_column(
+    async fn alter_add_column(
         &mut self,
         old: &Table,
         spec: &ColumnSpec,
@@ -316,7 +320,8 @@ impl SchemaChanger<'_> {
         check_spec(&table, spec)?;
         add_column(&mut table, &ColumnSpec { not_null: false, ..spec.clone() })?;
         let id = ColumnId(old.next_column);
-        let prepared = self.dry_run(old.id).and_then(|notes| notes.prepared(id)).cloned();
+        let prepared =
+            change::dry_run(self.open, old.id).and_then(|notes| notes.prepared(id)).cloned();
         match (&prepared, table.columns.last_mut()) {
             // The sequence was created when the job started.
             (Some(shadow), Some(column)) if !spec.generated.is_empty() => {
@@ -330,11 +335,11 @@ impl SchemaChanger<'_> {
         if let Some(column) = table.columns.last_mut() {
             column.not_null = false;
         }
-        self.put_table(old, table.clone())?;
-        self.check_expressions(&table).await?;
+        Catalog::of(self).update(old, table.clone())?;
+        change::check_expressions(self, &table).await?;
         // A domain may have a default, or refuse NULL.
         let is_domain = matches!(spec.ty.uncollated(), SqlType::Domain(_))
-            && rows::has_more_rows_than(self, old, 0).await?;
+            && rows::has_more_rows_than(&mut self.open.txn, old, 0).await?;
         let constant = match () {
             () if spec.computed.is_some() => None,
             () if spec.default.is_some() || is_generated || is_domain => {
@@ -358,7 +363,7 @@ impl SchemaChanger<'_> {
             .or_else(|| default_of_domain(column.ty))
             .filter(|_| column.generated.is_none());
         let column = ColumnDescriptor { default, ..column.clone() };
-        if let Some(dry_run) = self.dry_run(old.id) {
+        if let Some(dry_run) = change::dry_run(self.open, old.id) {
             if spec.not_null && constant == Some(Datum::Null) {
                 // The table is known to have rows, so fail without a job.
                 return Err(contains_null(old, &spec.name));
@@ -373,13 +378,13 @@ impl SchemaChanger<'_> {
             fill_column(self, old, &spec.name).await?;
         }
         if column.missing.is_some() {
-            let old = self.cx.begin_change(old.id).await?;
-            self.put_table(&old, table)?;
+            let old = self.begin_change(old.id).await?;
+            Catalog::of(self).update(&old, table)?;
         }
         // The column's constraints must apply atomically with it.
-        self.cx.open.alone = false;
+        self.open.alone = false;
         if spec.not_null || is_generated {
-            let old = self.cx.begin_change(old.id).await?;
+            let old = self.begin_change(old.id).await?;
             if has_nulls {
                 rows::check_no_nulls(self, &old, &spec.name).await?;
             }
@@ -387,10 +392,10 @@ impl SchemaChanger<'_> {
             if let Some(column) = table.columns.iter_mut().find(|known| known.name == spec.name) {
                 column.not_null = true;
             }
-            self.put_table(&old, table)?;
+            Catalog::of(self).update(&old, table)?;
         }
         for constraint in constraints {
-            let old = self.cx.begin_change(old.id).await?;
+            let old = self.begin_change(old.id).await?;
             alter_constraint::alter_add_constraint(self, &old, constraint).await?;
         }
         Ok(())
@@ -398,55 +403,55 @@ impl SchemaChanger<'_> {
 }
 
 /// ALTER TABLE.
-async fn alter_table(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> SqlResult<Done> {
+async fn alter_table(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlResult<Done> {
     let tag = || "ALTER TABLE".to_owned();
     if alter.if_exists
-        && changer.cx.find_table(&alter.name).await?.is_none()
-        && changer.find_index(&alter.name).await?.is_none()
+        && cx.find_table(&alter.name).await?.is_none()
+        && lookup::find_index(cx, &alter.name).await?.is_none()
     {
         let text = format!("relation \"{}\" does not exist, skipping", alter.name.name);
         return Ok((tag(), vec![notice(text)]));
     }
-    check_kind(changer, alter).await?;
-    let found = match changer.cx.find_table(&alter.name).await? {
+    check_kind(cx, alter).await?;
+    let found = match cx.find_table(&alter.name).await? {
         Some(found) if found.object_kind() != ObjectKind::Table => {
-            let renamed = Box::pin(bodies::before_rename(changer, &found, &alter.actions)).await?;
-            let done = alter_other(changer, &found, alter).await?;
-            Box::pin(bodies::follow_rename(changer, renamed, &found, &alter.actions)).await?;
+            let renamed = Box::pin(bodies::before_rename(cx, &found, &alter.actions)).await?;
+            let done = alter_other(cx, &found, alter).await?;
+            Box::pin(bodies::follow_rename(cx, renamed, &found, &alter.actions)).await?;
             return Ok(done);
         }
-        Some(_) => changer.cx.stored_table(&alter.name).await?,
+        Some(_) => cx.stored_table(&alter.name).await?,
         None => match alter.actions.as_slice() {
             [AlterAction::Rename(to)] => {
-                return index::rename_index(changer, &alter.name, to).await;
+                return index::rename_index(cx, &alter.name, to).await;
             }
             [AlterAction::AttachIndex(part)] => {
-                propagate::attach_index(changer, &alter.name, part).await?;
+                propagate::attach_index(cx, &alter.name, part).await?;
                 return Ok(("ALTER INDEX".into(), Vec::new()));
             }
-            [AlterAction::Options { said, is_reset }] => {
-                index::set_index_options(changer, &alter.name, said, *is_reset).await?;
+            [AlterAction::Options { options, is_reset }] => {
+                index::set_index_options(cx, &alter.name, options, *is_reset).await?;
                 return Ok(("ALTER INDEX".into(), Vec::new()));
             }
             [AlterAction::Nothing | AlterAction::TuneColumn { .. } | AlterAction::Owner(_)] => {
-                changer.index_or_primary(&alter.name, true).await?;
+                lookup::index_or_primary(cx, &alter.name, true).await?;
                 return Ok(("ALTER INDEX".into(), Vec::new()));
             }
-            _ => changer.cx.stored_table(&alter.name).await?,
+            _ => cx.stored_table(&alter.name).await?,
         },
     };
-    let old = changer.cx.begin_change(found.id).await?;
-    online::check_none_is_validated(changer, old.id).await?;
-    changer.cx.open.alone &= old.family.children.is_empty();
-    if let Some(notices) = Box::pin(changer.alter_by_transition(&old, alter)).await? {
+    let old = cx.begin_change(found.id).await?;
+    online::check_no_validation(cx, old.id).await?;
+    cx.open.alone &= old.family.children.is_empty();
+    if let Some(notices) = Box::pin(cx.alter_by_transition(&old, alter)).await? {
         return Ok((tag(), notices));
     }
-    Ok((tag(), take_actions(changer, &old, alter).await?))
+    Ok((tag(), take_actions(cx, &old, alter).await?))
 }
 
 /// Fails with 42809 if ALTER VIEW, ALTER MATERIALIZED VIEW or ALTER INDEX names another kind of
 /// relation.
-async fn check_kind(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> SqlResult<()> {
+async fn check_kind(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlResult<()> {
     let Some(kind) = alter.kind.and_then(ObjectKind::with_keyword) else { return Ok(()) };
     // PostgreSQL is lenient in these cases, for old dumps.
     match alter.actions.as_slice() {
@@ -454,17 +459,19 @@ async fn check_kind(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> SqlR
         [AlterAction::Rename(_)] if kind == ObjectKind::Index => return Ok(()),
         _ => {}
     }
-    changer.check_kind(&alter.name, kind).await.map_err(|error| SqlError { hint: None, ..error })
+    lookup::check_kind(cx, &alter.name, kind)
+        .await
+        .map_err(|error| SqlError { hint: None, ..error })
 }
 
 /// Runs the actions on a table whose schema lock is already held.
 pub(crate) async fn take_actions(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     found: &Table,
     alter: &AlterTable,
 ) -> SqlResult<Vec<Notice>> {
     let mut notices = Vec::new();
-    let alter = &super::not_null_names::resolve(changer, found, alter)?;
+    let alter = &super::not_null_names::resolve(cx.session.settings, found, alter)?;
     let alter = &ttl::expand(found, alter);
     for action in &alter.actions {
         match action {
@@ -476,26 +483,26 @@ pub(crate) async fn take_actions(
         }
     }
     // Multiple actions must apply atomically.
-    changer.cx.open.alone &= alter.actions.len() == 1;
-    let renamed = Box::pin(bodies::before_rename(changer, found, &alter.actions)).await?;
+    cx.open.alone &= alter.actions.len() == 1;
+    let renamed = Box::pin(bodies::before_rename(cx, found, &alter.actions)).await?;
     for step in action_order::steps(found, &alter.actions) {
-        let old = changer.cx.begin_change(found.id).await?;
+        let old = cx.begin_change(found.id).await?;
         for action in &step {
-            inherit::check_family(changer, &old, action, alter.only).await?;
+            inherit::check_family(cx, &old, action, alter.only).await?;
         }
         let action = step[0];
         if writes_rows(action) {
-            type_users::check_rows_unused(changer, &old).await?;
+            type_users::check_rows_unused(&mut Catalog::of(cx), &old).await?;
         }
         if let AlterAction::EnableTriggers { triggers, enabled } = action {
-            trigger::enable_triggers(changer, &old, triggers, *enabled, alter.only).await?;
+            trigger::enable_triggers(cx, &old, triggers, *enabled, alter.only).await?;
             continue;
         }
         if let AlterAction::SetType { .. } = action {
-            Box::pin(column_type::set_types(changer, &old, &step)).await?;
+            Box::pin(column_type::set_types(cx, &old, &step)).await?;
             continue;
         }
-        changer.alter(old.clone(), action, &mut notices).await?;
+        cx.alter(old.clone(), action, &mut notices).await?;
         let is_own = matches!(
             action,
             AlterAction::Owner(_)
@@ -505,43 +512,43 @@ pub(crate) async fn take_actions(
                 | AlterAction::ReplicaIdentity { .. }
         );
         if !alter.only && !is_own && !old.family.children.is_empty() {
-            inherit::alter_below(changer, &old, action, &mut notices).await?;
+            inherit::alter_below(cx, &old, action, &mut notices).await?;
         }
         if alter.only
             && matches!(action, AlterAction::DropColumn { .. } | AlterAction::DropConstraint { .. })
         {
             // The children keep the column or check as their own.
             for child in &old.family.children {
-                inherit::leave_parents(changer, child.table, &[]).await?;
+                inherit::leave_parents(cx, child.table, &[]).await?;
             }
         }
     }
     if alter.actions.iter().any(|action| {
         matches!(action, AlterAction::AddConstraint(_) | AlterAction::AddColumn { .. })
     }) {
-        zone::apply_index_options(changer, found.id).await?;
+        zone::apply_index_options(cx, found.id).await?;
     }
-    Box::pin(ttl::apply(changer, found.id, Some(found))).await?;
-    type_users::renew_rows(changer, found).await?;
-    Box::pin(bodies::follow_rename(changer, renamed, found, &alter.actions)).await?;
+    Box::pin(ttl::apply(cx, found.id, Some(found))).await?;
+    type_users::renew_rows(cx, found).await?;
+    Box::pin(bodies::follow_rename(cx, renamed, found, &alter.actions)).await?;
     Ok(notices)
 }
 
 /// Alters a relation other than a table.
 async fn alter_other(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     found: &Table,
     alter: &AlterTable,
 ) -> SqlResult<Done> {
     let kind = found.object_kind();
     for action in &alter.actions {
         match action {
-            AlterAction::Options { said, is_reset } if kind == ObjectKind::View => {
-                changer.set_view_options(found.id, said, *is_reset).await?;
+            AlterAction::Options { options, is_reset } if kind == ObjectKind::View => {
+                super::view_options::set_view_options(cx, found.id, options, *is_reset).await?;
             }
             AlterAction::SetDefault { .. } if kind == ObjectKind::View => {
-                let old = changer.cx.begin_change(found.id).await?;
-                changer.alter(old, action, &mut Vec::new()).await?;
+                let old = cx.begin_change(found.id).await?;
+                cx.alter(old, action, &mut Vec::new()).await?;
             }
             AlterAction::Nothing if kind != ObjectKind::View => {}
             AlterAction::Cluster(_)
@@ -550,23 +557,25 @@ async fn alter_other(
             | AlterAction::TuneColumn { .. }
                 if kind != ObjectKind::View && found.view().is_some() =>
             {
-                let old = changer.cx.begin_change(found.id).await?;
-                changer.alter(old, action, &mut Vec::new()).await?;
+                let old = cx.begin_change(found.id).await?;
+                cx.alter(old, action, &mut Vec::new()).await?;
             }
-            AlterAction::Owner(to) => owner::give_to(changer, found.id, to).await?,
+            AlterAction::Owner(to) => owner::give_to(cx, found.id, to).await?,
             AlterAction::Rename(name) if kind == ObjectKind::Sequence => {
-                sequence::rename_sequence(changer, found.id, name).await?;
+                sequence::rename_sequence(cx, found.id, name).await?;
             }
-            AlterAction::SetSchema(schema) => changer.set_schema(found, schema).await?,
+            AlterAction::SetSchema(schema) => {
+                relocate::set_schema(cx, &found.into(), schema).await?
+            }
             AlterAction::EnableTriggers { triggers, enabled } if kind == ObjectKind::View => {
-                let old = changer.cx.begin_change(found.id).await?;
-                trigger::enable_triggers(changer, &old, triggers, *enabled, true).await?;
+                let old = cx.begin_change(found.id).await?;
+                trigger::enable_triggers(cx, &old, triggers, *enabled, true).await?;
             }
             AlterAction::Rename(_) | AlterAction::RenameColumn { .. }
                 if kind != ObjectKind::Sequence =>
             {
-                let old = changer.cx.begin_change(found.id).await?;
-                changer.alter(old, action, &mut Vec::new()).await?;
+                let old = cx.begin_change(found.id).await?;
+                cx.alter(old, action, &mut Vec::new()).await?;
             }
             _ => {
                 let (action, name) = (name_of(action), &found.name);
@@ -584,7 +593,7 @@ async fn alter_other(
 
 /// Runs SET NOT NULL or DROP NOT NULL.
 async fn set_not_null(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     name: &str,
     not_null: bool,
@@ -601,22 +610,22 @@ async fn set_not_null(
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
     }
     if not_null && !column(old, name)?.not_null {
-        if online::needs_job(changer, old).await? {
-            return leave_not_null(changer, old, name).await;
+        if online::needs_job(cx, old).await? {
+            return defer_not_null(cx, old, name).await;
         }
-        rows::check_no_nulls(changer, old, name).await?;
+        rows::check_no_nulls(cx, old, name).await?;
     }
     let mut table = (**old).clone();
     if let Some(at) = table.position(id) {
         table.columns[at].not_null = not_null;
     }
-    changer.put_table(old, table)
+    Catalog::of(cx).update(old, table)
 }
 
 /// Runs SET NOT NULL on a large table. A check enforces it until a job has validated the rows.
-async fn leave_not_null(changer: &mut SchemaChanger<'_>, old: &Table, name: &str) -> SqlResult<()> {
+async fn defer_not_null(cx: &mut StatementContext<'_>, old: &Table, name: &str) -> SqlResult<()> {
     let check = CheckDescriptor {
-        name: changer.free_name(old, &[name], "not_null", &[]).await?,
+        name: names::free_name(&mut Catalog::of(cx), old, &[name], "not_null", &[]).await?,
         // IS NOT NULL would test each field of a composite value.
         expr: format!("{} IS DISTINCT FROM NULL", quote(name)),
         columns: vec![column(old, name)?.id],
@@ -626,10 +635,10 @@ async fn leave_not_null(changer: &mut SchemaChanger<'_>, old: &Table, name: &str
     };
     let (expr, not_null) = (check.expr.clone(), Some(name.to_owned()));
     let task = Task::Check(NamedCheck { name: check.name.clone(), expr, not_null });
-    online::create_job(changer, old, name, task, true).await?;
+    online::create_job(cx, old, name, task, true).await?;
     let mut table = (**old).clone();
     table.checks.push(check);
-    changer.put_table(old, table)
+    Catalog::of(cx).update(old, table)
 }
 
 /// Validates a column's settings, which have no effect.
@@ -640,13 +649,13 @@ fn tune_column(table: &Table, name: &str, parameters: &[(String, String)]) -> Sq
 
 /// Renames a column, including in stored expression texts.
 async fn rename_column(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     from: &str,
     to: &str,
 ) -> SqlResult<()> {
     let id = column(old, from)?.id;
-    Box::pin(statistics_object::rename_column(changer, old, from, to)).await?;
+    Box::pin(statistics_object::rename_column(cx, old, from, to)).await?;
     if old.object_kind() != ObjectKind::View {
         check_not_system_column(to)?;
     }
@@ -670,18 +679,18 @@ async fn rename_column(
     for text in key.chain(checks).chain(conditions).chain(computed) {
         *text = sql_parse::with_column_renamed(text, from, to)?;
     }
-    changer.put_table(old, table)
+    Catalog::of(cx).update(old, table)
 }
 
 /// Writes a new column's default to each row, without firing triggers or evaluating checks.
 async fn fill_column(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     name: &str,
 ) -> SqlResult<()> {
     let (target, column) = (quoted(table), quote(name));
     let text = format!("update only {target} set {column} = default");
-    let mut plan = changer.cx.bind_text(&text).await?;
+    let mut plan = cx.bind_text(&text).await?;
     if let Node::Update(node::Update { table, rules, .. }) = &mut plan.root {
         // No other expression reads the new column yet.
         rules.generated.retain(|(at, _)| table.columns[*at].name == name);
@@ -689,23 +698,21 @@ async fn fill_column(
         rules.shows = None;
         rules.checks.clear();
     }
-    exempt(&mut changer.cx, Exemption::NamedTables)
-        .run(&plan, &[], &mut Collected::default())
-        .await?;
+    exempt(cx, Exemption::NamedTables).run(&plan, &[], &mut Collected::default()).await?;
     Ok(())
 }
 
 /// The default of the last column, if it is the same for all rows.
 async fn constant_default(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<Option<Datum>> {
     let Some(column) = table.columns.last() else { return Ok(None) };
-    let expr = changer.cx.bind_with(&[], |environment| bind_default(column, environment)).await?;
+    let expr = cx.bind_with(&[], |environment| bind_default(column, environment)).await?;
     if expr.is_volatile() {
         return Ok(None);
     }
-    let value = changer.cx.value_of(expr, column.ty).await?;
+    let value = cx.value_of(expr, column.ty).await?;
     // It becomes part of the descriptor, which every transaction reads.
     Ok(encode_datum(&value).is_ok_and(|bytes| bytes.len() <= MAX_MISSING).then_some(value))
 }

@@ -9,19 +9,20 @@ use sql_parse::{AlterAction, SequenceOption};
 use sql_plan::Expr;
 use sql_planner::bind::{self, Environment, Usage};
 use sql_schema::links;
-use sql_statement::context::quote;
+use sql_statement::context::{StatementContext, quote};
 use sql_statement::dry_run::{Origin, Value};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Form, SqlType, TextStyle};
 
 use super::generated::{check_identity_type, sequence_in};
 use super::{foreign_key, index_method, online, sequence};
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Table};
 use crate::columns::{column, column_name, columns_in, trigger_uses};
-use crate::ingestion;
 use crate::object_address::shown;
-use crate::rows::{self, check_none_is_built};
+use crate::rows::{self, check_no_index_build};
 use crate::{bodies, definition, virtual_column};
+use crate::{ingestion, lookup};
 
 /// Returns whether every stored `from` value is a valid `to` value without conversion.
 fn are_kept(from: SqlType, to: SqlType) -> bool {
@@ -52,7 +53,7 @@ fn stays_equal(from: SqlType, to: SqlType) -> bool {
 }
 
 /// Returns whether `value` is independent of the session, apart from time zone and text style.
-fn is_anybodys(value: &Expr) -> bool {
+fn is_session_independent(value: &Expr) -> bool {
     let is_moment = |ty: SqlType| {
         matches!(
             ty.form(),
@@ -89,7 +90,7 @@ struct Conversion<'a> {
 
 /// Runs the type changes of a statement, once on a table and once on each of its descendants.
 pub(super) async fn set_types(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     actions: &[&AlterAction],
 ) -> SqlResult<()> {
@@ -99,26 +100,26 @@ pub(super) async fn set_types(
             continue;
         };
         let ty = match named {
-            Some(named) => changer.type_named(named).await?,
+            Some(named) => lookup::type_named(cx, named).await?,
             None => *ty,
         };
-        let ty = changer.collated(ty, collation.as_ref()).await?;
+        let ty = lookup::collated(cx, ty, collation.as_ref()).await?;
         let using = match using {
             Some(using) => {
-                Some(definition::expression(changer, using, Usage::Generated(old, ty)).await?)
+                Some(definition::expression(cx, using, Usage::Generated(old, ty)).await?)
             }
             None => None,
         };
         conversions.push(Conversion { name, ty, using, is_generation: false });
     }
-    for id in [old.id].into_iter().chain(changer.tables_below(old.id).await?) {
-        let table = changer.cx.begin_change(id).await?;
-        convert_table(changer, &table, &conversions).await?;
+    for id in [old.id].into_iter().chain(Catalog::of(cx).tables_below(old.id).await?) {
+        let table = cx.begin_change(id).await?;
+        convert_table(cx, &table, &conversions).await?;
     }
     for Conversion { name, ty, using, .. } in &conversions {
         let from = column(old, name)?.ty;
         if using.is_some() || !are_kept(from, *ty) && !is_widening(from, *ty) {
-            foreign_key::check_keys_with(changer, old.id, name).await?;
+            foreign_key::check_keys_with(cx, old.id, name).await?;
         }
     }
     Ok(())
@@ -126,7 +127,7 @@ pub(super) async fn set_types(
 
 /// Runs SET EXPRESSION on one table, and recomputes the column.
 pub(super) async fn set_expression(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     name: &str,
     text: &str,
@@ -138,17 +139,17 @@ pub(super) async fn set_expression(
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
     }
     let (at, ty) = (old.position(found.id).unwrap_or_default(), found.ty);
-    let using = Some(definition::expression(changer, text, Usage::Generated(old, ty)).await?);
+    let using = Some(definition::expression(cx, text, Usage::Generated(old, ty)).await?);
     let mut changed = (**old).clone();
     changed.columns[at].generated.clone_from(&using);
-    check_generated(changer, &changed).await?;
-    convert_table(changer, old, &[Conversion { name, ty, using, is_generation: true }]).await?;
-    foreign_key::check_keys_with(changer, old.id, name).await
+    check_generated(cx, &changed).await?;
+    convert_table(cx, old, &[Conversion { name, ty, using, is_generation: true }]).await?;
+    foreign_key::check_keys_with(cx, old.id, name).await
 }
 
 /// Checks a type change. Returns the new value over the old row, and its relation to the old.
 async fn converted_value(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     conversion: &Conversion<'_>,
 ) -> SqlResult<(Expr, Origin)> {
@@ -156,9 +157,9 @@ async fn converted_value(
     let found = column(old, name)?;
     let (id, from) = (found.id, found.ty);
     if let Some(text) = using.filter(|_| conversion.is_generation) {
-        return Ok((rows::generated_value(changer, old, text, name, ty).await?, Origin::Other));
+        return Ok((rows::generated_value(cx, old, text, name, ty).await?, Origin::Other));
     }
-    sql_statement::context::usage::check_type(&mut changer.cx, ty).await?;
+    sql_statement::context::usage::check_type(cx, ty).await?;
     if using.is_some() && found.generated.is_some() {
         let text = "cannot specify USING when altering type of generated column";
         return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text)
@@ -168,14 +169,14 @@ async fn converted_value(
         // The sequence's bounds follow the column's type.
         check_identity_type(ty)?;
         let sequence = sequence_in(found.default.as_deref())?;
-        sequence::change_sequence(changer, sequence, &[SequenceOption::As(ty)]).await?;
+        sequence::change_sequence(cx, sequence, &[SequenceOption::As(ty)]).await?;
     }
-    check_type_unviewed(changer, old, id).await?;
-    check_type_unused(changer, old, id).await?;
+    check_type_unviewed(cx, old, id).await?;
+    check_type_unused(cx, old, id).await?;
     let expression = sql_parse::parse_expression(using.unwrap_or(&quote(name)))?;
     let bind =
         |environment: &Environment<'_>| bind::bind_value(&expression, old, name, ty, environment);
-    let value = changer.cx.bind_with(&[], bind).await.map_err(|error| match using {
+    let value = cx.bind_with(&[], bind).await.map_err(|error| match using {
         _ if error.state != SqlState::DATATYPE_MISMATCH => error,
         None => {
             let target = ty.name();
@@ -196,10 +197,10 @@ async fn converted_value(
     if using.is_none() && are_kept(from, ty) {
         return Ok((value, Origin::Same));
     }
-    let is_computed_with = is_computed_with(changer, old, id).await?;
+    let is_computed_with = is_computed_with(cx, old, id).await?;
     // USING may just spell out the default conversion.
     let is_plain = (is_widening(from, ty) || stays_equal(from, ty))
-        && value.is_same_as(&rows::generated_value(changer, old, &quote(name), name, ty).await?);
+        && value.is_same_as(&rows::generated_value(cx, old, &quote(name), name, ty).await?);
     let is_widened = is_plain && is_widening(from, ty) && !is_computed_with;
     let origin = match (is_widened, is_plain) {
         (true, _) => Origin::Same,
@@ -211,7 +212,7 @@ async fn converted_value(
 
 /// Converts columns in one pass. Rows are rewritten only if a stored value changes.
 async fn convert_table(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     conversions: &[Conversion<'_>],
 ) -> SqlResult<()> {
@@ -219,7 +220,7 @@ async fn convert_table(
     let mut values = rows::values_of_rows(old, old)?;
     let (mut rewritten, mut checked, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     for conversion in conversions {
-        let (value, origin) = converted_value(changer, old, conversion).await?;
+        let (value, origin) = converted_value(cx, old, conversion).await?;
         let (found, ty) = (column(old, conversion.name)?, conversion.ty);
         let at = old.position(found.id).unwrap_or_default();
         table.columns[at].ty = ty;
@@ -239,34 +240,34 @@ async fn convert_table(
             table.columns[at].missing = found.missing.clone().map(|value| ty.adopt(value));
             checked.push(found.id);
         }
-        check_default_fits(changer, &table.columns[at]).await?;
-        notes.extend(conversion_note(changer, old, conversion, &value, origin)?);
+        check_default_fits(cx, &table.columns[at]).await?;
+        notes.extend(conversion_note(cx, old, conversion, &value, origin)?);
         values[at] = value;
     }
-    if let Some(dry_run) = changer.dry_run(old.id) {
+    if let Some(dry_run) = change::dry_run(cx.open, old.id) {
         dry_run.values.append(&mut notes);
     }
-    keep_casts(changer, old, &mut table, conversions).await?;
+    keep_casts(cx, old, &mut table, conversions).await?;
     if !rewritten.is_empty() {
-        check_none_is_built(old)?;
-        online::check_none_is_validated(changer, old.id).await?;
-        renew_expressions(changer, &mut table, &rewritten, &mut values).await?;
+        check_no_index_build(old)?;
+        online::check_no_validation(cx, old.id).await?;
+        renew_expressions(cx, &mut table, &rewritten, &mut values).await?;
         table.indexes.iter().try_for_each(|index| index_method::check(&table, index))?;
-        ingestion::rewrite(changer, old, &mut table, values).await?;
+        ingestion::rewrite(cx, old, &mut table, values).await?;
     }
-    changer.put_table(old, table)?;
-    let now = changer.cx.begin_change(old.id).await?;
-    changer.check_expressions(&now).await?;
+    Catalog::of(cx).update(old, table)?;
+    let now = cx.begin_change(old.id).await?;
+    change::check_expressions(cx, &now).await?;
     for check in now.checks.iter().filter(|check| check.validated) {
         if check.columns.iter().any(|id| checked.contains(id)) {
-            rows::check_rows(changer, &now, check).await?;
+            rows::check_rows(cx, &now, check).await?;
         }
     }
     for index in now.indexes.iter().filter(|index| index.is_checked_late()) {
         if index.key.iter().any(|(id, _)| checked.contains(id))
             || index.is_exclusion() && !rewritten.is_empty()
         {
-            rows::check_constraint(changer, &now, index).await?;
+            rows::check_constraint(cx, &now, index).await?;
         }
     }
     Ok(())
@@ -275,7 +276,7 @@ async fn convert_table(
 /// Makes checks and index expressions over converted columns keep the types of their constants
 /// and their implicit casts. Where those do not fit the new type, they are resolved again.
 async fn keep_casts(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     table: &mut TableDescriptor,
     conversions: &[Conversion<'_>],
@@ -299,10 +300,10 @@ async fn keep_casts(
                 .map(|text| bind::explicit_expression(&new, text, environment).ok());
             (Some(kept?) != resolved).then_some(explicit)
         };
-        let explicit = changer.cx.bind_with(&[], |environment| Ok(with_casts(environment))).await?;
+        let explicit = cx.bind_with(&[], |environment| Ok(with_casts(environment))).await?;
         let explicit = explicit.as_deref().map(sql_parse::normalized_expression).transpose()?;
         let text = definition::expression(
-            changer,
+            cx,
             &explicit.unwrap_or_else(|| sql_parse::as_copied(text)),
             Usage::Index(&new),
         )
@@ -317,19 +318,19 @@ async fn keep_casts(
 
 /// During a dry run, describes a conversion for the planned job.
 fn conversion_note(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     conversion: &Conversion<'_>,
     value: &Expr,
     origin: Origin,
 ) -> SqlResult<Option<Value>> {
     let Conversion { name, ty, using, .. } = conversion;
-    let style = changer.cx.session.settings.present().style;
+    let style = cx.session.settings.present().style;
     // Any number of extra digits gives the shortest text that is exact.
     let is_usual =
         TextStyle { float_digits: style.float_digits.min(1), ..style } == TextStyle::DEFAULT;
-    let Some(dry_run) = changer.dry_run(old.id) else { return Ok(None) };
-    dry_run.is_beyond_jobs |= !(value.is_immutable() || is_usual && is_anybodys(value));
+    let Some(dry_run) = change::dry_run(cx.open, old.id) else { return Ok(None) };
+    dry_run.is_beyond_jobs |= !(value.is_immutable() || is_usual && is_session_independent(value));
     let text = dry_run.over_shadow_columns(old, using.as_ref().unwrap_or(&quote(name)))?;
     let column = ColumnDescriptor::new(column(old, name)?.id, *name, *ty);
     Ok(Some(Value { column, text, origin }))
@@ -337,7 +338,7 @@ fn conversion_note(
 
 /// Fails with 42804 if a column's default cannot be assigned to its new type.
 async fn check_default_fits(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     column: &ColumnDescriptor,
 ) -> SqlResult<()> {
     let Some(default) = &column.default else { return Ok(()) };
@@ -346,7 +347,7 @@ async fn check_default_fits(
         bind::bind_expression(&default, None, column.ty, environment)
     };
     let (name, ty) = (&column.name, column.ty.name());
-    changer.cx.bind_with(&[], bind).await.map(drop).map_err(|error| match error.state {
+    cx.bind_with(&[], bind).await.map(drop).map_err(|error| match error.state {
         SqlState::DATATYPE_MISMATCH => mismatch(format!(
             "default for column \"{name}\" cannot be cast automatically to type {ty}"
         )),
@@ -356,13 +357,13 @@ async fn check_default_fits(
 
 /// Returns whether an index expression or predicate reads the column.
 async fn is_computed_with(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<bool> {
     for column in table.columns.iter().filter(|column| column.hidden) {
         let Some(text) = &column.generated else { continue };
-        let value = rows::generated_value(changer, table, text, &column.name, column.ty).await?;
+        let value = rows::generated_value(cx, table, text, &column.name, column.ty).await?;
         if columns_in(&value, table).contains(&id) {
             return Ok(true);
         }
@@ -372,12 +373,12 @@ async fn is_computed_with(
 
 /// Fails with 0A000 if a view or a bound function body uses a column.
 async fn check_type_unviewed(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<()> {
     let name = column_name(table, id);
-    for body in bodies::using(changer, table.id).await? {
+    for body in bodies::using(cx, table.id).await? {
         if body.columns.contains(&(table.id, id)) {
             let function = shown(body.group.routine_name(), &body.routine);
             let text = "cannot alter type of a column used by a function or procedure";
@@ -385,9 +386,8 @@ async fn check_type_unviewed(
                 .detail(format!("function {function} depends on column \"{name}\"")));
         }
     }
-    for view in links::views(&mut changer.cx.open.txn, table.place()).await? {
-        let open = &mut *changer.cx.open;
-        let view = open.catalog.table_by_id(&mut open.txn, view).await?;
+    for view in links::views(&mut cx.open.txn, table.place()).await? {
+        let view = Catalog::of(cx).table_by_id(view).await?;
         if let Some(user) = &view
             && let Some(policy) = super::policy::reading(user, table.id, Some(id)).next()
         {
@@ -409,7 +409,7 @@ async fn check_type_unviewed(
 
 /// Fails with 0A000 if a generated column or trigger uses the column.
 async fn check_type_unused(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<()> {
@@ -419,7 +419,7 @@ async fn check_type_unused(
     let name = column_name(table, id);
     for column in table.columns.iter().filter(|column| !column.hidden) {
         let Some(text) = &column.generated else { continue };
-        let value = rows::generated_value(changer, table, text, &column.name, column.ty).await?;
+        let value = rows::generated_value(cx, table, text, &column.name, column.ty).await?;
         if columns_in(&value, table).contains(&id) {
             let text = "cannot alter type of a column used by a generated column";
             let computed = &column.name;
@@ -445,7 +445,7 @@ async fn check_type_unused(
 /// Recomputes index expressions and predicates that read a converted column. `values` holds
 /// each column's expression over the old row.
 async fn renew_expressions(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &mut TableDescriptor,
     changed: &[ColumnId],
     values: &mut [Expr],
@@ -456,7 +456,7 @@ async fn renew_expressions(
         let bind = |environment: &Environment<'_>| {
             bind::bind_any(&sql_parse::parse_expression(text)?, &now, environment)
         };
-        let mut value = changer.cx.bind_with(&[], bind).await?;
+        let mut value = cx.bind_with(&[], bind).await?;
         if !columns_in(&value, &now).iter().any(|id| changed.contains(id)) {
             continue;
         }
@@ -477,7 +477,7 @@ async fn renew_expressions(
 
 /// Fails with 42P17 unless generated columns are immutable and read only plain columns.
 pub(super) async fn check_generated(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<()> {
     if table.columns.iter().all(|column| column.generated.is_none()) {
@@ -486,7 +486,7 @@ pub(super) async fn check_generated(
     let table = Arc::new(table.clone());
     for column in &table.columns {
         let Some(text) = &column.generated else { continue };
-        let expr = rows::generated_value(changer, &table, text, &column.name, column.ty).await?;
+        let expr = rows::generated_value(cx, &table, text, &column.name, column.ty).await?;
         let wrong = |text: String| SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text);
         let read = columns_in(&expr, &table);
         let mut read = read.iter().filter_map(|id| table.position(*id));

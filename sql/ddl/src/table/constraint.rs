@@ -8,38 +8,37 @@ use sql_catalog::descriptor::{
 };
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::Usage;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::foreign_key::deferral_of;
 use super::key::{check_covers, key_columns};
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::columns::{column_name, columns_in};
 use crate::errors::{duplicate_constraint, taken};
-use crate::rows::{self, check_none_is_built};
-use crate::{columns, definition};
+use crate::rows::{self, check_no_index_build};
+use crate::{columns, definition, names};
 
 /// Drops the primary key, rewriting the rows under a hidden key.
-pub(super) async fn drop_primary_key(
-    changer: &mut SchemaChanger<'_>,
-    old: &Table,
-) -> SqlResult<()> {
-    check_none_is_built(old)?;
+pub(super) async fn drop_primary_key(cx: &mut StatementContext<'_>, old: &Table) -> SqlResult<()> {
+    check_no_index_build(old)?;
     let mut table = (**old).clone();
-    let hidden = hidden_primary(&mut table, changer.allocate(1).await?);
+    let hidden = hidden_primary(&mut table, Catalog::of(cx).allocate(1).await?);
     table.indexes[0] = IndexDescriptor { id: old.primary_id(), ..hidden };
     let values = rows::values_of_rows(old, &table)?;
-    rows::rewrite(changer, old, &table, values).await?;
-    changer.put_table(old, table)
+    rows::rewrite(cx, old, &table, values).await?;
+    Catalog::of(cx).update(old, table)
 }
 
 /// Fails with 42P07 if the constraint's name is taken.
 pub(super) async fn check_constraint_name(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     old: &Table,
     name: &str,
 ) -> SqlResult<()> {
-    if changer.is_named(&old.schema, name).await? { Err(taken(name)) } else { Ok(()) }
+    if catalog.is_named(&old.schema, name).await? { Err(taken(name)) } else { Ok(()) }
 }
 
 /// The hidden key of a table without a declared one.
@@ -47,7 +46,7 @@ const HIDDEN_KEY: &str = "rowid";
 
 /// The primary index: the declared one, or one over a hidden column.
 pub(super) async fn add_primary(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     table: &mut TableDescriptor,
     constraints: &[ConstraintSpec],
 ) -> SqlResult<()> {
@@ -60,7 +59,7 @@ pub(super) async fn add_primary(
         return Err(several_primary_keys(table));
     }
     table.next_index = FIRST_INDEX.0 + 1;
-    let oid = changer.allocate(1).await?;
+    let oid = catalog.allocate(1).await?;
     let Some((constraint, columns)) = primary else {
         let index = hidden_primary(table, oid);
         table.indexes.push(index);
@@ -75,16 +74,18 @@ pub(super) async fn add_primary(
     check_covers(table, &key, "PRIMARY KEY")?;
     let name = match &constraint.name {
         Some(name) => {
-            changer.check_free(&table.schema, name).await?;
+            catalog.check_free(&table.schema, name).await?;
             name.clone()
         }
-        None => changer.free_name(table, &[], "pkey", std::slice::from_ref(&table.name)).await?,
+        None => {
+            names::free_name(catalog, table, &[], "pkey", std::slice::from_ref(&table.name)).await?
+        }
     };
     let mut index =
         key_constraint(table, constraint, IndexDescriptor::new(FIRST_INDEX, oid, name, key))?;
     if !index.unique {
         // The storage key must be unique at all times.
-        let hidden = hidden_primary(table, changer.allocate(1).await?);
+        let hidden = hidden_primary(table, catalog.allocate(1).await?);
         table.indexes.push(hidden);
         index.id = IndexId(table.next_index);
         table.next_index += 1;
@@ -95,7 +96,7 @@ pub(super) async fn add_primary(
 
 /// Adds UNIQUE or CHECK to a descriptor. The caller handles any existing rows.
 pub(super) async fn add_constraint(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &mut TableDescriptor,
     constraint: &ConstraintSpec,
 ) -> SqlResult<()> {
@@ -123,17 +124,17 @@ pub(super) async fn add_constraint(
             check_covers(table, &key, "UNIQUE")?;
             let name = match &constraint.name {
                 Some(name) => {
-                    changer.check_free(&table.schema, name).await?;
+                    Catalog::of(cx).check_free(&table.schema, name).await?;
                     name.clone()
                 }
                 None => {
                     let columns: Vec<_> =
                         columns.iter().chain(&constraint.include).map(String::as_str).collect();
-                    changer.free_name(table, &columns, "key", &taken).await?
+                    names::free_name(&mut Catalog::of(cx), table, &columns, "key", &taken).await?
                 }
             };
             let id = IndexId(table.next_index);
-            let index = IndexDescriptor::new(id, changer.allocate(1).await?, name, key);
+            let index = IndexDescriptor::new(id, Catalog::of(cx).allocate(1).await?, name, key);
             table.next_index += 1;
             if constraint.nulls_equal && constraint.deferrable.is_some() {
                 let text = "a DEFERRABLE constraint with NULLS NOT DISTINCT";
@@ -143,20 +144,22 @@ pub(super) async fn add_constraint(
         }
         ConstraintKind::Check { expr, .. } => {
             let scope = Arc::new(table.clone());
-            let expr = definition::expression(changer, expr, Usage::Check(&scope)).await?;
-            let condition = changer.cx.bind_condition(&expr, &scope).await?;
+            let expr = definition::expression(cx, expr, Usage::Check(&scope)).await?;
+            let condition = cx.bind_condition(&expr, &scope).await?;
             let mut columns = columns_in(&condition, table);
-            let mut ignored =
-                definition::named_columns(changer, &expr, Usage::Check(&scope)).await?;
+            let mut ignored = definition::named_columns(cx, &expr, Usage::Check(&scope)).await?;
             ignored.retain(|id| !columns.contains(id));
             columns.extend(ignored);
             let name = match (&constraint.name, columns.as_slice()) {
                 (Some(name), _) => name.clone(),
                 (None, [column]) => {
                     let column = column_name(table, *column).to_owned();
-                    changer.free_name(table, &[&column], "check", &taken).await?
+                    names::free_name(&mut Catalog::of(cx), table, &[&column], "check", &taken)
+                        .await?
                 }
-                (None, _) => changer.free_name(table, &[], "check", &taken).await?,
+                (None, _) => {
+                    names::free_name(&mut Catalog::of(cx), table, &[], "check", &taken).await?
+                }
             };
             let validated = !constraint.not_valid;
             table.checks.push(CheckDescriptor {

@@ -1,59 +1,59 @@
 //! CREATE TABLE.
 
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, DescriptorKind, Object, ObjectKind, TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Object, ObjectKind, RelationKind, TableDescriptor, TableId,
 };
 use sql_parse::{ColumnSpec, ConstraintKind, CreateTable};
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::generated::{self, check_spec};
 use super::inherit::{self, Inherited};
 use super::{column_type, constraint, exclusion, foreign_key, like, partition, ttl};
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{self, Done, Run};
 use crate::columns::{MAX_COLUMNS, is_pseudo, of_column};
 use crate::errors::{taken, type_exists};
-use crate::{definition, zone};
+use crate::{definition, lookup, names, zone};
 
 impl Run for CreateTable {
     const NAME: &str = "CREATE TABLE";
-    const SHOWS_PLACES: bool = true;
+    const KEEPS_POSITION: bool = true;
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        create_table(changer, self).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        create_table(cx, self).await
     }
 }
 
 /// CREATE TABLE.
 pub(crate) async fn create_table(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateTable,
 ) -> SqlResult<Done> {
-    let (schema, persistence) = changer.place_of(&create.name, create.persistence).await?;
+    let (schema, persistence) = names::place_of(cx, &create.name, create.persistence).await?;
     let name = &create.name.name;
-    if changer.is_named(&schema, name).await? {
-        if let Some(Object { kind: ObjectKind::Type, .. }) =
-            changer.cx.find_object(&create.name).await?
-        {
+    if Catalog::of(cx).is_named(&schema, name).await? {
+        if let Some(Object { kind: ObjectKind::Type, .. }) = cx.find_object(&create.name).await? {
             return Err(type_exists(name));
         }
         if !create.if_not_exists {
             return Err(taken(name));
         }
         let text = format!("relation \"{name}\" already exists, skipping");
-        let told = SqlError::new(SqlState::DUPLICATE_TABLE, text);
-        return Ok(("CREATE TABLE".into(), vec![told]));
+        let skipped = SqlError::new(SqlState::DUPLICATE_TABLE, text);
+        return Ok(("CREATE TABLE".into(), vec![skipped]));
     }
-    let id = TableId(changer.allocate(1).await?);
-    let mut table = TableDescriptor::new(id, &schema, name, DescriptorKind::Table);
+    let id = TableId(Catalog::of(cx).allocate(1).await?);
+    let mut table = TableDescriptor::new(id, &schema, name, RelationKind::Table);
     table.persistence = persistence;
     table.options = super::storage_parameters::of_new_table(create)?;
-    let (likes, constraints, models) = like::with_likes(changer, create).await?;
+    let (likes, constraints, models) = like::with_likes(cx, create).await?;
     let mut sources: Vec<_> = models.iter().map(|(source, _)| source.clone()).collect();
     let (mut partition, mut inherited) =
-        (None, inherit::with_parents(changer, create, likes, constraints).await?);
+        (None, inherit::with_parents(cx, create, likes, constraints).await?);
     if let Some(of) = &create.partition_of {
-        let (parent, columns) = partition::columns_of_partition(changer, create, of).await?;
-        let bound = partition::bound_for(changer, &parent, name, &of.bound).await?;
+        let (parent, columns) = partition::columns_of_partition(cx, create, of).await?;
+        let bound = partition::bound_for(cx, &parent, name, &of.bound).await?;
         inherited = inherited.below(&parent, columns);
         if parent.is_temporary() && !table.is_temporary() {
             let text = format!(
@@ -77,49 +77,49 @@ pub(crate) async fn create_table(
     definition::mark_copies(&sources, &mut columns, &mut constraints);
     ttl::add_column(&table.options, &mut columns, partition.is_some())?;
     for column in &columns {
-        let column = &changer.typed(column).await?;
+        let column = &lookup::typed(cx, column).await?;
         check_spec(&table, column)?;
         add_column(&mut table, column)?;
     }
     for column in &columns {
-        generated::generate(changer, &mut table, column).await?;
+        generated::generate(cx, &mut table, column).await?;
     }
-    generated::bind_columns(changer, &mut table, 0).await?;
-    column_type::check_generated(changer, &table).await?;
+    generated::bind_columns(cx, &mut table, 0).await?;
+    column_type::check_generated(cx, &table).await?;
     table.columns.iter_mut().for_each(|column| column.inherited = only.contains(&column.name));
     if let Some(by) = &create.partition_by {
-        table.family.partitioning = Some(partition::partitioning_of(changer, &table, by).await?);
+        table.family.partitioning = Some(partition::partitioning_of(cx, &table, by).await?);
     }
     table.family.parents = parents.iter().map(|parent| parent.id).collect();
-    constraint::add_primary(changer, &mut table, &constraints).await?;
+    constraint::add_primary(&mut Catalog::of(cx), &mut table, &constraints).await?;
     for constraint in &constraints {
-        constraint::add_constraint(changer, &mut table, constraint).await?;
+        constraint::add_constraint(cx, &mut table, constraint).await?;
     }
     for check in &mut table.checks {
         // An empty table satisfies every check.
         (check.inherited, check.validated) = (checks.contains(&check.name), true);
     }
     crate::virtual_column::check_uses(&table)?;
-    changer.cx.open.catalog.create(&mut changer.cx.open.txn, table.clone())?;
-    changer.cx.open.note_temporary([id].into_iter());
-    changer.check_expressions(&table).await?;
-    Box::pin(definition::bind_self_references(changer, id)).await?;
-    zone::apply_index_options(changer, id).await?;
-    like::follow_models(changer, id, &models).await?;
+    Catalog::of(cx).create(table.clone())?;
+    cx.open.record_on_commit([id].into_iter());
+    change::check_expressions(cx, &table).await?;
+    Box::pin(definition::bind_self_references(cx, id)).await?;
+    zone::apply_index_options(cx, id).await?;
+    like::follow_models(cx, id, &models).await?;
     for constraint in &constraints {
         if let ConstraintKind::ForeignKey(key) = &constraint.kind {
-            foreign_key::add_foreign_key(changer, id, constraint, key, true).await?;
+            foreign_key::add_foreign_key(cx, id, constraint, key, true).await?;
         } else if let ConstraintKind::Exclusion(spec) = &constraint.kind {
-            exclusion::add_exclusion(changer, id, constraint, spec).await?;
+            exclusion::add_exclusion(cx, id, constraint, spec).await?;
         }
     }
     for parent in parents {
-        inherit::enter_child(changer, parent.id, id).await?;
+        inherit::enter_child(cx, parent.id, id).await?;
     }
     if let Some((parent, bound)) = partition {
-        partition::enter_partition(changer, parent, id, bound).await?;
+        partition::enter_partition(cx, parent, id, bound).await?;
     }
-    Box::pin(ttl::apply(changer, id, None)).await?;
+    Box::pin(ttl::apply(cx, id, None)).await?;
     Ok(("CREATE TABLE".into(), notices))
 }
 

@@ -6,54 +6,56 @@ use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_parse::{Drop, DropSequence, DropTable, Truncate};
 use sql_schema::links;
 use sql_statement::context::schema_change::check_unused;
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::propagate::check_only;
 use super::{foreign_key, sequence};
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run, Table};
 use crate::errors::notice;
 use crate::object_address::ObjectAddress;
-use crate::rows;
+use crate::recursion::Cascade;
+use crate::{lookup, rows};
 
 impl Run for DropTable {
     const NAME: &str = "DROP TABLE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        drop_relations(changer, &self.0, ObjectKind::Table).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        drop_relations(cx, &self.0, ObjectKind::Table).await
     }
 }
 
 impl Run for Truncate {
     const NAME: &str = "TRUNCATE TABLE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        truncate(changer, self).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        truncate(cx, self).await
     }
 }
 
 /// Drops the named relations, which must be of `kind`.
 pub(crate) async fn drop_relations(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     drop: &Drop,
     kind: ObjectKind,
 ) -> SqlResult<Done> {
     let mut notices = Vec::new();
-    let mut doomed = Vec::new();
+    let mut dropped = Vec::new();
     let noun = kind.keyword().to_lowercase();
     for name in &drop.names {
-        let found = changer.cx.find_table(name).await?;
+        let found = cx.find_table(name).await?;
         match found.filter(|found| found.object_kind() == kind) {
             // A superuser may drop a temporary table that another session has left behind.
-            Some(found) if found.is_temporary() && changer.cx.current_role.bound.is_none() => {
-                doomed.push(ObjectAddress::Relation(found));
+            Some(found) if found.is_temporary() && cx.current_role.bound.is_none() => {
+                dropped.push(ObjectAddress::Object(found.into()));
             }
             Some(_) if kind == ObjectKind::Table => {
-                doomed.push(ObjectAddress::Relation(changer.cx.stored_table(name).await?));
+                dropped.push(ObjectAddress::Object(cx.stored_table(name).await?.into()));
             }
-            Some(found) => doomed.push(ObjectAddress::Relation(found)),
+            Some(found) => dropped.push(ObjectAddress::Object(found.into())),
             None => {
-                changer.check_kind(name, kind).await?;
+                lookup::check_kind(cx, name, kind).await?;
                 let text = format!("{noun} \"{}\" does not exist", name.name);
                 if !drop.if_exists {
                     return Err(SqlError { message: text, ..undefined(name) });
@@ -62,25 +64,25 @@ pub(crate) async fn drop_relations(
             }
         }
     }
-    notices.extend(changer.drop_all(doomed, drop.cascade).await?);
+    notices.extend(cx.drop_all(dropped, drop.cascade).await?);
     Ok((format!("DROP {}", kind.keyword()), notices))
 }
 
 /// Runs TRUNCATE, by span or as a deletion of all rows.
-async fn truncate(changer: &mut SchemaChanger<'_>, truncate: &Truncate) -> SqlResult<Done> {
+async fn truncate(cx: &mut StatementContext<'_>, truncate: &Truncate) -> SqlResult<Done> {
     let mut tables: Vec<Table> = Vec::new();
     for (name, only) in &truncate.tables {
-        if changer.cx.find_table(name).await?.is_none() {
-            let checked = changer.check_kind(name, ObjectKind::Table).await;
+        if cx.find_table(name).await?.is_none() {
+            let checked = lookup::check_kind(cx, name, ObjectKind::Table).await;
             checked.map_err(|error| SqlError { hint: None, ..error })?;
         }
-        let table = changer.cx.stored_table(name).await?;
-        changer.cx.check_may(&table, Privileges::TRUNCATE, &[])?;
+        let table = cx.stored_table(name).await?;
+        cx.check_may(&table, Privileges::TRUNCATE, &[])?;
         check_only(&table, *only)?;
-        let below = if *only { Vec::new() } else { changer.tables_below(table.id).await? };
+        let below = if *only { Vec::new() } else { Catalog::of(cx).tables_below(table.id).await? };
         let mut all = vec![table];
         for id in below {
-            all.extend(changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, id).await?);
+            all.extend(Catalog::of(cx).table_by_id(id).await?);
         }
         for table in all {
             if !tables.iter().any(|known| known.id == table.id) {
@@ -89,12 +91,13 @@ async fn truncate(changer: &mut SchemaChanger<'_>, truncate: &Truncate) -> SqlRe
         }
     }
     let mut notices = Vec::new();
-    let referring = foreign_key::referring_tables(changer, &tables).await?;
+    let referring = foreign_key::referring_tables(&mut Catalog::of(cx), &tables).await?;
     if truncate.cascade {
-        let told = |table: &Table| notice(format!("truncate cascades to table \"{}\"", table.name));
-        notices.extend(referring.iter().map(told));
+        let cascades =
+            |table: &Table| notice(format!("truncate cascades to table \"{}\"", table.name));
+        notices.extend(referring.iter().map(cascades));
         for table in &referring {
-            changer.cx.check_may(table, Privileges::TRUNCATE, &[])?;
+            cx.check_may(table, Privileges::TRUNCATE, &[])?;
         }
         tables.extend(referring);
     } else if let Some(other) = referring.first() {
@@ -109,25 +112,24 @@ async fn truncate(changer: &mut SchemaChanger<'_>, truncate: &Truncate) -> SqlRe
             )));
     }
     for table in &tables {
-        check_unused(&mut changer.cx, "TRUNCATE", table).await?;
-        changer.cx.fire_statement(table, Event::Truncate, Timing::Before).await?;
+        check_unused(cx, "TRUNCATE", table).await?;
+        cx.fire_statement(table, Event::Truncate, Timing::Before).await?;
     }
     for table in &tables {
         // A load in a trigger may have given the table other index IDs.
-        let open = &mut *changer.cx.open;
-        let current = open.catalog.table_by_id(&mut open.txn, table.id).await?;
+        let current = Catalog::of(cx).table_by_id(table.id).await?;
         let table = current.as_ref().unwrap_or(table);
-        if !Box::pin(super::truncate::by_span(changer, table)).await? {
-            rows::clear_table(changer, table).await?;
+        if !Box::pin(super::truncate::by_span(cx, table)).await? {
+            rows::clear_table(cx, table).await?;
         }
         if truncate.restart_identity {
-            for (_, sequence) in links::owned(&mut changer.cx.open.txn, table.place()).await? {
-                sequence::restart_sequence(changer, sequence).await?;
+            for (_, sequence) in links::owned(&mut cx.open.txn, table.place()).await? {
+                sequence::restart_sequence(cx, sequence).await?;
             }
         }
     }
     for table in &tables {
-        changer.cx.fire_statement(table, Event::Truncate, Timing::After).await?;
+        cx.fire_statement(table, Event::Truncate, Timing::After).await?;
     }
     Ok(("TRUNCATE TABLE".into(), notices))
 }
@@ -135,7 +137,7 @@ async fn truncate(changer: &mut SchemaChanger<'_>, truncate: &Truncate) -> SqlRe
 impl Run for DropSequence {
     const NAME: &str = "DROP SEQUENCE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        drop_relations(changer, &self.0, ObjectKind::Sequence).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        drop_relations(cx, &self.0, ObjectKind::Sequence).await
     }
 }

@@ -2,21 +2,22 @@
 
 use sql_catalog::descriptor::TableId;
 use sql_parse::{ConstraintSpec, CreateIndex, ExclusionSpec, Name};
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::foreign_key::deferral_of;
 use super::{index, index_method};
-use crate::changer::SchemaChanger;
+use crate::catalog::Catalog;
 use crate::errors::duplicate_constraint;
 
 /// Builds the constraint's index and checks the existing rows, within the transaction.
 pub(super) async fn add_exclusion(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     constraint: &ConstraintSpec,
     spec: &ExclusionSpec,
 ) -> SqlResult<()> {
-    let table = changer.cx.begin_change(table).await?;
+    let table = cx.begin_change(table).await?;
     if table.is_partitioned() {
         let text = "exclusion constraints are not supported on partitioned tables";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
@@ -25,7 +26,7 @@ pub(super) async fn add_exclusion(
         return Err(SqlError::unsupported("hash sharding of an exclusion constraint"));
     }
     if let Some(name) = &constraint.name {
-        changer.check_free(&table.schema, name).await?;
+        Catalog::of(cx).check_free(&table.schema, name).await?;
         if table.constraint_names().any(|known| known == name) {
             return Err(duplicate_constraint(&table, name));
         }
@@ -48,5 +49,5 @@ pub(super) async fn add_exclusion(
     };
     let operators = spec.operators.iter().map(|name| index_method::operator(name));
     let exclusion = (operators.collect::<SqlResult<_>>()?, deferral_of(constraint.deferrable));
-    Box::pin(index::create_on(changer, table.id, &create, exclusion)).await
+    Box::pin(index::create_on(cx, table.id, &create, exclusion)).await
 }

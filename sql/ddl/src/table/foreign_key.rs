@@ -13,28 +13,30 @@ use sql_catalog::function::CastContext;
 use sql_parse::{ConstraintSpec, DeferrableInitial, ForeignKeySpec, Name};
 use sql_schema::jobs::Task;
 use sql_schema::level::Level;
-use sql_statement::context::{quote, quoted};
+use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::key::MAX_KEY;
 use super::online::{self, of_check};
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Table};
 use crate::columns::{column, column_name};
 use crate::errors::{about, duplicate_constraint, no_constraint, shown_key};
-use crate::rows;
+use crate::recursion::Propagate;
+use crate::{names, rows};
 
 /// Converts a DEFERRABLE clause.
-pub(super) fn deferral_of(said: Option<DeferrableInitial>) -> Deferral {
-    match said {
+pub(super) fn deferral_of(spec: Option<DeferrableInitial>) -> Deferral {
+    match spec {
         None => Deferral::Never,
         Some(DeferrableInitial::Immediate) => Deferral::Allowed,
         Some(DeferrableInitial::Deferred) => Deferral::Initially,
     }
 }
 
-fn action_of(said: sql_parse::ReferentialAction) -> ReferentialAction {
-    match said {
+fn action_of(spec: sql_parse::ReferentialAction) -> ReferentialAction {
+    match spec {
         sql_parse::ReferentialAction::NoAction => ReferentialAction::NoAction,
         sql_parse::ReferentialAction::Restrict => ReferentialAction::Restrict,
         sql_parse::ReferentialAction::Cascade => ReferentialAction::Cascade,
@@ -172,29 +174,30 @@ fn check_types(
 
 /// Adds a foreign key and validates existing rows, unless the table is new.
 pub(super) async fn add_foreign_key(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     constraint: &ConstraintSpec,
     spec: &ForeignKeySpec,
     is_new: bool,
 ) -> SqlResult<()> {
     let name = Name { position: None, ..spec.target.clone() };
-    let found = changer.cx.find_table(&name).await?;
+    let found = cx.find_table(&name).await?;
     if let Some(found) = found.filter(|found| found.object_kind() != ObjectKind::Table) {
         let text = format!("referenced relation \"{}\" is not a table", found.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
     }
-    let target = changer.cx.stored_table(&name).await?.id;
-    if let Some(seen) = changer.cx.before_lock(target).await? {
-        let (columns, _) = referred(&seen, &spec.target_columns)?;
-        changer.cx.check_may(&seen, Privileges::REFERENCES, &columns)?;
+    let target = cx.stored_table(&name).await?.id;
+    if let Some(seen) = cx.before_lock(target).await? {
+        let seen = change::as_relation(&seen)?;
+        let (columns, _) = referred(seen, &spec.target_columns)?;
+        cx.check_may(seen, Privileges::REFERENCES, &columns)?;
     }
-    let target = begin_change_of_target(changer, target).await?;
-    let old = changer.cx.begin_change(table).await?;
+    let target = begin_change_of_target(cx, target).await?;
+    let old = cx.begin_change(table).await?;
     check_persistence(&old, &target)?;
     let columns = columns_named(&old, &spec.columns)?;
     let (target_columns, target_index) = referred(&target, &spec.target_columns)?;
-    changer.cx.check_may(&target, Privileges::REFERENCES, &target_columns)?;
+    cx.check_may(&target, Privileges::REFERENCES, &target_columns)?;
     if columns.len() != target_columns.len() {
         let text = "number of referencing and referenced columns for foreign key disagree";
         return Err(invalid(text));
@@ -207,7 +210,7 @@ pub(super) async fn add_foreign_key(
         None => {
             let columns: Vec<_> = spec.columns.iter().map(String::as_str).collect();
             let taken: Vec<_> = old.constraint_names().map(str::to_owned).collect();
-            changer.free_name(&old, &columns, "fkey", &taken).await?
+            names::free_name(&mut Catalog::of(cx), &old, &columns, "fkey", &taken).await?
         }
     };
     check_types(&name, (&old, &columns), (&target, &target_columns))?;
@@ -228,9 +231,9 @@ pub(super) async fn add_foreign_key(
     }
     let target_id = target.id;
     let is_left =
-        !constraint.not_valid && !is_new && is_validated_by_a_job(changer, &old, &target).await?;
+        !constraint.not_valid && !is_new && is_validated_by_a_job(cx, &old, &target).await?;
     let key = ForeignKeyDescriptor {
-        oid: changer.allocate(1).await?,
+        oid: Catalog::of(cx).allocate(1).await?,
         name,
         columns,
         target: target.id,
@@ -246,78 +249,76 @@ pub(super) async fn add_foreign_key(
     };
     let mut table = (*old).clone();
     table.foreign_keys.push(key.clone());
-    changer.put_table(&old, table)?;
-    enter_reference(changer, old.id, &key).await?;
+    Catalog::of(cx).update(&old, table)?;
+    enter_reference(cx, old.id, &key).await?;
     if is_left {
-        online::create_job(changer, &old, &key.name, Task::ForeignKey(key.oid), true).await?;
+        online::create_job(cx, &old, &key.name, Task::ForeignKey(key.oid), true).await?;
     } else if key.validated && !is_new {
-        let table = changer.cx.follow_change(old.id).await?;
-        check_foreign_key(changer, &table, &key).await?;
+        let table = cx.follow_change(old.id).await?;
+        check_foreign_key(cx, &table, &key).await?;
     }
     // The referenced rows live in partitions, which also need the back-reference.
-    if !begin_change_of_target(changer, target_id).await?.is_partitioned() {
+    if !begin_change_of_target(cx, target_id).await?.is_partitioned() {
         return Ok(());
     }
     // REFERENCES on a partitioned table covers its partitions.
-    let mut changer = changer.as_role(None);
-    changer.cx.current_role.bound = None;
-    let outer = changer.cx.open.catalog.set_change_level(Level::Writes);
-    let fitted = Box::pin(changer.fit_write_rules_below(target_id)).await;
-    changer.cx.open.catalog.set_change_level(outer);
+    let mut cx = cx.as_role(None);
+    cx.current_role.bound = None;
+    let outer = cx.open.catalog.set_change_level(Level::Writes);
+    let fitted = Box::pin(cx.propagate_write_rules_below(target_id)).await;
+    cx.open.catalog.set_change_level(outer);
     fitted
 }
 
 /// Acquires the schema lock of a table whose back-references change. Its readers do not depend on
 /// them, whatever else the statement changes.
 pub(super) async fn begin_change_of_target(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     target: TableId,
 ) -> SqlResult<Table> {
-    let outer = changer.cx.open.catalog.set_change_level(Level::Writes);
-    let table = changer.cx.follow_change(target).await;
-    changer.cx.open.catalog.set_change_level(outer);
+    let outer = cx.open.catalog.set_change_level(Level::Writes);
+    let table = cx.follow_change(target).await;
+    cx.open.catalog.set_change_level(outer);
     table
 }
 
 /// Adds the back-reference to the referenced table.
 pub(crate) async fn enter_reference(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     key: &ForeignKeyDescriptor,
 ) -> SqlResult<()> {
-    let old = begin_change_of_target(changer, key.target).await?;
+    let old = begin_change_of_target(cx, key.target).await?;
     let mut target = (*old).clone();
     target.references.push(ReferenceDescriptor {
         oid: key.oid,
         table,
         columns: key.target_columns.clone(),
     });
-    changer.put_table(&old, target)
+    Catalog::of(cx).update(&old, target)
 }
 
 /// Returns whether to validate in a job. Excludes partitioned tables, whose per-partition keys
 /// would all have to track it.
 async fn is_validated_by_a_job(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     target: &Table,
 ) -> SqlResult<bool> {
-    Ok(!table.is_partitioned()
-        && !target.is_partitioned()
-        && online::needs_job(changer, table).await?)
+    Ok(!table.is_partitioned() && !target.is_partitioned() && online::needs_job(cx, table).await?)
 }
 
 /// Fails with 23503 if a row references a missing key.
 pub(crate) async fn check_foreign_key(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     key: &ForeignKeyDescriptor,
 ) -> SqlResult<()> {
-    let target = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, key.target).await?;
+    let target = Catalog::of(cx).table_by_id(key.target).await?;
     let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
     check_types(&key.name, (table, &key.columns), (&target, &key.target_columns))?;
     for side in [table.id, target.id] {
-        if let Some(dry_run) = changer.dry_run(side) {
+        if let Some(dry_run) = change::dry_run(cx.open, side) {
             dry_run.foreign_keys.push((table.id, key.oid));
             dry_run.is_beyond_jobs |= table.is_partitioned() || target.is_partitioned();
             return Ok(());
@@ -349,7 +350,7 @@ pub(crate) async fn check_foreign_key(
         there.first().map_or("", String::as_str),
         is_set.join(if key.match_full { " or " } else { " and " })
     );
-    let Some(row) = changer.cx.query(&text).await?.pop() else { return Ok(()) };
+    let Some(row) = cx.query(&text).await?.pop() else { return Ok(()) };
     let name = &key.name;
     let text = format!(
         "insert or update on table \"{}\" violates foreign key constraint \"{name}\"",
@@ -369,19 +370,19 @@ pub(crate) async fn check_foreign_key(
 /// Revalidates the foreign keys on either side of a converted column, including in descendants
 /// (23503).
 pub(super) async fn check_keys_with(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     name: &str,
 ) -> SqlResult<()> {
-    for table in with_tables_below(changer, table).await? {
+    for table in with_tables_below(&mut Catalog::of(cx), table).await? {
         let Ok(id) = column(&table, name).map(|column| column.id) else { continue };
         for key in table.foreign_keys.iter().filter(|key| key.columns.contains(&id)) {
-            check_again(changer, &table, key).await?;
+            check_again(cx, &table, key).await?;
         }
         for reference in table.references.iter().filter(|known| known.columns.contains(&id)) {
-            for user in with_tables_below(changer, reference.table).await? {
+            for user in with_tables_below(&mut Catalog::of(cx), reference.table).await? {
                 for key in user.foreign_keys.iter().filter(|key| key.target == table.id) {
-                    check_again(changer, &user, key).await?;
+                    check_again(cx, &user, key).await?;
                 }
             }
         }
@@ -390,115 +391,111 @@ pub(super) async fn check_keys_with(
 }
 
 async fn check_again(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     key: &ForeignKeyDescriptor,
 ) -> SqlResult<()> {
     match key.validated {
-        true => check_foreign_key(changer, table, key).await,
-        false => online::check_none_is_validated(changer, table.id).await,
+        true => check_foreign_key(cx, table, key).await,
+        false => online::check_no_validation(cx, table.id).await,
     }
 }
 
-async fn with_tables_below(
-    changer: &mut SchemaChanger<'_>,
-    table: TableId,
-) -> SqlResult<Vec<Table>> {
-    let below = changer.tables_below(table).await?;
+async fn with_tables_below(catalog: &mut Catalog<'_>, table: TableId) -> SqlResult<Vec<Table>> {
+    let below = catalog.tables_below(table).await?;
     let mut tables = Vec::new();
     for id in [table].into_iter().chain(below) {
-        tables.extend(changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, id).await?);
+        tables.extend(catalog.table_by_id(id).await?);
     }
     Ok(tables)
 }
 
 /// Removes a foreign key from those of its tables that are not being dropped.
 pub(crate) async fn remove_foreign_key(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     oid: u32,
     goes: impl Fn(TableId) -> bool,
 ) -> SqlResult<()> {
-    let found = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, table).await?;
+    let found = Catalog::of(cx).table_by_id(table).await?;
     let key = found.and_then(|table| {
         table.foreign_keys.iter().find(|key| key.oid == oid).map(|key| key.target)
     });
     let Some(target) = key else { return Ok(()) };
     // Remove its copies and back-references from partitions.
-    for part in changer.tables_below(table).await?.into_iter().filter(|id| !goes(*id)) {
-        let old = changer.cx.follow_change(part).await?;
+    for part in Catalog::of(cx).tables_below(table).await?.into_iter().filter(|id| !goes(*id)) {
+        let old = cx.follow_change(part).await?;
         let mut part = (*old).clone();
         part.foreign_keys.retain(|key| key.parent != Some(oid));
-        changer.put_table(&old, part)?;
+        Catalog::of(cx).update(&old, part)?;
     }
-    for part in changer.tables_below(target).await?.into_iter().filter(|id| !goes(*id)) {
-        let old = changer.cx.follow_change(part).await?;
+    for part in Catalog::of(cx).tables_below(target).await?.into_iter().filter(|id| !goes(*id)) {
+        let old = cx.follow_change(part).await?;
         let mut part = (*old).clone();
         part.references.retain(|reference| reference.oid != oid);
-        changer.put_table(&old, part)?;
+        Catalog::of(cx).update(&old, part)?;
     }
     if !goes(target) {
-        let old = changer.cx.follow_change(target).await?;
+        let old = cx.follow_change(target).await?;
         let mut target = (*old).clone();
         target.references.retain(|reference| reference.oid != oid);
-        changer.put_table(&old, target)?;
+        Catalog::of(cx).update(&old, target)?;
     }
     if !goes(table) {
-        let old = changer.cx.follow_change(table).await?;
+        let old = cx.follow_change(table).await?;
         let mut table = (*old).clone();
         table.foreign_keys.retain(|key| key.oid != oid);
-        changer.put_table(&old, table)?;
+        Catalog::of(cx).update(&old, table)?;
     }
     Ok(())
 }
 
 /// VALIDATE CONSTRAINT: of a foreign key or a check.
 pub(super) async fn validate_constraint(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     name: &str,
 ) -> SqlResult<()> {
     // At this level writers continue, and already obey the constraint (`crate::level`).
-    if changer.cx.open.catalog.change_level() == Level::Privileges {
-        let relied = changer.cx.open.txn.rely(false);
-        let validated = validate(changer, old, name).await;
-        changer.cx.open.txn.rely(relied);
+    if cx.open.catalog.change_level() == Level::Privileges {
+        let relied = cx.open.txn.rely(false);
+        let validated = validate(cx, old, name).await;
+        cx.open.txn.rely(relied);
         return validated;
     }
-    validate(changer, old, name).await
+    validate(cx, old, name).await
 }
 
-async fn validate(changer: &mut SchemaChanger<'_>, old: &Table, name: &str) -> SqlResult<()> {
+async fn validate(cx: &mut StatementContext<'_>, old: &Table, name: &str) -> SqlResult<()> {
     let mut table = (**old).clone();
     if let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == name) {
         if key.validated {
             return Ok(());
         }
-        let target =
-            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, key.target).await?;
+        let target = Catalog::of(cx).table_by_id(key.target).await?;
         if let Some(target) = target
-            && is_validated_by_a_job(changer, old, &target).await?
+            && is_validated_by_a_job(cx, old, &target).await?
         {
-            return online::create_job(changer, old, name, Task::ForeignKey(key.oid), false)
+            return online::create_job(cx, old, name, Task::ForeignKey(key.oid), false)
                 .await
                 .map(drop);
         }
         key.validated = true;
         let key = key.clone();
-        check_foreign_key(changer, old, &key).await?;
-        return changer.put_table(old, table);
+        check_foreign_key(cx, old, &key).await?;
+        return Catalog::of(cx).update(old, table);
     }
     if let Some(check) = table.checks.iter_mut().find(|check| check.name == name) {
         if check.validated {
             return Ok(());
         }
-        if online::needs_job(changer, old).await? {
-            return online::create_job(changer, old, name, of_check(check), false).await.map(drop);
+        if online::needs_job(cx, old).await? {
+            return online::create_job(cx, old, name, of_check(check), false).await.map(drop);
         }
         check.validated = true;
         let check = check.clone();
-        rows::check_rows(changer, old, &check).await?;
-        return changer.put_table(old, table);
+        rows::check_rows(cx, old, &check).await?;
+        return Catalog::of(cx).update(old, table);
     }
     if old.constraint_names().any(|known| known == name) {
         let text = format!(
@@ -513,7 +510,7 @@ async fn validate(changer: &mut SchemaChanger<'_>, old: &Table, name: &str) -> S
 /// Returns the tables that transitively reference `tables`, with their partitions, in discovery
 /// order.
 pub(super) async fn referring_tables(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     tables: &[Table],
 ) -> SqlResult<Vec<Table>> {
     let mut all: Vec<Table> = tables.to_vec();
@@ -526,8 +523,7 @@ pub(super) async fn referring_tables(
             if all.iter().any(|known| known.id == id) {
                 continue;
             }
-            let open = &mut *changer.cx.open;
-            all.extend(open.catalog.table_by_id(&mut open.txn, id).await?);
+            all.extend(catalog.table_by_id(id).await?);
         }
         at += 1;
     }

@@ -6,15 +6,18 @@ use sql_exec::sink::Notice;
 use sql_parse::{Generated, IdentityChange, SequenceOption};
 use sql_planner::bind::Usage;
 use sql_schema::links;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::sequence::{self, described};
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::columns::column;
-use crate::definition;
 use crate::errors::notice;
 use crate::object_address::ObjectAddress;
+use crate::recursion::Cascade;
+use crate::{definition, names};
 
 fn syntax(text: String) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, text)
@@ -60,7 +63,7 @@ pub(super) fn check_spec(table: &TableDescriptor, spec: &sql_parse::ColumnSpec) 
 
 /// Creates a new column's sequence, if it needs one. Does not write the table.
 pub(crate) async fn generate(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &mut TableDescriptor,
     spec: &sql_parse::ColumnSpec,
 ) -> SqlResult<()> {
@@ -72,7 +75,7 @@ pub(crate) async fn generate(
         Generated::Serial => (None, &[][..]),
         Generated::Identity { always, options } => (Some(of(*always)), options.as_slice()),
     };
-    let sequence = sequence_of_column(changer, table, id, identity, options).await?;
+    let sequence = sequence_of_column(cx, table, id, identity, options).await?;
     if let Some(at) = table.position(id) {
         let column = &mut table.columns[at];
         (column.default, column.identity) = (Some(next_value(sequence)), identity);
@@ -82,7 +85,7 @@ pub(crate) async fn generate(
 
 /// Makes the sequence of a column.
 async fn sequence_of_column(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     id: ColumnId,
     identity: Option<Identity>,
@@ -103,35 +106,35 @@ async fn sequence_of_column(
     let (schema, name) = match given {
         Some(name) => {
             let schema = match name.schema {
-                Some(_) => changer.target_schema(name).await?,
+                Some(_) => names::target_schema(cx, name).await?,
                 None => table.schema.clone(),
             };
-            changer.check_free(&schema, &name.name).await?;
+            Catalog::of(cx).check_free(&schema, &name.name).await?;
             (schema, name.name.clone())
         }
         None => {
             let taken = std::slice::from_ref(&table.name);
-            let name = changer.free_name(table, &[&column.name], "seq", taken).await?;
+            let name = names::free_name(&mut Catalog::of(cx), table, &[&column.name], "seq", taken)
+                .await?;
             (table.schema.clone(), name)
         }
     };
-    sequence::make_sequence(changer, (&schema, &name), table.persistence, sequence, state).await
+    sequence::make_sequence(cx, (&schema, &name), table.persistence, sequence, state).await
 }
 
 /// Binds the defaults and generation expressions of the columns from position `first` on.
 pub(super) async fn bind_columns(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &mut TableDescriptor,
     first: usize,
 ) -> SqlResult<()> {
     let scope = Table::new(table.clone());
     for column in &mut table.columns[first..] {
         if let Some(default) = &mut column.default {
-            *default = definition::default(changer, default, column.ty).await?;
+            *default = definition::default(cx, default, column.ty).await?;
         }
         if let Some(text) = &mut column.generated {
-            *text =
-                definition::expression(changer, text, Usage::Generated(&scope, column.ty)).await?;
+            *text = definition::expression(cx, text, Usage::Generated(&scope, column.ty)).await?;
         }
     }
     Ok(())
@@ -139,7 +142,7 @@ pub(super) async fn bind_columns(
 
 /// DROP EXPRESSION.
 pub(super) fn drop_expression(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     old: &Table,
     name: &str,
     if_exists: bool,
@@ -159,12 +162,12 @@ pub(super) fn drop_expression(
         }
         notices.push(notice(format!("{}, skipping", error.message)));
     }
-    changer.put_table(old, table)
+    catalog.update(old, table)
 }
 
 /// ADD GENERATED … AS IDENTITY.
 pub(super) async fn add_identity(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     name: &str,
     always: bool,
@@ -184,18 +187,18 @@ pub(super) async fn add_identity(
         return Err(not_ready(old, name, "already has a default value"));
     }
     let identity = Some(of(always));
-    let sequence = sequence_of_column(changer, old, id, identity, options).await?;
+    let sequence = sequence_of_column(cx, old, id, identity, options).await?;
     let mut table = (**old).clone();
     if let Some(at) = table.position(id) {
         let column = &mut table.columns[at];
         (column.default, column.identity) = (Some(next_value(sequence)), identity);
     }
-    changer.put_table(old, table)
+    Catalog::of(cx).update(old, table)
 }
 
 /// SET GENERATED, SET with an option of the sequence, RESTART.
 pub(super) async fn alter_identity(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     name: &str,
     changes: &[IdentityChange],
@@ -229,14 +232,14 @@ pub(super) async fn alter_identity(
         }
     }
     if !options.is_empty() {
-        sequence::change_sequence(changer, sequence, &options).await?;
+        sequence::change_sequence(cx, sequence, &options).await?;
     }
-    changer.put_table(old, table)
+    Catalog::of(cx).update(old, table)
 }
 
 /// DROP IDENTITY.
 pub(super) async fn drop_identity(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     name: &str,
     if_exists: bool,
@@ -255,16 +258,15 @@ pub(super) async fn drop_identity(
     if let Some(at) = table.position(id) {
         (table.columns[at].default, table.columns[at].identity) = (None, None);
     }
-    changer.put_table(old, table)?;
+    Catalog::of(cx).update(old, table)?;
     let mut gone = Vec::new();
-    for (owner, sequence) in links::owned(&mut changer.cx.open.txn, old.place()).await? {
-        let open = &mut *changer.cx.open;
+    for (owner, sequence) in links::owned(&mut cx.open.txn, old.place()).await? {
         if owner == id {
-            let sequence = open.catalog.table_by_id(&mut open.txn, sequence).await?;
-            gone.extend(sequence.map(ObjectAddress::Relation));
+            let sequence = Catalog::of(cx).descriptor_by_id(sequence).await?;
+            gone.extend(sequence.map(ObjectAddress::Object));
         }
     }
-    changer.remove_all(&gone).await
+    cx.remove_all(&gone).await
 }
 
 /// Fails with 22023 unless sequences support the type.

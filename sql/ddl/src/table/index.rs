@@ -8,11 +8,10 @@ use sql_catalog::descriptor::{
 };
 use sql_parse::{CreateIndex, Drop, DropIndex, Name};
 use sql_planner::bind::{self, Environment, Usage};
-use sql_schema::comments;
 use sql_schema::jobs::Task;
 use sql_schema::level::Level;
 use sql_statement::context::restricted::Restriction;
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_system::tables::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -20,12 +19,14 @@ use txn::version::Gate;
 
 use super::key::{MAX_KEY, check_covers};
 use super::{column_type, constraint, index_method, online, storage_parameters};
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run, Table};
 use crate::columns::{column, of_column};
 use crate::errors::{about, not_supported_for, notice, taken, undefined_object};
-use crate::ingestion;
 use crate::object_address::{ObjectAddress, Part};
+use crate::recursion::{Cascade, Propagate};
 use crate::{definition, level, rows, zone};
+use crate::{ingestion, lookup, names};
 
 /// Adds a hidden column with the values of an expression.
 fn hidden_column(table: &mut TableDescriptor, expr: &str, ty: SqlType) -> ColumnId {
@@ -42,19 +43,19 @@ fn hidden_column(table: &mut TableDescriptor, expr: &str, ty: SqlType) -> Column
 impl Run for CreateIndex {
     const NAME: &str = "CREATE INDEX";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let method = index_method::named(self.method.as_deref())?;
         storage_parameters::check_index(method, &self.options)?;
         // Index expressions run as the table's owner, and the settings they change are discarded.
         let mut owner = None;
-        if let Some(table) = changer.cx.find_table(&self.table).await? {
-            changer.cx.check_owns(&table)?;
-            changer.cx.check_may_create(&table.schema).await?;
-            owner = changer.cx.owner_of(&table).await?;
+        if let Some(table) = cx.find_table(&self.table).await? {
+            cx.check_owns(&table)?;
+            cx.check_may_create(&table.schema).await?;
+            owner = cx.owner_of(&table).await?;
         }
-        let settings = changer.cx.open.assignments.so_far();
-        let done = create_index(&mut changer.as_role(owner.as_ref()), self).await;
-        changer.cx.open.assignments.replace(settings);
+        let settings = cx.open.assignments.so_far();
+        let done = create_index(&mut cx.as_role(owner.as_ref()), self).await;
+        cx.open.assignments.replace(settings);
         done
     }
 
@@ -66,8 +67,8 @@ impl Run for CreateIndex {
 impl Run for DropIndex {
     const NAME: &str = "DROP INDEX";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        drop_indexes(changer, &self.0).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        drop_indexes(cx, &self.0).await
     }
 
     fn runs_alone(&self) -> Option<&'static str> {
@@ -77,20 +78,20 @@ impl Run for DropIndex {
 
 /// CREATE INDEX.
 pub(super) async fn create_index(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateIndex,
 ) -> SqlResult<Done> {
     let tag = || "CREATE INDEX".to_owned();
-    let found = match changer.cx.find_table(&create.table).await? {
+    let found = match cx.find_table(&create.table).await? {
         Some(found) if matches!(found.object_kind(), ObjectKind::Sequence | ObjectKind::View) => {
             let text = format!("cannot create index on relation \"{}\"", found.name);
             return Err(not_supported_for(&found, text));
         }
         Some(found) if found.object_kind() == ObjectKind::MaterializedView => found,
-        _ => changer.cx.stored_table(&create.table).await?,
+        _ => cx.stored_table(&create.table).await?,
     };
     if let Some(name) = &create.name
-        && changer.is_named(&found.schema, name).await?
+        && Catalog::of(cx).is_named(&found.schema, name).await?
     {
         if !create.if_not_exists {
             return Err(taken(name));
@@ -98,27 +99,26 @@ pub(super) async fn create_index(
         let text = format!("relation \"{name}\" already exists, skipping");
         return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
     }
-    let drains_readers = changer.cx.open.catalog.change_level() == Level::Structure
-        && !changer.cx.open.catalog.has_exclusive_use(found.id);
-    let before = changer.cx.begin_change(found.id).await?;
-    create_on(changer, found.id, create, Default::default()).await?;
-    if drains_readers && level::may_extend_rows(changer, &before) {
-        let open = &mut *changer.cx.open;
-        open.catalog.admit_readers(&mut open.txn, changer.cx.schema_locks, &before).await?;
+    let drains_readers = cx.open.catalog.change_level() == Level::Structure
+        && !cx.open.catalog.has_exclusive_use(found.id);
+    let before = cx.begin_change(found.id).await?;
+    create_on(cx, found.id, create, Default::default()).await?;
+    if drains_readers && level::may_extend_rows(&cx.open.txn, &before) {
+        cx.open.catalog.admit_readers(&mut cx.open.txn, cx.schema_locks, &before).await?;
     }
     Ok((tag(), Vec::new()))
 }
 
 /// Creates an index on a table. With operators, it enforces an exclusion constraint.
 pub(super) async fn create_on(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     create: &CreateIndex,
     (exclusion, deferral): (Vec<ExclusionOperator>, Deferral),
 ) -> SqlResult<()> {
     let (method, constraint) =
         (index_method::named(create.method.as_deref())?, !exclusion.is_empty());
-    let (old, key) = key_of_parts(changer, table, create, !constraint).await?;
+    let (old, key) = key_of_parts(cx, table, create, !constraint).await?;
     let mut table = (*old).clone();
     let include = create.include.iter().map(|name| Ok(column(&old, name)?.id));
     let include = include.collect::<SqlResult<Vec<_>>>()?;
@@ -127,7 +127,14 @@ pub(super) async fn create_on(
         None => {
             let parts = create.parts.iter().map(|part| part.name.as_str());
             let parts: Vec<_> = parts.chain(create.include.iter().map(String::as_str)).collect();
-            changer.free_name(&table, &parts, if constraint { "excl" } else { "idx" }, &[]).await?
+            names::free_name(
+                &mut Catalog::of(cx),
+                &table,
+                &parts,
+                if constraint { "excl" } else { "idx" },
+                &[],
+            )
+            .await?
         }
     };
     let mut classes = Vec::new();
@@ -140,7 +147,7 @@ pub(super) async fn create_on(
         }
     }
     let id = IndexId(table.next_index);
-    let index = IndexDescriptor::new(id, changer.allocate(1).await?, name, key);
+    let index = IndexDescriptor::new(id, Catalog::of(cx).allocate(1).await?, name, key);
     let partial = create.predicate.is_some();
     let (unique, nulls_equal) = (create.unique, create.unique && create.nulls_equal);
     let mut index = IndexDescriptor {
@@ -161,18 +168,18 @@ pub(super) async fn create_on(
     index.predicate_buckets = partial
         && index.is_ordered()
         && index.buckets == 0
-        && changer.cx.open.txn.version().is_active(Gate::PredicateBuckets);
+        && cx.open.txn.version().is_active(Gate::PredicateBuckets);
     index_method::check(&table, &index)?;
-    Box::pin(index_method::check_extensions(changer, &table, &index)).await?;
+    Box::pin(index_method::check_extensions(cx, &table, &index)).await?;
     table.next_index += 1;
     if unique {
         check_covers(&table, &index.key, "UNIQUE")?;
     }
-    changer.cx.open.alone &= !old.is_partitioned();
-    add_index(changer, &old, table, index).await?;
-    zone::apply_index_options(changer, old.id).await?;
+    cx.open.alone &= !old.is_partitioned();
+    add_index(cx, &old, table, index).await?;
+    zone::apply_index_options(cx, old.id).await?;
     if old.is_partitioned() && !create.only {
-        changer.fit_below(old.id, &mut Vec::new()).await?;
+        cx.propagate_below(old.id, &mut Vec::new()).await?;
     }
     Ok(())
 }
@@ -180,12 +187,12 @@ pub(super) async fn create_on(
 /// Builds a new index's key. Expressions and the predicate become hidden generated columns,
 /// which existing rows receive now or during the backfill.
 async fn key_of_parts(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     create: &CreateIndex,
     may_use_job: bool,
 ) -> SqlResult<(Table, Vec<(ColumnId, bool)>)> {
-    let old = changer.cx.begin_change(table).await?;
+    let old = cx.begin_change(table).await?;
     let mut table = (*old).clone();
     let mut key: Vec<(ColumnId, bool)> = Vec::new();
     for part in &create.parts {
@@ -205,8 +212,8 @@ async fn key_of_parts(
                 };
                 let unknown =
                     || "could not determine which collation to use for index expression".to_owned();
-                let ty = of_column(changer.cx.bind_with(&[], bind).await?.ty(), unknown)?;
-                let expr = definition::expression(changer, &part.expr, Usage::Index(&old)).await?;
+                let ty = of_column(cx.bind_with(&[], bind).await?.ty(), unknown)?;
+                let expr = definition::expression(cx, &part.expr, Usage::Index(&old)).await?;
                 hidden_column(&mut table, &expr, ty)
             }
         };
@@ -218,13 +225,13 @@ async fn key_of_parts(
             let expression = sql_parse::parse_written_expression(predicate)?;
             bind::bind_any(&expression, &old, environment)
         };
-        let ty = changer.cx.bind_with(&[], bind).await?.ty();
+        let ty = cx.bind_with(&[], bind).await?.ty();
         if !matches!(ty, SqlType::Bool | SqlType::Unknown) {
             let ty = ty.name();
             let text = format!("argument of WHERE must be type boolean, not type {ty}");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
         }
-        let predicate = definition::expression(changer, predicate, Usage::Index(&old)).await?;
+        let predicate = definition::expression(cx, predicate, Usage::Index(&old)).await?;
         let text = guarded(guard.insert(predicate), "true");
         key.push((hidden_column(&mut table, &text, SqlType::Bool), false));
     }
@@ -235,7 +242,7 @@ async fn key_of_parts(
     if table.columns.len() == old.columns.len() {
         return Ok((old, key));
     }
-    column_type::check_generated(changer, &table).await.map_err(|error| {
+    column_type::check_generated(cx, &table).await.map_err(|error| {
         match error.message.as_str() {
             "generation expression is not immutable" => SqlError {
                 message: "functions in index expression must be marked IMMUTABLE".into(),
@@ -244,114 +251,115 @@ async fn key_of_parts(
             _ => error,
         }
     })?;
-    if !may_use_job || !online::needs_job(changer, &old).await? {
-        Box::pin(prepare_rewrite(changer, &old)).await?;
+    if !may_use_job || !online::needs_job(cx, &old).await? {
+        Box::pin(prepare_rewrite(cx, &old)).await?;
         let mut values = rows::values_of_rows(&old, &table)?;
         for (at, column) in table.columns.iter().enumerate().skip(old.columns.len()) {
             let text = column.generated.as_deref().unwrap_or_default();
             let text = guard.as_ref().map_or_else(|| text.to_owned(), |guard| guarded(guard, text));
-            values[at] =
-                rows::generated_value(changer, &old, &text, &column.name, column.ty).await?;
+            values[at] = rows::generated_value(cx, &old, &text, &column.name, column.ty).await?;
         }
-        let source = crate::xmin::carry(changer, &old, &mut values);
-        let restriction = Restriction::begin(&mut changer.cx, old.rights.own.owner).await?;
-        let owner = &mut changer.as_role(Some(restriction.role()));
+        let source = crate::xmin::carry(&cx.open.txn, &old, &mut values);
+        let restriction = Restriction::begin(cx, old.rights.own.owner).await?;
+        let owner = &mut cx.as_role(Some(restriction.role()));
         ingestion::rewrite(owner, &source, &mut table, values).await?;
-        restriction.finish(&mut changer.cx)?;
+        restriction.finish(cx)?;
     }
-    changer.put_table(&old, table)?;
-    Ok((changer.cx.begin_change(old.id).await?, key))
+    Catalog::of(cx).update(&old, table)?;
+    Ok((cx.begin_change(old.id).await?, key))
 }
 
 /// Prepares to store index expressions in the rows of a table that may still have readers.
-async fn prepare_rewrite(changer: &mut SchemaChanger<'_>, table: &Table) -> SqlResult<()> {
-    if changer.cx.open.catalog.has_exclusive_use(table.id) {
+async fn prepare_rewrite(cx: &mut StatementContext<'_>, table: &Table) -> SqlResult<()> {
+    if cx.open.catalog.has_exclusive_use(table.id) {
         return Ok(());
     }
-    let is_ingested = ingestion::is_worthwhile(changer, table).await?;
-    let open = &mut *changer.cx.open;
+    let is_ingested = ingestion::is_worthwhile(cx, table).await?;
     if is_ingested {
         // Ingestion moves the rows to another span, where an old descriptor would not find them.
-        let locks = &mut *changer.cx.schema_locks;
-        open.catalog.begin_change_at(&mut open.txn, locks, table.id, Level::Structure).await?;
+        let locks = &mut *cx.schema_locks;
+        cx.open
+            .catalog
+            .begin_change_at(&mut cx.open.txn, locks, table.id, Level::Structure)
+            .await?;
     } else {
         // The readers' row locks are waited for as their leases would be, without giving up early.
-        open.txn.set_lock_timeout(changer.cx.session.settings.present().lock_timeout);
+        cx.open.txn.set_lock_timeout(cx.session.settings.present().lock_timeout);
     }
     Ok(())
 }
 
 /// Runs ALTER INDEX ... SET or RESET.
 pub(super) async fn set_index_options(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     changes: &[(String, String)],
     is_reset: bool,
 ) -> SqlResult<()> {
-    let (table, index) = changer.index_or_primary(name, true).await?;
+    let (table, index) = lookup::index_or_primary(cx, name, true).await?;
     if changes.iter().any(|(name, _)| name == "bucket_count" || name == "zone" && is_reset) {
         return Err(SqlError::unsupported("changing this index parameter"));
     }
     if !is_reset {
         storage_parameters::check_index(index.method, changes)?;
     }
-    let old = changer.cx.begin_change(table.id).await?;
+    let old = cx.begin_change(table.id).await?;
     let mut table = (*old).clone();
     for own in table.indexes.iter_mut().chain(&mut table.building).filter(|own| own.id == index.id)
     {
         change_options(&mut own.options, changes, is_reset);
     }
-    changer.put_table(&old, table)?;
-    zone::apply_index_options(changer, old.id).await
+    Catalog::of(cx).update(&old, table)?;
+    zone::apply_index_options(cx, old.id).await
 }
 
 /// ALTER INDEX … RENAME.
 pub(super) async fn rename_index(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &Name,
     to: &str,
 ) -> SqlResult<Done> {
-    let found = changer.find_index(name).await?;
+    let found = lookup::find_index(cx, name).await?;
     let (table, index) = found.ok_or_else(|| undefined(name))?;
-    let old = changer.cx.begin_change(table.id).await?;
-    changer.check_free(&old.schema, to).await?;
+    let old = cx.begin_change(table.id).await?;
+    Catalog::of(cx).check_free(&old.schema, to).await?;
     let mut table = (*old).clone();
     let mut indexes = table.indexes.iter_mut().chain(&mut table.building);
     if let Some(index) = indexes.find(|known| known.id == index.id) {
         index.name = to.to_owned();
     }
-    changer.put_table(&old, table)?;
+    Catalog::of(cx).update(&old, table)?;
     Ok(("ALTER INDEX".into(), Vec::new()))
 }
 
 /// Adds an index to an existing table. Backfills immediately in a block or for a small table,
 /// and otherwise online after the commit.
 pub(super) async fn add_index(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &TableDescriptor,
     mut table: TableDescriptor,
     index: IndexDescriptor,
 ) -> SqlResult<()> {
     // A deferrable or exclusion constraint is checked once all entries exist.
     let is_plain = !index.is_checked_late();
-    if is_plain && online::needs_job(changer, old).await? {
+    if is_plain && online::needs_job(cx, old).await? {
         table.building.push(index.clone());
         let job =
-            online::create_job(changer, &table, &index.name, Task::Index(index.id.0), true).await?;
-        online::offer_ingestion(changer, &mut table, job).await?;
-        return changer.put_table(old, table);
+            online::create_job(cx, &table, &index.name, Task::Index(index.id.0), true).await?;
+        online::offer_ingestion(cx, &mut table, job).await?;
+        return Catalog::of(cx).update(old, table);
     }
     table.indexes.push(index.clone());
-    changer.put_table(old, table.clone())?;
-    ingestion::backfill(changer, &table, &index).await
+    Catalog::of(cx).update(old, table.clone())?;
+    ingestion::backfill(cx, &table, &index).await
 }
 
 /// DROP INDEX.
-async fn drop_indexes(changer: &mut SchemaChanger<'_>, drop: &Drop) -> SqlResult<Done> {
+async fn drop_indexes(cx: &mut StatementContext<'_>, drop: &Drop) -> SqlResult<Done> {
     let mut notices = Vec::new();
     for name in &drop.names {
-        let Some((found, index)) = changer.find_index(name).await? else {
-            changer.check_kind(name, ObjectKind::Index).await?;
+        let Some((found, index)) = lookup::find_index(cx, name).await? else {
+            lookup::check_kind(cx, name, ObjectKind::Index).await?;
             let text = format!("index \"{}\" does not exist", name.name);
             if !drop.if_exists {
                 return Err(undefined_object(text));
@@ -359,7 +367,7 @@ async fn drop_indexes(changer: &mut SchemaChanger<'_>, drop: &Drop) -> SqlResult
             notices.push(notice(format!("{text}, skipping")));
             continue;
         };
-        let old = changer.cx.begin_change(found.id).await?;
+        let old = cx.begin_change(found.id).await?;
         let index = old.maintained().find(|known| known.id == index.id);
         let index = index.ok_or_else(|| undefined_object(name.name.clone()))?;
         if index.constraint || index.id == old.primary_id() {
@@ -372,7 +380,7 @@ async fn drop_indexes(changer: &mut SchemaChanger<'_>, drop: &Drop) -> SqlResult
             return Err(error.hint(hint).about(about(&old, None, Some(&index.name))));
         }
         if let Some(whole) = index.parent {
-            let parents = changer.parents(&old).await?;
+            let parents = Catalog::of(cx).parents(&old).await?;
             let mut all = parents.iter().flat_map(|parent| &parent.indexes);
             let whole = all.find(|index| index.oid == whole).map_or("", |index| &index.name);
             let text =
@@ -381,34 +389,33 @@ async fn drop_indexes(changer: &mut SchemaChanger<'_>, drop: &Drop) -> SqlResult
                 .hint(format!("You can drop index {whole} instead.")));
         }
         let index = ObjectAddress::Part(old.clone(), Part::Index(index.id));
-        notices.extend(changer.drop_all(vec![index], drop.cascade).await?);
+        notices.extend(cx.drop_all(vec![index], drop.cascade).await?);
     }
     Ok(("DROP INDEX".into(), notices))
 }
 
 /// Removes an index. Its entries are deleted after the commit.
 pub(crate) async fn remove_index(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     id: IndexId,
 ) -> SqlResult<()> {
     // Drop the partitions' child indexes too.
     let oid = old.maintained().find(|index| index.id == id).map(|index| index.oid);
     for child in old.family.children.iter().filter(|_| old.is_partitioned()) {
-        let below = changer.cx.begin_change(child.table).await?;
+        let below = cx.begin_change(child.table).await?;
         let part = below.indexes.iter().find(|part| part.parent == oid && oid.is_some());
         if let Some(part) = part.map(|part| part.id) {
-            Box::pin(remove_index(changer, &below, part)).await?;
+            Box::pin(remove_index(cx, &below, part)).await?;
         }
     }
     if let Some(oid) = oid {
-        comments::forget(&mut changer.cx.open.txn, changer.cx.session.engine.database, oid).await?;
+        Catalog::of(cx).forget_comment(oid).await?;
     }
     if id == old.primary_id() {
-        return constraint::drop_primary_key(changer, old).await;
+        return constraint::drop_primary_key(cx, old).await;
     }
-    let open = &mut *changer.cx.open;
-    open.catalog.drop_index(&mut open.txn, old, id)?;
+    Catalog::of(cx).drop_index(old, id)?;
     let mut table = (**old).clone();
     table.indexes.retain(|index| index.id != id);
     table.building.retain(|index| index.id != id);
@@ -416,7 +423,7 @@ pub(crate) async fn remove_index(
     table
         .columns
         .retain(|column| !column.hidden || column.is_row_id() || used.contains(&column.id));
-    changer.put_table(old, table)
+    Catalog::of(cx).update(old, table)
 }
 
 /// Applies SET or RESET to a list of storage parameters.

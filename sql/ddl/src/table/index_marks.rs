@@ -3,28 +3,30 @@
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor};
 use sql_parse::Cluster;
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::columns::column_name;
 
 impl Run for Cluster {
     const NAME: &str = "CLUSTER";
 
     /// Only marks the index, because rows are always stored in the order of their primary key.
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let done = (Self::NAME.into(), Vec::new());
         let Some(name) = &self.table else { return Ok(done) };
-        let table = changer.cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
-        changer.cx.check_owns(&table)?;
+        let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
+        cx.check_owns(&table)?;
         match &self.index {
             Some(index) if table.is_partitioned() => named(&table, index).map(|_| ())?,
             Some(index) if table.clustered_index != Some(clustered(&table, index)?) => {
-                changer.cx.check_not_read_only(Self::NAME)?;
-                let old = changer.cx.begin_change(table.id).await?;
+                cx.check_not_read_only(Self::NAME)?;
+                let old = cx.begin_change(table.id).await?;
                 let clustered_index = Some(clustered(&old, index)?);
-                changer.put_table(&old, TableDescriptor { clustered_index, ..(*old).clone() })?;
+                Catalog::of(cx)
+                    .update(&old, TableDescriptor { clustered_index, ..(*old).clone() })?;
             }
             // Earlier releases did not record the index, so a table without one is no error.
             _ => {}

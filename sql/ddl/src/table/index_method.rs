@@ -2,12 +2,12 @@
 
 use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_exec::row::key_column;
+use sql_rows::row::key_column;
+use sql_statement::context::StatementContext;
 use sql_system::tables::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use crate::changer::SchemaChanger;
 use crate::errors::undefined_object;
 
 fn invalid(text: String) -> SqlError {
@@ -63,12 +63,12 @@ pub(super) fn check(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResu
 
 /// Checks that the extensions of a new index's operator classes are installed.
 pub(super) async fn check_extensions(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
     for (at, ty, extension) in operator_classes::extensions_of(table, index) {
-        if changer.cx.bind_with(&[], |it| it.catalog.installed(extension)).await?.is_none() {
+        if cx.bind_with(&[], |it| it.catalog.installed(extension)).await?.is_none() {
             let hint = format!("Run CREATE EXTENSION {}.", extension.name());
             return Err(operator_classes::undefined(index.method, index.class(at), ty).hint(hint));
         }

@@ -6,21 +6,22 @@
 //!   inherited definitions.
 
 use sql_catalog::descriptor::family::Child;
-use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, DescriptorKind, TableDescriptor, TableId,
-};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, RelationKind, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Name};
 use sql_planner::bind::Usage;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::key;
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::columns::column;
-use crate::definition;
 use crate::errors::{notice, wrong_type};
 use crate::level;
+use crate::recursion::{Alter, Propagate};
+use crate::{definition, lookup};
 
 /// A new table's definition, merged with its parents'.
 pub(super) struct Inherited {
@@ -167,7 +168,7 @@ fn expr_of(constraint: &ConstraintSpec) -> Option<&str> {
 
 /// The columns and constraints of a new table with those of the tables that it inherits from.
 pub(super) async fn with_parents(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateTable,
     own: Vec<ColumnSpec>,
     constraints: Vec<ConstraintSpec>,
@@ -190,8 +191,8 @@ pub(super) async fn with_parents(
     // Columns whose parents have conflicting defaults.
     let mut torn: Vec<String> = Vec::new();
     for name in &create.inherits {
-        let parent = changer.cx.stored_table(name).await?;
-        let parent = changer.cx.begin_change(parent.id).await?;
+        let parent = cx.stored_table(name).await?;
+        let parent = cx.begin_change(parent.id).await?;
         check_may_inherit(&parent, create.persistence.is_temporary())?;
         if all.parents.iter().any(|known| known.id == parent.id) {
             return Err(twice(&parent.name));
@@ -235,7 +236,7 @@ pub(super) async fn with_parents(
     all.only = all.columns.iter().map(|column| column.name.clone()).collect();
     all.checks = all.constraints.iter().filter_map(|check| check.name.clone()).collect();
     for own in own {
-        let own = changer.typed(&own).await?;
+        let own = lookup::typed(cx, &own).await?;
         let name = own.name.clone();
         let Some(known) = all.columns.iter_mut().find(|known| known.name == name) else {
             all.columns.push(own);
@@ -279,9 +280,9 @@ pub(super) async fn with_parents(
                     ColumnDescriptor::new(ColumnId(id), &column.name, column.ty)
                 });
                 let scope =
-                    TableDescriptor::new(TableId(0), "", &create.name.name, DescriptorKind::Table);
+                    TableDescriptor::new(TableId(0), "", &create.name.name, RelationKind::Table);
                 let scope = Table::new(scope.with_columns(columns.collect()));
-                definition::expression(changer, text, Usage::Check(&scope)).await?
+                definition::expression(cx, text, Usage::Check(&scope)).await?
             }
             _ => {
                 all.constraints.push(own);
@@ -301,72 +302,72 @@ pub(super) async fn with_parents(
 
 /// Links a parent and an already compatible child.
 pub(super) async fn enter_child(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     parent: TableId,
     child: TableId,
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(parent).await?;
+    let old = cx.begin_change(parent).await?;
     let mut table = (*old).clone();
     table.family.children.push(Child { table: child, bound: None });
-    changer.put_table(&old, table)?;
-    let old = changer.cx.begin_change(child).await?;
+    Catalog::of(cx).update(&old, table)?;
+    let old = cx.begin_change(child).await?;
     let mut table = (*old).clone();
     if !table.family.parents.contains(&parent) {
         table.family.parents.push(parent);
     }
-    changer.put_table(&old, table)
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Runs ALTER TABLE INHERIT.
 pub(super) async fn inherit(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     child: &Table,
     name: &Name,
 ) -> SqlResult<()> {
     check_may_change(child)?;
-    let parent = changer.cx.stored_table(name).await?;
-    let parent = changer.cx.begin_change(parent.id).await?;
+    let parent = cx.stored_table(name).await?;
+    let parent = cx.begin_change(parent.id).await?;
     check_may_inherit(&parent, child.is_temporary())?;
     if child.family.parents.contains(&parent.id) {
         return Err(twice(&parent.name));
     }
-    if parent.id == child.id || changer.tables_below(child.id).await?.contains(&parent.id) {
+    if parent.id == child.id || Catalog::of(cx).tables_below(child.id).await?.contains(&parent.id) {
         return Err(circular(&parent.name, &child.name));
     }
     check_fits(&parent, child)?;
-    enter_child(changer, parent.id, child.id).await
+    enter_child(cx, parent.id, child.id).await
 }
 
 /// Runs NO INHERIT. Inherited columns and checks become local.
 pub(super) async fn disinherit(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     child: &Table,
     name: &Name,
 ) -> SqlResult<()> {
     check_may_change(child)?;
-    let parent = changer.cx.stored_table(name).await?;
+    let parent = cx.stored_table(name).await?;
     if !child.family.parents.contains(&parent.id) {
         let text =
             format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name);
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text));
     }
-    let old = changer.cx.begin_change(parent.id).await?;
+    let old = cx.begin_change(parent.id).await?;
     let mut table = (*old).clone();
     table.family.children.retain(|other| other.table != child.id);
-    changer.put_table(&old, table)?;
-    leave_parents(changer, child.id, &[parent.id]).await
+    Catalog::of(cx).update(&old, table)?;
+    leave_parents(cx, child.id, &[parent.id]).await
 }
 
 /// Removes `gone` from a table's parents.
 pub(crate) async fn leave_parents(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     child: TableId,
     gone: &[TableId],
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(child).await?;
+    let old = cx.begin_change(child).await?;
     let mut table = (*old).clone();
     table.family.parents.retain(|parent| !gone.contains(parent));
-    let left = changer.parents(&table).await?;
+    let left = Catalog::of(cx).parents(&table).await?;
     for column in table.columns.iter_mut().filter(|column| column.inherited) {
         column.inherited = left.iter().any(|parent| parent.counterpart(column).is_some());
     }
@@ -376,21 +377,21 @@ pub(crate) async fn leave_parents(
         };
         check.inherited = left.iter().any(is_there);
     }
-    changer.put_table(&old, table)
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Fails with 42P16 if an action alters an inherited definition or must include children (H2).
 pub(super) async fn check_family(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     action: &AlterAction,
     only: bool,
 ) -> SqlResult<()> {
     let family = &table.family;
     let is_only = only && !family.children.is_empty();
-    let key = key::columns_of_key(changer, table).await?;
+    let key = key::columns_of_key(cx, table).await?;
     let in_key = |name: &str| column(table, name).is_ok_and(|column| key.contains(&column.id));
-    let parents = changer.parents(table).await?;
+    let parents = Catalog::of(cx).parents(table).await?;
     let is_inherited =
         |name: &str| parents.iter().any(|p| visible(p).any(|column| column.name == name));
     let refused = match action {
@@ -429,7 +430,7 @@ pub(super) async fn check_family(
         }
         AlterAction::SetType { column: name, .. }
         | AlterAction::RenameColumn { from: name, .. } => {
-            if !is_inherited_from_outside(changer, table, name).await? {
+            if !is_inherited_from_outside(cx, table, name).await? {
                 return Ok(());
             }
             let verb =
@@ -479,15 +480,15 @@ pub(super) async fn check_family(
 
 /// True if a descendant also inherits a column from a table that is not below `table`.
 async fn is_inherited_from_outside(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     name: &str,
 ) -> SqlResult<bool> {
-    let below = changer.tables_below(table.id).await?;
+    let below = Catalog::of(cx).tables_below(table.id).await?;
     for id in &below {
-        let child = changer.cx.begin_change(*id).await?;
+        let child = cx.begin_change(*id).await?;
         let is_outside = |parent: &&Table| parent.id != table.id && !below.contains(&parent.id);
-        if changer
+        if Catalog::of(cx)
             .parents(&child)
             .await?
             .iter()
@@ -502,7 +503,7 @@ async fn is_inherited_from_outside(
 
 /// Propagates an action to all descendants. `old` is the table before the action.
 pub(super) async fn alter_below(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     action: &AlterAction,
     notices: &mut Vec<Notice>,
@@ -512,21 +513,21 @@ pub(super) async fn alter_below(
         return Ok(());
     }
     for child in &old.family.children {
-        let Some(changed) = change_below(changer, old, child.table, action, notices).await? else {
+        let Some(changed) = change_below(cx, old, child.table, action, notices).await? else {
             continue;
         };
-        Box::pin(alter_below(changer, &changed, action, notices)).await?;
+        Box::pin(alter_below(cx, &changed, action, notices)).await?;
     }
     // The descendants have their inherited columns by now.
     match action {
         AlterAction::AddConstraint(ConstraintSpec {
             kind: ConstraintKind::Check { .. }, ..
-        }) => changer.fit_checks_below(old.id, notices).await,
+        }) => cx.propagate_checks_below(old.id, notices).await,
         AlterAction::AddColumn { .. }
         | AlterAction::AddConstraint(_)
         | AlterAction::AdoptIndex { .. } => match level::adds_foreign_key(action) {
-            true => changer.fit_write_rules_below(old.id).await,
-            false => changer.fit_below(old.id, notices).await,
+            true => cx.propagate_write_rules_below(old.id).await,
+            false => cx.propagate_below(old.id, notices).await,
         },
         _ => Ok(()),
     }
@@ -534,16 +535,16 @@ pub(super) async fn alter_below(
 
 /// Applies an action to a direct child. Returns its old descriptor if it changed.
 async fn change_below(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     above: &Table,
     child: TableId,
     action: &AlterAction,
     notices: &mut Vec<Notice>,
 ) -> SqlResult<Option<Table>> {
-    let old = changer.cx.begin_change(child).await?;
+    let old = cx.begin_change(child).await?;
     match action {
         AlterAction::AddColumn { column, .. } => {
-            let now = changer.cx.begin_change(above.id).await?;
+            let now = cx.begin_change(above.id).await?;
             let Some(added) = visible(&now).find(|known| known.name == column.name) else {
                 return Ok(None);
             };
@@ -563,18 +564,18 @@ async fn change_below(
                 return Ok(None);
             }
             let spec = spec_of(added);
-            Box::pin(definition::convert_rows(changer, &old, action)).await?;
-            changer.alter_add_column(&old, &spec, &[]).await?;
-            let now = changer.cx.begin_change(child).await?;
+            Box::pin(definition::convert_rows(cx, &old, action)).await?;
+            cx.alter_add_column(&old, &spec, &[]).await?;
+            let now = cx.begin_change(child).await?;
             let mut table = (*now).clone();
             if let Some(own) = table.columns.iter_mut().find(|own| own.name == spec.name) {
                 own.inherited = true;
             }
-            changer.put_table(&now, table)?;
+            Catalog::of(cx).update(&now, table)?;
         }
         AlterAction::DropColumn { name, cascade, .. } => {
             let Ok(own) = column(&old, name) else { return Ok(None) };
-            let parents = changer.parents(&old).await?;
+            let parents = Catalog::of(cx).parents(&old).await?;
             let others = parents.iter().filter(|parent| parent.id != above.id);
             let is_kept = !own.inherited
                 || others.flat_map(|other| visible(other)).any(|other| other.name == *name);
@@ -583,7 +584,7 @@ async fn change_below(
             }
             let (name, cascade) = (name.clone(), *cascade);
             let drop = AlterAction::DropColumn { name, if_exists: true, cascade };
-            changer.alter(old.clone(), &drop, notices).await?;
+            cx.alter(old.clone(), &drop, notices).await?;
         }
         AlterAction::DropConstraint { name, .. } => {
             let was_check =
@@ -592,7 +593,7 @@ async fn change_below(
             if !was_check || !own.is_some_and(|own| own.inherited) {
                 return Ok(None);
             }
-            let parents = changer.parents(&old).await?;
+            let parents = Catalog::of(cx).parents(&old).await?;
             if parents
                 .iter()
                 .flat_map(|parent| &parent.checks)
@@ -600,7 +601,7 @@ async fn change_below(
             {
                 return Ok(None);
             }
-            changer.alter(old.clone(), action, notices).await?;
+            cx.alter(old.clone(), action, notices).await?;
         }
         AlterAction::AddConstraint(ConstraintSpec {
             kind: ConstraintKind::PrimaryKey(columns),
@@ -608,8 +609,8 @@ async fn change_below(
         }) => {
             for column in columns {
                 let action = AlterAction::SetNotNull { column: column.clone(), not_null: true };
-                let now = changer.cx.begin_change(child).await?;
-                changer.alter(now, &action, notices).await?;
+                let now = cx.begin_change(child).await?;
+                cx.alter(now, &action, notices).await?;
             }
         }
         // A table with several parents is reached once through each.
@@ -627,20 +628,20 @@ async fn change_below(
             if !was_check || !old.checks.iter().any(|check| check.name == *from) {
                 return Ok(None);
             }
-            changer.alter(old.clone(), action, notices).await?;
+            cx.alter(old.clone(), action, notices).await?;
         }
         AlterAction::ValidateConstraint(name) | AlterAction::AlterConstraint { name, .. } => {
             if !old.constraint_names().any(|known| known == name) {
                 return Ok(None);
             }
-            changer.alter(old.clone(), action, notices).await?;
+            cx.alter(old.clone(), action, notices).await?;
         }
         AlterAction::RenameColumn { .. }
         | AlterAction::SetDefault { .. }
         | AlterAction::SetNotNull { .. }
         | AlterAction::SetExpression { .. }
         | AlterAction::DropExpression { .. } => {
-            changer.alter(old.clone(), action, notices).await?;
+            cx.alter(old.clone(), action, notices).await?;
         }
         _ => return Ok(None),
     }

@@ -4,10 +4,11 @@ use sql_catalog::descriptor::family::KeySource;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, Environment};
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use crate::changer::{SchemaChanger, Table};
+use crate::change::Table;
 use crate::columns::{column_name, columns_in};
 use crate::errors::undefined_object;
 
@@ -84,7 +85,7 @@ pub(super) fn check_covers(
 
 /// Returns the columns that the partition key uses, including in expressions.
 pub(super) async fn columns_of_key(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
 ) -> SqlResult<Vec<ColumnId>> {
     let mut found = Vec::new();
@@ -96,7 +97,7 @@ pub(super) async fn columns_of_key(
                 let bind = |environment: &Environment<'_>| {
                     bind::bind_partition_key(&expression, table, environment)
                 };
-                found.extend(columns_in(&changer.cx.bind_with(&[], bind).await?, table));
+                found.extend(columns_in(&cx.bind_with(&[], bind).await?, table));
             }
         }
     }

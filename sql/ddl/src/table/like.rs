@@ -13,12 +13,13 @@ use sql_parse::{
 };
 use sql_schema::comments::{self, Place};
 use sql_statement::context::authority::denied_for;
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult};
 
 use super::counterpart::is_like;
 use super::index;
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::columns::column_name;
 
 /// A source relation and its LIKE clause.
@@ -76,7 +77,7 @@ pub(super) fn key_of(table: &TableDescriptor, index: &IndexDescriptor) -> Constr
 
 /// Returns a new table's columns and constraints with LIKE clauses expanded in place.
 pub(super) async fn with_likes<'l>(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &'l CreateTable,
 ) -> SqlResult<(Vec<ColumnSpec>, Vec<ConstraintSpec>, Vec<LikeSource<'l>>)> {
     let (mut columns, mut models) = (Vec::new(), Vec::new());
@@ -84,18 +85,17 @@ pub(super) async fn with_likes<'l>(
     let mut likes = create.likes.iter().peekable();
     for at in 0..=create.columns.len() {
         while let Some(like) = likes.next_if(|like| like.at == at) {
-            let source = changer.cx.find_table(&like.source).await?;
+            let source = cx.find_table(&like.source).await?;
             let source = source.ok_or_else(|| undefined(&like.source))?;
             // Privileges on columns are not enough.
-            if let Some(bound) = &changer.cx.current_role.bound
-                && source.id.0 >= sql_statement::context::FIRST_USER_ID
-                && source.is_relation()
+            if let Some(bound) = &cx.current_role.bound
+                && source.id.0 >= sql_catalog::descriptor::FIRST_USER_OID
                 && !bound.privileges(&source.rights.own, source.securable()).has(Privileges::SELECT)
             {
                 return Err(denied_for(&source));
             }
             for column in source.columns.iter().filter(|column| !column.hidden) {
-                columns.push(column_like(changer, column, like).await?);
+                columns.push(column_like(&mut Catalog::of(cx), column, like).await?);
             }
             if like.including.contains(&LikePart::Constraints) {
                 let checks = source.checks.iter().map(|check| {
@@ -120,7 +120,7 @@ pub(super) async fn with_likes<'l>(
 }
 
 async fn column_like(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     column: &ColumnDescriptor,
     like: &Like,
 ) -> SqlResult<ColumnSpec> {
@@ -130,8 +130,7 @@ async fn column_like(
         Some(identity) if including(LikePart::Identity) => {
             let sequence = column.default.as_deref().map(relations_in).unwrap_or_default();
             let sequence = sequence.first().map_or(0, |id| *id);
-            let open = &mut *changer.cx.open;
-            let table = open.catalog.table_by_id(&mut open.txn, TableId(sequence)).await?;
+            let table = catalog.table_by_id(TableId(sequence)).await?;
             let sequence = table.as_ref().and_then(|table| table.sequence());
             let options = options_of(
                 sequence.ok_or_else(|| SqlError::internal("an identity without a sequence"))?,
@@ -160,7 +159,7 @@ async fn column_like(
 
 /// Copies indexes and comments from the LIKE sources to the new table.
 pub(super) async fn follow_models(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
     models: &[LikeSource<'_>],
 ) -> SqlResult<()> {
@@ -170,31 +169,31 @@ pub(super) async fn follow_models(
                 !index.constraint && !index.name.is_empty() || index.is_exclusion()
             };
             for index in source.indexes.iter().filter(plain) {
-                index_like(changer, id, source, index).await?;
+                index_like(cx, id, source, index).await?;
             }
         }
         if like.including.contains(&LikePart::Statistics) {
-            Box::pin(super::statistics_object::copy(changer, source, id)).await?;
+            Box::pin(super::statistics_object::copy(cx, source, id)).await?;
         }
         if like.including.contains(&LikePart::Comments) {
-            comment_like(changer, id, source, like).await?;
+            comment_like(&mut Catalog::of(cx), id, source, like).await?;
         }
     }
     Ok(())
 }
 
 pub(super) async fn index_like(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
     source: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
-    let open = &mut *changer.cx.open;
-    let table = open.catalog.table_by_id(&mut open.txn, id).await?;
+    let table = Catalog::of(cx).table_by_id(id).await?;
     let table = table.ok_or_else(|| SqlError::internal("new table not found"))?;
     // Recreate the index from its SQL definition, under a generated name.
-    let (schema, name) = (table.schema.clone(), table.name.clone());
-    let there = TableDescriptor { schema, name, family: Family::default(), ..source.clone() };
+    let mut there = TableDescriptor { family: Family::default(), ..source.clone() };
+    there.schema.clone_from(&table.schema);
+    there.name.clone_from(&table.name);
     let nameless = IndexDescriptor { name: "i".into(), ..index.clone() };
     let text =
         sql_functions::index_definition(&there, &nameless, None, &|text| Ok(text.to_owned()))?;
@@ -205,28 +204,27 @@ pub(super) async fn index_like(
             for text in parts.chain(&mut create.predicate) {
                 *text = sql_parse::as_copied(text);
             }
-            index::create_on(changer, id, &create, (index.exclusion.clone(), index.deferral)).await
+            index::create_on(cx, id, &create, (index.exclusion.clone(), index.deferral)).await
         }
         _ => Err(SqlError::internal("expected CREATE INDEX")),
     }
 }
 
 async fn comment_like(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     id: TableId,
     source: &TableDescriptor,
     like: &Like,
 ) -> SqlResult<()> {
-    let open = &mut *changer.cx.open;
-    open.catalog.browse(&mut open.txn).await?;
-    let table = open.catalog.table_by_id(&mut open.txn, id).await?;
+    catalog.browse().await?;
+    let table = catalog.table_by_id(id).await?;
     let table = table.ok_or_else(|| SqlError::internal("new table not found"))?;
     for (from, to) in copied_places(source, &table, like) {
-        if let Some(comment) = open.catalog.comment(from).cloned() {
-            comments::put(&mut open.txn, open.catalog.database(), to, Some(comment))?;
+        if let Some(comment) = catalog.store.comment(from).cloned() {
+            comments::put(catalog.txn, catalog.store.database(), to, Some(comment))?;
         }
     }
-    open.catalog.forget_comments();
+    catalog.store.forget_comments();
     Ok(())
 }
 

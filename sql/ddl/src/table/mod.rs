@@ -31,3 +31,4 @@ pub(crate) mod temporary;
 pub(crate) mod trigger;
 mod truncate;
 pub(crate) mod ttl;
+pub(crate) mod view_options;

@@ -1,27 +1,27 @@
 //! DROP CONSTRAINT for the NOT NULL constraints that `pg_constraint` lists under version 18.
 
-use sql_catalog::descriptor::TableDescriptor;
+use crate::change::Table;
 use sql_catalog::system::{PostgresVersion, not_null_name};
 use sql_parse::{AlterAction, AlterTable};
+use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 
-use crate::changer::SchemaChanger;
-
 /// Replaces each such action by DROP NOT NULL.
 pub(super) fn resolve(
-    changer: &SchemaChanger<'_>,
-    table: &TableDescriptor,
+    settings: &Settings,
+    table: &Table,
     alter: &AlterTable,
 ) -> SqlResult<AlterTable> {
     let mut alter = alter.clone();
-    if changer.cx.session.settings.present().version == PostgresVersion::V15 {
+    if settings.present().version == PostgresVersion::V15 {
         return Ok(alter);
     }
     for action in &mut alter.actions {
         let AlterAction::DropConstraint { name, if_exists, .. } = &*action else { continue };
         let mut required = table.columns.iter().filter(|it| it.not_null && !it.hidden);
-        let Some(column) = required.find(|it| not_null_name(table, &it.name) == *name) else {
+        let Some(column) = required.find(|it| not_null_name(&table.into(), &it.name) == *name)
+        else {
             continue;
         };
         // A repeated migration may mean a check that had this name while the constraint was made.

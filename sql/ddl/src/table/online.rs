@@ -1,15 +1,16 @@
 //! Decides whether row work runs online, and creates the job (`sql_schema::jobs`) for it.
 
 use sql_catalog::descriptor::{CheckDescriptor, TableDescriptor, TableId};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_schema::jobs::{self, Job, NamedCheck, Task};
 use sql_schema::staging::change_log_of;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::cut_bytes;
 
-use crate::changer::SchemaChanger;
-use crate::{ingestion, rows};
+use crate::catalog::Catalog;
+use crate::{change, ingestion, rows};
 
 /// Maximum bytes of statement text in SHOW JOBS.
 const MAX_DESCRIPTION: usize = 1_024;
@@ -21,18 +22,18 @@ pub(super) fn of_check(check: &CheckDescriptor) -> Task {
 
 /// Returns whether to use a job: the table is large and the statement is its own transaction.
 pub(crate) async fn needs_job(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<bool> {
-    Ok(changer.cx.open.alone
+    Ok(cx.open.alone
         && !table.is_temporary()
-        && rows::has_many_rows(changer, table).await?)
+        && rows::has_many_rows(&mut cx.open.txn, table).await?)
 }
 
 /// Creates a job for a table or its named index, constraint or column. The statement waits for
 /// it after committing. If `adds`, a failed job drops the object. Returns the job's ID.
 pub(crate) async fn create_job(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     name: &str,
     task: Task,
@@ -52,55 +53,50 @@ pub(crate) async fn create_job(
         _ => format!("ALTER TABLE {schema}.{of} VALIDATE CONSTRAINT {name}"),
     };
     let job = Job {
-        id: changer.allocate(1).await?,
-        database: changer.cx.session.engine.database.0,
+        id: Catalog::of(cx).allocate(1).await?,
+        database: cx.session.engine.database.0,
         table: table.id.0,
         task: Some(task),
         adds,
         description,
-        role: changer
-            .cx
-            .session
-            .identity
-            .definer
-            .map_or(changer.cx.current_role.role, |owner| owner.role),
-        user: changer.cx.session.identity.name(changer.cx.session.settings.present()).to_owned(),
-        search_path: changer.cx.session.settings.get("search_path"),
-        time_zone: changer.cx.session.settings.get("TimeZone"),
-        date_style: changer.cx.session.settings.get("DateStyle"),
-        interval_style: changer.cx.session.settings.get("IntervalStyle"),
-        created: changer.cx.session.statement_time,
-        modified: changer.cx.session.statement_time,
-        awaited_by: jobs::awaited_by(&changer.cx.open.txn, changer.cx.session.advisory.owner()),
+        role: cx.session.identity.definer.map_or(cx.current_role.role, |owner| owner.role),
+        user: cx.session.identity.name(cx.session.settings.present()).to_owned(),
+        search_path: cx.session.settings.get("search_path"),
+        time_zone: cx.session.settings.get("TimeZone"),
+        date_style: cx.session.settings.get("DateStyle"),
+        interval_style: cx.session.settings.get("IntervalStyle"),
+        created: cx.session.statement_time,
+        modified: cx.session.statement_time,
+        awaited_by: jobs::awaited_by(&cx.open.txn, cx.session.resources.advisory.owner()),
         ..Job::default()
     };
-    changer.cx.open.jobs.push((job.key(), true));
-    jobs::put(&mut changer.cx.open.txn, &job).or_sql()?;
+    cx.open.jobs.push((job.key(), true));
+    jobs::put(&mut cx.open.txn, &job).or_sql()?;
     Ok(job.id)
 }
 
 /// Lets a backfill job use ingestion if the table is large, by giving it a change log.
 pub(crate) async fn offer_ingestion(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &mut TableDescriptor,
     job: u32,
 ) -> SqlResult<()> {
-    if ingestion::is_worthwhile(changer, table).await? {
+    if ingestion::is_worthwhile(cx, table).await? {
         table.layout.change_logs.push(change_log_of(job));
     }
     Ok(())
 }
 
 /// Fails with 55006 during a validation or transition, which needs a stable table definition.
-pub(super) async fn check_none_is_validated(
-    changer: &mut SchemaChanger<'_>,
+pub(super) async fn check_no_validation(
+    cx: &mut StatementContext<'_>,
     table: TableId,
 ) -> SqlResult<()> {
     // The statement has already checked, or belongs to that job.
-    if changer.dry_run(table).is_some() {
+    if change::dry_run(cx.open, table).is_some() {
         return Ok(());
     }
-    let all = jobs::of_table(&mut changer.cx.open.txn, table).await?;
+    let all = jobs::of_table(&mut cx.open.txn, table).await?;
     let Some(job) = all.iter().find(|job| !matches!(job.task, Some(Task::Index(_)))) else {
         return Ok(());
     };

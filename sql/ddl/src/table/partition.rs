@@ -17,16 +17,18 @@ use sql_parse::{
 };
 use sql_planner::bind::{self, Environment};
 use sql_schema::level::Level;
-use sql_statement::context::quoted;
+use sql_statement::context::{StatementContext, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::key::{MAX_KEY, check_ordered};
 use super::{online, propagate, trigger};
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::columns::{column_name, columns_in};
 use crate::definition;
 use crate::errors::{about, undefined_object, wrong_type};
+use crate::recursion::Propagate;
 use crate::rows;
 
 fn invalid(text: impl Into<String>) -> SqlError {
@@ -94,7 +96,7 @@ fn check_apart(
 
 /// Binds a PARTITION BY clause.
 pub(super) async fn partitioning_of(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     by: &PartitionBy,
 ) -> SqlResult<Partitioning> {
@@ -118,7 +120,7 @@ pub(super) async fn partitioning_of(
     let whole = Arc::new(table.clone());
     let mut key = Vec::with_capacity(by.parts.len());
     for part in &by.parts {
-        let part = key_part(changer, &whole, part).await?;
+        let part = key_part(cx, &whole, part).await?;
         if part.ty.ignores_case() {
             return Err(SqlError::unsupported("a partition key of type citext"));
         }
@@ -139,7 +141,7 @@ pub(super) async fn partitioning_of(
 }
 
 async fn key_part(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     part: &PartitionKeyPart,
 ) -> SqlResult<KeyPart> {
@@ -162,7 +164,7 @@ async fn key_part(
     let expression = sql_parse::parse_written_expression(&part.expr)?;
     let bind =
         |environment: &Environment<'_>| bind::bind_partition_key(&expression, table, environment);
-    let expr = changer.cx.bind_with(&[], bind).await?;
+    let expr = cx.bind_with(&[], bind).await?;
     if !expr.is_immutable() {
         return Err(invalid_object(
             "functions in partition key expression must be marked IMMUTABLE",
@@ -178,14 +180,14 @@ async fn key_part(
         }
     }
     let of = KeySource::Expression(
-        definition::expression(changer, &part.expr, bind::Usage::Index(table)).await?,
+        definition::expression(cx, &part.expr, bind::Usage::Index(table)).await?,
     );
     Ok(KeyPart { of, ty: expr.ty() })
 }
 
 /// The value of a constant in a bound.
 async fn bound_value(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     part: usize,
     text: &str,
@@ -198,7 +200,7 @@ async fn bound_value(
     let bind = |environment: &Environment<'_>| {
         bind::bind_expression(&expression, None, part.ty, environment)
     };
-    let expr = changer.cx.bind_with(&[], bind).await.map_err(|error| match error.state {
+    let expr = cx.bind_with(&[], bind).await.map_err(|error| match error.state {
         SqlState::DATATYPE_MISMATCH => {
             let name = match &part.of {
                 KeySource::Column(id) => column_name(table, *id).to_owned(),
@@ -217,11 +219,11 @@ async fn bound_value(
         },
         _ => error,
     })?;
-    changer.cx.value_of(expr, part.ty).await
+    cx.value_of(expr, part.ty).await
 }
 
 async fn edges(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     edges: &[PartitionEdge],
     word: &str,
@@ -236,7 +238,7 @@ async fn edges(
         let edge = match edge {
             PartitionEdge::Least => BoundValue::Least,
             PartitionEdge::Greatest => BoundValue::Greatest,
-            PartitionEdge::Value(text) => match bound_value(changer, table, at, text).await? {
+            PartitionEdge::Value(text) => match bound_value(cx, table, at, text).await? {
                 Datum::Null => {
                     return Err(invalid_object("cannot specify NULL in range bound"));
                 }
@@ -259,19 +261,19 @@ async fn edges(
 
 /// Evaluates a partition's bound and checks it for overlap.
 pub(super) async fn bound_for(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     name: &str,
-    said: &PartitionBound,
+    spec: &PartitionBound,
 ) -> SqlResult<Bound> {
     let by = table.family.partitioning.as_ref();
     let by = by.ok_or_else(|| wrong_type(format!("\"{}\" is not partitioned", table.name)))?;
     let (fits, kind) = match by.strategy {
-        Strategy::Range => (matches!(said, PartitionBound::Range(..)), "a range"),
-        Strategy::List => (matches!(said, PartitionBound::List(_)), "a list"),
-        Strategy::Hash => (matches!(said, PartitionBound::Hash { .. }), "a hash"),
+        Strategy::Range => (matches!(spec, PartitionBound::Range(..)), "a range"),
+        Strategy::List => (matches!(spec, PartitionBound::List(_)), "a list"),
+        Strategy::Hash => (matches!(spec, PartitionBound::Hash { .. }), "a hash"),
     };
-    if matches!(said, PartitionBound::Default) {
+    if matches!(spec, PartitionBound::Default) {
         if by.strategy == Strategy::Hash {
             let text = "a hash-partitioned table may not have a default partition";
             return Err(invalid(text));
@@ -279,12 +281,12 @@ pub(super) async fn bound_for(
     } else if !fits {
         return Err(invalid(format!("invalid bound specification for {kind} partition")));
     }
-    let bound = match said {
+    let bound = match spec {
         PartitionBound::Default => Bound::Default,
         PartitionBound::List(texts) => {
             let mut values: Vec<Datum> = Vec::new();
             for text in texts {
-                let value = bound_value(changer, table, 0, text).await?;
+                let value = bound_value(cx, table, 0, text).await?;
                 if !values.contains(&value) {
                     values.push(value);
                 }
@@ -292,8 +294,8 @@ pub(super) async fn bound_for(
             Bound::List(values)
         }
         PartitionBound::Range(from, to) => {
-            let from = edges(changer, table, from, "FROM").await?;
-            let to = edges(changer, table, to, "TO").await?;
+            let from = edges(cx, table, from, "FROM").await?;
+            let to = edges(cx, table, to, "TO").await?;
             if by.compare_edges(&from, &to).is_ge() {
                 let shown = |edges: &[BoundValue]| {
                     let edges = edges.iter().zip(&by.key).map(|(edge, part)| match edge {
@@ -327,8 +329,7 @@ pub(super) async fn bound_for(
     };
     let mut names = Vec::new();
     for child in &table.family.children {
-        let found =
-            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, child.table).await?;
+        let found = Catalog::of(cx).table_by_id(child.table).await?;
         names.extend(found.map(|found| (found.id, found.name.clone())));
     }
     check_apart(table, &names, name, &bound)?;
@@ -337,12 +338,12 @@ pub(super) async fn bound_for(
 
 /// Merges the parent's columns with a new partition's column options.
 pub(super) async fn columns_of_partition(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateTable,
     of: &PartitionOf,
 ) -> SqlResult<(Table, Vec<ColumnSpec>)> {
-    let parent = changer.cx.stored_table(&of.parent).await?;
-    let parent = changer.cx.begin_change(parent.id).await?;
+    let parent = cx.stored_table(&of.parent).await?;
+    let parent = cx.begin_change(parent.id).await?;
     if !parent.is_partitioned() {
         return Err(invalid_object(format!("\"{}\" is not partitioned", parent.name)));
     }
@@ -363,21 +364,20 @@ pub(super) async fn columns_of_partition(
 
 /// Registers an existing table as a partition and gives it the parent's definitions.
 pub(super) async fn enter_partition(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     parent: TableId,
     child: TableId,
     bound: Bound,
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(parent).await?;
+    let old = cx.begin_change(parent).await?;
     // The default partition must hold no row within the new bound.
     if let Some(default) = old.family.default_partition()
         && let Some(condition) = partition::condition(&old, &bound)
     {
-        let default =
-            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, default).await?;
+        let default = Catalog::of(cx).table_by_id(default).await?;
         let default = default.ok_or_else(|| SqlError::internal("partition not found"))?;
         let text = format!("select 1 from {} where {condition} limit 1", quoted(&default));
-        if !changer.cx.query(&text).await?.is_empty() {
+        if !cx.query(&text).await?.is_empty() {
             let text = format!(
                 "updated partition constraint for default partition \"{}\" would be violated by some row",
                 default.name
@@ -394,37 +394,37 @@ pub(super) async fn enter_partition(
             _ => std::cmp::Ordering::Equal,
         });
     }
-    changer.put_table(&old, table)?;
-    let old = changer.cx.begin_change(child).await?;
+    Catalog::of(cx).update(&old, table)?;
+    let old = cx.begin_change(child).await?;
     let mut table = (*old).clone();
     table.family.parents = vec![parent];
     table.family.is_partition = true;
-    changer.put_table(&old, table)?;
-    changer.fit_child(parent, child, &mut Vec::new()).await
+    Catalog::of(cx).update(&old, table)?;
+    cx.propagate_to_child(parent, child, &mut Vec::new()).await
 }
 
 /// Keeps all users from a table and its partitions, whatever the level of the parent's change.
 async fn begin_change_of_new_partition(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
 ) -> SqlResult<Table> {
-    let outer = changer.cx.open.catalog.set_change_level(Level::Structure);
-    let table = changer.cx.begin_change(id).await?;
+    let outer = cx.open.catalog.set_change_level(Level::Structure);
+    let table = cx.begin_change(id).await?;
     if table.is_partitioned() {
-        for below in changer.tables_below(id).await? {
-            changer.cx.begin_change(below).await?;
+        for below in Catalog::of(cx).tables_below(id).await? {
+            cx.begin_change(below).await?;
         }
     }
-    changer.cx.open.catalog.set_change_level(outer);
+    cx.open.catalog.set_change_level(outer);
     Ok(table)
 }
 
 /// ATTACH PARTITION.
 pub(super) async fn attach(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     parent: &Table,
     name: &Name,
-    said: &PartitionBound,
+    spec: &PartitionBound,
 ) -> SqlResult<()> {
     if !parent.is_partitioned() {
         let text = format!(
@@ -433,10 +433,10 @@ pub(super) async fn attach(
         );
         return Err(wrong_type(text).detail("This operation is not supported for tables."));
     }
-    let child = changer.cx.stored_table(name).await?;
-    let child = begin_change_of_new_partition(changer, child.id).await?;
-    rows::check_none_is_built(&child)?;
-    online::check_none_is_validated(changer, child.id).await?;
+    let child = cx.stored_table(name).await?;
+    let child = begin_change_of_new_partition(cx, child.id).await?;
+    rows::check_no_index_build(&child)?;
+    online::check_no_validation(cx, child.id).await?;
     let name = &child.name;
     if child.family.is_partition {
         return Err(wrong_type(format!("\"{name}\" is already a partition")));
@@ -447,7 +447,7 @@ pub(super) async fn attach(
     if !child.family.children.is_empty() && !child.is_partitioned() {
         return Err(wrong_type("cannot attach inheritance parent as partition"));
     }
-    let below = changer.tables_below(child.id).await?;
+    let below = Catalog::of(cx).tables_below(child.id).await?;
     if child.id == parent.id || below.contains(&parent.id) {
         return Err(super::inherit::circular(&parent.name, name));
     }
@@ -473,10 +473,10 @@ pub(super) async fn attach(
         }
     }
     super::inherit::check_fits(parent, &child)?;
-    let bound = bound_for(changer, parent, name, said).await?;
+    let bound = bound_for(cx, parent, name, spec).await?;
     if let Some(condition) = partition::condition(parent, &bound) {
         let text = format!("select 1 from {} where not ({condition}) limit 1", quoted(&child));
-        if !changer.cx.query(&text).await?.is_empty() {
+        if !cx.query(&text).await?.is_empty() {
             let text =
                 format!("partition constraint of relation \"{name}\" is violated by some row");
             return Err(
@@ -489,17 +489,17 @@ pub(super) async fn attach(
     for check in &mut table.checks {
         check.inherited = parent.checks.iter().any(|above| above.name == check.name);
     }
-    changer.put_table(&child, table)?;
-    enter_partition(changer, parent.id, child.id, bound).await
+    Catalog::of(cx).update(&child, table)?;
+    enter_partition(cx, parent.id, child.id, bound).await
 }
 
 /// Runs DETACH PARTITION, which leaves a standalone table.
 pub(super) async fn detach(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     parent: &Table,
     name: &Name,
 ) -> SqlResult<()> {
-    let child = changer.cx.stored_table(name).await?;
+    let child = cx.stored_table(name).await?;
     if parent.family.bound_of(child.id).is_none() {
         let text = format!(
             "relation \"{}\" is not a partition of relation \"{}\"",
@@ -507,19 +507,19 @@ pub(super) async fn detach(
         );
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text));
     }
-    propagate::check_not_referred(changer, &child).await?;
-    let old = changer.cx.begin_change(parent.id).await?;
+    propagate::check_not_referred(cx, &child).await?;
+    let old = cx.begin_change(parent.id).await?;
     let mut table = (*old).clone();
     table.family.children.retain(|other| other.table != child.id);
-    changer.put_table(&old, table)?;
-    let old = changer.cx.begin_change(child.id).await?;
+    Catalog::of(cx).update(&old, table)?;
+    let old = cx.begin_change(child.id).await?;
     let mut table = (*old).clone();
     table.family.parents.clear();
     table.family.is_partition = false;
     table.columns.iter_mut().for_each(|column| column.inherited = false);
     table.checks.iter_mut().for_each(|check| check.inherited = false);
     table.indexes.iter_mut().for_each(|index| index.parent = None);
-    changer.put_table(&old, table)?;
-    trigger::part_triggers(changer, child.id).await?;
-    propagate::part_keys(changer, child.id).await
+    Catalog::of(cx).update(&old, table)?;
+    trigger::detach_triggers(cx, child.id).await?;
+    propagate::detach_foreign_keys(cx, child.id).await
 }

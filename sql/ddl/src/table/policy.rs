@@ -7,31 +7,33 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterPolicy, CreatePolicy, DropPolicy, Name, PolicySpec, RoleSpec};
 use sql_planner::bind::condition_as_view;
-use sql_statement::context::quoted;
+use sql_statement::context::{StatementContext, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use crate::changer::{Done, Run, SchemaChanger, Table};
-use crate::definition;
+use crate::catalog::Catalog;
+use crate::change::{Done, Run, Table};
 use crate::errors::notice;
 use crate::object_address::{ObjectAddress, Part};
+use crate::recursion::Cascade;
+use crate::{definition, rights};
 
 impl Run for CreatePolicy {
     const NAME: &str = "CREATE POLICY";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let old = lock_table(changer, &self.table).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let old = lock_table(cx, &self.table).await?;
         let command = PolicyCommand::ALL.into_iter().find(|it| it.keyword() == self.command);
         let mut policy = Policy {
-            oid: changer.allocate(1).await?,
+            oid: Catalog::of(cx).allocate(1).await?,
             name: self.name.clone(),
             command: command.ok_or_else(|| SqlError::internal("unknown policy command"))?,
             is_permissive: self.is_permissive,
             roles: vec![EVERYBODY],
             conditions: [None, None],
         };
-        let notices = apply(changer, &old, &mut policy, &self.spec).await?;
+        let notices = apply(cx, &old, &mut policy, &self.spec).await?;
         check_name_is_free(&old, &self.name)?;
-        store(changer, &old, policy)?;
+        store(&mut Catalog::of(cx), &old, policy)?;
         Ok((Self::NAME.into(), notices))
     }
 }
@@ -39,15 +41,15 @@ impl Run for CreatePolicy {
 impl Run for AlterPolicy {
     const NAME: &str = "ALTER POLICY";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let old = lock_table(changer, &self.table).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let old = lock_table(cx, &self.table).await?;
         let mut policy = find(&old, &self.name)?.clone();
         if let Some(name) = &self.new_name {
             check_name_is_free(&old, name)?;
             policy.name.clone_from(name);
         }
-        let notices = apply(changer, &old, &mut policy, &self.spec).await?;
-        store(changer, &old, policy)?;
+        let notices = apply(cx, &old, &mut policy, &self.spec).await?;
+        store(&mut Catalog::of(cx), &old, policy)?;
         Ok((Self::NAME.into(), notices))
     }
 }
@@ -55,10 +57,10 @@ impl Run for AlterPolicy {
 impl Run for DropPolicy {
     const NAME: &str = "DROP POLICY";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         if self.if_exists {
             let relation = format!("relation \"{}\"", self.table.name);
-            let missing = match changer.cx.find_table(&self.table).await? {
+            let missing = match cx.find_table(&self.table).await? {
                 Some(table) if find(&table, &self.name).is_ok() => None,
                 Some(_) => Some(format!("policy \"{}\" for {relation}", self.name)),
                 None => Some(relation),
@@ -68,18 +70,18 @@ impl Run for DropPolicy {
                 return Ok((Self::NAME.into(), vec![skipped]));
             }
         }
-        let table = lock_table(changer, &self.table).await?;
+        let table = lock_table(cx, &self.table).await?;
         let part = Part::Policy(find(&table, &self.name)?.oid);
-        changer.remove_all(&[ObjectAddress::Part(table, part)]).await?;
+        cx.remove_all(&[ObjectAddress::Part(table, part)]).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
 /// Takes the schema lock of a table that the current role owns.
-async fn lock_table(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlResult<Table> {
-    let table = changer.cx.stored_table(name).await?;
-    changer.cx.check_owns(&table)?;
-    changer.cx.begin_change(table.id).await
+async fn lock_table(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Table> {
+    let table = cx.stored_table(name).await?;
+    cx.check_owns(&table)?;
+    cx.begin_change(table.id).await
 }
 
 /// Returns the policy with this name, or fails with 42704.
@@ -110,17 +112,17 @@ fn check_name_is_free(table: &TableDescriptor, name: &str) -> SqlResult<()> {
     Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text))
 }
 
-fn store(changer: &mut SchemaChanger<'_>, old: &Table, policy: Policy) -> SqlResult<()> {
+fn store(catalog: &mut Catalog<'_>, old: &Table, policy: Policy) -> SqlResult<()> {
     let mut table = (**old).clone();
     let policies = &mut table.row_security.policies;
     policies.retain(|other| other.oid != policy.oid);
     policies.insert(policies.partition_point(|other| other.name < policy.name), policy);
-    changer.put_table(old, table)
+    catalog.update(old, table)
 }
 
 /// Replaces the parts of a policy that `spec` has.
 async fn apply(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     policy: &mut Policy,
     spec: &PolicySpec,
@@ -143,12 +145,12 @@ async fn apply(
     } else if !spec.roles.is_empty() {
         policy.roles.clear();
         for role in &spec.roles {
-            policy.roles.push(changer.role_of(role).await?);
+            policy.roles.push(rights::role_of(cx, role).await?);
         }
     }
     for (condition, text) in policy.conditions.iter_mut().zip([&spec.using, &spec.check]) {
         if let Some(text) = text {
-            let bound = Box::pin(bind_condition(changer, table, text)).await;
+            let bound = Box::pin(bind_condition(cx, table, text)).await;
             *condition = Some(bound.map_err(|error| SqlError { position: None, ..error })?);
         }
     }
@@ -156,23 +158,23 @@ async fn apply(
 }
 
 async fn bind_condition(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     condition: &str,
 ) -> SqlResult<ViewDescriptor> {
     let text = format!("SELECT FROM ONLY {} WHERE {condition}", quoted(table));
     let query = sql_parse::parse_written_query(&text)?;
-    let described = changer.cx.bind_with(&[], |env| sql_planner::describe(&query, env)).await?;
+    let described = cx.bind_with(&[], |env| sql_planner::describe(&query, env)).await?;
     let is_temporary = |name: &ViewName| {
-        changer.cx.open.catalog.known_by_id(name.table).is_some_and(|read| read.is_temporary())
+        cx.open.catalog.known_by_id(name.table).is_some_and(|read| read.is_temporary())
     };
     if !table.is_temporary() && described.names.iter().any(is_temporary) {
         return Err(SqlError::unsupported(
             "a permanent table's policy that reads a temporary table",
         ));
     }
-    changer.cx.check_definition(&described.required_privileges, false).await?;
-    let text = changer.cx.bind_with(&[], |env| sql_planner::spelled_out(&text, env)).await?;
+    cx.check_definition(&described.required_privileges, false).await?;
+    let text = cx.bind_with(&[], |env| sql_planner::spelled_out(&text, env)).await?;
     let unbound = described.definition(&text);
-    definition::view(changer, &condition_as_view(&unbound, None), unbound).await
+    definition::view(cx, &condition_as_view(&unbound, None), unbound).await
 }

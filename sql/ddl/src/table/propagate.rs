@@ -9,92 +9,86 @@ use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescri
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{ConstraintKind, Name};
-use sql_statement::context::{quote, quoted};
+use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::counterpart::{is_like, there};
 use super::like::{self, key_of};
 use super::{alter_constraint, foreign_key, inherit, trigger};
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::columns::column_name;
 use crate::errors::{
     about, check_conflict, duplicate_constraint, notice, shown_key, undefined_object, wrong_type,
 };
+use crate::recursion::Propagate;
+use crate::{lookup, names};
 
-impl SchemaChanger<'_> {
-    /// Adds missing inherited definitions to all descendants.
-    pub(super) async fn fit_below(
-        &mut self,
-        id: TableId,
-        notices: &mut Vec<Notice>,
-    ) -> SqlResult<()> {
+impl Propagate for StatementContext<'_> {
+    async fn propagate_below(&mut self, id: TableId, notices: &mut Vec<Notice>) -> SqlResult<()> {
         // The descendants must change atomically.
-        self.cx.open.alone = false;
-        let above = self.cx.begin_change(id).await?;
+        self.open.alone = false;
+        let above = self.begin_change(id).await?;
         for child in &above.family.children {
-            Box::pin(self.fit_child(id, child.table, notices)).await?;
+            Box::pin(self.propagate_to_child(id, child.table, notices)).await?;
         }
         Ok(())
     }
 
-    /// Like [`SchemaChanger::fit_below`] for one child, whose siblings stay unlocked.
-    pub(super) async fn fit_child(
+    async fn propagate_to_child(
         &mut self,
         parent: TableId,
         child: TableId,
         notices: &mut Vec<Notice>,
     ) -> SqlResult<()> {
-        self.cx.open.alone = false;
-        let above = self.cx.begin_change(parent).await?;
-        Box::pin(fit_checks(self, &above, child, notices)).await?;
+        self.open.alone = false;
+        let above = self.begin_change(parent).await?;
+        Box::pin(propagate_checks(self, &above, child, notices)).await?;
         if above.is_partitioned() {
-            Box::pin(fit_indexes(self, &above, child)).await?;
-            fit_foreign_keys(self, &above, child).await?;
-            trigger::fit_triggers(self, &above, child).await?;
+            Box::pin(propagate_indexes(self, &above, child)).await?;
+            propagate_foreign_keys(self, &above, child).await?;
+            trigger::propagate_triggers(self, &above, child).await?;
         }
-        Box::pin(self.fit_below(child, notices)).await
+        Box::pin(self.propagate_below(child, notices)).await
     }
 
-    /// Gives partitions only the foreign keys and triggers of the table above. An index that was
-    /// created with ONLY stays incomplete: a restore adds and attaches its parts itself.
-    pub(super) async fn fit_write_rules_below(&mut self, id: TableId) -> SqlResult<()> {
-        self.cx.open.alone = false;
-        let above = self.cx.begin_change(id).await?;
+    async fn propagate_write_rules_below(&mut self, id: TableId) -> SqlResult<()> {
+        self.open.alone = false;
+        let above = self.begin_change(id).await?;
         if !above.is_partitioned() {
             return Ok(());
         }
         for child in &above.family.children {
-            fit_foreign_keys(self, &above, child.table).await?;
-            trigger::fit_triggers(self, &above, child.table).await?;
-            Box::pin(self.fit_write_rules_below(child.table)).await?;
+            propagate_foreign_keys(self, &above, child.table).await?;
+            trigger::propagate_triggers(self, &above, child.table).await?;
+            Box::pin(self.propagate_write_rules_below(child.table)).await?;
         }
         Ok(())
     }
 
-    /// Gives descendants only the checks of the table above, and likewise leaves indexes alone.
-    pub(super) async fn fit_checks_below(
+    async fn propagate_checks_below(
         &mut self,
         id: TableId,
         notices: &mut Vec<Notice>,
     ) -> SqlResult<()> {
-        self.cx.open.alone = false;
-        let above = self.cx.begin_change(id).await?;
+        self.open.alone = false;
+        let above = self.begin_change(id).await?;
         for child in &above.family.children {
-            Box::pin(fit_checks(self, &above, child.table, notices)).await?;
-            Box::pin(self.fit_checks_below(child.table, notices)).await?;
+            Box::pin(propagate_checks(self, &above, child.table, notices)).await?;
+            Box::pin(self.propagate_checks_below(child.table, notices)).await?;
         }
         Ok(())
     }
 }
 
-async fn fit_checks(
-    changer: &mut SchemaChanger<'_>,
+async fn propagate_checks(
+    cx: &mut StatementContext<'_>,
     above: &Table,
     id: TableId,
     notices: &mut Vec<Notice>,
 ) -> SqlResult<()> {
     for check in inherit::checks_of(above) {
-        let below = changer.cx.begin_change(id).await?;
+        let below = cx.begin_change(id).await?;
         let (Some(name), ConstraintKind::Check { expr, .. }) = (&check.name, &check.kind) else {
             continue;
         };
@@ -115,13 +109,13 @@ async fn fit_checks(
             None => {
                 let kind = ConstraintKind::Check { column: None, expr: sql_parse::as_copied(expr) };
                 let copy = sql_parse::ConstraintSpec { kind, ..check.clone() };
-                alter_constraint::alter_add_constraint(changer, &below, &copy).await?;
-                let now = changer.cx.begin_change(id).await?;
+                alter_constraint::alter_add_constraint(cx, &below, &copy).await?;
+                let now = cx.begin_change(id).await?;
                 let mut table = (*now).clone();
                 if let Some(own) = table.checks.iter_mut().find(|own| own.name == *name) {
                     own.inherited = true;
                 }
-                changer.put_table(&now, table)?;
+                Catalog::of(cx).update(&now, table)?;
             }
         }
     }
@@ -129,9 +123,13 @@ async fn fit_checks(
 }
 
 /// Gives a partition its parent's indexes, adopting matching ones.
-async fn fit_indexes(changer: &mut SchemaChanger<'_>, above: &Table, id: TableId) -> SqlResult<()> {
+async fn propagate_indexes(
+    cx: &mut StatementContext<'_>,
+    above: &Table,
+    id: TableId,
+) -> SqlResult<()> {
     for whole in above.indexes.iter().filter(|index| !index.name.is_empty()) {
-        let below = changer.cx.begin_change(id).await?;
+        let below = cx.begin_change(id).await?;
         if below.indexes.iter().any(|part| part.parent == Some(whole.oid)) {
             continue;
         }
@@ -143,34 +141,34 @@ async fn fit_indexes(changer: &mut SchemaChanger<'_>, above: &Table, id: TableId
         if fits(&below).is_none() {
             match whole.constraint {
                 true => {
-                    alter_constraint::alter_add_constraint(changer, &below, &key_of(above, whole))
+                    alter_constraint::alter_add_constraint(cx, &below, &key_of(above, whole))
                         .await?
                 }
-                false => like::index_like(changer, id, above, whole).await?,
+                false => like::index_like(cx, id, above, whole).await?,
             }
         }
-        let now = changer.cx.begin_change(id).await?;
+        let now = cx.begin_change(id).await?;
         let part = fits(&now).ok_or_else(|| SqlError::internal("no matching index"))?;
         let mut table = (*now).clone();
         if let Some(index) = table.indexes.iter_mut().find(|index| index.id == part) {
             index.parent = Some(whole.oid);
         }
-        changer.put_table(&now, table)?;
+        Catalog::of(cx).update(&now, table)?;
     }
     Ok(())
 }
 
-async fn fit_foreign_keys(
-    changer: &mut SchemaChanger<'_>,
+async fn propagate_foreign_keys(
+    cx: &mut StatementContext<'_>,
     above: &Table,
     id: TableId,
 ) -> SqlResult<()> {
     let gone = || SqlError::internal("a partition without a column");
     for whole in &above.foreign_keys {
-        let below = changer.cx.begin_change(id).await?;
+        let below = cx.begin_change(id).await?;
         let root = whole.parent.unwrap_or(whole.oid);
         if below.foreign_keys.iter().any(|part| part.parent == Some(root))
-            || adopt_foreign_key(changer, above, whole, &below).await?
+            || adopt_foreign_key(cx, above, whole, &below).await?
         {
             continue;
         }
@@ -180,11 +178,11 @@ async fn fit_foreign_keys(
             true => {
                 let names = whole.columns.iter().map(|id| column_name(above, *id));
                 let names: Vec<&str> = names.collect();
-                changer.free_name(&below, &names, "fkey", &taken).await?
+                names::free_name(&mut Catalog::of(cx), &below, &names, "fkey", &taken).await?
             }
         };
         let part = ForeignKeyDescriptor {
-            oid: changer.allocate(1).await?,
+            oid: Catalog::of(cx).allocate(1).await?,
             name,
             columns: there(above, &whole.columns, &below).ok_or_else(gone)?,
             set_columns: there(above, &whole.set_columns, &below).ok_or_else(gone)?,
@@ -193,13 +191,13 @@ async fn fit_foreign_keys(
         };
         let mut table = (*below).clone();
         table.foreign_keys.push(part.clone());
-        changer.put_table(&below, table)?;
+        Catalog::of(cx).update(&below, table)?;
         if part.validated {
-            let now = changer.cx.begin_change(id).await?;
-            foreign_key::check_foreign_key(changer, &now, &part).await?;
+            let now = cx.begin_change(id).await?;
+            foreign_key::check_foreign_key(cx, &now, &part).await?;
         }
     }
-    let below = changer.cx.begin_change(id).await?;
+    let below = cx.begin_change(id).await?;
     let mut table = (*below).clone();
     for reference in &above.references {
         if !table.references.iter().any(|known| known.oid == reference.oid) {
@@ -208,21 +206,21 @@ async fn fit_foreign_keys(
         }
     }
     if table.references.len() > below.references.len() {
-        changer.put_table(&below, table)?;
+        Catalog::of(cx).update(&below, table)?;
     }
     Ok(())
 }
 
 /// Attaches a partition's equivalent foreign key to the parent's key.
 async fn adopt_foreign_key(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     above: &Table,
     whole: &ForeignKeyDescriptor,
     below: &Table,
 ) -> SqlResult<bool> {
     let columns = there(above, &whole.columns, below);
     let set_columns = there(above, &whole.set_columns, below);
-    let says = |key: &ForeignKeyDescriptor| {
+    let definition_of = |key: &ForeignKeyDescriptor| {
         let ForeignKeyDescriptor { target, ref target_columns, match_full, .. } = *key;
         (target, target_columns.clone(), match_full, key.on_delete, key.on_update, key.deferral)
     };
@@ -231,35 +229,38 @@ async fn adopt_foreign_key(
             && own.validated == whole.validated
             && columns.as_ref() == Some(&own.columns)
             && set_columns.as_ref() == Some(&own.set_columns)
-            && says(own) == says(whole)
+            && definition_of(own) == definition_of(whole)
     };
     let Some(own) = below.foreign_keys.iter().find(is_same) else { return Ok(false) };
     let (own, root) = (own.oid, whole.parent.unwrap_or(whole.oid));
-    let parts = changer.tables_below(below.id).await?;
+    let parts = Catalog::of(cx).tables_below(below.id).await?;
     for id in [below.id].into_iter().chain(parts) {
-        let old = changer.cx.begin_change(id).await?;
+        let old = cx.begin_change(id).await?;
         let mut table = (*old).clone();
         for key in &mut table.foreign_keys {
             if key.oid == own || key.parent == Some(own) {
                 key.parent = Some(root);
             }
         }
-        changer.put_table(&old, table)?;
+        Catalog::of(cx).update(&old, table)?;
     }
     // Referenced tables record only the parent's key.
-    let targets = changer.tables_below(whole.target).await?;
+    let targets = Catalog::of(cx).tables_below(whole.target).await?;
     for id in [whole.target].into_iter().chain(targets) {
-        let old = foreign_key::begin_change_of_target(changer, id).await?;
+        let old = foreign_key::begin_change_of_target(cx, id).await?;
         let mut table = (*old).clone();
         table.references.retain(|reference| reference.oid != own);
-        changer.put_table(&old, table)?;
+        Catalog::of(cx).update(&old, table)?;
     }
     Ok(true)
 }
 
 /// Makes a detached partition's foreign keys independent.
-pub(super) async fn part_keys(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<()> {
-    let old = changer.cx.begin_change(id).await?;
+pub(super) async fn detach_foreign_keys(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+) -> SqlResult<()> {
+    let old = cx.begin_change(id).await?;
     let mut table = (*old).clone();
     let mut own = Vec::new();
     for key in &mut table.foreign_keys {
@@ -270,44 +271,42 @@ pub(super) async fn part_keys(changer: &mut SchemaChanger<'_>, id: TableId) -> S
     // References to the former parent no longer apply.
     let mut refers = Vec::new();
     for reference in &table.references {
-        let from =
-            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, reference.table).await?;
+        let from = Catalog::of(cx).table_by_id(reference.table).await?;
         let keys = from.iter().flat_map(|from| &from.foreign_keys);
         let is_own = keys.clone().any(|key| key.oid == reference.oid && key.target == id);
         refers.extend(is_own.then_some(reference.oid));
     }
     table.references.retain(|reference| refers.contains(&reference.oid));
-    changer.put_table(&old, table)?;
-    let below = changer.tables_below(id).await?;
+    Catalog::of(cx).update(&old, table)?;
+    let below = Catalog::of(cx).tables_below(id).await?;
     for (root, key) in own {
         for part in &below {
-            let old = changer.cx.begin_change(*part).await?;
+            let old = cx.begin_change(*part).await?;
             let mut table = (*old).clone();
             for known in &mut table.foreign_keys {
                 if known.parent == Some(root) {
                     known.parent = Some(key.oid);
                 }
             }
-            changer.put_table(&old, table)?;
+            Catalog::of(cx).update(&old, table)?;
         }
-        let old = changer.cx.follow_change(key.target).await?;
+        let old = cx.follow_change(key.target).await?;
         let mut target = (*old).clone();
         let (oid, columns) = (key.oid, key.target_columns.clone());
         target.references.push(ReferenceDescriptor { oid, table: id, columns });
-        changer.put_table(&old, target)?;
-        changer.fit_write_rules_below(key.target).await?;
+        Catalog::of(cx).update(&old, target)?;
+        cx.propagate_write_rules_below(key.target).await?;
     }
     Ok(())
 }
 
 /// Fails with 23503 if a departing partition's rows are referenced through its parent.
 pub(crate) async fn check_not_referred(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     part: &Table,
 ) -> SqlResult<()> {
     for reference in &part.references {
-        let from =
-            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, reference.table).await?;
+        let from = Catalog::of(cx).table_by_id(reference.table).await?;
         let Some(from) = from else { continue };
         let key = from.foreign_keys.iter().find(|key| key.oid == reference.oid);
         let Some(key) = key.filter(|key| key.target != part.id) else { continue };
@@ -323,7 +322,7 @@ pub(crate) async fn check_not_referred(
             quoted(&from),
             quoted(part)
         );
-        if let Some(row) = changer.cx.query(&text).await?.pop() {
+        if let Some(row) = cx.query(&text).await?.pop() {
             let (name, fkey) = (&part.name, &key.name);
             let text =
                 format!("removing partition \"{name}\" violates foreign key constraint \"{fkey}\"");
@@ -338,13 +337,14 @@ pub(crate) async fn check_not_referred(
 
 /// ALTER INDEX … ATTACH PARTITION.
 pub(super) async fn attach_index(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     whole: &Name,
     part: &Name,
 ) -> SqlResult<()> {
     let missing = |name: &Name| undefined_object(format!("index \"{}\" does not exist", name.name));
-    let (above, whole_index) = changer.find_index(whole).await?.ok_or_else(|| missing(whole))?;
-    let (below, index) = changer.find_index(part).await?.ok_or_else(|| missing(part))?;
+    let (above, whole_index) =
+        lookup::find_index(cx, whole).await?.ok_or_else(|| missing(whole))?;
+    let (below, index) = lookup::find_index(cx, part).await?.ok_or_else(|| missing(part))?;
     let cannot = format!(
         "cannot attach index \"{}\" as a partition of index \"{}\"",
         index.name, whole_index.name
@@ -367,12 +367,12 @@ pub(super) async fn attach_index(
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, cannot)
             .detail("The index definitions do not match."));
     }
-    let old = changer.cx.begin_change(below.id).await?;
+    let old = cx.begin_change(below.id).await?;
     let mut table = (*old).clone();
     if let Some(part) = table.indexes.iter_mut().find(|known| known.id == index.id) {
         part.parent = Some(whole_index.oid);
     }
-    changer.put_table(&old, table)
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Fails with 42809 for TRUNCATE ONLY on a partitioned table.

@@ -3,47 +3,48 @@
 use sql_catalog::descriptor::sequence::{
     SequenceDescriptor, SequenceOwner, SequenceState, bounds_of, columns,
 };
-use sql_catalog::descriptor::{DescriptorKind, OnCommit, Persistence, TableDescriptor, TableId};
+use sql_catalog::descriptor::{OnCommit, Persistence, RelationKind, TableDescriptor, TableId};
 use sql_catalog::system;
-use sql_exec::OrSql;
 use sql_parse::{
     AlterSequence, AlterSequenceAction, CreateSequence, Name, OwnedBy, SequenceOption,
 };
+use sql_rows::OrSql;
 use sql_schema::sequence::{self, Stored, not_a_sequence};
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::temporary;
 use crate::access::owner;
-use crate::bodies;
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run, Table};
 use crate::errors::{notice, taken};
+use crate::{bodies, names, relocate};
 
 impl Run for CreateSequence {
     const NAME: &str = "CREATE SEQUENCE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        create_sequence(changer, self).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        create_sequence(cx, self).await
     }
 }
 
 impl Run for AlterSequence {
     const NAME: &str = "ALTER SEQUENCE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        alter_sequence(changer, self).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        alter_sequence(cx, self).await
     }
 }
 
 async fn create_sequence(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateSequence,
 ) -> SqlResult<Done> {
     let tag = || "CREATE SEQUENCE".to_owned();
-    let (schema, persistence) = changer.place_of(&create.name, create.persistence).await?;
+    let (schema, persistence) = names::place_of(cx, &create.name, create.persistence).await?;
     let name = &create.name.name;
-    if changer.is_named(&schema, name).await? {
+    if Catalog::of(cx).is_named(&schema, name).await? {
         if !create.if_not_exists {
             return Err(taken(name));
         }
@@ -51,51 +52,50 @@ async fn create_sequence(
         return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
     }
     let (mut sequence, state) = described(&create.options, None, SqlType::Int8)?;
-    sequence.owner = owner_in(changer, &create.options, &schema).await?.flatten();
-    make_sequence(changer, (&schema, name), persistence, sequence, state).await?;
+    sequence.owner = owner_in(cx, &create.options, &schema).await?.flatten();
+    make_sequence(cx, (&schema, name), persistence, sequence, state).await?;
     Ok((tag(), Vec::new()))
 }
 
 /// Writes a new sequence.
 pub(super) async fn make_sequence(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     (schema, name): (&str, &str),
     persistence: Persistence,
     sequence: SequenceDescriptor,
     state: SequenceState,
 ) -> SqlResult<TableId> {
-    let id = TableId(changer.allocate(1).await?);
+    let id = TableId(Catalog::of(cx).allocate(1).await?);
     // The sequence of a column belongs to the table's owner, whoever adds the column.
-    let (role, roles) = (changer.cx.current_role.role, changer.cx.roles().await?);
-    let owning = sequence.owner.and_then(|owner| changer.cx.open.catalog.known_by_id(owner.table));
+    let (role, roles) = (cx.current_role.role, cx.roles().await?);
+    let owning = sequence.owner.and_then(|owner| cx.open.catalog.known_by_id(owner.table));
     let owner = owning.map_or(role, |table| table.rights.own.owner);
-    let kind = DescriptorKind::Sequence(sequence);
+    let kind = RelationKind::Sequence(sequence);
     let mut table = TableDescriptor::new(id, schema, name, kind).with_columns(columns());
     table.persistence = match persistence {
         _ if system::is_temporary_schema(schema) => Persistence::Temporary(OnCommit::PreserveRows),
         persistence => persistence,
     };
-    changer.cx.open.catalog.make_for(owner, roles.clone());
-    let created = changer.cx.open.catalog.create(&mut changer.cx.open.txn, table);
-    changer.cx.open.catalog.make_for(role, roles);
+    cx.open.catalog.set_creator(owner, roles.clone());
+    let created = Catalog::of(cx).create(table);
+    cx.open.catalog.set_creator(role, roles);
     created?;
-    sequence::put(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id), state)
-        .or_sql()?;
-    changer.cx.open.call_state.lock().sequences.note_reset(id, state);
+    sequence::put(&mut cx.open.txn, cx.session.engine.database.place(id), state).or_sql()?;
+    cx.open.call_state.lock().sequences.note_reset(id, state);
     Ok(id)
 }
 
 /// Resolves OWNED BY: `None` if absent, `Some(None)` for NONE.
 async fn owner_in(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     options: &[SequenceOption],
     schema: &str,
 ) -> SqlResult<Option<Option<SequenceOwner>>> {
-    let said = options.iter().find_map(|option| match option {
+    let owned_by = options.iter().find_map(|option| match option {
         SequenceOption::Owned(owned) => Some(owned),
         _ => None,
     });
-    let (name, column) = match said {
+    let (name, column) = match owned_by {
         None => return Ok(None),
         Some(OwnedBy::None) => return Ok(Some(None)),
         Some(OwnedBy::Unclear) => {
@@ -104,7 +104,7 @@ async fn owner_in(
         }
         Some(OwnedBy::Column { table, column }) => (table, column),
     };
-    let Some(table) = changer.cx.find_table(name).await? else {
+    let Some(table) = cx.find_table(name).await? else {
         return Err(SqlError { position: None, ..undefined(name) });
     };
     if !table.is_stored() {
@@ -115,7 +115,7 @@ async fn owner_in(
             None => error,
         });
     }
-    if changer.cx.check_owns(&table).is_err() {
+    if cx.check_owns(&table).is_err() {
         let text = "sequence must have same owner as table it is linked to";
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
     }
@@ -128,11 +128,11 @@ async fn owner_in(
 }
 
 /// Looks up a sequence by name.
-async fn sequence_named(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlResult<Option<Table>> {
-    match changer.cx.find_table(name).await? {
+async fn sequence_named(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Option<Table>> {
+    match cx.find_table(name).await? {
         Some(table) if table.sequence().is_some() => Ok(Some(table)),
         Some(table) => Err(not_a_sequence(&table)),
-        None => match changer.cx.find_object(name).await? {
+        None => match cx.find_object(name).await? {
             Some(_) => {
                 let text = format!("\"{}\" is not a sequence", name.name);
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
@@ -142,9 +142,9 @@ async fn sequence_named(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlResu
     }
 }
 
-async fn alter_sequence(changer: &mut SchemaChanger<'_>, alter: &AlterSequence) -> SqlResult<Done> {
+async fn alter_sequence(cx: &mut StatementContext<'_>, alter: &AlterSequence) -> SqlResult<Done> {
     let tag = || "ALTER SEQUENCE".to_owned();
-    let Some(found) = sequence_named(changer, &alter.name).await? else {
+    let Some(found) = sequence_named(cx, &alter.name).await? else {
         if alter.if_exists {
             let name = &alter.name.name;
             let text = format!("relation \"{name}\" does not exist, skipping");
@@ -154,20 +154,19 @@ async fn alter_sequence(changer: &mut SchemaChanger<'_>, alter: &AlterSequence) 
     };
     match &alter.action {
         AlterSequenceAction::Options(options) => {
-            change_sequence(changer, found.id, options).await?;
+            change_sequence(cx, found.id, options).await?;
         }
         AlterSequenceAction::Rename(name) => {
             let actions = [sql_parse::AlterAction::Rename(name.clone())];
-            let renamed = bodies::before_rename(changer, &found, &actions).await?;
-            rename_sequence(changer, found.id, name).await?;
-            bodies::follow_rename(changer, renamed, &found, &actions).await?;
+            let renamed = bodies::before_rename(cx, &found, &actions).await?;
+            rename_sequence(cx, found.id, name).await?;
+            bodies::follow_rename(cx, renamed, &found, &actions).await?;
         }
         AlterSequenceAction::SetSchema(schema) => {
             if let Some(SequenceOwner { table, .. }) =
                 found.sequence().and_then(|sequence| sequence.owner)
             {
-                let open = &mut *changer.cx.open;
-                let table = open.catalog.table_by_id(&mut open.txn, table).await?;
+                let table = Catalog::of(cx).table_by_id(table).await?;
                 let table = table.map_or(String::new(), |table| table.name.clone());
                 let text = "cannot move an owned sequence into another schema";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(format!(
@@ -175,57 +174,55 @@ async fn alter_sequence(changer: &mut SchemaChanger<'_>, alter: &AlterSequence) 
                     found.name
                 )));
             }
-            changer.set_schema(&found, schema).await?;
+            relocate::set_schema(cx, &found.into(), schema).await?;
         }
         AlterSequenceAction::SetLogged(logged) => {
-            let old = changer.cx.begin_change(found.id).await?;
-            temporary::set_logged(changer, &old, *logged).await?;
+            let old = cx.begin_change(found.id).await?;
+            temporary::set_logged(cx, &old, *logged).await?;
         }
-        AlterSequenceAction::Owner(to) => owner::give_to(changer, found.id, to).await?,
+        AlterSequenceAction::Owner(to) => owner::give_to(cx, found.id, to).await?,
     }
     Ok((tag(), Vec::new()))
 }
 
 /// RENAME TO.
 pub(super) async fn rename_sequence(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
     name: &str,
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(id).await?;
-    changer.check_free(&old.schema, name).await?;
-    let table = TableDescriptor { name: name.to_owned(), ..(*old).clone() };
-    changer.put_table(&old, table)
+    let old = cx.begin_change(id).await?;
+    Catalog::of(cx).check_free(&old.schema, name).await?;
+    let mut table = (*old).clone();
+    name.clone_into(&mut table.name);
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Acquires a sequence's schema lock and locks its state.
 async fn begin_change_of_sequence(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
 ) -> SqlResult<(Table, Stored)> {
-    let old = changer.cx.begin_change(id).await?;
+    let old = cx.begin_change(id).await?;
     let stored =
-        sequence::lock(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id))
-            .await
-            .or_sql()??;
+        sequence::lock(&mut cx.open.txn, cx.session.engine.database.place(id)).await.or_sql()??;
     let stored = stored.ok_or_else(|| SqlError::internal("sequence not found"))?;
     Ok((old, stored))
 }
 
 /// Alters a sequence's definition and, with RESTART, its state.
 pub(super) async fn change_sequence(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
     options: &[SequenceOption],
 ) -> SqlResult<()> {
-    let (old, stored) = begin_change_of_sequence(changer, id).await?;
+    let (old, stored) = begin_change_of_sequence(cx, id).await?;
     let Some(before) = old.sequence().copied() else { return Err(not_a_sequence(&old)) };
     let state = stored.state.unwrap_or_else(|| before.beginning());
     let (mut sequence, next) = described(options, Some((before, state)), before.ty)?;
-    if let Some(owner) = owner_in(changer, options, &old.schema).await? {
+    if let Some(owner) = owner_in(cx, options, &old.schema).await? {
         if let Some(SequenceOwner { table, identity: true, .. }) = before.owner {
-            let table =
-                changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, table).await?;
+            let table = Catalog::of(cx).table_by_id(table).await?;
             let text = "cannot change ownership of identity sequence";
             let linked = table.map_or(String::new(), |table| table.name.clone());
             let detail = format!("Sequence \"{}\" is linked to table \"{linked}\".", old.name);
@@ -234,20 +231,16 @@ pub(super) async fn change_sequence(
         sequence.owner = owner;
     }
     if next != state {
-        sequence::put(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id), next)
-            .or_sql()?;
-        changer.cx.open.call_state.lock().sequences.note_reset(id, next);
+        sequence::put(&mut cx.open.txn, cx.session.engine.database.place(id), next).or_sql()?;
+        cx.open.call_state.lock().sequences.note_reset(id, next);
     }
-    let table = TableDescriptor { kind: DescriptorKind::Sequence(sequence), ..(*old).clone() };
-    changer.put_table(&old, table)
+    let table = TableDescriptor { kind: RelationKind::Sequence(sequence), ..(*old).clone() };
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Runs TRUNCATE … RESTART IDENTITY. The new descriptor version invalidates cached values.
-pub(super) async fn restart_sequence(
-    changer: &mut SchemaChanger<'_>,
-    id: TableId,
-) -> SqlResult<()> {
-    change_sequence(changer, id, &[SequenceOption::Restart(None)]).await
+pub(super) async fn restart_sequence(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+    change_sequence(cx, id, &[SequenceOption::Restart(None)]).await
 }
 
 fn invalid(text: String) -> SqlError {

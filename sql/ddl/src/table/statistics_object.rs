@@ -1,22 +1,24 @@
 //! Keeps statistics objects in step with their table.
 
 use sql_catalog::descriptor::statistics_object::{StatisticsObject, descriptor_name};
-use sql_catalog::descriptor::{ColumnId, DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectDefinition, TableId};
 use sql_schema::links;
+use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
 
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::columns::column_name;
 use crate::names::generated_name;
 
 /// Returns the descriptors of a table's statistics objects, each with its definition.
 async fn of_table(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     table: &Table,
-) -> SqlResult<Vec<(Table, StatisticsObject)>> {
-    let (open, mut found) = (&mut *changer.cx.open, Vec::new());
-    for id in links::views(&mut open.txn, table.place()).await? {
-        if let Some(user) = open.catalog.table_by_id(&mut open.txn, id).await?
+) -> SqlResult<Vec<(Descriptor, StatisticsObject)>> {
+    let mut found = Vec::new();
+    for id in links::views(catalog.txn, table.place()).await? {
+        if let Some(user) = catalog.descriptor_by_id(id).await?
             && let Some((_, object)) = user.statistics_object()
             && object.table == table.id
         {
@@ -28,43 +30,43 @@ async fn of_table(
 
 /// Returns the statistics objects that use a column.
 pub(crate) async fn on_column(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     table: &Table,
     column: ColumnId,
-) -> SqlResult<Vec<Table>> {
+) -> SqlResult<Vec<Descriptor>> {
     let name = column_name(table, column);
     let uses = |object: &StatisticsObject| {
         object.columns.iter().any(|own| own == name)
             || object.expressions.iter().any(|text| sql_parse::mentions_column(text, name))
     };
-    let all = of_table(changer, table).await?.into_iter();
+    let all = of_table(catalog, table).await?.into_iter();
     Ok(all.filter(|(_, object)| uses(object)).map(|(descriptor, _)| descriptor).collect())
 }
 
 /// Renames a column in the table's statistics objects.
 pub(super) async fn rename_column(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     from: &str,
     to: &str,
 ) -> SqlResult<()> {
-    for (descriptor, mut object) in of_table(changer, table).await? {
+    for (descriptor, mut object) in of_table(&mut Catalog::of(cx), table).await? {
         for name in object.columns.iter_mut().filter(|name| *name == from) {
             to.clone_into(name);
         }
         for text in &mut object.expressions {
             *text = sql_parse::with_column_renamed(text, from, to)?;
         }
-        let old = changer.cx.follow_change(descriptor.id).await?;
-        let kind = DescriptorKind::Statistics(object);
-        changer.put_table(&old, TableDescriptor { kind, ..(*old).clone() })?;
+        let old = cx.follow_object_change(descriptor.id).await?;
+        let kind = ObjectDefinition::Statistics(object);
+        Catalog::of(cx).update(&old, old.with_definition(kind))?;
     }
     Ok(())
 }
 
 /// Stores a new statistics object. Without a name, it gets one as in PostgreSQL.
 pub(crate) async fn create(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     table: &Table,
     (schema, name): (&str, Option<&str>),
     object: StatisticsObject,
@@ -75,24 +77,24 @@ pub(crate) async fn create(
     while stored.is_none() {
         let suffix = if number == 0 { "stat".to_owned() } else { format!("stat{number}") };
         let name = descriptor_name(&generated_name(&table.name, &parts.join("_"), &suffix));
-        stored = (!changer.is_named(schema, &name).await?).then_some(name);
+        stored = (!catalog.is_named(schema, &name).await?).then_some(name);
         number += 1;
     }
-    let (id, kind) = (TableId(changer.allocate(1).await?), DescriptorKind::Statistics(object));
-    let descriptor = TableDescriptor::new(id, schema, &stored.unwrap_or_default(), kind);
-    changer.cx.open.catalog.create(&mut changer.cx.open.txn, descriptor)
+    let (id, kind) = (TableId(catalog.allocate(1).await?), ObjectDefinition::Statistics(object));
+    let descriptor = Descriptor::object(id, schema, &stored.unwrap_or_default(), kind);
+    catalog.create(descriptor)
 }
 
 /// Copies the statistics objects of `source` to a new table, for LIKE.
 pub(super) async fn copy(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     source: &Table,
     id: TableId,
 ) -> SqlResult<()> {
-    let table = changer.cx.follow_change(id).await?;
-    for (_, object) in of_table(changer, source).await? {
+    let table = cx.follow_change(id).await?;
+    for (_, object) in of_table(&mut Catalog::of(cx), source).await? {
         let object = StatisticsObject { table: id, target: -1, ..object };
-        create(changer, &table, (&table.schema, None), object).await?;
+        create(&mut Catalog::of(cx), &table, (&table.schema, None), object).await?;
     }
     Ok(())
 }

@@ -2,15 +2,18 @@
 
 use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
 use sql_schema::links;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use crate::changer::{SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::Table;
 use crate::object_address::ObjectAddress;
+use crate::recursion::Cascade;
 use crate::rows;
 
 /// SET LOGGED and SET UNLOGGED, of a table and the sequences of its columns.
 pub(super) async fn set_logged(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     logged: bool,
 ) -> SqlResult<()> {
@@ -21,38 +24,38 @@ pub(super) async fn set_logged(
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
     }
     let persistence = if logged { Persistence::Permanent } else { Persistence::Unlogged };
-    changer.put_table(old, TableDescriptor { persistence, ..(**old).clone() })?;
-    for (_, sequence) in links::owned(&mut changer.cx.open.txn, old.place()).await? {
-        let old = changer.cx.begin_change(sequence).await?;
-        changer.put_table(&old, TableDescriptor { persistence, ..(*old).clone() })?;
+    Catalog::of(cx).update(old, TableDescriptor { persistence, ..(**old).clone() })?;
+    for (_, sequence) in links::owned(&mut cx.open.txn, old.place()).await? {
+        let old = cx.begin_change(sequence).await?;
+        Catalog::of(cx).update(&old, TableDescriptor { persistence, ..(*old).clone() })?;
     }
     Ok(())
 }
 
 /// Runs ON COMMIT actions for the temporary tables that the transaction created or wrote.
 #[txn::boxed]
-pub async fn end_temporary(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
-    let mut doomed = Vec::new();
-    for id in std::mem::take(&mut changer.cx.open.temporary) {
-        let open = &mut *changer.cx.open;
-        let Some(table) = open.catalog.table_by_id(&mut open.txn, id).await? else { continue };
+pub async fn end_temporary(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+    let mut dropped = Vec::new();
+    for id in std::mem::take(&mut cx.open.temporary) {
+        let Some(table) = Catalog::of(cx).table_by_id(id).await? else { continue };
         match table.persistence {
-            Persistence::Temporary(OnCommit::DeleteRows) => {
-                rows::clear_table(changer, &table).await?
+            Persistence::Temporary(OnCommit::DeleteRows) => rows::clear_table(cx, &table).await?,
+            Persistence::Temporary(OnCommit::Drop) => {
+                dropped.push(ObjectAddress::Object(table.into()))
             }
-            Persistence::Temporary(OnCommit::Drop) => doomed.push(ObjectAddress::Relation(table)),
             _ => {}
         }
     }
-    changer.drop_all(doomed, true).await.map(|_| ())
+    cx.drop_all(dropped, true).await.map(|_| ())
 }
 
 /// DISCARD TEMP.
 #[txn::boxed]
-pub async fn drop_temporary(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
-    let Some(schema) = changer.cx.session.temporary else { return Ok(()) };
-    let open = &mut *changer.cx.open;
-    let found = open.catalog.relations(&mut open.txn, schema.name()).await?;
-    let doomed = found.into_iter().map(ObjectAddress::Relation).collect();
-    changer.drop_all(doomed, true).await.map(|_| ())
+pub async fn drop_temporary(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+    // Dependent definitions must not see the variables of a calling function.
+    let cx = &mut cx.as_role(None);
+    let Some(schema) = cx.session.temporary else { return Ok(()) };
+    let found = cx.open.catalog.relations(&mut cx.open.txn, schema.name()).await?;
+    let dropped = found.into_iter().map(ObjectAddress::Object).collect();
+    cx.drop_all(dropped, true).await.map(|_| ())
 }

@@ -3,30 +3,34 @@
 
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::trigger::{Enabled, Event, Events, Timing, TriggerDescriptor};
-use sql_catalog::descriptor::{ColumnId, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnId, Descriptor, FIRST_USER_OID, ObjectKind, TableDescriptor, TableId,
+};
 use sql_catalog::function::{Callable, ParamType};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTrigger, CreateTrigger, DropTrigger, RoutineKind, RoutineName, Triggers};
 use sql_plan::Expr;
 use sql_planner::bind::{self, Environment};
 use sql_statement::context::authority::{denied, denied_for};
-use sql_statement::context::{FIRST_USER_ID, StatementContext, undefined};
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use txn::version::Gate;
 
 use super::foreign_key::deferral_of;
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Done, Run, Table};
 use crate::columns::column;
-use crate::definition;
 use crate::errors::{not_supported_for, notice, undefined_object};
 use crate::object_address::{ObjectAddress, Part};
+use crate::recursion::{Cascade, Propagate};
+use crate::{definition, lookup};
 
 impl Run for CreateTrigger {
     const NAME: &str = "CREATE TRIGGER";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        create_trigger(changer, self).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        create_trigger(cx, self).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -34,18 +38,18 @@ impl Run for CreateTrigger {
 impl Run for AlterTrigger {
     const NAME: &str = "ALTER TRIGGER";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let table = triggered(changer, &self.table, false).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let table = triggered(cx, &self.table, false).await?;
         let trigger = table.trigger(&self.name).ok_or_else(|| no_trigger(&table, &self.name))?;
 
-        if let Some((_, above)) = above(changer, &table, trigger).await? {
+        if let Some((_, above)) = above(&mut Catalog::of(cx), &table, trigger).await? {
             let text =
                 format!("cannot rename trigger \"{}\" on table \"{}\"", self.name, table.name);
             return Err(unsupported(&text).hint(format!(
                 "Rename the trigger on the partitioned table \"{above}\" instead."
             )));
         }
-        rename_trigger(changer, table.id, trigger.oid, &self.to).await?;
+        rename_trigger(cx, table.id, trigger.oid, &self.to).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -53,8 +57,8 @@ impl Run for AlterTrigger {
 impl Run for DropTrigger {
     const NAME: &str = "DROP TRIGGER";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let notices = drop_trigger(changer, self).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let notices = drop_trigger(cx, self).await?;
         Ok((Self::NAME.into(), notices))
     }
 }
@@ -234,36 +238,36 @@ fn events_of(words: &[&'static str]) -> Events {
 
 /// Resolves the table of a trigger statement.
 async fn triggered(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &sql_parse::Name,
     is_new: bool,
 ) -> SqlResult<Table> {
-    let table = changer.cx.find_table(name).await?;
+    let table = cx.find_table(name).await?;
     let table = table.ok_or_else(|| SqlError { position: None, ..undefined(name) })?;
-    if table.id.0 < FIRST_USER_ID {
+    if table.id.0 < FIRST_USER_OID {
         return Ok(table);
     }
     match is_new {
         true => {
-            let check = |cx: &StatementContext<'_>, table: &TableDescriptor| {
-                cx.check_may(table, Privileges::TRIGGER, &[])
+            let check = |cx: &StatementContext<'_>, table: &Descriptor| {
+                cx.check_may(change::as_relation(table)?, Privileges::TRIGGER, &[])
             };
-            changer.cx.begin_checked_change(table.id, check).await
+            change::as_relation(&cx.begin_checked_change(table.id, check).await?).cloned()
         }
-        false => changer.cx.begin_change(table.id).await,
+        false => cx.begin_change(table.id).await,
     }
 }
 
 /// Resolves a trigger's function.
 async fn trigger_function(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &sql_parse::Name,
 ) -> SqlResult<Callable> {
     let wanted = RoutineName { name: name.clone(), parameters: Some(Vec::new()) };
-    let found = changer.find_routine(RoutineKind::Function, &wanted).await?;
+    let found = lookup::find_routine(cx, RoutineKind::Function, &wanted).await?;
     let (callable, result) = match &found {
         Some((group, oid)) => {
-            if let Some(bound) = &changer.cx.current_role.bound
+            if let Some(bound) = &cx.current_role.bound
                 && !bound
                     .privileges(&group.rights.of_routine(*oid), Securable::Routine)
                     .has(Privileges::EXECUTE)
@@ -278,7 +282,7 @@ async fn trigger_function(
             let known = sql_functions::registry().functions(&name.name).iter();
             let known = known.into_iter().find(|function| function.args.is_empty());
             let Some(known) = known else {
-                return Err(changer.no_routine(RoutineKind::Function, &wanted).await);
+                return Err(lookup::no_routine(cx, RoutineKind::Function, &wanted).await);
             };
             (Callable { group: 0, oid: known.oid }, Some(known.result))
         }
@@ -289,26 +293,26 @@ async fn trigger_function(
     Ok(callable)
 }
 
-async fn create_trigger(changer: &mut SchemaChanger<'_>, create: &CreateTrigger) -> SqlResult<()> {
-    let table = triggered(changer, &create.table, true).await?;
+async fn create_trigger(cx: &mut StatementContext<'_>, create: &CreateTrigger) -> SqlResult<()> {
+    let table = triggered(cx, &create.table, true).await?;
     check_kind(&table, create)?;
     check_parts(&table, create)?;
     let about = match &create.about {
-        Some(name) => Some(changer.cx.find_table(name).await?.ok_or_else(|| undefined(name))?.id.0),
+        Some(name) => Some(cx.find_table(name).await?.ok_or_else(|| undefined(name))?.id.0),
         None => None,
     };
     let condition = match &create.condition {
         Some(text) => {
-            let text = definition::expression(changer, text, bind::Usage::Trigger(&table)).await?;
+            let text = definition::expression(cx, text, bind::Usage::Trigger(&table)).await?;
             let bind = |environment: &Environment<'_>| {
                 bind::bind_trigger_condition(&table, &text, environment)
             };
-            check_condition(&table, create, &changer.cx.bind_with(&[], bind).await?)?;
+            check_condition(&table, create, &cx.bind_with(&[], bind).await?)?;
             Some(text)
         }
         None => None,
     };
-    let function = trigger_function(changer, &create.function).await?;
+    let function = trigger_function(cx, &create.function).await?;
     let mut columns: Vec<ColumnId> = Vec::with_capacity(create.columns.len());
     for name in &create.columns {
         let id = column(&table, name)?.id;
@@ -323,13 +327,13 @@ async fn create_trigger(changer: &mut SchemaChanger<'_>, create: &CreateTrigger)
         let mut all = create.referencing.iter();
         all.find(|(new, ..)| *new == is_new).map(|(.., name)| name.clone())
     };
-    let role = &changer.cx.current_role;
-    let is_recorded = changer.cx.open.txn.version().is_active(Gate::ObjectGrants);
+    let role = &cx.current_role;
+    let is_recorded = cx.open.txn.version().is_active(Gate::ObjectGrants);
     let creator = (is_recorded && role.bound.is_some()).then_some(role.role);
     let trigger = TriggerDescriptor {
         oid: match known {
             Some(oid) => oid,
-            None => changer.allocate(1).await?,
+            None => Catalog::of(cx).allocate(1).await?,
         },
         name: create.name.clone(),
         function,
@@ -353,12 +357,12 @@ async fn create_trigger(changer: &mut SchemaChanger<'_>, create: &CreateTrigger)
     };
     let mut new = (*table).clone();
     new.put_trigger(trigger);
-    changer.put_table(&table, new)?;
+    Catalog::of(cx).update(&table, new)?;
     if let Some(oid) = known {
-        drop_parts(changer, table.id, oid).await?;
+        drop_parts(cx, table.id, oid).await?;
     }
     if table.is_partitioned() && create.is_row {
-        changer.fit_write_rules_below(table.id).await
+        cx.propagate_write_rules_below(table.id).await
     } else {
         Ok(())
     }
@@ -378,47 +382,46 @@ fn replaced(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<Option
 }
 
 /// Drops a trigger's copies from partitions.
-async fn drop_parts(changer: &mut SchemaChanger<'_>, above: TableId, oid: u32) -> SqlResult<()> {
-    let Some(above) = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, above).await?
-    else {
+async fn drop_parts(cx: &mut StatementContext<'_>, above: TableId, oid: u32) -> SqlResult<()> {
+    let Some(above) = Catalog::of(cx).table_by_id(above).await? else {
         return Ok(());
     };
     for child in &above.family.children {
-        let old = changer.cx.begin_change(child.table).await?;
+        let old = cx.begin_change(child.table).await?;
         let Some(part) = old.triggers.iter().find(|part| part.parent == Some(oid)) else {
             continue;
         };
         let part = part.oid;
         let mut table = (*old).clone();
         table.triggers.retain(|trigger| trigger.oid != part);
-        changer.put_table(&old, table)?;
-        Box::pin(drop_parts(changer, child.table, part)).await?;
+        Catalog::of(cx).update(&old, table)?;
+        Box::pin(drop_parts(cx, child.table, part)).await?;
     }
     Ok(())
 }
 
 /// Removes a detached partition's inherited triggers.
-pub(super) async fn part_triggers(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<()> {
-    let old = changer.cx.begin_change(id).await?;
+pub(super) async fn detach_triggers(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+    let old = cx.begin_change(id).await?;
     let gone: Vec<u32> =
         old.triggers.iter().filter(|t| t.parent.is_some()).map(|t| t.oid).collect();
     let mut table = (*old).clone();
     table.triggers.retain(|trigger| trigger.parent.is_none());
-    changer.put_table(&old, table)?;
+    Catalog::of(cx).update(&old, table)?;
     for oid in gone {
-        drop_parts(changer, id, oid).await?;
+        drop_parts(cx, id, oid).await?;
     }
     Ok(())
 }
 
 /// Copies the parent's row triggers to a partition.
-pub(super) async fn fit_triggers(
-    changer: &mut SchemaChanger<'_>,
+pub(super) async fn propagate_triggers(
+    cx: &mut StatementContext<'_>,
     above: &Table,
     id: TableId,
 ) -> SqlResult<()> {
     for whole in above.triggers.iter().filter(|trigger| trigger.is_row) {
-        let old = changer.cx.begin_change(id).await?;
+        let old = cx.begin_change(id).await?;
         if old.triggers.iter().any(|part| part.parent == Some(whole.oid)) {
             continue;
         }
@@ -429,23 +432,23 @@ pub(super) async fn fit_triggers(
         }
         let columns = super::counterpart::there(above, &whole.columns, &old);
         let columns = columns.ok_or_else(|| SqlError::internal("a partition without a column"))?;
-        let (oid, parent) = (changer.allocate(1).await?, Some(whole.oid));
+        let (oid, parent) = (Catalog::of(cx).allocate(1).await?, Some(whole.oid));
         let mut table = (*old).clone();
         table.put_trigger(TriggerDescriptor { oid, columns, parent, ..whole.clone() });
-        changer.put_table(&old, table)?;
+        Catalog::of(cx).update(&old, table)?;
     }
     Ok(())
 }
 
 /// Returns the names of the parent trigger and its table.
 pub(crate) async fn above(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     table: &TableDescriptor,
     trigger: &TriggerDescriptor,
 ) -> SqlResult<Option<(String, String)>> {
     let Some(parent) = trigger.parent else { return Ok(None) };
     for id in &table.family.parents {
-        let above = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, *id).await?;
+        let above = catalog.table_by_id(*id).await?;
         if let Some(above) = above
             && let Some(whole) = above.triggers.iter().find(|whole| whole.oid == parent)
         {
@@ -456,12 +459,12 @@ pub(crate) async fn above(
 }
 
 async fn rename_trigger(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     oid: u32,
     to: &str,
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(table).await?;
+    let old = cx.begin_change(table).await?;
     if old.trigger(to).is_some() {
         let text = format!("trigger \"{to}\" for relation \"{}\" already exists", old.name);
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
@@ -470,11 +473,11 @@ async fn rename_trigger(
     if let Some(trigger) = old.triggers.iter().find(|trigger| trigger.oid == oid) {
         table.put_trigger(TriggerDescriptor { name: to.to_owned(), ..trigger.clone() });
     }
-    changer.put_table(&old, table)?;
+    Catalog::of(cx).update(&old, table)?;
     for child in &old.family.children {
-        let below = changer.cx.begin_change(child.table).await?;
+        let below = cx.begin_change(child.table).await?;
         if let Some(part) = below.triggers.iter().find(|part| part.parent == Some(oid)) {
-            Box::pin(rename_trigger(changer, child.table, part.oid, to)).await?;
+            Box::pin(rename_trigger(cx, child.table, part.oid, to)).await?;
         }
     }
     Ok(())
@@ -482,7 +485,7 @@ async fn rename_trigger(
 
 /// Runs ENABLE or DISABLE TRIGGER, including on partitions unless `only`.
 pub(super) async fn enable_triggers(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     which: &Triggers,
     enabled: char,
@@ -499,7 +502,7 @@ pub(super) async fn enable_triggers(
     if *which == Triggers::All {
         let references = old.references.iter().map(|key| key.oid);
         let keys: Vec<u32> = old.foreign_keys.iter().map(|key| key.oid).chain(references).collect();
-        if !keys.is_empty() && changer.cx.current_role.bound.is_some() {
+        if !keys.is_empty() && cx.current_role.bound.is_some() {
             let text = "permission denied: the triggers of a foreign key are system triggers";
             return Err(denied(text).hint("Use TRIGGER USER, or run this as a superuser."));
         }
@@ -510,25 +513,22 @@ pub(super) async fn enable_triggers(
         Triggers::Named(name) => trigger.name == *name,
     };
     table.triggers.iter_mut().filter(|t| is_meant(t)).for_each(|t| t.enabled = way);
-    changer.put_table(old, table)?;
+    Catalog::of(cx).update(old, table)?;
     if only || !old.is_partitioned() {
         return Ok(());
     }
     for child in &old.family.children {
-        let below = changer.cx.begin_change(child.table).await?;
+        let below = cx.begin_change(child.table).await?;
         let mut parts = below.triggers.iter().filter(|part| part.parent.is_some());
         if *which == Triggers::All || parts.any(is_meant) {
-            Box::pin(enable_triggers(changer, &below, which, enabled, only)).await?;
+            Box::pin(enable_triggers(cx, &below, which, enabled, only)).await?;
         }
     }
     Ok(())
 }
 
-async fn drop_trigger(
-    changer: &mut SchemaChanger<'_>,
-    drop: &DropTrigger,
-) -> SqlResult<Vec<Notice>> {
-    let found = changer.cx.find_table(&drop.table).await?;
+async fn drop_trigger(cx: &mut StatementContext<'_>, drop: &DropTrigger) -> SqlResult<Vec<Notice>> {
+    let found = cx.find_table(&drop.table).await?;
     let Some(found) = found else {
         if !drop.if_exists {
             return Err(SqlError { position: None, ..undefined(&drop.table) });
@@ -545,6 +545,6 @@ async fn drop_trigger(
         let text = format!("trigger \"{name}\" for relation \"{table}\" does not exist, skipping");
         return Ok(vec![notice(text)]);
     };
-    let table = changer.cx.begin_change(found.id).await?;
-    changer.drop_all(vec![ObjectAddress::Part(table, Part::Trigger(oid))], drop.cascade).await
+    let table = cx.begin_change(found.id).await?;
+    cx.drop_all(vec![ObjectAddress::Part(table, Part::Trigger(oid))], drop.cascade).await
 }

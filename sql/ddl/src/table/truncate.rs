@@ -1,14 +1,13 @@
 //! Empties a large table by giving it new index IDs. The old indexes are then dropped by span.
 
+use crate::catalog::Catalog;
 use sql_catalog::descriptor::TableDescriptor;
-use sql_exec::{OrSql, row, store};
+use sql_rows::{OrSql, row};
 use sql_schema::staging::Staging;
-use sql_statement::context::loads;
+use sql_statement::context::{StatementContext, loads};
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::{RowLock, Txn, WaitPolicy};
 use txn::mvcc::Order;
-
-use crate::changer::SchemaChanger;
 
 /// A table of this size is large, however few rows it has.
 const LARGE_BYTES: usize = 4 << 20;
@@ -17,15 +16,15 @@ const PAGE_ROWS: usize = 250;
 /// Returns false if the caller must delete the rows instead: the table is small or split manually,
 /// a job is changing it, or another transaction keeps using it.
 pub(super) async fn by_span(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<bool> {
-    let Some(rows) = loads::threshold(&changer.cx) else { return Ok(false) };
-    if has_job(table) || !is_large(&mut changer.cx.open.txn, table, rows).await? {
+    let Some(rows) = loads::threshold(cx) else { return Ok(false) };
+    if has_job(table) || !is_large(&mut cx.open.txn, table, rows).await? {
         return Ok(false);
     }
     let ids = |table: &TableDescriptor| Vec::from_iter(table.indexes.iter().map(|index| index.id));
-    let engine = changer.cx.session.engine;
+    let engine = cx.session.engine;
     for id in ids(table) {
         let ranges = engine.db.ranges(row::index_span(table.place(), id)).await.or_sql()?;
         // New indexes would lose the boundaries that SPLIT AT has set.
@@ -34,22 +33,22 @@ pub(super) async fn by_span(
         }
     }
     let staging = Staging::begin(&engine.leases, table, ids(table)).await?;
-    let open = &mut *changer.cx.open;
-    if !open.catalog.try_begin_change(&mut open.txn, changer.cx.schema_locks, table.id).await? {
+    let open = &mut *cx.open;
+    if !open.catalog.try_begin_change(&mut open.txn, cx.schema_locks, table.id).await? {
         return Ok(false);
     }
-    let old = match changer.cx.follow_change(table.id).await {
+    let old = match cx.follow_change(table.id).await {
         // The table has pending trigger events.
         Err(error) if error.state == SqlState::OBJECT_IN_USE => return Ok(false),
         old => old?,
     };
     if has_job(&old) || ids(&old) != staging.replaced {
-        return crate::rows::clear_table(changer, &old).await.map(|()| true);
+        return crate::rows::clear_table(cx, &old).await.map(|()| true);
     }
-    let (open, mut new) = (&mut *changer.cx.open, (*old).clone());
+    let (open, mut new) = (&mut *cx.open, (*old).clone());
     open.catalog.publish(&mut open.txn, &mut new, &staging).await?;
     open.catalog.statistics.truncate(&mut open.txn, &new).await?;
-    changer.put_table(&old, new).map(|()| true)
+    Catalog::of(cx).update(&old, new).map(|()| true)
 }
 
 fn has_job(table: &TableDescriptor) -> bool {
@@ -67,7 +66,7 @@ async fn is_large(txn: &mut Txn, table: &TableDescriptor, mut rows: usize) -> Sq
         (rows, bytes) = (rows.saturating_sub(page.len()), bytes + page.bytes());
         match page.last_key() {
             _ if rows == 0 || bytes >= LARGE_BYTES => return Ok(true),
-            Some(last) if page.len() == PAGE_ROWS => span.start = store::after(last),
+            Some(last) if page.len() == PAGE_ROWS => span.start = row::after(last),
             _ => return Ok(false),
         }
     }

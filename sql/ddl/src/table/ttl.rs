@@ -4,14 +4,15 @@ use sql_catalog::descriptor::definition::references;
 use sql_catalog::descriptor::ttl::{
     BATCH_SIZE, COLUMN, EXPIRE_AFTER, EXPRESSION, PARAMETERS, Ttl, is_reserved, parameter,
 };
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_parse::{AlterAction, AlterTable, ColumnSpec};
 use sql_planner::bind::Usage;
 use sql_schema::schedules;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use crate::changer::{SchemaChanger, Table};
+use crate::change::Table;
 use crate::columns::column;
 use crate::definition;
 
@@ -69,11 +70,11 @@ pub(super) fn expand(table: &TableDescriptor, alter: &AlterTable) -> AlterTable 
     let old = parameter(&table.options, EXPIRE_AFTER);
     let mut new = old.map(str::to_owned);
     for action in &mut alter.actions {
-        let AlterAction::Options { said, is_reset } = action else { continue };
-        if *is_reset && parameter(said, "ttl").is_some() {
-            said.extend(PARAMETERS.map(|name| (name.to_owned(), String::new())));
+        let AlterAction::Options { options, is_reset } = action else { continue };
+        if *is_reset && parameter(options, "ttl").is_some() {
+            options.extend(PARAMETERS.map(|name| (name.to_owned(), String::new())));
         }
-        if let Some(interval) = parameter(said, EXPIRE_AFTER) {
+        if let Some(interval) = parameter(options, EXPIRE_AFTER) {
             new = (!*is_reset).then(|| interval.to_owned());
         }
     }
@@ -104,15 +105,17 @@ pub(super) fn rename_column(table: &mut TableDescriptor, from: &str, to: &str) -
 
 /// Validates the TTL of a new or altered table, and updates its schedule.
 pub(super) async fn apply(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
     old: Option<&Table>,
 ) -> SqlResult<()> {
-    let Some(table) = changer.cx.open.catalog.known_by_id(id).cloned() else { return Ok(()) };
+    let Some(Descriptor::Relation(table)) = cx.open.catalog.known_by_id(id).cloned() else {
+        return Ok(());
+    };
     if !table.options.iter().any(|(name, _)| is_reserved(name)) {
-        return old.map_or(Ok(()), |old| schedules::delete_ttl(&mut changer.cx.open.txn, old));
+        return old.map_or(Ok(()), |old| schedules::delete_ttl(&mut cx.open.txn, old));
     }
-    schedules::check_available(&changer.cx.open.txn)?;
+    schedules::check_available(&cx.open.txn)?;
     check_parameters(&table)?;
     let ttl = Ttl::of(&table).ok_or_else(|| {
         invalid(format!("row-level TTL needs {EXPIRE_AFTER} or {EXPRESSION}"))
@@ -120,18 +123,18 @@ pub(super) async fn apply(
     })?;
     if let Some(interval) = parameter(&table.options, EXPIRE_AFTER) {
         let query = format!("SELECT {} > CURRENT_TIMESTAMP", expiration_after(interval));
-        if changer.cx.query(&query).await? != [[Datum::Bool(true)]] {
+        if cx.query(&query).await? != [[Datum::Bool(true)]] {
             return Err(invalid(format!("{EXPIRE_AFTER} must be a positive interval")));
         }
     }
-    check_expression(changer, &table, &ttl).await.map_err(|error| {
+    check_expression(cx, &table, &ttl).await.map_err(|error| {
         let text = format!("The table's TTL needs a timestamp or date from: {}", ttl.expression);
         SqlError { position: None, hint: None, ..error }.detail(text)
     })?;
     if old.is_some_and(|old| old.options == table.options) {
         return Ok(());
     }
-    schedules::sync_ttl(&mut changer.cx.open.txn, &table, changer.cx.session.statement_time).await
+    schedules::sync_ttl(&mut cx.open.txn, &table, cx.session.statement_time).await
 }
 
 fn check_parameters(table: &TableDescriptor) -> SqlResult<()> {
@@ -153,11 +156,11 @@ fn check_parameters(table: &TableDescriptor) -> SqlResult<()> {
 /// The expression is stored as written, for dumps. It keeps its meaning because it may name only
 /// columns and built-in objects, and the job evaluates it with fixed settings.
 async fn check_expression(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     ttl: &Ttl<'_>,
 ) -> SqlResult<()> {
-    let bound = definition::expression(changer, &condition(ttl)?, Usage::Check(table)).await?;
+    let bound = definition::expression(cx, &condition(ttl)?, Usage::Check(table)).await?;
     match references(&bound).is_empty() {
         true => Ok(()),
         false => Err(SqlError::unsupported("a user-defined function or type in a TTL expression")),

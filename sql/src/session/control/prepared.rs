@@ -1,6 +1,5 @@
 //! Prepared statements and cursors: PREPARE, DEALLOCATE, CLOSE, DISCARD.
 
-use sql_ddl::SchemaChanger;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Close, Deallocate, Discard, Prepare};
 use sql_values::error::SqlResult;
@@ -49,8 +48,7 @@ async fn discard_temporary(session: &mut Session) -> SqlResult<()> {
     }
     session.ensure_open();
     session.state.validate_reads(true);
-    let dropped =
-        sql_ddl::drop_temporary(&mut SchemaChanger::new(&mut session.statement_context()?)).await;
+    let dropped = sql_ddl::drop_temporary(&mut session.statement_context()?).await;
     session.state.validate_reads(false);
     session.settings.note_shadows();
     dropped

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, TableDescriptor};
-use sql_ddl::{SchemaChanger, zone};
+use sql_ddl::zone;
 use sql_exec::sink::ResultSink;
 use sql_parse::{ShowRanges, ZoneTarget};
 use sql_plan::OutputColumn;
@@ -31,14 +31,12 @@ impl Run for ShowRanges {
         cx.current_role = cx.current_role().await?;
         cx.check_superuser("see ranges")?;
         let database = ZoneTarget::Database(cx.session.database.to_owned());
-        let zone =
-            zone::resolve(&mut SchemaChanger::new(&mut cx), self.of.as_ref().unwrap_or(&database))
-                .await?;
+        let zone = zone::resolve(&mut cx, self.of.as_ref().unwrap_or(&database)).await?;
         let ranges =
             cx.session.engine.db.ranges(zone.span.clone()).await.map_err(sql_rows::from_txn)?;
         let mut all = Vec::new();
         if zone.table.is_none() {
-            for database in SchemaChanger::new(&mut cx).all_databases().await? {
+            for database in sql_ddl::all_databases(&mut cx).await? {
                 if zone.span.contains(&bytes::Bytes::from(row::database_prefix(database.id))) {
                     all.extend(descriptors_of(&mut cx.open.txn, database.id).await?);
                 }

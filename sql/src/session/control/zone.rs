@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use sql_ddl::{SchemaChanger, zone};
+use sql_ddl::zone;
 use sql_exec::sink::ResultSink;
 use sql_parse::{ShowZone, ZoneTarget};
 use sql_plan::OutputColumn;
@@ -28,17 +28,12 @@ impl Run for ShowZone {
         let mut rows = Vec::new();
         match &self.of {
             Some(of) => {
-                let changer = &mut SchemaChanger::new(&mut cx);
-                let zone = zone::resolve(changer, of).await?;
-                let mut terms = zone::inherited_config(changer, &zone).await?;
-                if let Some(rule) = zone::config_at(changer, &zone.span.start).await? {
+                let zone = zone::resolve(&mut cx, of).await?;
+                let mut terms = zone::inherited_config(&mut cx, &zone).await?;
+                if let Some(rule) = zone::config_at(&mut cx, &zone.span.start).await? {
                     terms = terms.with(&rule);
                 }
-                rows.push((
-                    zone.name,
-                    ZoneConfig::from(&terms),
-                    zone::unmet(changer, &terms).await,
-                ));
+                rows.push((zone.name, ZoneConfig::from(&terms), zone::unmet(&cx, &terms).await));
             }
             None => {
                 let names = zone_names(&mut cx).await?;
@@ -75,9 +70,9 @@ fn statement(name: &str, rule: &ZoneConfig) -> String {
 /// Returns the names of all possible zones by start key.
 async fn zone_names(cx: &mut StatementContext<'_>) -> SqlResult<BTreeMap<Bytes, String>> {
     let mut names = BTreeMap::new();
-    let all = zone::resolve(&mut SchemaChanger::new(cx), &ZoneTarget::All).await?;
+    let all = zone::resolve(cx, &ZoneTarget::All).await?;
     names.insert(all.span.start, all.name);
-    for database in SchemaChanger::new(cx).all_databases().await? {
+    for database in sql_ddl::all_databases(cx).await? {
         let name = format!("DATABASE {}", quote(&database.name));
         names.insert(row::database_prefix(database.id).into(), name);
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::roles::ROLES;
-use sql_ddl::{SchemaChanger, definition};
+use sql_ddl::definition;
 use sql_schema::{databases, store};
 use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;
@@ -64,6 +64,6 @@ async fn upgrade_all(engine: Arc<SqlEngine>) -> SqlResult<()> {
 
 async fn upgrade_one(session: &mut Session, id: TableId) -> SqlResult<()> {
     session.running.started = session.engine.now();
-    definition::upgrade(&mut SchemaChanger::new(&mut session.statement_context()?), id).await?;
+    definition::upgrade(&mut session.statement_context()?, id).await?;
     session.commit(&mut Collected::default()).await
 }

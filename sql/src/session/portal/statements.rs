@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
-use sql_ddl::SchemaChanger;
 use sql_parse::{Parsed, Prepare, Query, Statement};
 use sql_plan::Plan;
 use sql_statement::context::StatementContext;
@@ -127,7 +126,7 @@ async fn declared_types(
     let mut types = Vec::with_capacity(prepare.types.len());
     for (ty, named) in &prepare.types {
         types.push(match named {
-            Some(named) => SchemaChanger::new(cx).type_named(named).await?,
+            Some(named) => sql_ddl::type_named(cx, named).await?,
             None => *ty,
         });
     }

@@ -1,0 +1,151 @@
+//! Access to the catalog within a transaction.
+
+use sql_catalog::descriptor::routine::group_name;
+use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor, TableId};
+use sql_schema::comments;
+use sql_schema::store::TxnCatalog;
+use sql_statement::context::StatementContext;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::Txn;
+
+use crate::change::Table;
+use crate::errors::taken;
+
+/// A transaction with its view of the catalog. It takes no schema lock and checks no privilege.
+pub(crate) struct Catalog<'a> {
+    pub(crate) store: &'a mut TxnCatalog,
+    pub(crate) txn: &'a mut Txn,
+}
+
+impl<'a> Catalog<'a> {
+    pub(crate) fn of(cx: &'a mut StatementContext<'_>) -> Self {
+        Catalog { store: &mut cx.open.catalog, txn: &mut cx.open.txn }
+    }
+
+    pub(crate) async fn descriptor(
+        &mut self,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<Option<Descriptor>> {
+        self.store.descriptor(self.txn, schema, name).await
+    }
+
+    pub(crate) async fn descriptor_by_id(&mut self, id: TableId) -> SqlResult<Option<Descriptor>> {
+        self.store.descriptor_by_id(self.txn, id).await
+    }
+
+    pub(crate) async fn table_by_id(&mut self, id: TableId) -> SqlResult<Option<Table>> {
+        self.store.table_by_id(self.txn, id).await
+    }
+
+    /// Returns the descriptor that holds all functions of a name in a schema.
+    pub(crate) async fn group(
+        &mut self,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<Option<Descriptor>> {
+        self.descriptor(schema, &group_name(name)).await
+    }
+
+    /// Returns a schema's OID.
+    pub(crate) async fn schema(&mut self, name: &str) -> SqlResult<Option<u32>> {
+        self.store.schema(self.txn, name).await
+    }
+
+    /// Returns all descriptors in a schema.
+    pub(crate) async fn objects_of_schema(&mut self, schema: &str) -> SqlResult<Vec<Descriptor>> {
+        let mut tables = self.store.relations(self.txn, schema).await?;
+        tables.sort_by_key(|table| table.id);
+        Ok(tables)
+    }
+
+    pub(crate) async fn parents(&mut self, table: &TableDescriptor) -> SqlResult<Vec<Table>> {
+        let mut found = Vec::new();
+        for id in &table.family.parents {
+            found.extend(self.table_by_id(*id).await?);
+        }
+        Ok(found)
+    }
+
+    /// Returns a table's distinct descendants, breadth-first.
+    pub(crate) async fn tables_below(&mut self, table: TableId) -> SqlResult<Vec<TableId>> {
+        let mut all = vec![table];
+        let mut at = 0;
+        while let Some(id) = all.get(at).copied() {
+            at += 1;
+            let found = self.table_by_id(id).await?;
+            for child in found.iter().flat_map(|table| &table.family.children) {
+                if !all.contains(&child.table) {
+                    all.push(child.table);
+                }
+            }
+        }
+        all.remove(0);
+        Ok(all)
+    }
+
+    /// Loads all descriptors without leases.
+    pub(crate) async fn browse(&mut self) -> SqlResult<()> {
+        self.store.browse(self.txn).await
+    }
+
+    /// Loads all descriptors for a search for an object's dependents.
+    pub(crate) async fn search_dependents(&mut self) -> SqlResult<()> {
+        self.store.search_dependents(self.txn).await
+    }
+
+    pub(crate) async fn is_named(&mut self, schema: &str, name: &str) -> SqlResult<bool> {
+        self.store.is_taken(self.txn, schema, name).await
+    }
+
+    /// Fails with 42P07 if a table or index has this name.
+    pub(crate) async fn check_free(&mut self, schema: &str, name: &str) -> SqlResult<()> {
+        if self.is_named(schema, name).await? { Err(taken(name)) } else { Ok(()) }
+    }
+
+    /// Allocates `count` consecutive object IDs.
+    pub(crate) async fn allocate(&mut self, count: u32) -> SqlResult<u32> {
+        self.store.allocate(count).await
+    }
+
+    pub(crate) fn create(&mut self, new: impl Into<Descriptor>) -> SqlResult<()> {
+        self.store.create(self.txn, new)
+    }
+
+    /// Writes a descriptor's next version in this transaction.
+    pub(crate) fn update(
+        &mut self,
+        old: impl Into<Descriptor>,
+        new: impl Into<Descriptor>,
+    ) -> SqlResult<()> {
+        let (old, new): (Descriptor, Descriptor) = (old.into(), new.into());
+        if let (Some(old), Some(new)) = (old.relation(), new.relation()) {
+            check_no_transition(old, new)?;
+            crate::virtual_column::check_uses(new)?;
+        }
+        self.store.update(self.txn, old, new)
+    }
+
+    pub(crate) fn drop_object(&mut self, old: &Descriptor) -> SqlResult<()> {
+        self.store.drop_table(self.txn, old)
+    }
+
+    pub(crate) fn drop_index(&mut self, table: &TableDescriptor, index: IndexId) -> SqlResult<()> {
+        self.store.drop_index(self.txn, table, index)
+    }
+
+    /// Deletes the comments on an object and its columns.
+    pub(crate) async fn forget_comment(&mut self, oid: u32) -> SqlResult<()> {
+        comments::forget(self.txn, self.store.database(), oid).await
+    }
+}
+
+/// Fails with 55006 for any change during a transition, except ending it
+/// (F1 of `jobs::transition`).
+fn check_no_transition(old: &TableDescriptor, new: &TableDescriptor) -> SqlResult<()> {
+    if old.layout.transition.is_none() || new.layout.transition.is_none() {
+        return Ok(());
+    }
+    let text = format!("table \"{}\" is being altered", old.name);
+    Err(SqlError::new(SqlState::OBJECT_IN_USE, text).hint("Wait for its job, or use CANCEL JOB."))
+}

@@ -1,0 +1,75 @@
+//! SET SCHEMA, for every kind of object.
+
+use sql_catalog::descriptor::Descriptor;
+use sql_catalog::system;
+use sql_statement::context::StatementContext;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::catalog::Catalog;
+use crate::errors::no_schema;
+use crate::{definition, type_users};
+
+/// Runs SET SCHEMA, which also moves the objects that the table owns.
+pub(crate) async fn set_schema(
+    cx: &mut StatementContext<'_>,
+    old: &Descriptor,
+    schema: &str,
+) -> SqlResult<()> {
+    if Catalog::of(cx).schema(schema).await?.is_none() {
+        return Err(no_schema(schema));
+    }
+    if system::is_virtual_schema(schema) {
+        let text = format!("permission denied for schema {schema}");
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
+    }
+    cx.check_owns(old)?;
+    if old.schema == schema {
+        return Ok(());
+    }
+    cx.check_may_create(schema).await?;
+    if [&*old.schema, schema].into_iter().any(system::is_temporary_schema) {
+        let text = "cannot move objects into or out of temporary schemas";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+    }
+    let mut all = vec![old.clone()];
+    for (_, id) in sql_schema::links::owned(&mut cx.open.txn, old.place()).await? {
+        all.extend(Catalog::of(cx).descriptor_by_id(id).await?);
+    }
+    for table in all {
+        let indexes = table
+            .relation()
+            .into_iter()
+            .flat_map(|it| it.maintained())
+            .map(|index| index.name.clone());
+        let names: Vec<String> = indexes.chain([table.name.clone()]).collect();
+        for name in names.into_iter().filter(|name| !name.is_empty()) {
+            if Catalog::of(cx).is_named(schema, &name).await? {
+                let text = format!("relation \"{name}\" already exists in schema \"{schema}\"");
+                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, text));
+            }
+        }
+        move_object(cx, &table, schema).await?;
+    }
+    Ok(())
+}
+
+/// Gives a table, a view, a sequence or a type another schema.
+pub(crate) async fn move_object(
+    cx: &mut StatementContext<'_>,
+    table: &Descriptor,
+    schema: &str,
+) -> SqlResult<()> {
+    let old = cx.follow_object_change(table.id).await?;
+    let schema = schema.to_owned();
+    if let Some(ty) = old.user_type() {
+        let ty = ty.renamed(&schema, &ty.name())?;
+        return definition::put_type(cx, &old, ty).await;
+    }
+    let mut new = old.clone();
+    new.schema = schema;
+    Catalog::of(cx).update(&old, new)?;
+    match old.relation() {
+        Some(old) => type_users::renew_rows(cx, old).await,
+        None => Ok(()),
+    }
+}

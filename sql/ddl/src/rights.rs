@@ -1,0 +1,175 @@
+//! Role and ownership checks that statements share, and updates of the stored roles.
+
+use sql_catalog::descriptor::database::Database;
+use sql_catalog::descriptor::rights::{Privileges, Rights, Securable};
+use sql_catalog::descriptor::roles::{RoleOptions, Roles};
+use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_parse::RoleSpec;
+use sql_schema::store::TxnCatalog;
+use sql_statement::context::StatementContext;
+use sql_statement::context::authority::{CurrentRole, denied};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::catalog::Catalog;
+
+/// Returns a database's owner and ACL.
+async fn rights_of_database(
+    cx: &mut StatementContext<'_>,
+    database: &Database,
+) -> SqlResult<Rights> {
+    let table = cx.roles().await?;
+    let roles = table.as_ref().and_then(|table| table.roles());
+    Ok(roles.map(|roles| roles.of(database)).unwrap_or_default())
+}
+
+pub(crate) async fn check_owns_database(
+    cx: &mut StatementContext<'_>,
+    database: &Database,
+) -> SqlResult<()> {
+    let rights = rights_of_database(cx, database).await?;
+    cx.check_owner(&rights, &format!("database {}", database.name))
+}
+
+/// Updates a database's owner or ACL.
+pub(crate) async fn change_rights_of<T>(
+    cx: &mut StatementContext<'_>,
+    database: &Database,
+    change: impl FnOnce(&mut Rights) -> SqlResult<T>,
+) -> SqlResult<T> {
+    let changed = cx.change_roles(|roles| {
+        let mut rights = roles.of(database);
+        let done = change(&mut rights)?;
+        roles.set_of(database, rights);
+        Ok(done)
+    });
+    changed.await
+}
+
+/// The role that a statement names; 42704 if there is none.
+pub(crate) async fn role_of(cx: &mut StatementContext<'_>, spec: &RoleSpec) -> SqlResult<u32> {
+    let present = cx.session.settings.present();
+    let name = match spec {
+        RoleSpec::Named(name) => name.clone(),
+        RoleSpec::Current => return Ok(cx.current_role.role),
+        RoleSpec::Session => cx.session.identity.session_name(present).to_owned(),
+        RoleSpec::Public => {
+            let text = "role \"public\" does not exist";
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
+        }
+    };
+    let table = cx.roles().await?;
+    let none = Roles::default();
+    let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
+    let role = cx.role_named(roles, &name)?;
+    cx.open.catalog.name_role(role);
+    Ok(role)
+}
+
+/// Returns the descriptor for a GRANT or REVOKE on an object or one of its functions. Locks it
+/// only if the current role has a grant option, without which the statement changes nothing.
+pub(crate) async fn begin_grant(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+    routine: Option<u32>,
+) -> SqlResult<Descriptor> {
+    let seen = cx.before_lock(id).await?;
+    if let (Some(seen), Some(bound)) = (seen, &cx.current_role.bound) {
+        let may = |rights: &Rights, kind: Securable| {
+            !bound.to_give(rights, kind, kind.all()).1.is_empty()
+        };
+        let mut columns = seen.rights.parts.values();
+        let has_option = match routine {
+            Some(oid) => may(&seen.rights.of_routine(oid), Securable::Routine),
+            None => {
+                may(&seen.rights.own, seen.securable())
+                    || columns.any(|column| may(column, Securable::Column))
+            }
+        };
+        if !has_option {
+            return Ok(seen);
+        }
+    }
+    cx.follow_object_change(id).await
+}
+
+/// Writes the result of a statement that began with [`begin_grant`].
+pub(crate) fn end_grant(
+    catalog: &mut Catalog<'_>,
+    old: &Descriptor,
+    new: Descriptor,
+) -> SqlResult<()> {
+    match new.rights != old.rights && catalog.store.is_changed(old.id) {
+        true => catalog.update(old, new),
+        false => Ok(()),
+    }
+}
+
+/// Acquires the schema lock of the group of a function that the current role owns.
+pub(crate) async fn begin_change_of_routine(
+    cx: &mut StatementContext<'_>,
+    group: TableId,
+    oid: u32,
+) -> SqlResult<Descriptor> {
+    let locked = cx.begin_checked_change(group, |cx, group| match group.routine(oid) {
+        Some(_) => {
+            let what = format!("function {}", group.routine_name());
+            cx.check_owner(&group.rights.of_routine(oid), &what)
+        }
+        // The caller reports that it has been dropped.
+        None => Ok(()),
+    });
+    locked.await
+}
+
+/// Fails with 42501 unless the current role may become `role`.
+pub(crate) fn check_may_become(current: &CurrentRole, role: u32, spec: &RoleSpec) -> SqlResult<()> {
+    match &current.bound {
+        Some(bound) if !bound.may_become(role) => {
+            let name = match spec {
+                RoleSpec::Named(name) => name.as_str(),
+                _ => "",
+            };
+            Err(denied(format!("must be member of role \"{name}\"")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the owner and default privileges of a new function.
+pub(crate) fn rights_of_new_routine(catalog: &TxnCatalog, schema: &str) -> Rights {
+    catalog.rights_of_new(schema, Securable::Routine)
+}
+
+/// Returns a schema's owner and ACL.
+pub(crate) async fn rights_of_schema(
+    cx: &mut StatementContext<'_>,
+    name: &str,
+) -> SqlResult<Rights> {
+    let table = cx.roles().await?;
+    let roles = table.as_ref().and_then(|table| table.roles());
+    Ok(roles.map_or_else(|| Roles::default().schema(name), |roles| roles.schema(name)))
+}
+
+/// Returns whether the current role is a superuser or has a role attribute.
+pub(crate) async fn has_option(
+    cx: &mut StatementContext<'_>,
+    option: impl Fn(&RoleOptions) -> bool,
+) -> SqlResult<bool> {
+    let (role, is_bound) = (cx.current_role.role, cx.current_role.bound.is_some());
+    let table = cx.roles().await?;
+    let roles = table.as_ref().and_then(|table| table.roles());
+    let own = roles.and_then(|roles| roles.role(role));
+    Ok(!is_bound || own.is_some_and(|own| option(&own.options)))
+}
+
+/// Fails with 42501 unless the current role may create schemas.
+pub(crate) async fn check_may_create_schemas(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+    let Some(bound) = cx.current_role.bound.clone() else { return Ok(()) };
+    let table = cx.roles().await?;
+    let roles = table.as_ref().and_then(|table| table.roles());
+    let rights = roles.map(|roles| roles.database.clone()).unwrap_or_default();
+    if bound.privileges(&rights, Securable::Database).has(Privileges::CREATE) {
+        return Ok(());
+    }
+    Err(denied(format!("permission denied for database {}", cx.session.database)))
+}
