@@ -11,6 +11,7 @@
 
 mod kernel;
 mod operands;
+mod physical;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -5,16 +5,15 @@ use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Decimal128Type, Float64Type, Int32Type, Int64Type};
-use arrow_array::{Array, ArrayRef, Datum as ArrowDatum, Scalar};
+use arrow_array::{Array, ArrayRef};
 use arrow_buffer::{BooleanBuffer, ScalarBuffer};
-use arrow_ord::cmp;
 use sql_catalog::function::{Body, Function, Kernel};
 use sql_rows::decimal::Decimal;
 use sql_values::types::datetime::{DAY, civil_from_days};
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::operands::Operands;
-use super::text;
+use super::{physical, text};
 use crate::batch::column::{self, ColumnBuilder, Decimals};
 
 /// How the operands of a binary operator are read.
@@ -177,12 +176,12 @@ fn compare(
     let accepts = accepts(kernel)?;
     let holds = |order: Ordering| Some(accepts[(order as i8 + 1) as usize]);
     match family {
-        Family::Physical => compare_physical(kernel, a, b),
+        Family::Physical => physical::compare(kernel, a, b),
         Family::Local
             if a.as_primitive_opt::<Int32Type>().is_some()
                 && let Some(day) = single_midnight(b) =>
         {
-            compare_physical(kernel, a, &day)
+            physical::compare(kernel, a, &day)
         }
         Family::Integer | Family::Local => {
             let read = if family == Family::Local { local_micros } else { column::integers };
@@ -210,23 +209,6 @@ fn compare(
             rows.test(|i, j| holds(text::unpadded(a.value(i)).cmp(text::unpadded(b.value(j)))))
         }
     }
-}
-
-fn compare_physical(kernel: Kernel, a: &ArrayRef, b: &ArrayRef) -> Option<ArrayRef> {
-    let datum = |values: &ArrayRef| -> Box<dyn ArrowDatum> {
-        let values = Arc::clone(values);
-        if values.len() == 1 { Box::new(Scalar::new(values)) } else { Box::new(values) }
-    };
-    let compare = match kernel {
-        Kernel::Equal => cmp::eq,
-        Kernel::NotEqual => cmp::neq,
-        Kernel::Less => cmp::lt,
-        Kernel::LessEqual => cmp::lt_eq,
-        Kernel::Greater => cmp::gt,
-        Kernel::GreaterEqual => cmp::gt_eq,
-        _ => return None,
-    };
-    Some(Arc::new(compare(&*datum(a), &*datum(b)).ok()?))
 }
 
 /// Converts one timestamp to a date, if it has no time of day. The infinities have one.
