@@ -258,8 +258,10 @@ impl Binder<'_> {
                     };
                 }
                 // Report input invalid in this session now, while its position is known.
-                let style =
-                    TextStyle { intervals: IntervalStyle::Postgres, ..self.catalog.style() };
+                let style = TextStyle {
+                    intervals: IntervalStyle::Postgres,
+                    ..self.resolver.catalog.style()
+                };
                 Datum::parse_text(read_as, text, &here().with_style(style))?;
                 later()
             }
