@@ -22,12 +22,12 @@ pub use registry::{Builtins, CastValue, Defaults, Output, Registry};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, SMALL_BYTES};
-use sql_values::types::{ARRAY_LEN_MAX, Datum, SqlType, TextFormat, TextStyle, Zone};
+use sql_values::types::{Datum, MAX_ARRAY_LEN, SqlType, TextFormat, TextStyle, Zone};
 
 use crate::CatalogView;
 
 /// Maximum size of a value in bytes: PostgreSQL's allocation limit.
-pub const VALUE_LEN_MAX: usize = 0x3fff_ffff;
+pub const MAX_VALUE_LEN: usize = 0x3fff_ffff;
 
 /// How freely a call may be moved or repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,7 +178,7 @@ impl EvalContext<'_> {
         if bytes <= SMALL_BYTES {
             return Ok(());
         }
-        if bytes > VALUE_LEN_MAX {
+        if bytes > MAX_VALUE_LEN {
             let text = "requested length too large";
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
@@ -194,8 +194,8 @@ impl EvalContext<'_> {
 
     /// Reserves memory for `count` array elements.
     pub fn reserve_elements(&self, count: usize) -> SqlResult<()> {
-        if count > ARRAY_LEN_MAX {
-            let text = format!("array size exceeds the maximum allowed ({ARRAY_LEN_MAX})");
+        if count > MAX_ARRAY_LEN {
+            let text = format!("array size exceeds the maximum allowed ({MAX_ARRAY_LEN})");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         // Doubled, because most arrays are copied from a vector.

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use sql_values::error::SqlResult;
 use sql_values::types::{
-    CompositeType, Field, Identity as TypeIdentity, NAME_MAX, SqlType, cut_bytes,
+    CompositeType, Field, Identity as TypeIdentity, MAX_NAME, SqlType, cut_bytes,
 };
 
 use crate::descriptor::definition::FIRST_USER_OID;
@@ -336,7 +336,7 @@ pub fn not_null_column(oid: u32) -> Option<(TableId, ColumnId)> {
 /// Joins the parts of a generated name. As in PostgreSQL, the longer part is shortened to fit.
 pub fn generated_name(table: &str, columns: &str, suffix: &str) -> String {
     let separator = if columns.is_empty() { "" } else { "_" };
-    let room = NAME_MAX - suffix.len() - 1 - separator.len();
+    let room = MAX_NAME - suffix.len() - 1 - separator.len();
     let for_columns = columns.len().min(room.saturating_sub(table.len()).max(room / 2));
     let (table, columns) = (cut_bytes(table, room - for_columns), cut_bytes(columns, for_columns));
     format!("{table}{separator}{columns}_{suffix}")

@@ -10,7 +10,7 @@ use super::{Body, EvalContext, Function, ParamType};
 const ONE: &[ParamType] = &[INT8];
 const TWO: &[ParamType] = &[INT4, INT4];
 
-pub(super) const fn asks(
+pub(super) const fn request_function(
     oid: u32,
     name: &'static str,
     args: &'static [ParamType],
@@ -53,26 +53,26 @@ fn export_snapshot(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorReques
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    asks(2880, "pg_advisory_lock", ONE, VOID, lock::<false, false, true>),
-    asks(2881, "pg_advisory_lock_shared", ONE, VOID, lock::<false, true, true>),
-    asks(2882, "pg_try_advisory_lock", ONE, BOOL, lock::<false, false, false>),
-    asks(2883, "pg_try_advisory_lock_shared", ONE, BOOL, lock::<false, true, false>),
-    asks(2884, "pg_advisory_unlock", ONE, BOOL, unlock::<false>),
-    asks(2885, "pg_advisory_unlock_shared", ONE, BOOL, unlock::<true>),
-    asks(2886, "pg_advisory_lock", TWO, VOID, lock::<false, false, true>),
-    asks(2887, "pg_advisory_lock_shared", TWO, VOID, lock::<false, true, true>),
-    asks(2888, "pg_try_advisory_lock", TWO, BOOL, lock::<false, false, false>),
-    asks(2889, "pg_try_advisory_lock_shared", TWO, BOOL, lock::<false, true, false>),
-    asks(2890, "pg_advisory_unlock", TWO, BOOL, unlock::<false>),
-    asks(2891, "pg_advisory_unlock_shared", TWO, BOOL, unlock::<true>),
-    asks(2892, "pg_advisory_unlock_all", &[], VOID, unlock_all),
-    asks(3089, "pg_advisory_xact_lock", ONE, VOID, lock::<true, false, true>),
-    asks(3090, "pg_advisory_xact_lock_shared", ONE, VOID, lock::<true, true, true>),
-    asks(3091, "pg_try_advisory_xact_lock", ONE, BOOL, lock::<true, false, false>),
-    asks(3092, "pg_try_advisory_xact_lock_shared", ONE, BOOL, lock::<true, true, false>),
-    asks(3093, "pg_advisory_xact_lock", TWO, VOID, lock::<true, false, true>),
-    asks(3094, "pg_advisory_xact_lock_shared", TWO, VOID, lock::<true, true, true>),
-    asks(3095, "pg_try_advisory_xact_lock", TWO, BOOL, lock::<true, false, false>),
-    asks(3096, "pg_try_advisory_xact_lock_shared", TWO, BOOL, lock::<true, true, false>),
-    asks(3809, "pg_export_snapshot", &[], TEXT, export_snapshot),
+    request_function(2880, "pg_advisory_lock", ONE, VOID, lock::<false, false, true>),
+    request_function(2881, "pg_advisory_lock_shared", ONE, VOID, lock::<false, true, true>),
+    request_function(2882, "pg_try_advisory_lock", ONE, BOOL, lock::<false, false, false>),
+    request_function(2883, "pg_try_advisory_lock_shared", ONE, BOOL, lock::<false, true, false>),
+    request_function(2884, "pg_advisory_unlock", ONE, BOOL, unlock::<false>),
+    request_function(2885, "pg_advisory_unlock_shared", ONE, BOOL, unlock::<true>),
+    request_function(2886, "pg_advisory_lock", TWO, VOID, lock::<false, false, true>),
+    request_function(2887, "pg_advisory_lock_shared", TWO, VOID, lock::<false, true, true>),
+    request_function(2888, "pg_try_advisory_lock", TWO, BOOL, lock::<false, false, false>),
+    request_function(2889, "pg_try_advisory_lock_shared", TWO, BOOL, lock::<false, true, false>),
+    request_function(2890, "pg_advisory_unlock", TWO, BOOL, unlock::<false>),
+    request_function(2891, "pg_advisory_unlock_shared", TWO, BOOL, unlock::<true>),
+    request_function(2892, "pg_advisory_unlock_all", &[], VOID, unlock_all),
+    request_function(3089, "pg_advisory_xact_lock", ONE, VOID, lock::<true, false, true>),
+    request_function(3090, "pg_advisory_xact_lock_shared", ONE, VOID, lock::<true, true, true>),
+    request_function(3091, "pg_try_advisory_xact_lock", ONE, BOOL, lock::<true, false, false>),
+    request_function(3092, "pg_try_advisory_xact_lock_shared", ONE, BOOL, lock::<true, true, false>),
+    request_function(3093, "pg_advisory_xact_lock", TWO, VOID, lock::<true, false, true>),
+    request_function(3094, "pg_advisory_xact_lock_shared", TWO, VOID, lock::<true, true, true>),
+    request_function(3095, "pg_try_advisory_xact_lock", TWO, BOOL, lock::<true, false, false>),
+    request_function(3096, "pg_try_advisory_xact_lock_shared", TWO, BOOL, lock::<true, true, false>),
+    request_function(3809, "pg_export_snapshot", &[], TEXT, export_snapshot),
 ];

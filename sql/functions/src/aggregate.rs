@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use sql_catalog::function::VALUE_LEN_MAX;
+use sql_catalog::function::MAX_VALUE_LEN;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{datum_bytes, heap_bytes};
 use sql_values::types::{Array, Datum, Interval, Numeric, SqlType, datetime};
@@ -549,7 +549,7 @@ impl Accumulator for Join {
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
         let (Datum::Text(value), separator) = (first(args), args.get(1)) else { return Ok(()) };
         let so_far = self.text.as_ref().map_or(0, String::len);
-        if so_far + value.len() > VALUE_LEN_MAX {
+        if so_far + value.len() > MAX_VALUE_LEN {
             return ctx.reserve(usize::MAX);
         }
         match &mut self.text {

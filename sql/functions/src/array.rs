@@ -4,7 +4,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::heap_bytes;
 use sql_values::types::pattern::comparable;
 use sql_values::types::{
-    ARRAY_DIMENSIONS_MAX, Array, Datum, Dimension, Interval, Numeric, datetime, too_many_dimensions,
+    Array, Datum, Dimension, Interval, MAX_ARRAY_DIMENSIONS, Numeric, datetime, too_many_dimensions,
 };
 
 use super::arithmetic::out_of_range;
@@ -494,7 +494,7 @@ fn fill(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     };
     let lens = numbers(1)?;
     let lowers = if args.len() > 2 { numbers(2)? } else { vec![1; lens.len()] };
-    if lens.len() > ARRAY_DIMENSIONS_MAX {
+    if lens.len() > MAX_ARRAY_DIMENSIONS {
         return Err(too_many_dimensions(lens.len()));
     }
     if lens.len() != lowers.len() {

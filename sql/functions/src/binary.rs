@@ -1,7 +1,7 @@
 //! `bytea` functions with no `text` counterpart: bit and byte access, and hashes.
 
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
-use sql_catalog::function::VALUE_LEN_MAX;
+use sql_catalog::function::MAX_VALUE_LEN;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -119,7 +119,7 @@ struct Join(Option<Vec<u8>>);
 impl Accumulator for Join {
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
         let Some(Datum::Bytea(value)) = args.first() else { return Ok(()) };
-        if self.held() + value.len() > VALUE_LEN_MAX {
+        if self.held() + value.len() > MAX_VALUE_LEN {
             return ctx.reserve(usize::MAX);
         }
         match (&mut self.0, args.get(1)) {

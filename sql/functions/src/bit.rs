@@ -169,13 +169,13 @@ fn bit_count(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 /// Maximum length of a bit string.
-const BITS_MAX: i64 = i32::MAX as i64 - 7;
+const MAX_BITS: i64 = i32::MAX as i64 - 7;
 
 /// Returns as many low bits of an integer as the type modifier specifies, or one bit if the
 /// modifier is missing or invalid.
 fn of_number(ctx: &EvalContext<'_>, args: &[Datum], width: usize) -> SqlResult<Datum> {
     let (value, len) = (int(args, 0)?, int(args, 1)?);
-    let len = if (1..=BITS_MAX).contains(&len) { len as usize } else { 1 };
+    let len = if (1..=MAX_BITS).contains(&len) { len as usize } else { 1 };
     ctx.reserve(len / 4)?;
     let mut made = Bits::zeros(len);
     for at in 0..len {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{
-    Array, Datum, Interval, NAME_MAX, Numeric, Record, SqlType, TypeId, byte_in, cut_bytes,
+    Array, Datum, Interval, MAX_NAME, Numeric, Record, SqlType, TypeId, byte_in, cut_bytes,
     datetime, internal_char, shown_byte,
 };
 
@@ -292,11 +292,11 @@ fn unpadded(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn to_name(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(Datum::text(cut_bytes(text(args, 0)?, NAME_MAX)))
+    Ok(Datum::text(cut_bytes(text(args, 0)?, MAX_NAME)))
 }
 
 fn unpadded_name(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(Datum::text(cut_bytes(text(args, 0)?, NAME_MAX).trim_end_matches(' ')))
+    Ok(Datum::text(cut_bytes(text(args, 0)?, MAX_NAME).trim_end_matches(' ')))
 }
 
 fn to_char(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -3,7 +3,7 @@
 use regex_syntax::hir::{Class, HirKind};
 
 /// The greatest code that a pattern can name. Codes that are no characters never match.
-pub(super) const CODE_MAX: u32 = 0x7fff_fffe;
+pub(super) const MAX_CODE: u32 = 0x7fff_fffe;
 
 /// Inclusive ranges of character codes: ascending, and neither overlapping nor adjacent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +50,7 @@ impl CharSet {
             ranges.extend((next < *first).then(|| (next, first - 1)));
             next = last + 1;
         }
-        ranges.extend((next <= CODE_MAX).then_some((next, CODE_MAX)));
+        ranges.extend((next <= MAX_CODE).then_some((next, MAX_CODE)));
         CharSet(ranges)
     }
 }

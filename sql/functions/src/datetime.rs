@@ -583,7 +583,7 @@ fn text_to_timestamp(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
 fn text_to_date(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let ParsedDateTime { days, .. } = moment(ctx, args)?;
     let days = i32::try_from(days).ok();
-    let days = days.filter(|days| (datetime::DATE_MIN..datetime::DATE_END).contains(days));
+    let days = days.filter(|days| (datetime::MIN_DATE..datetime::DATE_END).contains(days));
     days.map(Datum::Date).ok_or_else(|| {
         let text = format!("date out of range: \"{}\"", text(args, 0).unwrap_or_default());
         SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, text)

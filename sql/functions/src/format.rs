@@ -208,15 +208,3 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1776, "to_char", &[FLOAT8, TEXT], TEXT, float8_to_char).stable(),
     scalar(1777, "to_number", &[TEXT, TEXT], NUMERIC, to_number).stable(),
 ];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn exponents_have_two_digits_at_least() {
-        assert_eq!(scientific(1234.5, 2), "1.23e+03");
-        assert_eq!(scientific(-1e-100, 0), "-1e-100");
-        assert_eq!(scientific(0.0, 1), "0.0e+00");
-    }
-}

@@ -551,11 +551,11 @@ impl Fields {
         };
         let (mut hour, mut minute, mut second) =
             (self.second_of_day / 3600, self.second_of_day / 60 % 60, self.second_of_day % 60);
-        for (part, said) in
+        for (part, parsed) in
             [(&mut hour, self.hour), (&mut minute, self.minute), (&mut second, self.second)]
         {
-            if said != 0 {
-                *part = said;
+            if parsed != 0 {
+                *part = parsed;
             }
         }
         if self.twelve_hours {
@@ -571,12 +571,12 @@ impl Fields {
                 (false, _) => hour = 0,
             }
         }
-        let said_year = self.year != 0 || self.century != 0;
+        let is_year_given = self.year != 0 || self.century != 0;
         let mut year = self.year_of();
         let (mut month, mut day) = (1i64, 1i64);
         // Whether year, month and day were given or derived from other fields.
         let (mut has_month, mut has_day) = (false, false);
-        let mut has_year = said_year;
+        let mut has_year = is_year_given;
         let mut date_of = |julian: i64, year: &mut i64, month: &mut i64, day: &mut i64| {
             (*year, *month, *day) = civil_from_days(julian - JULIAN_EPOCH);
             (has_year, has_month, has_day) = (true, true, true);

@@ -2,13 +2,13 @@
 
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::{Datum, Measure, NAME_MAX, SqlType, cut_bytes};
+use sql_values::types::{Datum, MAX_NAME, Measure, SqlType, cut_bytes};
 
 use super::signature::*;
 use super::{EvalContext, Function};
 
 /// The octet length reported for unbounded strings.
-const OCTETS_MAX: i32 = 1 << 30;
+const MAX_OCTETS: i32 = 1 << 30;
 
 /// A type's size attributes in `information_schema`. `None` is shown as NULL.
 #[derive(Default)]
@@ -41,14 +41,14 @@ impl Sizes {
             (SqlType::Bit(bits) | SqlType::Varbit(bits), _) => {
                 Sizes { characters: bits.map(length), ..none }
             }
-            (SqlType::Char(None), _) => Sizes { octets: Some(OCTETS_MAX), ..none },
+            (SqlType::Char(None), _) => Sizes { octets: Some(MAX_OCTETS), ..none },
             (_, Measure::None) => none,
             (_, Measure::Number { precision, radix, scale }) => {
                 Sizes { precision, radix: Some(radix), scale, ..none }
             }
             (_, Measure::Characters(longest)) => {
                 let characters = longest.map(length);
-                let octets = characters.map_or(OCTETS_MAX, |length| length.saturating_mul(4));
+                let octets = characters.map_or(MAX_OCTETS, |length| length.saturating_mul(4));
                 Sizes { characters, octets: Some(octets), ..none }
             }
             (_, Measure::Seconds(digits)) => Sizes { seconds: Some(digits.into()), ..none },
@@ -59,7 +59,7 @@ impl Sizes {
 /// Returns a function's unique name: its name, truncated as needed, followed by its oid.
 pub fn specific_name(name: &str, oid: u32) -> String {
     let end = format!("_{oid}");
-    format!("{}{end}", cut_bytes(name, NAME_MAX - end.len()))
+    format!("{}{end}", cut_bytes(name, MAX_NAME - end.len()))
 }
 
 /// Returns the attributes for an oid and a type modifier.

@@ -9,7 +9,7 @@ use super::signature::*;
 use super::{EvalContext, Function};
 
 /// The largest number whose factorial PostgreSQL computes.
-const FACTORIAL_MAX: i64 = 32_177;
+const MAX_FACTORIAL: i64 = 32_177;
 
 /// Raises the scale of `value` to at least that of `a` and `b`.
 fn shown_like(value: Numeric, a: &Numeric, b: &Numeric) -> SqlResult<Numeric> {
@@ -54,7 +54,7 @@ fn factorial(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     match number {
         ..0 => Err(error("factorial of a negative number is undefined")),
         0 | 1 => Ok(Datum::Numeric(Numeric::from(1))),
-        _ if number > FACTORIAL_MAX => Err(error("value overflows numeric format")),
+        _ if number > MAX_FACTORIAL => Err(error("value overflows numeric format")),
         _ => product(2, number, ctx.interrupt).map(Datum::Numeric),
     }
 }

@@ -241,24 +241,3 @@ fn of_definition(def: &TypeDef, oid: u32, takes_more: bool) -> [NamedFunction; 4
 fn function((oid, name): Named, result: u32, args: &[u32]) -> NamedFunction {
     NamedFunction { oid, name, result, args: args.to_vec() }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::registry;
-
-    #[test]
-    fn every_type_has_its_functions_and_they_are_known() {
-        assert!(FUNCTIONS.is_sorted_by(|a, b| a.oid < b.oid));
-        for ty in SqlType::all() {
-            let TypeFunctions { input, output, receive, send, .. } = of_type(ty);
-            for oid in [input, output, receive, send].into_iter().filter(|oid| *oid != 0) {
-                let is_called = registry().function(oid).is_some();
-                assert!(is_called || name_of(oid).is_some(), "{ty:?} {oid}");
-            }
-        }
-        for function in functions() {
-            assert!(registry().function(function.oid).is_none(), "{}", function.name);
-        }
-    }
-}

@@ -43,7 +43,7 @@ mod variance;
 
 mod char_set;
 
-mod regular;
+pub mod regular;
 
 mod case_mapping;
 
@@ -136,7 +136,7 @@ mod registry;
 
 pub use cast::{cast, input, output, parsed_bytes, with_names};
 pub use information_schema::{Sizes, specific_name};
-pub use registry::registry;
+pub use registry::{families, registry};
 pub use routine::parameter_default;
 pub use search_names::resolve as resolve_search_object;
 pub use system::{index_definition, index_options, shown_index_definition};

@@ -4,7 +4,7 @@ use sql_catalog::function::{ExecutorRequest, MonitorRequest};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::advisory::asks;
+use super::advisory::request_function;
 use super::signature::*;
 use super::{EvalContext, Function, ParamType};
 
@@ -51,13 +51,13 @@ fn current_wal_lsn(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    asks(2096, "pg_terminate_backend", &[INT4, INT8], BOOL, terminate_backend),
+    request_function(2096, "pg_terminate_backend", &[INT4, INT8], BOOL, terminate_backend),
     scalar(2137, "pg_stat_force_next_flush", &[], VOID, already_current).volatile(),
-    asks(2171, "pg_cancel_backend", &[INT4], BOOL, cancel_backend),
+    request_function(2171, "pg_cancel_backend", &[INT4], BOOL, cancel_backend),
     scalar(2230, "pg_stat_clear_snapshot", &[], VOID, already_current).volatile(),
-    asks(2274, "pg_stat_reset", &[], VOID, |_, _| request(MonitorRequest::ResetCounters)),
-    asks(2561, "pg_blocking_pids", &[INT4], INT4_ARRAY, blocking_pids),
+    request_function(2274, "pg_stat_reset", &[], VOID, |_, _| request(MonitorRequest::ResetCounters)),
+    request_function(2561, "pg_blocking_pids", &[INT4], INT4_ARRAY, blocking_pids),
     scalar(2849, "pg_current_wal_lsn", &[], ParamType::Exact(SqlType::PgLsn), current_wal_lsn).volatile(),
-    asks(3378, "pg_isolation_test_session_is_blocked", &[INT4, INT4_ARRAY], BOOL, is_blocked_by),
-    asks(15_599, "pg_stat_statements_reset", &[OID, OID, INT8], VOID, reset_statements),
+    request_function(3378, "pg_isolation_test_session_is_blocked", &[INT4, INT4_ARRAY], BOOL, is_blocked_by),
+    request_function(15_599, "pg_stat_statements_reset", &[OID, OID, INT8], VOID, reset_statements),
 ];

@@ -76,8 +76,10 @@ fn between(low: &Datum, high: &Datum, share: f64) -> SqlResult<Datum> {
     let ends = [low.clone(), high.clone()];
     if let Datum::Interval { .. } = low {
         let (low, high): (Interval, Interval) = (interval(&ends, 0)?, interval(&ends, 1)?);
-        let way = low.checked_neg().and_then(|low| high.checked_add(low));
-        let there = way.and_then(|way| way.checked_mul(share)).and_then(|way| low.checked_add(way));
+        let distance = low.checked_neg().and_then(|low| high.checked_add(low));
+        let there = distance
+            .and_then(|distance| distance.checked_mul(share))
+            .and_then(|distance| low.checked_add(distance));
         return there.map(Datum::from).ok_or_else(interval_out_of_range);
     }
     let (low, high) = (float(&ends, 0)?, float(&ends, 1)?);

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, EVERYBODY, Privileges, Rights, Securable};
 use sql_catalog::descriptor::roles::{Authority, LANGUAGES, Roles, role_of_name};
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId, table_of_row_type};
@@ -58,7 +59,7 @@ fn role_at(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<u32> {
 
 /// Returns the role to test and the remaining arguments. `own` is the argument count without a
 /// role.
-fn asked<'a>(
+fn subject<'a>(
     ctx: &EvalContext<'_>,
     args: &'a [Datum],
     own: usize,
@@ -76,7 +77,7 @@ fn has_one(
     authority: &Authority,
     rights: &Rights,
     kind: Securable,
-    asked: &RequestedPrivileges,
+    requested: &RequestedPrivileges,
 ) -> Datum {
     let has = |(wanted, option): &(Privileges, bool)| {
         let known = match option {
@@ -85,7 +86,7 @@ fn has_one(
         };
         !wanted.is_empty() && known.has(*wanted)
     };
-    Datum::Bool(asked.iter().any(|one| authority.is_superuser && !one.0.is_empty() || has(one)))
+    Datum::Bool(requested.iter().any(|one| authority.is_superuser && !one.0.is_empty() || has(one)))
 }
 
 fn relation_at(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Arc<TableDescriptor>>> {
@@ -111,37 +112,41 @@ fn object_at(ctx: &EvalContext<'_>, ty: SqlType, args: &[Datum]) -> SqlResult<u3
 /// Returns a table's ACL, adding SELECT for PUBLIC on non-secret system tables.
 fn rights_of(table: &TableDescriptor) -> Rights {
     let mut rights = table.rights.own.clone();
-    if table.id.0 < 16_384 && !sql_catalog::system::is_secret(table) {
+    if table.id.0 < FIRST_USER_OID && !sql_catalog::system::is_secret(table) {
         rights.grant(Securable::Table, EVERYBODY, BOOTSTRAP_ROLE, Privileges::SELECT, false);
     }
     rights
 }
 
-fn has_on_table(role: &Authority, table: &TableDescriptor, asked: &RequestedPrivileges) -> Datum {
-    let mut asked = asked.clone();
+fn has_on_table(
+    role: &Authority,
+    table: &TableDescriptor,
+    requested: &RequestedPrivileges,
+) -> Datum {
+    let mut requested = requested.clone();
     // `pg_write_all_data` does not cover system tables.
-    if table.id.0 < 16_384 && !role.is_superuser {
-        asked.retain(|(wanted, _)| *wanted == Privileges::SELECT);
+    if table.id.0 < FIRST_USER_OID && !role.is_superuser {
+        requested.retain(|(wanted, _)| *wanted == Privileges::SELECT);
     }
-    has_one(role, &rights_of(table), table.securable(), &asked)
+    has_one(role, &rights_of(table), table.securable(), &requested)
 }
 
 fn table(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     let found = relation_at(ctx, args)?;
-    let asked = privileges_of(args, Securable::Table)?;
-    Ok(found.map_or(Datum::Null, |table| has_on_table(&authority, &table, &asked)))
+    let requested = privileges_of(args, Securable::Table)?;
+    Ok(found.map_or(Datum::Null, |table| has_on_table(&authority, &table, &requested)))
 }
 
 fn sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
-    let asked = privileges_of(args, Securable::Sequence)?;
+    let (authority, args) = subject(ctx, args, 2)?;
+    let requested = privileges_of(args, Securable::Sequence)?;
     let Some(table) = relation_at(ctx, args)? else { return Ok(Datum::Null) };
     if table.sequence().is_none() {
         let text = format!("\"{}\" is not a sequence", table.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
     }
-    Ok(has_one(&authority, &table.rights.own, Securable::Sequence, &asked))
+    Ok(has_one(&authority, &table.rights.own, Securable::Sequence, &requested))
 }
 
 /// Tests the privileges on the table or on any of `columns`.
@@ -149,26 +154,27 @@ fn on_columns<'c>(
     authority: &Authority,
     table: &TableDescriptor,
     columns: impl Iterator<Item = &'c ColumnDescriptor>,
-    asked: &RequestedPrivileges,
+    requested: &RequestedPrivileges,
 ) -> Datum {
     let yes = Datum::Bool(true);
-    if has_on_table(authority, table, asked) == yes {
+    if has_on_table(authority, table, requested) == yes {
         return yes;
     }
     let mut parts = columns.filter_map(|column| table.rights.parts.get(&column.id.0.into()));
-    Datum::Bool(parts.any(|part| has_one(authority, part, Securable::Column, asked) == yes))
+    Datum::Bool(parts.any(|part| has_one(authority, part, Securable::Column, requested) == yes))
 }
 
 fn any_column(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     let found = relation_at(ctx, args)?;
-    let asked = privileges_of(args, Securable::Column)?;
-    Ok(found
-        .map_or(Datum::Null, |table| on_columns(&authority, &table, table.columns.iter(), &asked)))
+    let requested = privileges_of(args, Securable::Column)?;
+    Ok(found.map_or(Datum::Null, |table| {
+        on_columns(&authority, &table, table.columns.iter(), &requested)
+    }))
 }
 
 fn column(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 3)?;
+    let (authority, args) = subject(ctx, args, 3)?;
     let Some(table) = relation_at(ctx, args)? else {
         return privileges_of(args, Securable::Column).map(|_| Datum::Null);
     };
@@ -186,15 +192,15 @@ fn column(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             table.columns.iter().find(|column| i64::from(column.id.0) == number)
         }
     };
-    let asked = privileges_of(args, Securable::Column)?;
+    let requested = privileges_of(args, Securable::Column)?;
     Ok(match found {
-        Some(column) => on_columns(&authority, &table, [column].into_iter(), &asked),
+        Some(column) => on_columns(&authority, &table, [column].into_iter(), &requested),
         None => Datum::Null,
     })
 }
 
 fn schema(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     let name = match args.first() {
         Some(Datum::Text(name)) if schema_oid(ctx, name).is_none() => {
             let message = format!("schema \"{name}\" does not exist");
@@ -207,17 +213,17 @@ fn schema(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             all.find(|(_, known)| *known == wanted).map(|(name, _)| name)
         }
     };
-    let asked = privileges_of(args, Securable::Schema)?;
+    let requested = privileges_of(args, Securable::Schema)?;
     let Some(name) = name else { return Ok(Datum::Null) };
     let rights = match ctx.catalog.roles() {
         Some(roles) => roles.schema(&name),
         None => Roles::default().schema(&name),
     };
-    Ok(has_one(&authority, &rights, Securable::Schema, &asked))
+    Ok(has_one(&authority, &rights, Securable::Schema, &requested))
 }
 
 fn database(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     let mut all = ctx.catalog.databases().into_iter();
     let found = match args.first() {
         Some(Datum::Text(name)) => {
@@ -229,33 +235,33 @@ fn database(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         Some(Datum::Oid(oid)) => all.find(|known| known.id.0 == *oid),
         _ => None,
     };
-    let asked = privileges_of(args, Securable::Database)?;
+    let requested = privileges_of(args, Securable::Database)?;
     let Some(found) = found else {
         return Ok(if authority.is_superuser { Datum::Bool(true) } else { Datum::Null });
     };
     let rights = ctx.catalog.roles().map(|roles| roles.of(&found)).unwrap_or_default();
-    Ok(has_one(&authority, &rights, Securable::Database, &asked))
+    Ok(has_one(&authority, &rights, Securable::Database, &requested))
 }
 
 fn routine(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     let found = object_at(ctx, SqlType::RegProcedure, args)?;
-    let asked = privileges_of(args, Securable::Routine)?;
+    let requested = privileges_of(args, Securable::Routine)?;
     Ok(match written_function(ctx, found)? {
         Some((group, oid)) => {
-            has_one(&authority, &group.rights.of_routine(oid), Securable::Routine, &asked)
+            has_one(&authority, &group.rights.of_routine(oid), Securable::Routine, &requested)
         }
         None if ctx.functions.function(found).is_some() => {
-            has_one(&authority, &Rights::default(), Securable::Routine, &asked)
+            has_one(&authority, &Rights::default(), Securable::Routine, &requested)
         }
         None => Datum::Null,
     })
 }
 
 fn of_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     let ty = object_at(ctx, SqlType::RegType, args)?;
-    let asked = privileges_of(args, Securable::Type)?;
+    let requested = privileges_of(args, Securable::Type)?;
     if reg_name(ctx, SqlType::RegType, ty)?.is_none() {
         return Ok(Datum::Null);
     }
@@ -275,11 +281,11 @@ fn of_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             found.map(|made| made.rights.own.clone())
         }
     };
-    Ok(has_one(&authority, &rights.unwrap_or_default(), Securable::Type, &asked))
+    Ok(has_one(&authority, &rights.unwrap_or_default(), Securable::Type, &requested))
 }
 
 fn language(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     let found = match args.first() {
         Some(Datum::Text(name)) => {
             let found = LANGUAGES.iter().find(|(_, known)| *known == &**name);
@@ -287,10 +293,10 @@ fn language(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         }
         _ => LANGUAGES.iter().find(|(known, _)| args.first() == Some(&Datum::Oid(*known))),
     };
-    let asked = privileges_of(args, Securable::Language)?;
+    let requested = privileges_of(args, Securable::Language)?;
     Ok(found.map_or(Datum::Null, |(_, name)| {
         let rights = ctx.catalog.roles().map(|roles| roles.language(name)).unwrap_or_default();
-        has_one(&authority, &rights, Securable::Language, &asked)
+        has_one(&authority, &rights, Securable::Language, &requested)
     }))
 }
 
@@ -316,7 +322,7 @@ fn undefined(what: &str, name: &str) -> SqlError {
 }
 
 fn tablespace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     let exists = match args.first() {
         Some(Datum::Text(name)) if matches!(&**name, "pg_default" | "pg_global") => true,
         Some(Datum::Text(name)) => return Err(undefined("tablespace", name)),
@@ -327,7 +333,7 @@ fn tablespace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Foreign servers and foreign-data wrappers never exist.
 fn foreign<const IS_SERVER: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     if let Some(Datum::Text(name)) = args.first() {
         return Err(undefined(if IS_SERVER { "server" } else { "foreign-data wrapper" }, name));
     }
@@ -339,12 +345,12 @@ fn parameter(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     // PostgreSQL validates the privilege before the role here.
     let last = &args[args.len().saturating_sub(2)..];
     superusers_alone(&authority(ctx, BOOTSTRAP_ROLE), last, WORDS, true)?;
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     superusers_alone(&authority, args, WORDS, true)
 }
 
 fn has_role(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (authority, args) = asked(ctx, args, 2)?;
+    let (authority, args) = subject(ctx, args, 2)?;
     let role = role_at(ctx, args, 0)?;
     for part in text(args, 1)?.split(',') {
         let lower = part.trim().to_ascii_lowercase();

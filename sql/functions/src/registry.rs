@@ -99,7 +99,7 @@ static FAMILIES: &[&[Function]] = &[
 ];
 
 /// Returns all families, including those generated from type definitions.
-fn families() -> Vec<&'static [Function]> {
+pub fn families() -> Vec<&'static [Function]> {
     let families = FAMILIES.iter().chain(json::FUNCTIONS).chain(text_search::FUNCTIONS).copied();
     families.chain([comparison::OF_TYPES.as_slice(), io::SENDERS.as_slice()]).collect()
 }
@@ -149,18 +149,3 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
 pub fn registry() -> &'static Registry {
     &REGISTRY
 }
-
-#[cfg(test)]
-pub(super) mod bounds;
-
-#[cfg(test)]
-mod awkward;
-
-#[cfg(test)]
-mod stress;
-
-#[cfg(test)]
-mod tests;
-
-#[cfg(test)]
-mod golden;

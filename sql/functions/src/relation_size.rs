@@ -11,7 +11,7 @@ use super::signature::*;
 use super::system::relation;
 use super::{Body, EvalContext, Function, ParamType};
 
-const fn asks(
+const fn request_function(
     oid: u32,
     name: &'static str,
     args: &'static [ParamType],
@@ -91,11 +91,11 @@ fn of_database_named(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Executo
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    asks(2168, "pg_database_size", &[NAME], of_database_named),
-    asks(2286, "pg_total_relation_size", &[REGCLASS], in_total),
-    asks(2324, "pg_database_size", &[OID], of_database),
-    asks(2325, "pg_relation_size", &[REGCLASS], of_relation),
-    asks(2332, "pg_relation_size", &[REGCLASS, TEXT], of_fork),
-    asks(2997, "pg_table_size", &[REGCLASS], of_relation),
-    asks(2998, "pg_indexes_size", &[REGCLASS], of_indexes),
+    request_function(2168, "pg_database_size", &[NAME], of_database_named),
+    request_function(2286, "pg_total_relation_size", &[REGCLASS], in_total),
+    request_function(2324, "pg_database_size", &[OID], of_database),
+    request_function(2325, "pg_relation_size", &[REGCLASS], of_relation),
+    request_function(2332, "pg_relation_size", &[REGCLASS, TEXT], of_fork),
+    request_function(2997, "pg_table_size", &[REGCLASS], of_relation),
+    request_function(2998, "pg_indexes_size", &[REGCLASS], of_indexes),
 ];

@@ -11,7 +11,7 @@ use super::signature::*;
 use super::system::{qualified_in_full, table_of_text};
 use super::{Body, EvalContext, Function, ParamType};
 
-const fn asks(
+const fn request_function(
     oid: u32,
     name: &'static str,
     args: &'static [ParamType],
@@ -96,13 +96,13 @@ fn parameters(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    asks(1574, "nextval", &[REGCLASS], next),
-    asks(1575, "currval", &[REGCLASS], current),
-    asks(1576, "setval", &[REGCLASS, INT8], put),
+    request_function(1574, "nextval", &[REGCLASS], next),
+    request_function(1575, "currval", &[REGCLASS], current),
+    request_function(1576, "setval", &[REGCLASS, INT8], put),
     scalar(1665, "pg_get_serial_sequence", &[TEXT, TEXT], TEXT, serial_sequence).stable(),
-    asks(1765, "setval", &[REGCLASS, INT8, BOOL], put),
-    asks(2559, "lastval", &[], latest),
+    request_function(1765, "setval", &[REGCLASS, INT8, BOOL], put),
+    request_function(2559, "lastval", &[], latest),
     scalar(3078, "pg_sequence_parameters", &[OID], RECORD, parameters).stable(),
-    asks(4032, "pg_sequence_last_value", &[REGCLASS], last),
+    request_function(4032, "pg_sequence_last_value", &[REGCLASS], last),
     function(6427, "pg_get_sequence_data", &[REGCLASS], RECORD, Body::Request(state)).volatile(),
 ];

@@ -5,7 +5,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use sql_values::types::datetime::{self, SECOND};
 
-use super::advisory::asks;
+use super::advisory::request_function;
 use super::signature::*;
 use super::{EvalContext, Function};
 
@@ -48,11 +48,11 @@ fn assigned_as_xid8(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorReque
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    asks(2626, "pg_sleep", &[FLOAT8], VOID, sleep),
-    asks(2943, "txid_current", &[], INT8, transaction),
-    asks(3348, "txid_current_if_assigned", &[], INT8, assigned),
-    asks(3935, "pg_sleep_for", &[INTERVAL], VOID, sleep_for),
-    asks(3936, "pg_sleep_until", &[TIMESTAMPTZ], VOID, sleep_until),
-    asks(5059, "pg_current_xact_id", &[], XID8, transaction_as_xid8),
-    asks(5060, "pg_current_xact_id_if_assigned", &[], XID8, assigned_as_xid8),
+    request_function(2626, "pg_sleep", &[FLOAT8], VOID, sleep),
+    request_function(2943, "txid_current", &[], INT8, transaction),
+    request_function(3348, "txid_current_if_assigned", &[], INT8, assigned),
+    request_function(3935, "pg_sleep_for", &[INTERVAL], VOID, sleep_for),
+    request_function(3936, "pg_sleep_until", &[TIMESTAMPTZ], VOID, sleep_until),
+    request_function(5059, "pg_current_xact_id", &[], XID8, transaction_as_xid8),
+    request_function(5060, "pg_current_xact_id_if_assigned", &[], XID8, assigned_as_xid8),
 ];

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
-use sql_catalog::function::VALUE_LEN_MAX;
+use sql_catalog::function::MAX_VALUE_LEN;
 use sql_values::case::CaseRules;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
@@ -266,7 +266,7 @@ fn padding(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<(String, String)>
         len = len.min(source.chars().count());
     }
     // Like PostgreSQL, check the limit assuming maximum-width characters.
-    if len > VALUE_LEN_MAX / char::MAX.len_utf8() {
+    if len > MAX_VALUE_LEN / char::MAX.len_utf8() {
         return ctx.reserve(usize::MAX).map(|()| Default::default());
     }
     let widest = if fill.is_ascii() && source.is_ascii() { 1 } else { char::MAX.len_utf8() };

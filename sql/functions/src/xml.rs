@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use sql_catalog::function::VALUE_LEN_MAX;
+use sql_catalog::function::MAX_VALUE_LEN;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::json::text_of;
 use sql_values::types::xml::{self, Declaration, of_checked};
@@ -88,7 +88,7 @@ impl Concatenation {
 
 impl Accumulator for Concatenation {
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
-        if self.body.len() > VALUE_LEN_MAX {
+        if self.body.len() > MAX_VALUE_LEN {
             return ctx.reserve(usize::MAX);
         }
         args.iter().filter_map(xml_text).for_each(|text| self.push(text));

@@ -96,7 +96,7 @@ pub(super) fn patch(
     }
     let byte = |location| source_map.byte_at(text, location);
     let expression = text.get(byte(first.span.start)..byte(last.span.end)).unwrap_or_default();
-    source_map.note_as_of(Arc::new(AsOf { text: expression.to_owned(), position }));
+    source_map.record_as_of(Arc::new(AsOf { text: expression.to_owned(), position }));
     // Commas between transaction modes are optional.
     let is_mode = tokens.first().is_some_and(|first| is_one_of(first, &TRANSACTIONS));
     if is_mode && tokens.get(end).is_some_and(|next| next.token == Token::Comma) {

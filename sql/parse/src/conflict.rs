@@ -66,7 +66,7 @@ pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, source_map: &mu
         };
         let part = |(start, end)| slice(start, end - usize::from(has_class(start, end)));
         let parts = parts.into_iter().map(part).collect();
-        let number = source_map.note_conflict_key(ConflictKey { parts, condition });
+        let number = source_map.record_conflict_key(ConflictKey { parts, condition });
         let span = tokens[at + 2].span;
         let words = [
             Token::make_keyword("ON"),

@@ -35,7 +35,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
     let cursor = fold_text(&cursor.value, cursor.quote_style.is_some());
     let parameters = tokens.iter().filter_map(parameter).max().unwrap_or_default();
     let span = tokens[at + 1].span;
-    source_map.note_current_of(span.start, CurrentOf { cursor, parameters });
+    source_map.record_current_of(span.start, CurrentOf { cursor, parameters });
     let condition = TokenWithSpan::new(Token::make_keyword("TRUE"), span);
     tokens.splice(at + 1..at + 4, [condition]);
 }

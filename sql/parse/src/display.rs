@@ -77,11 +77,11 @@ impl Names<'_> {
         let Node::TableFactor(TableFactor::Table { name, alias, args: None, .. }) = node else {
             return ControlFlow::Continue(());
         };
-        let Ok(said) = object(name, self.source_map) else { return ControlFlow::Continue(()) };
-        if said.schema.is_none() && self.queries.contains(&said.name) {
+        let Ok(written) = object(name, self.source_map) else { return ControlFlow::Continue(()) };
+        if written.schema.is_none() && self.queries.contains(&written.name) {
             return ControlFlow::Continue(());
         }
-        let Some(called) = (self.table)(&said) else { return ControlFlow::Continue(()) };
+        let Some(called) = (self.table)(&written) else { return ControlFlow::Continue(()) };
         let columns = match called.columns.as_slice() {
             [] => String::new(),
             columns => format!("({})", columns.join(", ")),
@@ -303,56 +303,4 @@ fn is_enclosed(text: &str) -> bool {
 fn is_word(token: Option<&TokenWithSpan>, word: &str) -> bool {
     matches!(token.map(|token| &token.token),
         Some(Token::Word(found)) if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn shown(text: &str) -> String {
-        let table = |name: &Name| {
-            let columns = if name.name == "c" { vec!["x".to_owned()] } else { Vec::new() };
-            let alias = (name.name == "old").then(|| "old".to_owned());
-            Some(CurrentNames {
-                name: format!("s.{}", name.name.replace("old", "new")),
-                alias,
-                columns,
-            })
-        };
-        display_query(text, &mut { table }).unwrap()
-    }
-
-    #[test]
-    fn queries_are_shown_with_the_names_of_now() {
-        assert_eq!(
-            shown(
-                "select a.x, 'ü'::mood from a where a.x > 1 and a.y is distinct from 2 order by 1"
-            ),
-            " SELECT a.x,\n    'ü'::mood\n   FROM s.a\n  WHERE (a.x > 1 and a.y is distinct from 2)\n  ORDER BY 1;"
-        );
-        assert_eq!(shown("select 1 from old, b z"), " SELECT 1\n   FROM s.new old, s.b z;");
-        assert_eq!(shown("select x from c"), " SELECT x\n   FROM s.c c(x);");
-        assert_eq!(shown("select x from c d"), " SELECT x\n   FROM s.c d(x);");
-        assert_eq!(
-            shown("with a as (select 1) select * from a, b"),
-            " with a as (select 1) select * from a, s.b;"
-        );
-    }
-
-    #[test]
-    fn parentheses_around_all_go() {
-        assert_eq!(without_parentheses("(( a = ')' ))"), "a = ')'");
-        assert_eq!(without_parentheses("(a) or (b)"), "(a) or (b)");
-        assert_eq!(
-            without_parentheses(r"(a = E'\'') or (b = E'\'')"),
-            r"(a = E'\'') or (b = E'\'')"
-        );
-    }
-
-    #[test]
-    fn edits_are_by_characters() {
-        let edits =
-            Edits::from([(1, (1, "a.".into())), (3, (4, "12".into())), (5, (5, "!".into()))]);
-        assert_eq!(edited("äö*ü?", &edits), "a.äö12ü!?");
-    }
 }

@@ -86,11 +86,11 @@ pub(super) fn overriding(tokens: &mut Vec<TokenWithSpan>, source_map: &mut Sourc
     };
     let starts = |at: &usize| word(*at, "overriding") && word(at + 2, "value");
     let Some(at) = (0..tokens.len()).find(starts) else { return };
-    let said = match () {
+    let overriding = match () {
         () if word(at + 1, "system") => Overriding::System,
         () if word(at + 1, "user") => Overriding::User,
         () => return,
     };
-    source_map.note_overriding(said);
+    source_map.record_overriding(overriding);
     tokens.drain(at..at + 3);
 }

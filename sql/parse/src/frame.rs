@@ -23,7 +23,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
         if let (Some((excluded, length)), Some(opening)) = (read(&tokens[at..]), open.last()) {
             let is_name = |first: &&TokenWithSpan| matches!(&first.token, Token::Word(word) if word.keyword == Keyword::NoKeyword);
             let name = patched.get(*opening + 1).filter(is_name);
-            source_map.note_excluded(name.unwrap_or(token).span.start, excluded, name.is_none());
+            source_map.record_excluded(name.unwrap_or(token).span.start, excluded, name.is_none());
             unnamed.extend(name.is_none().then_some((*opening, token.span)));
             at += length;
             continue;

@@ -92,7 +92,7 @@ impl<'a> Pieces<'a> {
             } else if token.token == Token::SemiColon && self.blocks == 0 {
                 self.done.push((std::mem::take(&mut self.current), Some(token)));
             } else if !self.continues(&token)? {
-                self.note_block(&token);
+                self.record_block(&token);
                 self.current.push(token);
             }
             self.newline = false;
@@ -120,7 +120,7 @@ impl<'a> Pieces<'a> {
     }
 
     /// Tracks block nesting in BEGIN ATOMIC … END.
-    fn note_block(&mut self, token: &TokenWithSpan) {
+    fn record_block(&mut self, token: &TokenWithSpan) {
         let word = |token: Option<&TokenWithSpan>| match token.map(|token| &token.token) {
             Some(Token::Word(word)) if word.quote_style.is_none() => word.keyword,
             _ => Keyword::NoKeyword,

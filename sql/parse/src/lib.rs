@@ -9,7 +9,7 @@ pub mod source_map;
 pub mod walk;
 
 mod escapes;
-mod scan;
+pub mod scan;
 
 mod as_of;
 mod bounds;
@@ -203,6 +203,3 @@ fn statement(
         },
     }
 }
-
-#[cfg(test)]
-mod tests;

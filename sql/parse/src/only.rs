@@ -65,7 +65,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
             if !is_name(tokens.get(name)) {
                 continue;
             }
-            source_map.note_only(tokens[name].span.start);
+            source_map.record_only(tokens[name].span.start);
             gone[at] = true;
             let end = name_end(tokens, name);
             if is_enclosed && tokens.get(end).is_some_and(|token| token.token == Token::RParen) {

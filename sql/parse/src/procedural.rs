@@ -271,6 +271,3 @@ impl Block {
         reader.function()
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -16,7 +16,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
     };
     let clauses: Vec<_> = (0..tokens.len()).filter_map(clause).collect();
     for (at, (recursion, _)) in &clauses {
-        source_map.note_recursion(tokens[*at].span.start, recursion.clone());
+        source_map.record_recursion(tokens[*at].span.start, recursion.clone());
     }
     let mut clauses =
         clauses.into_iter().map(|(at, (_, length))| at + 1..at + 1 + length).peekable();

@@ -326,19 +326,19 @@ pub(super) fn returning_aliases(tokens: &mut Vec<TokenWithSpan>) {
         let mut items = Vec::new();
         let mut is_closed = false;
         while !is_closed
-            && let [version, said_as, alias, end, ..] = &tokens[at + 2 + items.len()..]
+            && let [version, as_keyword, alias, end, ..] = &tokens[at + 2 + items.len()..]
             && let Some(which) = ["old", "new"].iter().position(|name| {
                 matches!(&version.token, Token::Word(word)
                     if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(name))
             })
-            && is(Some(said_as), Keyword::AS)
+            && is(Some(as_keyword), Keyword::AS)
             && matches!(alias.token, Token::Word(_))
             && matches!(end.token, Token::Comma | Token::RParen)
         {
             is_closed = end.token == Token::RParen;
             items.extend([
                 TokenWithSpan::new(Token::make_word(ROW_VERSIONS[which], None), version.span),
-                said_as.clone(),
+                as_keyword.clone(),
                 alias.clone(),
                 TokenWithSpan::new(Token::Comma, end.span),
             ]);

@@ -51,7 +51,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
             if clause.weaker
                 && let Some(first) = name.first()
             {
-                source_map.note_weaker_lock(first.span.start, all);
+                source_map.record_weaker_lock(first.span.start, all);
             }
             written.extend([word("FOR"), word(if clause.update { "UPDATE" } else { "SHARE" })]);
             written.push(word("OF"));

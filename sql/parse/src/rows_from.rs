@@ -39,11 +39,11 @@ pub(super) fn columns(
             if depth == 0 {
                 break;
             }
-            let is_said = depth == 1
+            let has_columns = depth == 1
                 && is(Some(token), Keyword::AS)
                 && tokens.get(at + 1).is_some_and(|next| next.token == Token::LParen);
-            if let (true, Some(call)) = (is_said, call) {
-                note(call, said(tokens, at))?;
+            if let (true, Some(call)) = (has_columns, call) {
+                note(call, take_columns(tokens, at))?;
                 continue;
             }
             at += 1;
@@ -53,7 +53,7 @@ pub(super) fn columns(
 }
 
 /// Removes the column definition list at `at` and returns it as the tokens of an aliased table.
-fn said(tokens: &mut Vec<TokenWithSpan>, at: usize) -> Vec<TokenWithSpan> {
+fn take_columns(tokens: &mut Vec<TokenWithSpan>, at: usize) -> Vec<TokenWithSpan> {
     let mut depth = 0usize;
     let ends = |token: &TokenWithSpan| {
         match token.token {

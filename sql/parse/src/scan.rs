@@ -13,18 +13,18 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::escapes;
 
 /// Target chunk size in bytes.
-pub(super) const PIECE: usize = 64 << 10;
+pub const PIECE: usize = 64 << 10;
 
 /// A chunk of text.
-pub(crate) struct Part {
+pub struct Part {
     /// The exclusive end offset.
-    pub(crate) end: usize,
+    pub end: usize,
     /// An upper bound on the token count.
-    pub(crate) tokens: usize,
+    pub tokens: usize,
 }
 
 /// Returns the chunk that starts at `from`, which must be zero or a split point.
-pub(crate) fn part(text: &str, from: usize) -> Part {
+pub fn part(text: &str, from: usize) -> Part {
     let bytes = text.as_bytes();
     let mut at = from;
     let mut tokens = 0;
@@ -138,35 +138,4 @@ fn dollar_quoted(text: &[u8]) -> Option<usize> {
     }
     let found = rest.windows(tag.len()).position(|window| window == tag);
     Some(found.map_or(text.len(), |at| tag.len() + at + tag.len()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Splits a text at its first split point, by prepending a full chunk.
-    fn cuts(text: &str) -> Vec<&str> {
-        let long = format!("{}{text}", "x".repeat(PIECE));
-        let Part { end, .. } = part(&long, 0);
-        let first = end - PIECE;
-        vec![&text[..first], &text[first..]]
-    }
-
-    #[test]
-    fn nothing_is_cut_within_a_token() {
-        assert_eq!(cuts("'a, b' c"), ["'a, b' ", "c"]);
-        // A chunk ends before a literal with escapes.
-        assert_eq!(cuts("+E'\\', b' c"), ["+", "E'\\', b' c"]);
-        assert_eq!(cuts("+U&'a', b' c"), ["+", "U&'a', b' c"]);
-        // An `e` at the end of a word does not start an escape string.
-        assert_eq!(cuts("e'\\', b'"), ["e'\\',", " b'"]);
-        assert_eq!(cuts("+$a$ $$, $a$, c"), ["+$a$ $$, $a$,", " c"]);
-        // A `$` inside a word does not start a dollar quote.
-        assert_eq!(cuts("$a, b$a, c"), ["$a,", " b$a, c"]);
-        assert_eq!(cuts("+$1, c"), ["+$1,", " c"]);
-        assert_eq!(cuts("+--, b\n, c"), ["+--, b\n", ", c"]);
-        assert_eq!(cuts("+/*, /*,*/ b*/, c"), ["+/*, /*,*/ b*/,", " c"]);
-        assert_eq!(cuts("\"a\"\", b\";c"), ["\"a\"\", b\";", "c"]);
-        assert_eq!(cuts("'open, and more"), ["'open, and more", ""]);
-    }
 }

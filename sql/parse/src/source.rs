@@ -35,7 +35,7 @@ use super::{other_dialects, storage};
 pub(crate) const MAX_TEXT: usize = 16 << 20;
 
 /// Gives sqlparser Meridian's stack growth settings. Its defaults leave less headroom.
-fn instruct_parser() {
+fn configure_parser_stack() {
     recursive::set_minimum_stack_size(RED);
     recursive::set_stack_allocation_size(PIECE);
 }
@@ -163,15 +163,15 @@ impl<'a> Text<'a> {
             };
             let table = source.parse(table, None, |parser| parser.parse_table_factor())?;
             if let ast::TableFactor::Table { alias: Some(alias), .. } = &*table {
-                source_map.note_row_columns(call, alias.columns.clone());
+                source_map.record_row_columns(call, alias.columns.clone());
             }
             Ok(())
         })?;
         rewrite::unnamed(tokens);
-        extract::join_names(tokens, |column, name| source_map.note_join_name(column, name));
+        extract::join_names(tokens, |column, name| source_map.record_join_name(column, name));
         if tokens.iter().any(|token| is(Some(token), Keyword::REFERENCES)) {
             extract::set_columns(tokens, |target, columns| {
-                source_map.note_set_columns(target, columns)
+                source_map.record_set_columns(target, columns)
             });
         }
         rewrite::constants(tokens);
@@ -186,11 +186,11 @@ impl<'a> Text<'a> {
             };
             let part = source.parse(part, None, |parser| parser.parse_expr())?;
             if let Some(first) = first {
-                source_map.note_part(first, part);
+                source_map.record_part(first, part);
             }
             Ok(())
         })?;
-        source_map.note_operators(tokens);
+        source_map.record_operators(tokens);
         Ok(Source { text: self.text, source_map: Arc::new(source_map), is_stored: self.is_stored })
     }
 }
@@ -236,7 +236,7 @@ impl<'a> Source<'a> {
         let mut parser = Parser::new(&dialect)
             .with_recursion_limit(MAX_RECURSION)
             .with_tokens_with_locations(tokens.into());
-        instruct_parser();
+        configure_parser_stack();
         let result = grow_stack(|| run(&mut parser).map(Tree::new));
         let result = result.map_err(|error| self.error(error, end, &parser))?;
         let next = parser.peek_token();

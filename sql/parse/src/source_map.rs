@@ -118,7 +118,7 @@ impl SourceMap {
     }
 
     /// Remembers where operators are.
-    pub(crate) fn note_operators(&mut self, tokens: &[TokenWithSpan]) {
+    pub(crate) fn record_operators(&mut self, tokens: &[TokenWithSpan]) {
         for token in tokens {
             let operator = match &token.token {
                 Token::Word(word) => {
@@ -156,11 +156,11 @@ impl SourceMap {
         }
     }
 
-    pub(crate) fn note_overriding(&mut self, overriding: Overriding) {
+    pub(crate) fn record_overriding(&mut self, overriding: Overriding) {
         self.overriding = Some(overriding);
     }
 
-    pub(crate) fn note_as_of(&mut self, as_of: Arc<AsOf>) {
+    pub(crate) fn record_as_of(&mut self, as_of: Arc<AsOf>) {
         self.as_of = Some(as_of);
     }
 
@@ -175,7 +175,7 @@ impl SourceMap {
     }
 
     /// Remembers the target of an ON CONFLICT. Returns its number.
-    pub(crate) fn note_conflict_key(&mut self, key: ConflictKey) -> usize {
+    pub(crate) fn record_conflict_key(&mut self, key: ConflictKey) -> usize {
         self.conflict_keys.push(key);
         self.conflict_keys.len() - 1
     }
@@ -184,7 +184,7 @@ impl SourceMap {
         &self.conflict_keys
     }
 
-    pub(crate) fn note_current_of(&mut self, location: Location, current_of: CurrentOf) {
+    pub(crate) fn record_current_of(&mut self, location: Location, current_of: CurrentOf) {
         self.current_of = Some((location, current_of));
     }
 
@@ -200,7 +200,7 @@ impl SourceMap {
     }
 
     /// Remembers that FOR NO KEY UPDATE or FOR KEY SHARE was written, by the name after its OF.
-    pub(crate) fn note_weaker_lock(&mut self, name: Location, all: bool) {
+    pub(crate) fn record_weaker_lock(&mut self, name: Location, all: bool) {
         self.weaker_locks.push((name, all));
     }
 
@@ -213,7 +213,7 @@ impl SourceMap {
     }
 
     /// Remembers SEARCH and CYCLE, by the parenthesis that closes the query.
-    pub(crate) fn note_recursion(&mut self, closing: Location, recursion: Recursion) {
+    pub(crate) fn record_recursion(&mut self, closing: Location, recursion: Recursion) {
         self.recursions.insert(closing, recursion);
     }
 
@@ -224,7 +224,7 @@ impl SourceMap {
     }
 
     /// Remembers which part of a column is assigned to, by the column's name.
-    pub(crate) fn note_part(&mut self, column: Location, part: Tree<ast::Expr>) {
+    pub(crate) fn record_part(&mut self, column: Location, part: Tree<ast::Expr>) {
         self.parts.insert(column, part);
     }
 
@@ -237,7 +237,7 @@ impl SourceMap {
     }
 
     /// Records that a table name is marked ONLY.
-    pub(crate) fn note_only(&mut self, name: Location) {
+    pub(crate) fn record_only(&mut self, name: Location) {
         self.only.push(name);
     }
 
@@ -247,12 +247,12 @@ impl SourceMap {
     }
 
     /// Records the alias of a JOIN … USING, keyed by its first column.
-    pub(crate) fn note_join_name(&mut self, column: Location, name: ast::Ident) {
+    pub(crate) fn record_join_name(&mut self, column: Location, name: ast::Ident) {
         self.join_names.insert(column, name);
     }
 
     /// Records a call's column definition list in ROWS FROM.
-    pub(crate) fn note_row_columns(
+    pub(crate) fn record_row_columns(
         &mut self,
         call: Location,
         columns: Vec<ast::TableAliasColumnDef>,
@@ -266,7 +266,7 @@ impl SourceMap {
     }
 
     /// Records the columns of ON DELETE SET, keyed by the referenced table's name.
-    pub(crate) fn note_set_columns(&mut self, target: Location, columns: Vec<ast::Ident>) {
+    pub(crate) fn record_set_columns(&mut self, target: Location, columns: Vec<ast::Ident>) {
         self.set_columns.insert(target, columns);
     }
 
@@ -281,7 +281,12 @@ impl SourceMap {
     }
 
     /// Remembers EXCLUDE, by the name that the window's definition begins with.
-    pub(crate) fn note_excluded(&mut self, name: Location, excluded: FrameExclude, is_none: bool) {
+    pub(crate) fn record_excluded(
+        &mut self,
+        name: Location,
+        excluded: FrameExclude,
+        is_none: bool,
+    ) {
         self.excluded.insert(name, (excluded, is_none));
     }
 

@@ -1,7 +1,7 @@
 //! Type names.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{BITS_MAX, IntervalModifier, MAX_TIME_DIGITS, SqlType, TypeId, vector};
+use sql_values::types::{IntervalModifier, MAX_BITS, MAX_TIME_DIGITS, SqlType, TypeId, vector};
 use sql_values::unsupported;
 use sqlparser::ast::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, IntervalFields,
@@ -259,8 +259,8 @@ fn bits(length: Option<u64>, ty: &str) -> SqlResult<Option<u32>> {
     let what = match length {
         None => return Ok(None),
         Some(0) => format!("length for type {ty} must be at least 1"),
-        Some(length) if length <= BITS_MAX.into() => return Ok(Some(length as u32)),
-        Some(_) => format!("length for type {ty} cannot exceed {BITS_MAX}"),
+        Some(length) if length <= MAX_BITS.into() => return Ok(Some(length as u32)),
+        Some(_) => format!("length for type {ty} cannot exceed {MAX_BITS}"),
     };
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, what))
 }

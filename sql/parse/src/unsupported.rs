@@ -51,7 +51,7 @@ fn fits(token: &Token, choice: &str) -> bool {
 }
 
 /// True if the tokens match `pattern`. Each run of words matches at its first occurrence.
-fn tells(pattern: &str, mut tokens: &[TokenWithSpan]) -> bool {
+fn matches_pattern(pattern: &str, mut tokens: &[TokenWithSpan]) -> bool {
     for (number, run) in pattern.split('…').enumerate() {
         let run: Vec<&str> = run.split_whitespace().collect();
         let stands = |at: &usize| {
@@ -74,7 +74,7 @@ pub(super) fn explained(error: SqlError, tokens: impl FnOnce() -> Vec<TokenWithS
         return error;
     }
     let tokens = tokens();
-    match FEATURES.iter().find(|(pattern, _)| tells(pattern, &tokens)) {
+    match FEATURES.iter().find(|(pattern, _)| matches_pattern(pattern, &tokens)) {
         Some((_, feature)) => SqlError::unsupported(*feature).at_if(error.position),
         None => error,
     }

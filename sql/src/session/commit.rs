@@ -35,7 +35,7 @@ impl Session {
         match std::mem::take(&mut self.state) {
             State::Open(open) if open.explicit && !open.is_ending() => {
                 let mut open = open;
-                let dead = error.asks_for_another_attempt();
+                let dead = error.is_retryable();
                 let savepoint = open.depth().checked_sub(1).filter(|_| !dead);
                 if dead || open.release_after_error() {
                     self.schema_locks.clear();
@@ -150,7 +150,7 @@ impl Session {
         }
         let result = result.map_err(|error| self.with_conflict(error));
         // Keep the schema locks for a retry. Without a retry, `failed` releases them.
-        let again = result.as_ref().is_err_and(SqlError::asks_for_another_attempt);
+        let again = result.as_ref().is_err_and(SqlError::is_retryable);
         let schema_locks = again.then(|| std::mem::take(&mut self.schema_locks));
         let changes = self.end_transaction(result.is_ok());
         self.schema_locks = schema_locks.unwrap_or_default();

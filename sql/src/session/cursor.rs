@@ -164,7 +164,7 @@ impl Session {
             let read = Box::pin(self.read_to_end(&mut portal)).await;
             match read {
                 Ok(()) => {}
-                Err(error) if error.asks_for_another_attempt() => return Err(error),
+                Err(error) if error.is_retryable() => return Err(error),
                 Err(error) => {
                     portal.run = None;
                     portal.end = Some(Err(error));

@@ -135,7 +135,7 @@ impl Attempts {
     /// whether the step may run again within its transaction.
     pub(super) fn may_repeat_step(&mut self, open: &OpenTxn, error: &SqlError) -> bool {
         self.failed += 1;
-        error.asks_for_another_attempt() && self.failed < self.limit && open.can_repeat_statement()
+        error.is_retryable() && self.failed < self.limit && open.can_repeat_statement()
     }
 
     /// Waits before the next attempt.
@@ -163,7 +163,7 @@ pub(super) fn is_transient(error: &SqlError) -> bool {
         SqlState::LOCK_NOT_AVAILABLE,
         SqlState::SNAPSHOT_TOO_OLD,
     ];
-    error.asks_for_another_attempt() || transient.contains(&error.state)
+    error.is_retryable() || transient.contains(&error.state)
 }
 
 impl Session {
@@ -233,7 +233,7 @@ impl Session {
         let is_whole = |scope: &RetryScope| {
             (scope.commits == self.retry.commits || runs_again) && !scope.has_side_effects
         };
-        error.asks_for_another_attempt() && self.retry.scope.as_ref().is_some_and(is_whole)
+        error.is_retryable() && self.retry.scope.as_ref().is_some_and(is_whole)
     }
 
     /// Returns the index of the statement from which a failed simple query is retried, if it is.
@@ -285,7 +285,7 @@ impl Session {
             open.is_deadlock_victim = !was_victim && open.statements == 0;
             return open.is_deadlock_victim;
         }
-        !was_victim && error.asks_for_another_attempt()
+        !was_victim && error.is_retryable()
     }
 
     /// Restarts the statement, or the transaction if it has run nothing else. A failed implicit

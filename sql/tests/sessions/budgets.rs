@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql::interner::{Payer, ROLE_BYTES_MAX};
+use sql::interner::{MAX_ROLE_BYTES, Payer};
 use sql::memory::Memory;
 use sql::session::{Session, SqlEngine, login};
 use txn_testing::LocalCluster;
@@ -160,7 +160,7 @@ async fn a_role_that_loads_too_many_types_fails_alone() {
     ok(&mut greedy, &looped("r record := ROW(1);", 1_000, "SELECT r a INTO r")).await;
     assert!((1..64 << 10).contains(&account.used()), "nested rows reuse a few shapes");
     // Filling the account through SQL takes some hundred thousand shapes.
-    let filler = ROLE_BYTES_MAX - account.used() - (64 << 10);
+    let filler = MAX_ROLE_BYTES - account.used() - (64 << 10);
     account.within(|| sql::interner::intern("filler", || Ok(((), filler)))).unwrap();
     let shapes = looped("r record;", 1_000, "EXECUTE 'SELECT 1 greedy' || i INTO r");
     assert_eq!(state(&mut greedy, &shapes).await, "54000");

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use sql::error::SqlError;
-use sql::interner::{Payer, ROLE_BYTES_MAX};
+use sql::interner::{MAX_ROLE_BYTES, Payer};
 use sql::loaded::Holder;
 use sql::types::{CompositeType, SqlType};
 use txn_testing::LocalCluster;
@@ -56,7 +56,7 @@ async fn dropped_types_are_freed() {
 async fn a_full_share_recovers_when_the_statement_ends() {
     let engine = engine(&LocalCluster::new());
     let (mut client, account) = new_role(&engine, "shapes", 300).await;
-    let filler = ROLE_BYTES_MAX - (64 << 10);
+    let filler = MAX_ROLE_BYTES - (64 << 10);
     account.within(|| sql::interner::intern("shapes", || Ok(((), filler)))).unwrap();
     let baseline = account.used();
     // Each shape also becomes a parameter of a cached plan.

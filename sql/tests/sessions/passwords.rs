@@ -46,7 +46,7 @@ async fn only_one_node_sets_the_initial_root_password() {
         loop {
             match Box::pin(set_initial_root_password(&engine, password)).await {
                 Ok(is_set) => return is_set,
-                Err(error) => assert!(error.asks_for_another_attempt(), "{error}"),
+                Err(error) => assert!(error.is_retryable(), "{error}"),
             }
         }
     };

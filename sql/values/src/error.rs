@@ -406,7 +406,7 @@ impl SqlError {
     }
 
     /// True if a conflict aborted the transaction and a retry may succeed.
-    pub fn asks_for_another_attempt(&self) -> bool {
+    pub fn is_retryable(&self) -> bool {
         [SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED].contains(&self.state)
     }
 

@@ -20,11 +20,11 @@ use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// The share of one role.
-pub const ROLE_BYTES_MAX: usize = 64 << 20;
+pub const MAX_ROLE_BYTES: usize = 64 << 20;
 /// The limit for all roles together, and separately for [`Payer::Node`].
-const TOTAL_BYTES_MAX: usize = 512 << 20;
+const MAX_TOTAL_BYTES: usize = 512 << 20;
 /// What a role may use even if the others have reached the limit for all.
-const ROLE_BYTES_MIN: usize = 1 << 20;
+const MIN_ROLE_BYTES: usize = 1 << 20;
 /// The table's overhead for one definition.
 const ENTRY_BYTES: usize = 80;
 const FULL: &str = "too many type and function definitions on this node";
@@ -86,13 +86,13 @@ impl Accounts {
     fn charge(&mut self, payer: Payer, bytes: usize) -> SqlResult<()> {
         let used = self.of(payer).saturating_add(bytes);
         let (whose, limit) = match payer {
-            Payer::Role(_) if used > ROLE_BYTES_MAX => ("This role has", ROLE_BYTES_MAX),
+            Payer::Role(_) if used > MAX_ROLE_BYTES => ("This role has", MAX_ROLE_BYTES),
             Payer::Role(_)
-                if used > ROLE_BYTES_MIN && self.of_all_roles + bytes > TOTAL_BYTES_MAX =>
+                if used > MIN_ROLE_BYTES && self.of_all_roles + bytes > MAX_TOTAL_BYTES =>
             {
-                ("The ordinary roles have", TOTAL_BYTES_MAX)
+                ("The ordinary roles have", MAX_TOTAL_BYTES)
             }
-            Payer::Node if used > TOTAL_BYTES_MAX => ("The bootstrap role has", TOTAL_BYTES_MAX),
+            Payer::Node if used > MAX_TOTAL_BYTES => ("The bootstrap role has", MAX_TOTAL_BYTES),
             _ => {
                 self.used.insert(payer, used);
                 self.of_all_roles += if matches!(payer, Payer::Role(_)) { bytes } else { 0 };
@@ -207,7 +207,7 @@ mod tests {
                 .map_err(|error| error.state)
         };
         let (greedy, other) = (Payer::Role(1), Payer::Role(2));
-        assert_eq!(load(greedy, 1, ROLE_BYTES_MAX - 100), Ok(&1));
+        assert_eq!(load(greedy, 1, MAX_ROLE_BYTES - 100), Ok(&1));
         assert_eq!(load(greedy, 2, 0), Err(SqlState::PROGRAM_LIMIT_EXCEEDED));
         assert_eq!(load(other, 2, 0), Ok(&2));
         assert_eq!(load(greedy, 2, 0), Ok(&2), "a loaded definition costs nothing");
@@ -218,11 +218,11 @@ mod tests {
     #[test]
     fn all_roles_together_leave_room_for_each_role() {
         let mut accounts = Accounts::default();
-        let fits = |role: &u32| accounts.charge(Payer::Role(*role), ROLE_BYTES_MAX).is_ok();
-        assert_eq!((0..100).filter(fits).count(), TOTAL_BYTES_MAX / ROLE_BYTES_MAX);
-        accounts.charge(Payer::Role(99), ROLE_BYTES_MIN).unwrap();
+        let fits = |role: &u32| accounts.charge(Payer::Role(*role), MAX_ROLE_BYTES).is_ok();
+        assert_eq!((0..100).filter(fits).count(), MAX_TOTAL_BYTES / MAX_ROLE_BYTES);
+        accounts.charge(Payer::Role(99), MIN_ROLE_BYTES).unwrap();
         accounts.charge(Payer::Role(99), 1).unwrap_err();
-        accounts.charge(Payer::Node, TOTAL_BYTES_MAX).unwrap();
+        accounts.charge(Payer::Node, MAX_TOTAL_BYTES).unwrap();
         accounts.charge(Payer::Node, 1).unwrap_err();
     }
 }

@@ -55,7 +55,7 @@ const LEAST_STATEMENT_BYTES: usize = 16 << 20;
 /// When memory is short, each operator may keep the node's budget divided by this number.
 const ALLOWANCE_PART: usize = 256;
 /// An operator always spills above this size, because Arrow's offsets have 31 bits.
-const OPERATOR_BYTES_MAX: usize = 1 << 30;
+const MAX_OPERATOR_BYTES: usize = 1 << 30;
 /// Bytes that a statement may use without charging the node.
 const FREE_BYTES: usize = 256 << 10;
 /// Granularity of grants from the node.
@@ -240,7 +240,7 @@ impl Pool {
     pub fn must_spill(&self, bytes: usize) -> bool {
         let Some(node) = &self.0.node else { return false };
         bytes > self.spill_allowance()
-            && (bytes > OPERATOR_BYTES_MAX
+            && (bytes > MAX_OPERATOR_BYTES
                 || self.0.held.load(Ordering::Relaxed) > self.0.work_mem.max(self.0.share / 2)
                 || node.used() > node.limit() / 3)
     }
@@ -440,7 +440,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_is_refused_and_what_is_dropped_comes_back() {
+    fn reservations_are_limited_and_released_on_drop() {
         let pool = Pool::new(1_000);
         let mut first = pool.reserve();
         first.grow(600).unwrap();

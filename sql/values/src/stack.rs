@@ -34,7 +34,8 @@ pub const RED: usize = FRAMES * (32 << 20);
 /// Size of a new stack segment.
 pub const PIECE: usize = 2 * RED;
 
-/// A thread stack size at which statements rarely need a new segment.
+/// A thread stack size at which statements rarely need a new segment. On a smaller thread, every
+/// outermost [`grow_stack`] maps and unmaps one, so `.cargo/config.toml` gives tests this size.
 pub const THREAD: usize = RED + (8 << 20);
 
 /// Calls `run` with at least [`RED`] bytes of free stack.

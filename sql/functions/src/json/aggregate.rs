@@ -1,6 +1,6 @@
 //! JSON aggregates.
 
-use sql_catalog::function::VALUE_LEN_MAX;
+use sql_catalog::function::MAX_VALUE_LEN;
 use sql_values::types::json::write_string;
 
 use super::construct::{key, write_json, write_jsonb};
@@ -43,7 +43,7 @@ impl Accumulator for Text {
         if name.is_some_and(Datum::is_null) {
             return Err(no_name());
         }
-        if self.out.len() > VALUE_LEN_MAX {
+        if self.out.len() > MAX_VALUE_LEN {
             return ctx.reserve(usize::MAX);
         }
         let out = &mut self.out;
@@ -96,7 +96,7 @@ impl Accumulator for Value {
             }
             writer
         });
-        if writer.len() > VALUE_LEN_MAX {
+        if writer.len() > MAX_VALUE_LEN {
             return ctx.reserve(usize::MAX);
         }
         counted(ctx, || {

@@ -8,7 +8,7 @@ use super::datetime::{DateTimeItem, Kind};
 use super::*;
 
 /// The largest precision and scale of a `numeric`.
-const PRECISION_MAX: i32 = 1_000;
+const MAX_PRECISION: i32 = 1_000;
 
 /// A call of a conversion method.
 pub(super) struct Converter<'a> {
@@ -109,14 +109,14 @@ impl Converter<'_> {
         }
         let Some(&precision) = self.modifiers.first() else { return Ok(number.clone()) };
         let scale = self.modifiers.get(1).copied().unwrap_or(0);
-        if !(1..=PRECISION_MAX).contains(&precision) {
+        if !(1..=MAX_PRECISION).contains(&precision) {
             return Err(invalid(format!(
-                "NUMERIC precision {precision} must be between 1 and {PRECISION_MAX}"
+                "NUMERIC precision {precision} must be between 1 and {MAX_PRECISION}"
             )));
         }
-        if scale.abs() > PRECISION_MAX {
+        if scale.abs() > MAX_PRECISION {
             return Err(invalid(format!(
-                "NUMERIC scale {scale} must be between -{PRECISION_MAX} and {PRECISION_MAX}"
+                "NUMERIC scale {scale} must be between -{MAX_PRECISION} and {MAX_PRECISION}"
             )));
         }
         let fitted = number.apply_modifier(precision as u16, scale as i16);

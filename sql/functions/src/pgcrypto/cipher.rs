@@ -104,14 +104,14 @@ pub(super) fn cipher<const IS_FORWARD: bool>(
     ctx: &EvalContext<'_>,
     args: &[Datum],
 ) -> SqlResult<Datum> {
-    let (data, key, said) = (bytes(args, 0)?, bytes(args, 1)?, text(args, args.len() - 1)?);
-    let lower = said.to_ascii_lowercase();
+    let (data, key, algorithm) = (bytes(args, 0)?, bytes(args, 1)?, text(args, args.len() - 1)?);
+    let lower = algorithm.to_ascii_lowercase();
     let (name, option) = lower.split_once('/').unwrap_or((&lower, "pad:pkcs"));
     let (name, chaining) = name.split_once('-').unwrap_or((name, "cbc"));
     let is_known = matches!((chaining, option), ("cbc" | "ecb", "pad:pkcs" | "pad:none"));
     let cipher = keyed(name, key).filter(|_| is_known);
     let cipher = cipher
-        .ok_or_else(|| invalid(format!("Cannot use \"{said}\": No such cipher algorithm")))?;
+        .ok_or_else(|| invalid(format!("Cannot use \"{algorithm}\": No such cipher algorithm")))?;
     ctx.reserve(data.len())?;
     let mode = Mode {
         vector: if args.len() > 3 { bytes(args, 2)? } else { &[] },

@@ -165,14 +165,14 @@ impl Key {
         algorithm: Algorithm,
         key: &[u8],
     ) -> SqlResult<Vec<u8>> {
-        let (modulus, told) =
+        let (modulus, payload) =
             (&self.public[0], [&[0, algorithm.number][..], key, &checksum(key)].concat());
         let size = modulus.bits().div_ceil(8) as usize;
-        let padding = size.checked_sub(2 + told.len()).filter(|padding| *padding >= 8);
+        let padding = size.checked_sub(2 + payload.len()).filter(|padding| *padding >= 8);
         let padding = padding.ok_or_else(|| failed("Public key too short"))?;
         let padding = (0..padding).map(|_| 1 + ((ctx.random)() % 255) as u8);
         let padded = BigUint::from_bytes_be(
-            &[2].into_iter().chain(padding).chain(told).collect::<Vec<u8>>(),
+            &[2].into_iter().chain(padding).chain(payload).collect::<Vec<u8>>(),
         );
         let numbers = match &self.public[1..] {
             [g, y] => {

@@ -45,7 +45,7 @@ struct Options {
 }
 
 impl Options {
-    fn of(said: Option<&Datum>) -> SqlResult<Options> {
+    fn of(written: Option<&Datum>) -> SqlResult<Options> {
         let mut options = Options {
             cipher: Algorithm::AES_128,
             key_cipher: None,
@@ -59,9 +59,9 @@ impl Options {
             is_protected: true,
             is_unicode: false,
         };
-        let Some(Datum::Text(said)) = said else { return Ok(options) };
+        let Some(Datum::Text(written)) = written else { return Ok(options) };
         for option in
-            said.to_ascii_lowercase().split(',').filter(|option| !option.trim().is_empty())
+            written.to_ascii_lowercase().split(',').filter(|option| !option.trim().is_empty())
         {
             let (name, value) = option.split_once('=').ok_or_else(illegal)?;
             let (value, number) = (value.trim(), value.trim().parse::<usize>().unwrap_or(0));
@@ -101,15 +101,18 @@ impl Options {
             count: self.count.unwrap_or_else(|| 96 + ((ctx.random)() & 31) as u8),
         };
         let outer = self.key_cipher.filter(|_| self.has_session_key).unwrap_or(self.cipher);
-        let (mut key, mut told) = (derivation.key(ctx, password, outer.key)?, Vec::new());
+        let (mut key, mut session_key) = (derivation.key(ctx, password, outer.key)?, Vec::new());
         if self.has_session_key {
             let cipher = outer.with(&key)?;
             key = random_bytes(ctx, self.cipher.key);
-            told = [&[self.cipher.number][..], &key].concat();
-            feed_back(ctx, &*cipher, &[], &mut told, true)?;
+            session_key = [&[self.cipher.number][..], &key].concat();
+            feed_back(ctx, &*cipher, &[], &mut session_key, true)?;
         }
         Ok((
-            packet(tag::SYMMETRIC_SESSION_KEY, &[&[4, outer.number], &derivation.written(), &told]),
+            packet(
+                tag::SYMMETRIC_SESSION_KEY,
+                &[&[4, outer.number], &derivation.written(), &session_key],
+            ),
             key,
         ))
     }
@@ -200,9 +203,9 @@ fn by_password(
     let mut from = Reader(body.strip_prefix(&[4]).ok_or_else(corrupt)?);
     let outer = Algorithm::numbered(from.byte()?)?;
     let key = Derivation::read(&mut from)?.key(ctx, password, outer.key)?;
-    let mut told = from.0.to_vec();
-    feed_back(ctx, &*outer.with(&key)?, &[], &mut told, false)?;
-    match told.split_first() {
+    let mut session_key = from.0.to_vec();
+    feed_back(ctx, &*outer.with(&key)?, &[], &mut session_key, false)?;
+    match session_key.split_first() {
         Some((inner, key)) => Ok((Algorithm::numbered(*inner)?, key.to_vec())),
         None => Ok((outer, key)),
     }

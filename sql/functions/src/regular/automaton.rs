@@ -17,7 +17,7 @@ use crate::EvalContext;
 use crate::char_set::CharSet;
 
 /// Maximum number of nodes after bounded repetitions are unrolled.
-const NODES_MAX: usize = 200_000;
+const MAX_NODES: usize = 200_000;
 /// Memory for one unrolled node while the automaton is built.
 const NODE_BYTES: usize = 128;
 /// Nodes between two reports of work and memory.
@@ -218,7 +218,7 @@ impl Builder<'_> {
             self.ctx.interrupt.spend_on_cache(NODES_PER_REPORT as u32 / 4)?;
             self.ctx.memory.add_scratch(NODES_PER_REPORT * NODE_BYTES)?;
         }
-        if self.nodes > NODES_MAX { Err(too_complex()) } else { Ok(()) }
+        if self.nodes > MAX_NODES { Err(too_complex()) } else { Ok(()) }
     }
 
     fn choice<T>(

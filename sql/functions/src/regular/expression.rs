@@ -16,16 +16,16 @@ use super::tree::{Part, Tree};
 use crate::EvalContext;
 
 /// Maximum pattern length, close to PostgreSQL's.
-const PATTERN_BYTES_MAX: usize = 64 << 10;
+const MAX_PATTERN_BYTES: usize = 64 << 10;
 /// Memory for the syntax tree and the parts, for each byte of a pattern.
 const TREE_BYTES: usize = 256;
 /// The work of building a [`QuickTest`].
 const QUICK_TEST_WORK: u32 = 64;
 /// Limits of the cache. Statements use few patterns, and compiling costs more than matching.
-const CACHE_LEN_MAX: usize = 32;
-const CACHE_BYTES_MAX: usize = 16 << 20;
+const MAX_CACHE_LEN: usize = 32;
+const MAX_CACHE_BYTES: usize = 16 << 20;
 /// Maximum size of the workspaces that an expression keeps between searches.
-const IDLE_BYTES_MAX: usize = 1 << 20;
+const MAX_IDLE_BYTES: usize = 1 << 20;
 
 /// The state that a search builds up, which speeds up later ones.
 #[derive(Default)]
@@ -35,7 +35,7 @@ pub(super) struct Workspace {
 }
 
 /// A compiled regular expression.
-pub(crate) struct Expression {
+pub struct Expression {
     pub(super) tree: Tree,
     pub(super) automaton: Automaton,
     pub(super) lookarounds: Vec<Lookaround>,
@@ -50,9 +50,10 @@ pub(crate) struct Expression {
 
 /// What the caller wants to know about a text.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub enum Purpose {
     /// Only whether it matches.
     Test,
+    /// Where it matches.
     Find,
 }
 
@@ -72,7 +73,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Expression {
     /// Compiles a pattern, or finds it in the cache. Compiling is charged to the statement.
-    pub(crate) fn of(
+    pub fn of(
         ctx: &EvalContext<'_>,
         pattern: &str,
         options: RegexOptions,
@@ -83,7 +84,7 @@ impl Expression {
         if let Some(entry) = lock(&CACHE).iter().find(|it| it.key == key && it.pattern == pattern) {
             return Ok(entry.expression.clone());
         }
-        if pattern.len() > PATTERN_BYTES_MAX {
+        if pattern.len() > MAX_PATTERN_BYTES {
             return Err(too_complex());
         }
         let scratch = ctx.memory.scratch();
@@ -95,7 +96,7 @@ impl Expression {
         ctx.memory.set_scratch(scratch);
         let mut cache = lock(&CACHE);
         let mut total = bytes + cache.iter().map(|entry| entry.bytes).sum::<usize>();
-        while (total > CACHE_BYTES_MAX || cache.len() >= CACHE_LEN_MAX)
+        while (total > MAX_CACHE_BYTES || cache.len() >= MAX_CACHE_LEN)
             && let Some(oldest) = cache.pop_front()
         {
             total -= oldest.bytes;
@@ -131,6 +132,11 @@ impl Expression {
         })
     }
 
+    /// True if [`is_match`](super::is_match) has a fast path for it.
+    pub fn has_quick_test(&self) -> bool {
+        self.quick.is_some()
+    }
+
     fn bytes(&self) -> usize {
         // A part may list nodes or other parts.
         let of_tree =
@@ -148,14 +154,13 @@ impl Expression {
         let bytes = size_of::<Workspace>() + workspace.transitions.bytes() + of_quick;
         let mut idle = lock(&self.idle);
         let total = bytes + idle.last().map_or(0, |(_, total)| *total);
-        if total <= IDLE_BYTES_MAX {
+        if total <= MAX_IDLE_BYTES {
             idle.push((workspace, total));
         }
     }
 }
 
 /// Returns the size of the cached expressions.
-#[cfg(test)]
-pub(super) fn cached_bytes() -> usize {
+pub fn cached_bytes() -> usize {
     lock(&CACHE).iter().map(|entry| entry.bytes).sum()
 }

@@ -23,9 +23,6 @@ mod expression;
 mod search;
 
 pub(crate) use class::named_class;
-pub(crate) use expression::{Expression, Purpose};
-pub(crate) use options::RegexOptions;
-pub(crate) use search::{Groups, Matches, is_match};
-
-#[cfg(test)]
-mod tests;
+pub use expression::{Expression, Purpose, cached_bytes};
+pub use options::RegexOptions;
+pub use search::{Groups, Matches, is_match};

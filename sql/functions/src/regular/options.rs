@@ -25,7 +25,7 @@ pub(super) enum Syntax {
 
 /// PostgreSQL's regex options, given as flag letters or embedded in the pattern (`(?in)…`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RegexOptions {
+pub struct RegexOptions {
     pub(super) syntax: Syntax,
     pub(super) ignore_case: bool,
     /// A dot and `[^…]` do not match a newline.
@@ -47,7 +47,7 @@ impl RegexOptions {
     }
 
     /// Parses a function's flags argument.
-    pub(crate) fn of(letters: &str, rules: CaseRules) -> SqlResult<RegexOptions> {
+    pub fn of(letters: &str, rules: CaseRules) -> SqlResult<RegexOptions> {
         let mut options = RegexOptions::with_case(false, rules);
         for letter in letters.chars() {
             match letter {

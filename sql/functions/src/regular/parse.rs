@@ -17,9 +17,9 @@ use crate::EvalContext;
 use crate::char_set::CharSet;
 
 /// Maximum nesting of parentheses.
-const DEPTH_MAX: usize = 500;
+const MAX_DEPTH: usize = 500;
 /// Maximum number of ranges in all distinct character sets. `\w` has about 800.
-const RANGES_MAX: usize = 1 << 19;
+const MAX_RANGES: usize = 1 << 19;
 
 const BAD_QUANTIFIER: &str = "quantifier operand invalid";
 const BAD_PARENTHESES: &str = "parentheses () not balanced";
@@ -223,7 +223,7 @@ impl Parser<'_> {
             self.ranges += ranges;
             self.ctx.reserve(ranges * size_of::<(u32, u32)>())?;
         }
-        if self.ranges > RANGES_MAX { Err(too_complex()) } else { Ok(Node::Set(number)) }
+        if self.ranges > MAX_RANGES { Err(too_complex()) } else { Ok(Node::Set(number)) }
     }
 
     fn literal(&mut self, code: u32) -> SqlResult<Node> {
@@ -397,7 +397,7 @@ impl Parser<'_> {
 
     /// Reads the contents of parentheses with the given options, and the closing one.
     fn enclosed(&mut self, options: RegexOptions) -> SqlResult<NodeId> {
-        if self.depth == DEPTH_MAX {
+        if self.depth == MAX_DEPTH {
             return Err(too_complex());
         }
         let outer = std::mem::replace(&mut self.options, options);

@@ -10,12 +10,12 @@ use super::automaton::Automaton;
 use super::parse::{Assertion, Node, NodeId, Pattern};
 
 /// Maximum product of the text's bytes and the pattern's states: some tens of milliseconds.
-const STEPS_MAX: usize = 1 << 22;
+const MAX_STEPS: usize = 1 << 22;
 /// Larger patterns take too long to compile a second time.
-const NODES_MAX: usize = 1 << 10;
-const RANGES_MAX: usize = 1 << 13;
+const MAX_NODES: usize = 1 << 10;
+const MAX_RANGES: usize = 1 << 13;
 /// Maximum size of the library's automaton, and of each of its caches.
-const BYTES_MAX: usize = 256 << 10;
+const MAX_BYTES: usize = 256 << 10;
 
 pub(super) type Cache = meta::Cache;
 
@@ -33,17 +33,17 @@ impl QuickTest {
             Node::Set(set) => pattern.sets[*set].ranges().len(),
             _ => 0,
         });
-        if pattern.nodes.len() > NODES_MAX || ranges.sum::<usize>() > RANGES_MAX {
+        if pattern.nodes.len() > MAX_NODES || ranges.sum::<usize>() > MAX_RANGES {
             return None;
         }
         let config = meta::Config::new()
             .which_captures(WhichCaptures::Implicit)
-            .nfa_size_limit(Some(BYTES_MAX))
-            .hybrid_cache_capacity(BYTES_MAX)
+            .nfa_size_limit(Some(MAX_BYTES))
+            .hybrid_cache_capacity(MAX_BYTES)
             .onepass(false);
         let hir = translate(pattern, pattern.root)?;
         let regex = meta::Builder::new().configure(config).build_from_hir(&hir).ok()?;
-        let text_bytes_max = STEPS_MAX / automaton.states;
+        let text_bytes_max = MAX_STEPS / automaton.states;
         Some(QuickTest { regex, text_bytes_max, needs_ascii: pattern.has_word_edges() })
     }
 

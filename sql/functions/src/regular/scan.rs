@@ -12,7 +12,7 @@ use super::parse::Assertion;
 use crate::EvalContext;
 
 /// The transitions are forgotten when they exceed this size.
-const CACHE_BYTES_MAX: usize = 1 << 20;
+const MAX_CACHE_BYTES: usize = 1 << 20;
 /// Steps per work unit.
 const STEPS: usize = 512;
 /// The cost of starting a scan, in steps.
@@ -115,7 +115,7 @@ impl Transitions {
         if let Some(row) = self.rows.get(key) {
             return *row;
         }
-        if self.cached_bytes() > CACHE_BYTES_MAX || self.table.is_empty() {
+        if self.cached_bytes() > MAX_CACHE_BYTES || self.table.is_empty() {
             self.resets += 1;
             (self.keys, self.rows) = (vec![Arc::from([])], BTreeMap::new());
             (self.table, self.key_bytes) = (vec![DEAD; width], 0);

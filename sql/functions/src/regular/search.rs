@@ -18,17 +18,13 @@ use super::tree::{Part, PartId, Shape};
 use crate::EvalContext;
 
 /// Byte ranges of the capture groups. Group 0 is the whole match.
-pub(crate) type Groups = Vec<Option<Range<usize>>>;
+pub type Groups = Vec<Option<Range<usize>>>;
 
 /// Memory for one repetition of a group, while a match is divided among them.
 const REPETITION_BYTES: usize = 40;
 
 /// Returns whether a text contains a match.
-pub(crate) fn is_match(
-    ctx: &EvalContext<'_>,
-    expression: &Expression,
-    text: &str,
-) -> SqlResult<bool> {
+pub fn is_match(ctx: &EvalContext<'_>, expression: &Expression, text: &str) -> SqlResult<bool> {
     let mut workspace = expression.take_workspace();
     if let Some(found) =
         expression.quick.as_ref().and_then(|it| it.is_match(text, &mut workspace.quick))
@@ -43,7 +39,7 @@ pub(crate) fn is_match(
 }
 
 /// Iterates over matches, including an empty match directly after another match.
-pub(crate) struct Matches<'m> {
+pub struct Matches<'m> {
     expression: &'m Expression,
     scanner: Scanner<'m>,
     workspace: Option<Box<Workspace>>,
@@ -65,7 +61,7 @@ impl Drop for Matches<'_> {
 
 impl<'m> Matches<'m> {
     /// Begins a search at a byte offset. Assertions and lookbehinds still see the text before it.
-    pub(crate) fn new(
+    pub fn new(
         ctx: &EvalContext<'_>,
         expression: &'m Expression,
         text: &'m str,
@@ -117,7 +113,7 @@ impl<'m> Matches<'m> {
     }
 
     /// Returns the next match. [`Matches::groups`] then gives its groups.
-    pub(crate) fn next(&mut self, ctx: &EvalContext<'_>) -> SqlResult<Option<Range<usize>>> {
+    pub fn next(&mut self, ctx: &EvalContext<'_>) -> SqlResult<Option<Range<usize>>> {
         let (text, root) = (self.scanner.text, self.expression.tree.root);
         let traits = self.part(root).traits;
         while let Some(start) = self.next_start(ctx)? {
@@ -136,11 +132,7 @@ impl<'m> Matches<'m> {
     }
 
     /// Returns the groups of the match that [`Matches::next`] has just returned.
-    pub(crate) fn groups(
-        &mut self,
-        ctx: &EvalContext<'_>,
-        whole: Range<usize>,
-    ) -> SqlResult<Groups> {
+    pub fn groups(&mut self, ctx: &EvalContext<'_>, whole: Range<usize>) -> SqlResult<Groups> {
         if !self.part(self.expression.tree.root).traits.refers_back {
             self.divide_match(ctx, whole)?;
         }

@@ -10,7 +10,7 @@ use sql_catalog::descriptor::text_search::{Mappings, SearchObject};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::types::regconfig::SIMPLE_CONFIGURATION;
-use sql_values::types::tsvector::WORD_MAX;
+use sql_values::types::tsvector::MAX_WORD;
 use sql_values::types::{Datum, SqlType};
 
 use super::dictionary::{Dictionary, LANGUAGES, Language, Lookup, SIMPLE, undefined};
@@ -134,7 +134,7 @@ impl Configuration {
         visit: &mut dyn FnMut(&str, u32),
     ) -> SqlResult<u32> {
         tokens::for_each(text, interrupt, &mut |kind, token| {
-            if token.len() <= WORD_MAX
+            if token.len() <= MAX_WORD
                 && let Some(lexeme) = self.lexeme(kind, token)
             {
                 position += 1;

@@ -12,13 +12,13 @@ use sql_catalog::descriptor::text_search::{
 use sql_values::case::fold;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::regconfig::{SIMPLE_DICTIONARY, UNACCENT_DICTIONARY, configurations};
-use sql_values::types::tsvector::WORD_MAX;
+use sql_values::types::tsvector::MAX_WORD;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use crate::unaccent::without_accents;
 
 /// Longer words are only lower-cased, because some stemmers need more than linear time.
-const STEMMED_MAX: usize = 1_000;
+const MAX_STEMMED: usize = 1_000;
 
 /// Returns a language's stemmer and the code of its stop word list, which is empty if it has none.
 fn language(name: &str) -> Option<(Algorithm, &'static str)> {
@@ -256,13 +256,13 @@ impl Dictionary {
         if !self.accepts && !word.is_empty() {
             return Lookup::Unknown;
         }
-        let stemmer = self.stemmer.filter(|_| token.len() <= STEMMED_MAX);
+        let stemmer = self.stemmer.filter(|_| token.len() <= MAX_STEMMED);
         let stem = match stemmer.map(|stemmer| stemmer.stem(&word)) {
             Some(Cow::Owned(stem)) if !stem.is_empty() => Some(Cow::Owned(stem)),
             _ => None,
         };
         Lookup::Known(
-            Some(stem.unwrap_or(word)).filter(|lexeme| (1..=WORD_MAX).contains(&lexeme.len())),
+            Some(stem.unwrap_or(word)).filter(|lexeme| (1..=MAX_WORD).contains(&lexeme.len())),
         )
     }
 }

@@ -7,7 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::types::json::{Event, Reader, text_of};
 use sql_values::types::tsvector::{
-    Lexeme, POSITIONS_MAX, Position, TsVector, TsVectorBuilder, WEIGHT_LETTERS, weight_of,
+    Lexeme, MAX_POSITIONS, Position, TsVector, TsVectorBuilder, WEIGHT_LETTERS, weight_of,
 };
 use sql_values::types::{Datum, SqlType, TypeId};
 
@@ -46,7 +46,7 @@ impl<'a> Analyzer<'a> {
 
     fn finish(self) -> SqlResult<Datum> {
         // PostgreSQL keeps one position fewer here than the type allows.
-        self.builder.finish(POSITIONS_MAX - 1)
+        self.builder.finish(MAX_POSITIONS - 1)
     }
 }
 
@@ -138,7 +138,7 @@ fn rebuild(
 ) -> SqlResult<Datum> {
     let mut builder = TsVectorBuilder::default();
     lexemes(ctx, args, 0)?.into_iter().for_each(|lexeme| add(&mut builder, lexeme));
-    builder.finish(POSITIONS_MAX)
+    builder.finish(MAX_POSITIONS)
 }
 
 /// Returns the words of a `text` or `text[]`.
@@ -201,7 +201,7 @@ fn concatenate(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let mut builder = TsVectorBuilder::default();
     left.iter().for_each(|lexeme| builder.add(lexeme.word, lexeme.positions()));
     right.iter().for_each(|lexeme| builder.add(lexeme.word, lexeme.positions().map(shifted)));
-    builder.finish(POSITIONS_MAX)
+    builder.finish(MAX_POSITIONS)
 }
 
 fn length(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -226,7 +226,7 @@ fn of_array(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             }
         }
     }
-    builder.finish(POSITIONS_MAX)
+    builder.finish(MAX_POSITIONS)
 }
 
 fn unnest(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {

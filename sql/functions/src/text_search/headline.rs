@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use sql_values::error::SqlResult;
 use sql_values::types::json::{Document, Event, Reader, write_string};
 use sql_values::types::tsquery::{Term, TsQuery};
-use sql_values::types::tsvector::{POSITION_MAX, WORD_MAX};
+use sql_values::types::tsvector::{MAX_POSITION, MAX_WORD};
 use sql_values::types::{Datum, SqlType, TypeId};
 
 use super::configuration::Configuration;
@@ -99,9 +99,9 @@ impl<'a> Headline<'a> {
         tokens::for_each(text, self.ctx.interrupt, &mut |kind, text| all.push((kind, text)))?;
         let terms: Vec<Term<'q>> = query.terms().collect();
         let (mut hits, mut position) = (Vec::<Hit<'q>>::new(), 0);
-        for (kind, text) in all.into_iter().filter(|(_, text)| text.len() <= WORD_MAX) {
+        for (kind, text) in all.into_iter().filter(|(_, text)| text.len() <= MAX_WORD) {
             let known = configuration.lexeme(kind, text);
-            position = POSITION_MAX.min(position + u32::from(known.is_some()));
+            position = MAX_POSITION.min(position + u32::from(known.is_some()));
             let before = hits.len();
             if let Some(lexeme) = known.flatten() {
                 let matching = terms.iter().copied().filter(|term| names(*term, lexeme.as_bytes()));

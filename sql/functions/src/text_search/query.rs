@@ -6,7 +6,7 @@ use sql_values::case::is_letter_or_digit;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::tsquery::{Connective, Node, Term, TsQuery, TsQueryBuilder, parse_with};
-use sql_values::types::tsvector::{POSITION_MAX, TsVector, is_space};
+use sql_values::types::tsvector::{MAX_POSITION, TsVector, is_space};
 use sql_values::types::{Datum, SqlType};
 
 use super::configuration::{Configuration, current};
@@ -30,7 +30,7 @@ fn normalize(
     configuration.analyze(&text, 0, ctx.interrupt, &mut |word, position| {
         let connective = match previous.replace(position) {
             Some(previous) if is_phrase => {
-                Connective::Phrase(POSITION_MAX.min(position - previous) as u16)
+                Connective::Phrase(MAX_POSITION.min(position - previous) as u16)
             }
             _ => Connective::And,
         };

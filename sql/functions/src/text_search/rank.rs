@@ -5,7 +5,7 @@ use std::f64::consts::LN_2;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::tsquery::{Connective, Node, Term, TsQuery};
-use sql_values::types::tsvector::{Lexeme, POSITION_MAX, Position, TsVector};
+use sql_values::types::tsvector::{Lexeme, MAX_POSITION, Position, TsVector};
 use sql_values::types::{Array, Datum, TypeId};
 
 use super::matching::{Searchable, names, satisfies};
@@ -58,7 +58,7 @@ fn is_stripped(lexeme: Lexeme<'_>) -> bool {
 
 /// A stripped lexeme counts as one occurrence at the last position.
 fn occurrences(lexeme: Lexeme<'_>) -> impl Iterator<Item = Position> {
-    lexeme.positions().chain(is_stripped(lexeme).then(|| Position::new(POSITION_MAX, 0)))
+    lexeme.positions().chain(is_stripped(lexeme).then(|| Position::new(MAX_POSITION, 0)))
 }
 
 /// The arguments of a ranking function.

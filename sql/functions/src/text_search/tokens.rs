@@ -47,7 +47,7 @@ impl Kind {
 }
 
 /// The most `@` signs to look past when deciding whether a host name ends an email address.
-const EMAIL_DEPTH_MAX: u8 = 6;
+const MAX_EMAIL_DEPTH: u8 = 6;
 /// The number of scanned bytes that count as a unit of work.
 const WORK_BYTES: usize = 128;
 
@@ -128,7 +128,7 @@ impl Scanner<'_> {
 
     /// Continues a name as an email address.
     fn email(&self, at: usize, depth: u8) -> Option<Found> {
-        let host = self.after(at, b"@").filter(|_| depth < EMAIL_DEPTH_MAX)?;
+        let host = self.after(at, b"@").filter(|_| depth < MAX_EMAIL_DEPTH)?;
         let (kind, end) = self.host(host, depth + 1)?;
         (kind == Kind::Host).then_some((Kind::Email, end))
     }

@@ -109,8 +109,8 @@ impl LockTable {
         let tables = cursor.tables()?;
         let mut mode = TableLockMode::AccessExclusive;
         if cursor.eat("in") {
-            let said = TABLE_LOCK_MODES.into_iter().find(|(words, _)| cursor.eat(words));
-            (_, mode) = said.ok_or_else(|| cursor.error())?;
+            let named = TABLE_LOCK_MODES.into_iter().find(|(words, _)| cursor.eat(words));
+            (_, mode) = named.ok_or_else(|| cursor.error())?;
         }
         let nowait = cursor.eat("nowait");
         Ok(Some(LockTable { tables, mode, nowait }))

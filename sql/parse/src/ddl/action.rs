@@ -161,7 +161,7 @@ pub enum AlterAction {
     /// SET (…) and RESET (…), which take effect only on views.
     Options {
         /// Names and values.
-        said: Vec<(String, String)>,
+        options: Vec<(String, String)>,
         /// RESET.
         is_reset: bool,
     },
@@ -273,9 +273,9 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     let is_reset = cursor.is("reset");
     if has_list && (is_reset || cursor.is("set")) {
         cursor.index += 1;
-        let said = super::view::option_list(cursor)?;
+        let options = super::view::option_list(cursor)?;
         cursor.finish()?;
-        return Ok(Some(AlterAction::Options { said, is_reset }));
+        return Ok(Some(AlterAction::Options { options, is_reset }));
     }
     if cursor.eat("owner to") {
         let role = RoleSpec::parse(cursor)?;

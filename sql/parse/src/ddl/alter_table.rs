@@ -129,10 +129,10 @@ fn actions_of<'a>(cursor: &Cursor<'a>) -> Option<(&'a [TokenWithSpan], Vec<&'a [
 /// Parses an ALTER TABLE with sqlparser.
 fn whole(cursor: &mut Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Option<AlterTable>> {
     let (tokens, collations) = super::collation::of_new_types(cursor, tokens)?;
-    let (tree, mut said) = identity::tree(cursor, &tokens)?;
+    let (tree, mut clauses) = identity::tree(cursor, &tokens)?;
     cursor.index = cursor.tokens.len();
     let ast::Statement::AlterTable(alter) = &*tree else { return Ok(None) };
-    let mut alter = of(alter, &cursor.source.source_map, &mut said)?;
+    let mut alter = of(alter, &cursor.source.source_map, &mut clauses)?;
     let mut collations = collations.into_iter();
     for action in &mut alter.actions {
         if let AlterAction::SetType { collation, .. } = action {
@@ -145,11 +145,11 @@ fn whole(cursor: &mut Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Option<
 fn of(
     alter: &ast::AlterTable,
     source_map: &SourceMap,
-    said: &mut ExtractedClauses,
+    clauses: &mut ExtractedClauses,
 ) -> SqlResult<AlterTable> {
     let mut actions = Vec::new();
     for operation in &alter.operations {
-        alter_action(operation, source_map, said, &mut actions)?;
+        alter_action(operation, source_map, clauses, &mut actions)?;
     }
     let name = object(&alter.name, source_map)?;
     Ok(AlterTable { kind: None, name, if_exists: alter.if_exists, only: alter.only, actions })
@@ -162,13 +162,13 @@ fn cascades(behaviour: &Option<ast::DropBehavior>) -> bool {
 fn alter_action(
     operation: &AlterTableOperation,
     source_map: &SourceMap,
-    said: &mut ExtractedClauses,
+    clauses: &mut ExtractedClauses,
     actions: &mut Vec<AlterAction>,
 ) -> SqlResult<()> {
     actions.push(match operation {
-        AlterTableOperation::AddConstraint { constraint, not_valid } => {
-            AlterAction::AddConstraint(constraint_spec(constraint, source_map, said, *not_valid)?)
-        }
+        AlterTableOperation::AddConstraint { constraint, not_valid } => AlterAction::AddConstraint(
+            constraint_spec(constraint, source_map, clauses, *not_valid)?,
+        ),
         AlterTableOperation::ValidateConstraint { name } => {
             AlterAction::ValidateConstraint(fold(name))
         }
@@ -177,7 +177,7 @@ fn alter_action(
         }
         AlterTableOperation::AddColumn { if_not_exists, column_def, .. } => {
             let mut constraints = Vec::new();
-            let column = column_spec(column_def, source_map, said, &mut constraints)?;
+            let column = column_spec(column_def, source_map, clauses, &mut constraints)?;
             AlterAction::AddColumn { column, constraints, if_not_exists: *if_not_exists }
         }
         AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {

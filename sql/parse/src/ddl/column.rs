@@ -90,11 +90,11 @@ pub enum ConstraintKind {
 
 impl ConstraintKind {
     /// Pops the next storage clauses from `said`, if this constraint is a key.
-    fn buckets_among(&self, said: &mut VecDeque<Storage>) -> Storage {
+    fn buckets_among(&self, clauses: &mut VecDeque<Storage>) -> Storage {
         match self {
             ConstraintKind::PrimaryKey(_)
             | ConstraintKind::Unique(_)
-            | ConstraintKind::Exclusion(_) => said.pop_front().unwrap_or_default(),
+            | ConstraintKind::Exclusion(_) => clauses.pop_front().unwrap_or_default(),
             _ => Storage::default(),
         }
     }
@@ -127,12 +127,12 @@ fn at(error: SqlError, position: Option<u32>) -> SqlError {
 }
 
 /// Returns a constraint's initial mode, or `None` if it is not deferrable.
-fn deferrable(said: Option<&ConstraintCharacteristics>) -> SqlResult<Option<DeferrableInitial>> {
-    let Some(said) = said else { return Ok(None) };
-    if said.enforced.is_some() {
+fn deferrable(clauses: Option<&ConstraintCharacteristics>) -> SqlResult<Option<DeferrableInitial>> {
+    let Some(clauses) = clauses else { return Ok(None) };
+    if clauses.enforced.is_some() {
         return Err(SqlError::unsupported("ENFORCED"));
     }
-    match (said.deferrable, said.initially) {
+    match (clauses.deferrable, clauses.initially) {
         (Some(false), Some(DeferrableInitial::Deferred)) => {
             let text = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
             Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
@@ -152,7 +152,8 @@ fn foreign_key(
         let text = "MATCH PARTIAL not yet implemented";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
     }
-    let action = |said: Option<ReferentialAction>| said.unwrap_or(ReferentialAction::NoAction);
+    let action =
+        |clauses: Option<ReferentialAction>| clauses.unwrap_or(ReferentialAction::NoAction);
     Ok(ConstraintKind::ForeignKey(ForeignKeySpec {
         columns,
         target: object(&key.foreign_table, source_map)?,
@@ -168,7 +169,7 @@ fn foreign_key(
 pub(super) fn column_spec(
     column: &ast::ColumnDef,
     source_map: &SourceMap,
-    said: &mut ExtractedClauses,
+    clauses: &mut ExtractedClauses,
     constraints: &mut Vec<ConstraintSpec>,
 ) -> SqlResult<ColumnSpec> {
     let position = source_map.of_ident(&column.name);
@@ -223,7 +224,7 @@ pub(super) fn column_spec(
             }
             ColumnOption::Unique(key) => {
                 characteristics = key.characteristics.as_ref();
-                nulls_equal = said.nulls_equal.pop_front().unwrap_or_default();
+                nulls_equal = clauses.nulls_equal.pop_front().unwrap_or_default();
                 ConstraintKind::Unique(vec![name.clone()])
             }
             ColumnOption::Check(check) => {
@@ -237,7 +238,7 @@ pub(super) fn column_spec(
             ColumnOption::Generated { generated_as, generation_expr: None, .. } => {
                 spec.generated.push(Generated::Identity {
                     always: matches!(generated_as, ast::GeneratedAs::Always),
-                    options: said.identities.pop_front().unwrap_or_default(),
+                    options: clauses.identities.pop_front().unwrap_or_default(),
                 });
                 continue;
             }
@@ -247,7 +248,7 @@ pub(super) fn column_spec(
                 ..
             } => {
                 spec.computed = Some(expr.to_string());
-                spec.is_virtual = said.are_virtual.pop_front().unwrap_or_default();
+                spec.is_virtual = clauses.are_virtual.pop_front().unwrap_or_default();
                 continue;
             }
             ColumnOption::Generated { .. } | ColumnOption::Identity(_) => {
@@ -259,7 +260,7 @@ pub(super) fn column_spec(
             }
             other => return Err(at(SqlError::unsupported(other), position)),
         };
-        let Storage { buckets, options } = kind.buckets_among(&mut said.column_buckets);
+        let Storage { buckets, options } = kind.buckets_among(&mut clauses.column_buckets);
         constraints.push(ConstraintSpec {
             name: constraint,
             buckets,
@@ -294,7 +295,7 @@ fn constraint_columns(columns: &[IndexColumn]) -> SqlResult<Vec<String>> {
 pub(super) fn constraint_spec(
     constraint: &TableConstraint,
     source_map: &SourceMap,
-    said: &mut ExtractedClauses,
+    clauses: &mut ExtractedClauses,
     not_valid: bool,
 ) -> SqlResult<ConstraintSpec> {
     let (name, characteristics, kind) = match constraint {
@@ -341,7 +342,7 @@ pub(super) fn constraint_spec(
         TableConstraint::Exclude(key) => key.include.iter().map(fold).collect(),
         _ => Vec::new(),
     };
-    let Storage { buckets, options } = kind.buckets_among(&mut said.table_buckets);
+    let Storage { buckets, options } = kind.buckets_among(&mut clauses.table_buckets);
     Ok(ConstraintSpec {
         name,
         kind,

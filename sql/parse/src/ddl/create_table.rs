@@ -59,11 +59,11 @@ impl CreateTable {
         let (tokens, options) =
             without_own_clauses(&Cursor { tokens: &tokens, index: 0, ..*cursor })?;
         let (tokens, likes) = like::taken(cursor, &tokens)?;
-        let (tree, mut said) = identity::tree(cursor, &tokens)?;
+        let (tree, mut clauses) = identity::tree(cursor, &tokens)?;
         cursor.index = cursor.tokens.len();
         match &*tree {
             ast::Statement::CreateTable(create) => {
-                let mut create = of(create, &cursor.source.source_map, &mut said, persistence)?;
+                let mut create = of(create, &cursor.source.source_map, &mut clauses, persistence)?;
                 create.not_null = not_null;
                 create.likes = likes;
                 create.options = options;
@@ -80,7 +80,7 @@ impl CreateTable {
 fn of(
     create: &ast::CreateTable,
     source_map: &SourceMap,
-    said: &mut ExtractedClauses,
+    clauses: &mut ExtractedClauses,
     mut persistence: PersistenceSpec,
 ) -> SqlResult<CreateTable> {
     if create.query.is_some() {
@@ -96,10 +96,10 @@ fn of(
     let mut columns = Vec::new();
     let mut constraints = Vec::new();
     for column in &create.columns {
-        columns.push(column_spec(column, source_map, said, &mut constraints)?);
+        columns.push(column_spec(column, source_map, clauses, &mut constraints)?);
     }
     for constraint in &create.constraints {
-        constraints.push(constraint_spec(constraint, source_map, said, false)?);
+        constraints.push(constraint_spec(constraint, source_map, clauses, false)?);
     }
     let (name, likes) = (object(&create.name, source_map)?, Vec::new());
     let if_not_exists = create.if_not_exists;

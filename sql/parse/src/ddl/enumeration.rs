@@ -188,8 +188,9 @@ impl AlterType {
             AlterTypeAction::SetSchema(cursor.ident()?)
         } else if cursor.eat("add attribute") {
             let rest = cursor.rest();
-            let said = usize::from(cursor.ends_with("cascade") || cursor.ends_with("restrict"));
-            let (mut columns, _) = domain::columns(cursor, &rest[..rest.len() - said])?;
+            let suffix_len =
+                usize::from(cursor.ends_with("cascade") || cursor.ends_with("restrict"));
+            let (mut columns, _) = domain::columns(cursor, &rest[..rest.len() - suffix_len])?;
             let field = columns.pop().ok_or_else(|| cursor.error())?;
             cursor.index = cursor.tokens.len();
             AlterTypeAction::AddField(Box::new(field))

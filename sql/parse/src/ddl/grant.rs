@@ -167,10 +167,10 @@ fn on(cursor: &mut Cursor<'_>) -> SqlResult<GrantTarget> {
 fn granting(cursor: &mut Cursor<'_>, revokes: bool) -> SqlResult<GrantSpec> {
     let mut option = revokes && (cursor.eat("grant option for") || cursor.eat("admin option for"));
     let start = cursor.index;
-    let said = privileges(cursor)?;
+    let listed = privileges(cursor)?;
     let what = match cursor.eat("on") {
-        true => GrantSubject::Privileges(said, on(cursor)?),
-        false if said.iter().all(|one| one.columns.is_empty()) => {
+        true => GrantSubject::Privileges(listed, on(cursor)?),
+        false if listed.iter().all(|one| one.columns.is_empty()) => {
             cursor.index = start;
             GrantSubject::Roles(cursor.list(|cursor| cursor.ident())?)
         }

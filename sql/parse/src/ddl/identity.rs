@@ -56,7 +56,7 @@ pub(super) fn tree(
     tokens: &[TokenWithSpan],
 ) -> SqlResult<(Tree<ast::Statement>, ExtractedClauses)> {
     let tokens = &super::table_element::plain(cursor, tokens)?[..];
-    let mut said = ExtractedClauses::default();
+    let mut clauses = ExtractedClauses::default();
     let mut kept = Vec::with_capacity(tokens.len());
     let mut part = Cursor { source: cursor.source, tokens, end: cursor.end, index: 0 };
     while let Some(token) = tokens.get(part.index) {
@@ -68,7 +68,7 @@ pub(super) fn tree(
             kept.extend_from_slice(&tokens[start..ahead.index]);
             kept.push(TokenWithSpan::new(Token::make_keyword("STORED"), token.span));
             let is_virtual = ahead.eat("virtual") || !ahead.eat("stored");
-            said.are_virtual.push_back(is_virtual);
+            clauses.are_virtual.push_back(is_virtual);
             part.index = ahead.index;
             continue;
         }
@@ -84,12 +84,12 @@ pub(super) fn tree(
         kept.push(token.clone());
         part.index += 1;
         if is_identity {
-            said.identities.push_back(in_parentheses(&mut part)?);
+            clauses.identities.push_back(in_parentheses(&mut part)?);
         }
         if is_exclusion && let Some(end) = end_of_exclusion_columns(&part) {
             kept.extend_from_slice(&tokens[part.index..end]);
             part.index = end;
-            said.table_buckets.push_back(buckets::of_key(&mut part)?);
+            clauses.table_buckets.push_back(buckets::of_key(&mut part)?);
         }
         if is_unique || is_primary {
             let start = part.index;
@@ -102,17 +102,17 @@ pub(super) fn tree(
                     buckets::group(&mut part);
                 }
                 kept.extend_from_slice(&tokens[start..part.index]);
-                said.table_buckets.push_back(buckets::of_key(&mut part)?);
+                clauses.table_buckets.push_back(buckets::of_key(&mut part)?);
             } else if part.is("using") && !part.is_at(1, "hash") {
                 part.index = start;
             } else {
-                said.nulls_equal.extend(is_unique.then_some(nulls_equal));
-                said.column_buckets.push_back(buckets::of_key(&mut part)?);
+                clauses.nulls_equal.extend(is_unique.then_some(nulls_equal));
+                clauses.column_buckets.push_back(buckets::of_key(&mut part)?);
             }
         }
     }
     let tree = cursor.source.statement(kept, cursor.end)?;
-    Ok((tree, said))
+    Ok((tree, clauses))
 }
 
 /// Finds the end of `[USING method] (... WITH operator) [INCLUDE (...)]`, if that is next.

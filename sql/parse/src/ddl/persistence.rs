@@ -36,11 +36,11 @@ impl PersistenceSpec {
     pub(super) fn parse(cursor: &mut Cursor<'_>) -> PersistenceSpec {
         let start = cursor.index;
         // GLOBAL and LOCAL have no effect.
-        let is_said = cursor.eat("global") || cursor.eat("local");
+        let has_scope = cursor.eat("global") || cursor.eat("local");
         if cursor.eat("temporary") || cursor.eat("temp") {
             return PersistenceSpec::Temporary(CommitAction::PreserveRows);
         }
-        if is_said {
+        if has_scope {
             cursor.index = start;
         }
         if cursor.eat("unlogged") { PersistenceSpec::Unlogged } else { PersistenceSpec::Permanent }

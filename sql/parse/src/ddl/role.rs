@@ -50,7 +50,7 @@ pub struct CreateRole {
     /// CREATE USER, which defaults to LOGIN.
     pub is_user: bool,
     /// The options.
-    pub said: RoleOptionsSpec,
+    pub options: RoleOptionsSpec,
 }
 
 /// ALTER ROLE.
@@ -115,8 +115,8 @@ fn roles(cursor: &mut Cursor<'_>) -> SqlResult<Vec<RoleSpec>> {
     cursor.list(RoleSpec::parse)
 }
 
-fn said(cursor: &mut Cursor<'_>) -> SqlResult<RoleOptionsSpec> {
-    let mut said = RoleOptionsSpec::default();
+fn role_options(cursor: &mut Cursor<'_>) -> SqlResult<RoleOptionsSpec> {
+    let mut spec = RoleOptionsSpec::default();
     cursor.eat("with");
     while !cursor.at_end() {
         let found = OPTIONS.into_iter().find_map(|word| {
@@ -126,24 +126,24 @@ fn said(cursor: &mut Cursor<'_>) -> SqlResult<RoleOptionsSpec> {
             cursor.eat(&format!("no{word}")).then_some((word, false))
         });
         if let Some((word, is)) = found {
-            if said.options.iter().any(|(known, _)| *known == word) {
+            if spec.options.iter().any(|(known, _)| *known == word) {
                 let text = "conflicting or redundant options";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
             }
-            said.options.push((word, is));
+            spec.options.push((word, is));
         } else if cursor.eat("in role") || cursor.eat("in group") {
-            said.within.extend(roles(cursor)?);
+            spec.within.extend(roles(cursor)?);
         } else if cursor.eat("role") || cursor.eat("user") {
-            said.members.extend(roles(cursor)?.into_iter().map(|role| (role, false)));
+            spec.members.extend(roles(cursor)?.into_iter().map(|role| (role, false)));
         } else if cursor.eat("admin") {
-            said.members.extend(roles(cursor)?.into_iter().map(|role| (role, true)));
+            spec.members.extend(roles(cursor)?.into_iter().map(|role| (role, true)));
         } else if cursor.eat("sysid") {
             cursor.number().ok_or_else(|| cursor.error())?;
-        } else if !said.login.parse_option(cursor)? {
+        } else if !spec.login.parse_option(cursor)? {
             return Err(cursor.error());
         }
     }
-    Ok(said)
+    Ok(spec)
 }
 
 impl CreateRole {
@@ -157,7 +157,7 @@ impl CreateRole {
                 return Err(SqlError::new(SqlState::RESERVED_NAME, text));
             }
         };
-        Ok(Some(CreateRole { name, is_user: kind == "user", said: said(cursor)? }))
+        Ok(Some(CreateRole { name, is_user: kind == "user", options: role_options(cursor)? }))
     }
 }
 
@@ -180,11 +180,11 @@ impl AlterRole {
             cursor.expect("user")?;
             AlterRoleAction::Members(roles(cursor)?, adds)
         } else {
-            let said = said(cursor)?;
-            if !said.within.is_empty() || !said.members.is_empty() {
+            let spec = role_options(cursor)?;
+            if !spec.within.is_empty() || !spec.members.is_empty() {
                 return Err(cursor.error());
             }
-            AlterRoleAction::Options(said.options, said.login)
+            AlterRoleAction::Options(spec.options, spec.login)
         };
         Ok(Some(AlterRole { role, action }))
     }

@@ -62,7 +62,7 @@ pub struct ParameterSpec {
     /// The parameter name. Empty if unnamed.
     pub name: String,
     /// The parameter mode.
-    pub way: ParameterModeSpec,
+    pub mode: ParameterModeSpec,
     /// The parameter type.
     pub ty: TypeSpec,
     /// The DEFAULT expression as SQL text.
@@ -208,7 +208,7 @@ pub(super) fn item<'a>(cursor: &mut Cursor<'a>) -> &'a [TokenWithSpan] {
     &cursor.tokens[start..cursor.index]
 }
 
-fn way(cursor: &mut Cursor<'_>) -> Option<ParameterModeSpec> {
+fn mode(cursor: &mut Cursor<'_>) -> Option<ParameterModeSpec> {
     match () {
         () if cursor.eat("in out") || cursor.eat("inout") => Some(ParameterModeSpec::InOut),
         () if cursor.eat("in") => Some(ParameterModeSpec::In),
@@ -241,15 +241,15 @@ fn parameter(cursor: &mut Cursor<'_>) -> SqlResult<ParameterSpec> {
     let end = tokens.iter().position(is_default).unwrap_or(tokens.len());
     let (written, default) = tokens.split_at(end);
     let mut own = Cursor { tokens: written, index: 0, ..*cursor };
-    let said = way(&mut own);
-    let (name, said, ty) = match type_of(&own, own.rest()) {
-        Ok(ty) => (String::new(), said, ty),
+    let named = mode(&mut own);
+    let (name, named, ty) = match type_of(&own, own.rest()) {
+        Ok(ty) => (String::new(), named, ty),
         Err(error) if own.rest().len() < 2 => return Err(error),
         // Not a bare type, so the first token is the parameter name.
         Err(_) => {
             let name = own.ident()?;
-            let said = said.or_else(|| way(&mut own));
-            (name, said, type_of(&own, own.rest())?)
+            let named = named.or_else(|| mode(&mut own));
+            (name, named, type_of(&own, own.rest())?)
         }
     };
     let default = match default {
@@ -259,7 +259,7 @@ fn parameter(cursor: &mut Cursor<'_>) -> SqlResult<ParameterSpec> {
         }
         [] => None,
     };
-    Ok(ParameterSpec { name, way: said.unwrap_or(ParameterModeSpec::In), ty, default })
+    Ok(ParameterSpec { name, mode: named.unwrap_or(ParameterModeSpec::In), ty, default })
 }
 
 pub(super) fn parameters(cursor: &mut Cursor<'_>) -> SqlResult<Vec<ParameterSpec>> {
@@ -276,8 +276,8 @@ pub(super) fn parameters(cursor: &mut Cursor<'_>) -> SqlResult<Vec<ParameterSpec
 
 pub(super) fn name(cursor: &mut Cursor<'_>) -> SqlResult<RoutineName> {
     let name = cursor.name()?;
-    let is_said = cursor.peek() == Some(&Token::LParen);
-    let parameters = if is_said { Some(parameters(cursor)?) } else { None };
+    let has_list = cursor.peek() == Some(&Token::LParen);
+    let parameters = if has_list { Some(parameters(cursor)?) } else { None };
     Ok(RoutineName { name, parameters })
 }
 
@@ -315,7 +315,7 @@ fn returns(
         if columns.iter().any(|column| column.name.is_empty() || column.default.is_some()) {
             return Err(cursor.error());
         }
-        columns.iter_mut().for_each(|column| column.way = ParameterModeSpec::Table);
+        columns.iter_mut().for_each(|column| column.mode = ParameterModeSpec::Table);
         all.extend(columns);
         return Ok(None);
     }
@@ -450,11 +450,11 @@ impl CreateRoutine {
         let mut options = RoutineOptions::default();
         while !cursor.at_end() {
             let new = if cursor.eat("language") {
-                let said = match cursor.string() {
-                    Some(said) => said.to_lowercase(),
+                let named = match cursor.string() {
+                    Some(named) => named.to_lowercase(),
                     None => cursor.ident()?,
                 };
-                if language.replace(said).is_some() {
+                if language.replace(named).is_some() {
                     return Err(redundant());
                 }
                 continue;

@@ -147,12 +147,12 @@ impl CreateTrigger {
         let (events, columns) = events(cursor)?;
         cursor.expect("on")?;
         let table = cursor.name()?;
-        let (mut about, mut said, mut referencing) = (None, None, Vec::new());
+        let (mut about, mut deferral, mut referencing) = (None, None, Vec::new());
         if is_constraint {
             if cursor.eat("from") {
                 about = Some(cursor.name()?);
             }
-            said = deferrable(cursor);
+            deferral = deferrable(cursor);
         } else if cursor.eat("referencing") {
             while cursor.is("old") || cursor.is("new") {
                 let is_new = cursor.ident()? == "new";
@@ -191,7 +191,7 @@ impl CreateTrigger {
             columns,
             table,
             about,
-            deferrable: said,
+            deferrable: deferral,
             referencing,
             is_row,
             condition,

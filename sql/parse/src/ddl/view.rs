@@ -60,13 +60,13 @@ impl CreateView {
         let if_not_exists = materialized && cursor.eat("if not exists");
         let name = cursor.name()?;
         let columns = columns(cursor)?;
-        let said = options(cursor)?;
+        let parameters = options(cursor)?;
         cursor.expect("as")?;
         let (mut query, tail) = query_with_tail(cursor, materialized)?;
         let check = match tail {
             Some("with local check option") => Some(ViewCheck::Local),
             Some(tail) if tail.ends_with("check option") => Some(ViewCheck::Cascaded),
-            _ => check_option(&said)?,
+            _ => check_option(&parameters)?,
         };
         if is_recursive {
             if columns.is_empty() {
@@ -92,8 +92,8 @@ impl CreateView {
             columns,
             query,
             check,
-            options: if materialized { Vec::new() } else { switches(&said)? },
-            parameters: said,
+            options: if materialized { Vec::new() } else { switches(&parameters)? },
+            parameters,
         }))
     }
 }
@@ -266,23 +266,23 @@ fn columns(cursor: &mut Cursor<'_>) -> SqlResult<Vec<String>> {
 
 /// Parses `USING method`, `WITH (…)` and `TABLESPACE name`. Returns the WITH options.
 fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
-    let mut said = Vec::new();
+    let mut parameters = Vec::new();
     if cursor.eat("using") {
         crate::storage::check_access_method(&cursor.ident()?)?;
     }
     if cursor.eat("with") {
-        said = option_list(cursor)?;
+        parameters = option_list(cursor)?;
     }
     if cursor.eat("tablespace") {
         crate::storage::check_tablespace(&cursor.ident()?)?;
     }
-    Ok(said)
+    Ok(parameters)
 }
 
 /// Parses `(name = value, name)`. A name without a value means true.
 pub(super) fn option_list(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
     cursor.expect_token(&Token::LParen)?;
-    let said = cursor.list(|cursor| {
+    let parameters = cursor.list(|cursor| {
         let mut name = cursor.ident()?;
         if cursor.eat_token(&Token::Period) {
             name = format!("{name}.{}", cursor.ident()?);
@@ -297,17 +297,17 @@ pub(super) fn option_list(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, Str
         Ok((name, value))
     })?;
     cursor.expect_token(&Token::RParen)?;
-    Ok(said)
+    Ok(parameters)
 }
 
 /// Returns a view's check option and boolean options. Fails with 22023 on an unknown option.
-pub fn view_options(said: &[(String, String)]) -> SqlResult<(Option<ViewCheck>, ViewFlags)> {
-    Ok((check_option(said)?, switches(said)?))
+pub fn view_options(parameters: &[(String, String)]) -> SqlResult<(Option<ViewCheck>, ViewFlags)> {
+    Ok((check_option(parameters)?, switches(parameters)?))
 }
 
 /// WITH (check_option = …).
-fn check_option(said: &[(String, String)]) -> SqlResult<Option<ViewCheck>> {
-    let Some((_, value)) = said.iter().find(|(name, _)| name == "check_option") else {
+fn check_option(parameters: &[(String, String)]) -> SqlResult<Option<ViewCheck>> {
+    let Some((_, value)) = parameters.iter().find(|(name, _)| name == "check_option") else {
         return Ok(None);
     };
     match value.as_str() {
@@ -322,9 +322,9 @@ fn check_option(said: &[(String, String)]) -> SqlResult<Option<ViewCheck>> {
 }
 
 /// Returns a view's boolean options. Fails with 22023 on an unknown option.
-fn switches(said: &[(String, String)]) -> SqlResult<ViewFlags> {
+fn switches(parameters: &[(String, String)]) -> SqlResult<ViewFlags> {
     let mut switches = Vec::new();
-    for (name, value) in said.iter().filter(|(name, _)| name != "check_option") {
+    for (name, value) in parameters.iter().filter(|(name, _)| name != "check_option") {
         if !matches!(name.as_str(), "security_barrier" | "security_invoker") {
             let text = format!("unrecognized parameter \"{name}\"");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));

@@ -648,6 +648,3 @@ fn not_associative(parser: &mut Parser<'_>, level: u8, kind: Kind) -> Result<(),
 fn unexpected<T>(parser: &Parser<'_>) -> Result<T, ParserError> {
     parser.expected_ref("an expression", parser.peek_token_ref())
 }
-
-#[cfg(test)]
-mod tests;

@@ -9,7 +9,7 @@ use sqlparser::tokenizer::Token;
 /// Keywords that start a query.
 const BEGINS: [Keyword; 4] = [Keyword::SELECT, Keyword::VALUES, Keyword::WITH, Keyword::TABLE];
 /// Keywords that continue a query after a closing parenthesis.
-const GOES_ON: [Keyword; 8] = [
+const CONTINUATIONS: [Keyword; 8] = [
     Keyword::UNION,
     Keyword::INTERSECT,
     Keyword::EXCEPT,
@@ -50,7 +50,7 @@ pub(super) fn follows(parser: &Parser<'_>, ahead: usize) -> bool {
                 if open < own {
                     own = open;
                     let next = &parser.token_at(at + 1).token;
-                    if *next != Token::RParen && !is_one_of(next, &GOES_ON) {
+                    if *next != Token::RParen && !is_one_of(next, &CONTINUATIONS) {
                         return false;
                     }
                 }

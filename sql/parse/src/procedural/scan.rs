@@ -103,7 +103,7 @@ fn string_value(literal: &str) -> Option<String> {
 }
 
 /// Skips whitespace and comments and returns the next byte offset.
-fn behind_blanks(text: &str, from: usize) -> usize {
+fn skip_blanks(text: &str, from: usize) -> usize {
     let mut at = from;
     loop {
         let rest = &text[at..];
@@ -139,7 +139,7 @@ impl<'t> Reader<'t> {
     pub(super) fn new(text: &'t str) -> SqlResult<Self> {
         let (mut pieces, mut at, mut line, mut counted) = (Vec::new(), 0, 1, 0);
         loop {
-            at = behind_blanks(text, at);
+            at = skip_blanks(text, at);
             if at >= text.len() {
                 break;
             }

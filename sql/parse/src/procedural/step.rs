@@ -51,11 +51,11 @@ impl Reader<'_> {
                 Action::Elements(label.clone(), targets, (array, slice), self.body(label)?)
             }
             () if self.eat("exit") => {
-                let (label, when) = self.leaving();
+                let (label, when) = self.label_and_condition();
                 Action::Exit(label, when)
             }
             () if self.eat("continue") => {
-                let (label, when) = self.leaving();
+                let (label, when) = self.label_and_condition();
                 Action::Continue(label, when)
             }
             () if self.eat("return next") => Action::ReturnNext(self.some()),
@@ -200,7 +200,7 @@ impl Reader<'_> {
         Ok(Action::Each(label.clone(), targets, rows, self.body(label)?))
     }
 
-    fn leaving(&mut self) -> (Option<String>, Option<String>) {
+    fn label_and_condition(&mut self) -> (Option<String>, Option<String>) {
         let label = if self.is("when") { None } else { self.name() };
         let when = self.eat("when").then(|| self.until(&[]));
         (label, when)

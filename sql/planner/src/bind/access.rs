@@ -4,7 +4,7 @@ use sql_catalog::function::{Body, CastContext, Function};
 use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{ARRAY_DIMENSIONS_MAX, Datum, SqlType, TypeId, too_many_dimensions};
+use sql_values::types::{MAX_ARRAY_DIMENSIONS, Datum, SqlType, TypeId, too_many_dimensions};
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::function_columns::set_types;
@@ -96,7 +96,7 @@ impl Binder<'_> {
 
     /// Binds array subscripts and returns whether they form a slice, which has two per dimension.
     fn bind_array_indexes(&mut self, written: &[&Subscript]) -> SqlResult<(Vec<Expr>, bool)> {
-        if written.len() > ARRAY_DIMENSIONS_MAX {
+        if written.len() > MAX_ARRAY_DIMENSIONS {
             return Err(too_many_dimensions(written.len()));
         }
         let is_slice = written.iter().any(|place| matches!(place, Subscript::Slice { .. }));

@@ -9,7 +9,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::json::Json;
 use sql_values::types::numeric::NumericSign;
 use sql_values::types::{
-    ARRAY_DIMENSIONS_MAX, Array, Bound, Datum, Dimension, Form, Interval, Numeric, Range, SqlType,
+    Array, Bound, Datum, Dimension, Form, Interval, MAX_ARRAY_DIMENSIONS, Numeric, Range, SqlType,
     TypeId, datetime,
 };
 
@@ -371,7 +371,7 @@ impl Reader<'_, '_> {
     fn shaped(&mut self, values: Vec<Datum>) -> SqlResult<Array> {
         let invalid = || corrupted("array in key does not match its dimensions");
         let count: u8 = self.integer()?;
-        if usize::from(count) > ARRAY_DIMENSIONS_MAX {
+        if usize::from(count) > MAX_ARRAY_DIMENSIONS {
             return Err(invalid());
         }
         let mut dimensions = vec![Dimension { len: 0, lower: 0 }; count.into()];

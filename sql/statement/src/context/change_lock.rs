@@ -43,7 +43,7 @@ impl StatementContext<'_> {
             Err(error) if error.state == SqlState::INSUFFICIENT_PRIVILEGE => {
                 self.open.catalog.release_leases(&mut self.open.txn, mark);
             }
-            Err(error) if error.asks_for_another_attempt() => return Err(error),
+            Err(error) if error.is_retryable() => return Err(error),
             // The execution reports any other error.
             _ => {}
         }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::rights::{Privileges, Rights, Securable};
-use sql_catalog::function::{LargeObjectRequest as Request, VALUE_LEN_MAX};
+use sql_catalog::function::{LargeObjectRequest as Request, MAX_VALUE_LEN};
 use sql_catalog::system::LARGE_OBJECT_COMMENT;
 use sql_exec::large_object::{Header, LargeObject, MAX_BYTES, undefined};
 use sql_rows::OrSql;
@@ -222,7 +222,7 @@ async fn visible(
 async fn read(cx: &mut StatementContext<'_>, from: Descriptor, length: u64) -> SqlResult<Bytes> {
     let (object, mut past) = visible(cx, from).await?;
     let length = length.min(object.header.size.saturating_sub(from.position));
-    if length > VALUE_LEN_MAX as u64 {
+    if length > MAX_VALUE_LEN as u64 {
         let text = "large object read request is too large";
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }

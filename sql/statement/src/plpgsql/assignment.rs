@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use sql_parse::procedural::PathItem;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{ARRAY_LEN_MAX, Array, CompositeType, Datum, Loaded, SqlType, TypeId};
+use sql_values::types::{Array, CompositeType, Datum, Loaded, MAX_ARRAY_LEN, SqlType, TypeId};
 
 use super::{Interpreter, Variable};
 
@@ -94,7 +94,7 @@ fn check_growth(
     let widen = |(lower, upper): (i32, i32), at| (lower.min(at), upper.max(at));
     let (lower, upper) = subscripts.fold((only.lower, only.upper()), widen);
     // The array itself refuses a length that no array can have.
-    let len = Some(upper.abs_diff(lower) as usize).filter(|len| *len < ARRAY_LEN_MAX);
+    let len = Some(upper.abs_diff(lower) as usize).filter(|len| *len < MAX_ARRAY_LEN);
     call.held.pool().check_value(len.unwrap_or(0) * size_of::<Datum>())
 }
 

@@ -472,7 +472,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             !(is_refusal && condition == "others") && conditions::catches(condition, error.state.0)
         };
         let handler = block.handlers.iter().position(|handler| handler.conditions.iter().any(fits));
-        let Some(handler) = handler.filter(|_| !error.asks_for_another_attempt()) else {
+        let Some(handler) = handler.filter(|_| !error.is_retryable()) else {
             // An enclosing block must roll back to its own savepoint. If the release fails, the
             // transaction has ended and `error` says why.
             drop(self.cx.open.release(NAME));

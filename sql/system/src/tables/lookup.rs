@@ -8,7 +8,7 @@ use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_virtual_schema, table_of_row_type};
 use sql_values::error::SqlResult;
-use sql_values::types::{CollationDef, Datum, NAME_MAX};
+use sql_values::types::{CollationDef, Datum, MAX_NAME};
 
 use super::Builder;
 
@@ -89,7 +89,7 @@ fn by_key(
             Datum::Oid(oid),
         ) => found.extend(by_id(*oid)?),
         // The name of an array type may have lost its last character, of up to four bytes.
-        (_, "typname", Datum::Text(name)) if name.len() + 4 > NAME_MAX => return Ok(None),
+        (_, "typname", Datum::Text(name)) if name.len() + 4 > MAX_NAME => return Ok(None),
         (
             _,
             "relname" | "tablename" | "indexname" | "table_name" | "typname",

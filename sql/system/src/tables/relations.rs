@@ -15,7 +15,7 @@ use sql_catalog::partition::bound_text;
 use sql_catalog::system::{ZONE_LABEL, check_oid, default_oid, is_view, row_type};
 use sql_functions::{index_options, io, shown_index_definition};
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, NAME_MAX, SqlType, TypeId, UserType, cut_bytes};
+use sql_values::types::{Datum, MAX_NAME, SqlType, TypeId, UserType, cut_bytes};
 
 use super::operator_classes::class_of;
 use super::{Builder, SystemTables, letter, lookup, oids, text};
@@ -35,7 +35,7 @@ pub(super) fn row_types(rows: &mut Builder<'_>, table: &TableDescriptor) {
         let oid_of = |plain, array| Datum::Oid(if is_array { array } else { plain });
         rows.add(&[
             ("oid", Datum::Oid(oid)),
-            ("typname", text(cut_bytes(&name, NAME_MAX))),
+            ("typname", text(cut_bytes(&name, MAX_NAME))),
             ("typnamespace", rows.schema_of(table)),
             ("typowner", Datum::Oid(table.rights.own.owner)),
             ("typlen", Datum::Int2(-1)),

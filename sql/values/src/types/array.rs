@@ -12,11 +12,11 @@ use super::{Datum, SqlType};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 pub use access::Bounds;
-pub use layout::{ARRAY_DIMENSIONS_MAX, Array, Dimension, too_many_dimensions};
+pub use layout::{Array, Dimension, MAX_ARRAY_DIMENSIONS, too_many_dimensions};
 pub(super) use text::write_quoted;
 
 /// Maximum number of elements, as in PostgreSQL.
-pub const ARRAY_LEN_MAX: usize = 134_217_727;
+pub const MAX_ARRAY_LEN: usize = 134_217_727;
 
 /// The definition shared by all array types. Oids and names derive from the element type.
 pub(super) static ARRAY: TypeDef = TypeDef {
@@ -58,7 +58,7 @@ const CODEC: Codec = Codec {
     parse: |ty, text, format| text::parse(element(ty), text, format).map(Datum::Array),
     write: |value, ty, format, out| match value {
         Datum::Array(values) => text::write(values, ty, format, out),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |ty, bytes, depth| receive(ty, bytes, depth).map(Datum::Array),
     send,
@@ -87,7 +87,7 @@ fn fit(value: Datum, ty: SqlType, explicit: bool) -> SqlResult<Datum> {
 }
 
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
-    let Datum::Array(values) = value else { return value.send_as_it_is(ty, out) };
+    let Datum::Array(values) = value else { return value.send_as_natural_type(ty, out) };
     let element = element(ty);
     let dimensions = values.dimensions(ty.lower_bound());
     out.put_i32(dimensions.len() as i32);
@@ -107,7 +107,7 @@ fn receive(ty: SqlType, mut bytes: &[u8], depth: u8) -> SqlResult<Array> {
     let oid = bytes.try_get_u32().map_err(short)?;
     let count = usize::try_from(count)
         .map_err(|_| invalid(format!("invalid number of dimensions: {count}")))?;
-    if count > ARRAY_DIMENSIONS_MAX {
+    if count > MAX_ARRAY_DIMENSIONS {
         return Err(too_many_dimensions(count));
     }
     if !(0..=1).contains(&flags) {

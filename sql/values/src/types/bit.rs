@@ -14,7 +14,7 @@ use super::{Datum, SqlType, TextFormat, TypeId};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// Maximum declared length in bits.
-pub const BITS_MAX: u32 = 83_886_080;
+pub const MAX_BITS: u32 = 83_886_080;
 
 const GROUP: usize = 8;
 const MORE: u8 = 0xff;
@@ -137,7 +137,7 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
             let bits = Bits::unpack(packed);
             out.extend((0..bits.len).map(|at| if bits.get(at) { '1' } else { '0' }));
         }
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     }
 }
 
@@ -148,7 +148,7 @@ fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
             out.put_i32(bits.len as i32);
             out.put_slice(&bits.bytes);
         }
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     }
 }
 

@@ -41,13 +41,13 @@ fn parse(text: &str) -> SqlResult<bool> {
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     match value {
         Datum::Bool(value) => out.push(if *value { 't' } else { 'f' }),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     }
 }
 
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     match value {
         Datum::Bool(value) => out.put_u8(u8::from(*value)),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     }
 }

@@ -78,7 +78,7 @@ fn parse_escape(text: &str) -> SqlResult<Bytes> {
 }
 
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
-    let Datum::Bytea(bytes) = value else { return value.write_as_it_is(ty, format, out) };
+    let Datum::Bytea(bytes) = value else { return value.write_as_natural_type(ty, format, out) };
     if format.style.escape_bytea {
         return write_escape(bytes, out);
     }
@@ -102,6 +102,6 @@ fn write_escape(bytes: &[u8], out: &mut String) {
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     match value {
         Datum::Bytea(bytes) => out.put_slice(bytes),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     }
 }

@@ -11,6 +11,7 @@ mod icu;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::sync::LazyLock;
 
 pub use icu::IcuOrder;
 
@@ -84,6 +85,13 @@ impl CollationDef {
             locales
                 .map(move |(oid, locale)| def(oid, format!("{locale}{ICU_SUFFIX}"), locale, true)),
         )
+    }
+
+    /// Looks up a built-in collation by OID.
+    pub fn of_oid(oid: u32) -> Option<&'static CollationDef> {
+        static ALL: LazyLock<Vec<CollationDef>> =
+            LazyLock::new(|| CollationDef::built_in().collect());
+        ALL.binary_search_by_key(&oid, |def| def.oid).ok().map(|at| &ALL[at])
     }
 
     /// Looks up a built-in collation by name.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 
 use super::definition::{Codec, Form, TypeDef};
-use super::record::{self, DEPTH_MAX, Names, Record};
+use super::record::{self, MAX_DEPTH, Names, Record};
 use super::user::Identity;
 use super::wire::{invalid, read_sized, too_short, write_sized};
 use super::{Datum, SqlType};
@@ -22,11 +22,11 @@ use crate::loaded::{Definition, FIRST_ANONYMOUS_OID, Handle, Loaded, load};
 
 /// Maximum fields, labels and checks of a type, counting those of the types in it. Descriptors and
 /// many operations expand a type in full, and each level of nesting can multiply its size.
-const PARTS_MAX: usize = 1_000_000;
+const MAX_PARTS: usize = 1_000_000;
 /// An anonymous row type keeps the shapes of the anonymous rows in it up to this many parts.
-const ANONYMOUS_PARTS_MAX: usize = 4_096;
+const MAX_ANONYMOUS_PARTS: usize = 4_096;
 /// It also keeps them only up to this depth.
-const ANONYMOUS_DEPTH_MAX: usize = 32;
+const MAX_ANONYMOUS_DEPTH: usize = 32;
 
 /// A composite type definition.
 #[derive(Clone, Debug)]
@@ -66,7 +66,7 @@ const CODEC: Codec = Codec {
             let types = ty.fields.iter().map(|field| field.ty);
             record::write(values, types, format, out);
         }
-        (other, ty) => other.write_as_it_is(ty, format, out),
+        (other, ty) => other.write_as_natural_type(ty, format, out),
     },
     receive: |ty, bytes, depth| receive(&*of(ty)?, bytes, depth),
     send: |value, ty, out| match (value, ty) {
@@ -78,7 +78,7 @@ const CODEC: Codec = Codec {
                 write_sized(value, field.ty, out);
             }
         }
-        (other, ty) => other.send_as_it_is(ty, out),
+        (other, ty) => other.send_as_natural_type(ty, out),
     },
 };
 
@@ -131,8 +131,8 @@ fn load_fields(
 ) -> SqlResult<Handle<CompositeType>> {
     let versions: Vec<_> = fields.iter().map(|(name, ty)| (name, ty.version())).collect();
     load((identity, versions), || {
-        if !fits(fields.iter().map(|(_, ty)| *ty), PARTS_MAX, usize::MAX) {
-            let text = format!("a row type may have at most {PARTS_MAX} nested fields and labels");
+        if !fits(fields.iter().map(|(_, ty)| *ty), MAX_PARTS, usize::MAX) {
+            let text = format!("a row type may have at most {MAX_PARTS} nested fields and labels");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         let (mut list, mut bytes) = (Vec::with_capacity(fields.len()), identity.heap_bytes());
@@ -172,7 +172,7 @@ impl CompositeType {
     /// itself therefore needs only a few types.
     pub fn of_columns(columns: &[(String, SqlType)]) -> SqlResult<Handle<CompositeType>> {
         let nested = columns.iter().map(|(_, ty)| *ty).filter(|ty| is_anonymous(*ty));
-        let keeps_shapes = fits(nested, ANONYMOUS_PARTS_MAX, ANONYMOUS_DEPTH_MAX);
+        let keeps_shapes = fits(nested, MAX_ANONYMOUS_PARTS, MAX_ANONYMOUS_DEPTH);
         let field =
             |ty: SqlType| if is_anonymous(ty) && !keeps_shapes { SqlType::Record } else { ty };
         let fields: Vec<_> = columns.iter().map(|(name, ty)| (&**name, field(*ty))).collect();
@@ -272,7 +272,7 @@ fn parse(ty: &CompositeType, text: &str, input: FieldInput<'_>) -> SqlResult<Dat
 }
 
 fn receive(ty: &CompositeType, mut bytes: &[u8], depth: u8) -> SqlResult<Datum> {
-    if depth == DEPTH_MAX {
+    if depth == MAX_DEPTH {
         return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "record is nested too deeply"));
     }
     let count = bytes.try_get_i32().map_err(|_| too_short())?;

@@ -49,11 +49,11 @@ pub const HOUR: i64 = 60 * MINUTE;
 pub const DAY: i64 = 24 * HOUR;
 
 /// 4714-11-24 BC, the first valid date.
-pub const DATE_MIN: i32 = -2_451_545;
+pub const MIN_DATE: i32 = -2_451_545;
 /// The day after 5874897-12-31, the last one.
 pub const DATE_END: i32 = 2_145_031_949;
 /// 4714-11-24 BC, the first valid timestamp.
-pub const TIMESTAMP_MIN: i64 = -211_813_488_000_000_000;
+pub const MIN_TIMESTAMP: i64 = -211_813_488_000_000_000;
 /// The first instant after the last timestamp: the year 294277.
 pub const TIMESTAMP_END: i64 = 9_223_371_331_200_000_000;
 
@@ -81,13 +81,13 @@ pub fn round_micros(micros: i64, digits: u8) -> i64 {
 /// The timestamp, if it is within the range of PostgreSQL's.
 pub fn check_timestamp(micros: i128) -> Option<i64> {
     let micros = i64::try_from(micros).ok()?;
-    (TIMESTAMP_MIN..TIMESTAMP_END).contains(&micros).then_some(micros)
+    (MIN_TIMESTAMP..TIMESTAMP_END).contains(&micros).then_some(micros)
 }
 
 /// The date, if it is within the range of PostgreSQL's.
 pub fn check_date(days: i64) -> Option<i32> {
     let days = i32::try_from(days).ok()?;
-    (DATE_MIN..DATE_END).contains(&days).then_some(days)
+    (MIN_DATE..DATE_END).contains(&days).then_some(days)
 }
 
 /// The error for a timestamp beyond the range.
@@ -109,6 +109,3 @@ pub fn interval_out_of_range() -> SqlError {
 pub(crate) fn interval_span(months: i32, days: i32, micros: i64) -> i128 {
     (i128::from(months) * 30 + i128::from(days)) * i128::from(DAY) + i128::from(micros)
 }
-
-#[cfg(test)]
-mod tests;

@@ -133,9 +133,14 @@ impl Datum {
 
     /// Appends a value that does not match its declared type (such as an integer used as an oid),
     /// using its natural type.
-    pub(super) fn write_as_it_is(&self, said: SqlType, format: &TextFormat, out: &mut String) {
+    pub(super) fn write_as_natural_type(
+        &self,
+        declared: SqlType,
+        format: &TextFormat,
+        out: &mut String,
+    ) {
         let ty = self.natural_type();
-        if ty.def().oid != said.def().oid {
+        if ty.def().oid != declared.def().oid {
             self.write_text(ty, format, out);
         }
     }
@@ -161,10 +166,10 @@ impl Datum {
         }
     }
 
-    /// The binary counterpart of [`Datum::write_as_it_is`].
-    pub(super) fn send_as_it_is(&self, said: SqlType, out: &mut BytesMut) {
+    /// The binary counterpart of [`Datum::write_as_natural_type`].
+    pub(super) fn send_as_natural_type(&self, declared: SqlType, out: &mut BytesMut) {
         let ty = self.natural_type();
-        if ty.def().oid != said.def().oid {
+        if ty.def().oid != declared.def().oid {
             self.write_binary(ty, out);
         }
     }

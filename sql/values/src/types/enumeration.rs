@@ -78,12 +78,12 @@ const CODEC: Codec = Codec {
     parse: |ty, text, _| of_label(ty, text),
     write: |value, ty, format, out| match value {
         Datum::Enum(value) => out.push_str(value.label()),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |ty, bytes, _| of_label(ty, wire::checked_text(bytes)?),
     send: |value, ty, out| match value {
         Datum::Enum(value) => out.put_slice(value.label().as_bytes()),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 
@@ -334,34 +334,4 @@ pub fn place_between(low: &[u8], high: Option<&[u8]>) -> Vec<u8> {
         }
     }
     place
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn there_is_always_a_place_between_two() {
-        for count in [0, 1, 2, 99, 100, 5_000] {
-            let mut places = places(count);
-            assert!(places.is_sorted_by(|a, b| a < b), "{count}");
-            let mut state = 3usize;
-            for _ in 0..2_000 {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695);
-                // Insert at random, and repeatedly at the front, at the end and after the first
-                // key.
-                let at = match state >> 60 {
-                    0..4 => 0,
-                    4..8 => places.len(),
-                    8..12 => places.len().min(1),
-                    _ => (state >> 33) % (places.len() + 1),
-                };
-                let low = at.checked_sub(1).map_or(&[][..], |at| &places[at]);
-                let place = place_between(low, places.get(at).map(Vec::as_slice));
-                places.insert(at, place);
-            }
-            assert!(places.is_sorted_by(|a, b| a < b), "{count}");
-            assert!(places.iter().all(|place| place.last() > Some(&2) && !place.contains(&0)));
-        }
-    }
 }

@@ -69,7 +69,7 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     match value {
         Datum::Float4(value) => write_f32_in(out, *value, format.style.float_digits),
         Datum::Float8(value) => write_f64_in(out, *value, format.style.float_digits),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     }
 }
 
@@ -77,14 +77,14 @@ fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     match value {
         Datum::Float4(value) => out.put_f32(*value),
         Datum::Float8(value) => out.put_f64(*value),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     }
 }
 
 /// The decimal exponent at which output switches to scientific notation: the type's decimal
 /// precision.
-const F32_PLAIN_MAX: i32 = 6;
-const F64_PLAIN_MAX: i32 = 15;
+const MAX_F32_PLAIN: i32 = 6;
+const MAX_F64_PLAIN: i32 = 15;
 
 fn special(text: &str) -> Option<f64> {
     let (sign, name) = match text.as_bytes().first()? {
@@ -152,11 +152,11 @@ pub(crate) fn parse_f32(text: &str) -> SqlResult<f32> {
 }
 
 /// Minimum digit count at which two shortest representations can be equally close.
-const F64_TIE_MIN: usize = 16;
-const F32_TIE_MIN: usize = 8;
+const MIN_F64_TIE: usize = 16;
+const MIN_F32_TIE: usize = 8;
 /// Minimum magnitude at which a shortest representation can lie exactly between two floats.
-const F64_EDGE_MIN: f64 = (1u64 << 51) as f64;
-const F32_EDGE_MIN: f64 = (1u64 << 22) as f64;
+const MIN_F64_EDGE: f64 = (1u64 << 51) as f64;
+const MIN_F32_EDGE: f64 = (1u64 << 22) as f64;
 
 /// Returns PostgreSQL's shortest representation. `wide` is the value as `f64`, and `reads_back`
 /// tests whether a string round-trips.
@@ -213,11 +213,12 @@ fn even(
     let Some((mantissa, exponent)) = shortest.split_once('e') else { return shortest };
     let digits = mantissa.bytes().filter(u8::is_ascii_digit).count();
     let last = mantissa.as_bytes().last().copied().unwrap_or(b'0');
-    // A tie has only one more decimal digit, so it has few fractional bits.
+    // A tie has only one more decimal digit, so it has few fractional bits, and few
+    // factors of two.
     let bits = value.to_bits();
     let power = (bits >> 52 & 0x7ff) as i32 - 1075;
     let behind = -(power + (bits << 12 >> 12 | 1 << 52).trailing_zeros() as i32);
-    if digits < digits_min || last.is_multiple_of(2) || behind > 24 {
+    if digits < digits_min || last.is_multiple_of(2) || behind.abs() > 24 {
         return shortest;
     }
     let lower = format!("{}{}", &mantissa[..mantissa.len() - 1], char::from(last - 1));
@@ -237,8 +238,8 @@ pub fn write_f64(out: &mut String, value: f64) {
     if value.is_finite() {
         let reads_back = |text: &str| text.parse() == Ok(value);
         let text = format!("{value:e}");
-        let text = shortest(text, value, F64_TIE_MIN, F64_EDGE_MIN, reads_back);
-        write_figures(out, &text, F64_PLAIN_MAX);
+        let text = shortest(text, value, MIN_F64_TIE, MIN_F64_EDGE, reads_back);
+        write_figures(out, &text, MAX_F64_PLAIN);
     } else {
         out.push_str(name(value));
     }
@@ -249,8 +250,8 @@ pub(crate) fn write_f32(out: &mut String, value: f32) {
     if value.is_finite() {
         let reads_back = |text: &str| text.parse() == Ok(value);
         let text = format!("{value:e}");
-        let text = shortest(text, f64::from(value), F32_TIE_MIN, F32_EDGE_MIN, reads_back);
-        write_figures(out, &text, F32_PLAIN_MAX);
+        let text = shortest(text, f64::from(value), MIN_F32_TIE, MIN_F32_EDGE, reads_back);
+        write_figures(out, &text, MAX_F32_PLAIN);
     } else {
         out.push_str(name(f64::from(value)));
     }
@@ -262,7 +263,7 @@ pub(crate) fn write_f64_in(out: &mut String, value: f64, extra: i8) {
     if extra > 0 || !value.is_finite() {
         return write_f64(out, value);
     }
-    write_rounded(out, value, F64_PLAIN_MAX + i32::from(extra));
+    write_rounded(out, value, MAX_F64_PLAIN + i32::from(extra));
 }
 
 /// Like [`write_f64_in`], for `real`.
@@ -270,7 +271,7 @@ pub(crate) fn write_f32_in(out: &mut String, value: f32, extra: i8) {
     if extra > 0 || !value.is_finite() {
         return write_f32(out, value);
     }
-    write_rounded(out, f64::from(value), F32_PLAIN_MAX + i32::from(extra));
+    write_rounded(out, f64::from(value), MAX_F32_PLAIN + i32::from(extra));
 }
 
 /// Appends `digits` significant digits, like C's `%g`.

@@ -224,7 +224,9 @@ fn has_negative_radius(circle: &[f64]) -> bool {
 }
 
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
-    let Datum::Packed(id, bytes) = value else { return value.write_as_it_is(ty, format, out) };
+    let Datum::Packed(id, bytes) = value else {
+        return value.write_as_natural_type(ty, format, out);
+    };
     let (open, close) = match id {
         TypeId::Polygon => ("(", ")"),
         TypeId::Circle => ("<", ">"),
@@ -260,7 +262,7 @@ fn receive(ty: SqlType, mut bytes: &[u8], _: u8) -> SqlResult<Datum> {
 }
 
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
-    let Datum::Packed(id, bytes) = value else { return value.send_as_it_is(ty, out) };
+    let Datum::Packed(id, bytes) = value else { return value.send_as_natural_type(ty, out) };
     if *id == TypeId::Polygon {
         out.put_u32((bytes.len() / 16) as u32);
     }

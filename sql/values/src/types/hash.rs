@@ -160,26 +160,3 @@ impl SqlType {
         )
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::partition_hash;
-    use crate::types::{Datum, SqlType, TextFormat};
-
-    /// Expected values come from PostgreSQL 15's `satisfies_hash_partition` with modulus 10.
-    #[test]
-    fn keys_lie_where_they_lie_in_postgresql() {
-        let rest = |value: Datum| partition_hash(&[value]) % 10;
-        assert_eq!([1, 2, -5, 100_000].map(|value| rest(Datum::Int4(value))), [0, 6, 9, 9]);
-        assert_eq!([1, 2, -5, 100_000].map(|value| rest(Datum::Int8(value))), [0, 6, 9, 9]);
-        let texts = ["", "a", "abcdefghijkl", "abcdefghijklmnopq"];
-        assert_eq!(texts.map(|text| rest(Datum::text(text))), [6, 2, 1, 2]);
-        let numeric = |text| {
-            let parsed = Datum::parse_text(SqlType::Numeric(None), text, &TextFormat::UTC);
-            rest(parsed.unwrap())
-        };
-        let numbers = ["0", "1", "-12345.6700", "0.0001", "100000000"];
-        assert_eq!(numbers.map(numeric), [7, 5, 5, 0, 3]);
-        assert_eq!(partition_hash(&[Datum::Null]), 0);
-    }
-}

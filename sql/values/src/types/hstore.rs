@@ -31,7 +31,7 @@ const CODEC: Codec = Codec {
     receive,
     send: |value, ty, out| match value {
         Datum::Packed(TypeId::Hstore, bytes) => out.put_slice(bytes),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 
@@ -141,7 +141,7 @@ fn write_quoted(text: &str, out: &mut String) {
 
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     let Datum::Packed(TypeId::Hstore, bytes) = value else {
-        return value.write_as_it_is(ty, format, out);
+        return value.write_as_natural_type(ty, format, out);
     };
     for (at, (key, value)) in pairs(bytes).enumerate() {
         out.push_str(if at > 0 { ", " } else { "" });

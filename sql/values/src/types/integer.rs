@@ -105,7 +105,7 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
         Datum::Int4(value) => write!(out, "{value}"),
         Datum::Int8(value) => write!(out, "{value}"),
         other => {
-            other.write_as_it_is(ty, format, out);
+            other.write_as_natural_type(ty, format, out);
             Ok(())
         }
     };
@@ -116,6 +116,6 @@ fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
         Datum::Int2(value) => out.put_i16(*value),
         Datum::Int4(value) => out.put_i32(*value),
         Datum::Int8(value) => out.put_i64(*value),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     }
 }

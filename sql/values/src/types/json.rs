@@ -3,7 +3,7 @@
 //! A `json` value is the validated original text. A `jsonb` value is a [`Document`]: a binary
 //! encoding with unique object keys, which functions traverse without building a tree.
 //!
-//! - J1. Nesting is limited to [`DEPTH_MAX`], and parsing, printing, comparing and copying do not
+//! - J1. Nesting is limited to [`MAX_DEPTH`], and parsing, printing, comparing and copying do not
 //!   recurse. Only code that navigates into a value ([`Json`]) may recurse, using
 //!   `stack::grow_stack`.
 //! - J2. Traversal accepts any byte string. Corrupt data reads as nulls and never panics.
@@ -27,7 +27,7 @@ use super::{Datum, SqlType, TypeId, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// Maximum nesting depth, similar to the depth that PostgreSQL's stack allows.
-pub const DEPTH_MAX: usize = 10_000;
+pub const MAX_DEPTH: usize = 10_000;
 
 /// The only version of `jsonb`'s binary format.
 const WIRE_VERSION: u8 = 1;
@@ -82,12 +82,12 @@ const JSON_CODEC: Codec = Codec {
     parse: |_, text, _| checked(text),
     write: |value, ty, format, out| match value {
         Datum::Packed(TypeId::Json, bytes) => out.push_str(text_of(bytes)),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |_, bytes, _| checked(wire::checked_text(bytes)?),
     send: |value, ty, out| match value {
         Datum::Packed(TypeId::Json, bytes) => out.put_slice(bytes),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 
@@ -95,7 +95,7 @@ const JSONB_CODEC: Codec = Codec {
     parse: |_, text, _| Ok(Document::parse(text)?.into()),
     write: |value, ty, format, out| match value {
         Datum::Packed(TypeId::Jsonb, bytes) => Json::of(bytes).write(out),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |_, mut bytes, _| match bytes.try_get_u8() {
         Ok(WIRE_VERSION) => Ok(Document::parse(wire::checked_text(bytes)?)?.into()),
@@ -112,7 +112,7 @@ const JSONB_CODEC: Codec = Codec {
             Json::of(bytes).write(&mut text);
             out.put_slice(text.as_bytes());
         }
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 
@@ -140,6 +140,3 @@ impl From<Document> for Datum {
         Datum::Packed(TypeId::Jsonb, document.into_bytes())
     }
 }
-
-#[cfg(test)]
-mod tests;

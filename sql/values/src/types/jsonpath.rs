@@ -30,7 +30,7 @@ const CODEC: Codec = Codec {
     parse: |_, text, _| checked(text),
     write: |value, ty, format, out| match value {
         Datum::Packed(TypeId::Jsonpath, bytes) => out.push_str(json::text_of(bytes)),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |_, mut bytes, _| match bytes.try_get_u8() {
         Ok(WIRE_VERSION) => checked(wire::checked_text(bytes)?),
@@ -45,7 +45,7 @@ const CODEC: Codec = Codec {
             out.put_u8(WIRE_VERSION);
             out.put_slice(bytes);
         }
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 
@@ -258,28 +258,5 @@ impl Expr {
             Expr::Binary(operator, ..) => operator.priority() < 3,
             _ => false,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn deep_and_long_expressions_are_refused_or_go_round() {
-        for text in [
-            "(".repeat(20_000) + "$",
-            "-".repeat(20_000) + "1",
-            "1".to_owned() + &"+1".repeat(20_000),
-            "$".to_owned() + &"?(@".repeat(20_000),
-            "$".to_owned() + &"[$".repeat(20_000),
-            "$==1".to_owned() + &"&&$==1".repeat(20_000),
-        ] {
-            let error = Path::parse(&text).unwrap_err();
-            assert_eq!(error.state, SqlState::STATEMENT_TOO_COMPLEX, "{}", &text[..10]);
-        }
-        let long = "$".to_owned() + &".a".repeat(20_000);
-        let shown = Path::parse(&long).unwrap().to_string();
-        assert_eq!(Path::parse(&shown).unwrap().to_string(), shown);
     }
 }

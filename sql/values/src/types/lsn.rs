@@ -34,12 +34,12 @@ const CODEC: Codec = Codec {
     parse: |_, text, _| parse(text).map(Datum::lsn),
     write: |value, ty, format, out| match value.as_lsn() {
         Some(place) => out.push_str(&format!("{:X}/{:X}", place >> 32, place as u32)),
-        None => value.write_as_it_is(ty, format, out),
+        None => value.write_as_natural_type(ty, format, out),
     },
     receive: |_, bytes, _| wire::exactly(bytes).map(|bytes| Datum::lsn(u64::from_be_bytes(bytes))),
     send: |value, ty, out| match value.as_lsn() {
         Some(place) => out.put_u64(place),
-        None => value.send_as_it_is(ty, out),
+        None => value.send_as_natural_type(ty, out),
     },
 };
 

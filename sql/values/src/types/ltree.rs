@@ -54,7 +54,7 @@ const CODEC: Codec = Codec {
     parse: |ty, text, _| parse(ty, text),
     write: |value, ty, format, out| match value {
         Datum::Packed(TypeId::Ltree | TypeId::Lquery, bytes) => out.push_str(&to_text(bytes)),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |ty, bytes, _| match bytes {
         [WIRE_VERSION, text @ ..] => parse(ty, wire::checked_text(text)?),
@@ -65,7 +65,7 @@ const CODEC: Codec = Codec {
             out.put_u8(WIRE_VERSION);
             out.put_slice(to_text(bytes).as_bytes());
         }
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 

@@ -42,12 +42,12 @@ const CODEC: Codec = Codec {
                 let _ = write!(out, "{}{byte:02x}", if at > 0 { ":" } else { "" });
             }
         }
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |_, bytes, _| widened(bytes).map(packed).ok_or_else(too_short),
     send: |value, ty, out| match value {
         Datum::Packed(TypeId::Macaddr8, bytes) => out.put_slice(bytes),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 

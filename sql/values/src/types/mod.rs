@@ -55,9 +55,9 @@ mod xid;
 pub mod xml;
 
 pub use array::{
-    ARRAY_DIMENSIONS_MAX, ARRAY_LEN_MAX, Array, Bounds, Dimension, too_many_dimensions,
+    Array, Bounds, Dimension, MAX_ARRAY_DIMENSIONS, MAX_ARRAY_LEN, too_many_dimensions,
 };
-pub use bit::{BITS_MAX, Bits};
+pub use bit::{Bits, MAX_BITS};
 pub use catalog::AclItem;
 pub use collation::{
     C_COLLATION, CollatedType, CollationDef, DEFAULT_COLLATION, Derivation, IcuOrder,
@@ -80,7 +80,7 @@ pub use range_type::RangeType;
 pub use record::{Names, Record};
 pub use size::{datum_bytes, heap_bytes};
 pub use snapshot::snapshot_of;
-pub use string::{NAME_MAX, byte_in, cut_bytes, internal_char, shown_byte};
+pub use string::{MAX_NAME, byte_in, cut_bytes, internal_char, shown_byte};
 pub use style::{DateOrder, DateStyle, IntervalStyle, TextStyle};
 pub use text::TextFormat;
 pub use user::{Identity, UserType};
@@ -371,6 +371,3 @@ impl TypeId {
         SqlType::Array(ElementType { id: self, typmod: -1, user: None })
     }
 }
-
-#[cfg(test)]
-mod tests;

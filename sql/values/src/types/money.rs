@@ -30,14 +30,14 @@ const CODEC: Codec = Codec {
     parse: |_, text, _| parse(text).map(Datum::money),
     write: |value, ty, format, out| match value.as_money() {
         Some(amount) => write(amount, out),
-        None => value.write_as_it_is(ty, format, out),
+        None => value.write_as_natural_type(ty, format, out),
     },
     receive: |_, bytes, _| {
         wire::exactly(bytes).map(|bytes| Datum::money(i64::from_be_bytes(bytes)))
     },
     send: |value, ty, out| match value.as_money() {
         Some(amount) => out.put_i64(amount),
-        None => value.send_as_it_is(ty, out),
+        None => value.send_as_natural_type(ty, out),
     },
 };
 

@@ -60,7 +60,7 @@ const CODEC: Codec = Codec {
                 out.push_str(&format!("/{}", network.bits));
             }
         }
-        None => value.write_as_it_is(ty, format, out),
+        None => value.write_as_natural_type(ty, format, out),
     },
     receive: |ty, bytes, _| receive(ty, bytes).map(|network| network.datum(ty)),
     send: |value, ty, out| match Network::of(value) {
@@ -74,7 +74,7 @@ const CODEC: Codec = Codec {
             ]);
             out.put_slice(&address);
         }
-        None => value.send_as_it_is(ty, out),
+        None => value.send_as_natural_type(ty, out),
     },
 };
 

@@ -16,7 +16,7 @@ pub(super) use definition::NUMERIC;
 pub use wide::WideNumeric;
 
 /// Maximum display scale.
-const SCALE_MAX: i32 = 16_383;
+const MAX_SCALE: i32 = 16_383;
 
 /// A decimal number, NaN or an infinity. Uses base-10000 digits, like PostgreSQL's wire format.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,8 +83,8 @@ impl Numeric {
     }
 
     fn from_decimal(mut value: Decimal) -> SqlResult<Numeric> {
-        if value.scale > SCALE_MAX {
-            value.round(SCALE_MAX);
+        if value.scale > MAX_SCALE {
+            value.round(MAX_SCALE);
         }
         let weight = i16::try_from(value.weight).map_err(|_| overflow())?;
         Ok(Numeric {
@@ -165,6 +165,3 @@ impl Numeric {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

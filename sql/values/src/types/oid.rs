@@ -152,7 +152,7 @@ fn parse(ty: SqlType, text: &str) -> SqlResult<u32> {
 
 /// Without a catalog, all `reg` types except `regtype` print their oid.
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
-    let Datum::Oid(oid) = *value else { return value.write_as_it_is(ty, format, out) };
+    let Datum::Oid(oid) = *value else { return value.write_as_natural_type(ty, format, out) };
     match (ty, SqlType::from_oid(oid)) {
         (SqlType::RegType, Some(named)) => out.push_str(&named.name()),
         (SqlType::Oid, _) => out.push_str(&oid.to_string()),
@@ -164,6 +164,6 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     match value {
         Datum::Oid(value) => out.put_u32(*value),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     }
 }

@@ -138,7 +138,7 @@ pub(super) const RANGE_CODEC: Codec = Codec {
     },
     write: |value, ty, format, out| match value {
         Datum::Range(range) => write(range, ty, format, out),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |ty, mut bytes, depth| {
         let flags = bytes.try_get_u8().map_err(|_| too_short())?;
@@ -162,7 +162,7 @@ pub(super) const RANGE_CODEC: Codec = Codec {
     },
     send: |value, ty, out| match value {
         Datum::Range(range) => send(range, ty, out),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 
@@ -179,7 +179,7 @@ pub(super) const MULTIRANGE_CODEC: Codec = Codec {
             }
             out.push('}');
         }
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |ty, mut bytes, depth| {
         let count = bytes.try_get_u32().map_err(|_| too_short())?;
@@ -196,7 +196,7 @@ pub(super) const MULTIRANGE_CODEC: Codec = Codec {
             out.put_u32(ranges.len() as u32);
             ranges.iter().for_each(|value| write_sized(value, range, out));
         }
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 

@@ -129,7 +129,7 @@ impl Datum {
 }
 
 /// Maximum record nesting depth in binary input.
-pub(super) const DEPTH_MAX: u8 = 8;
+pub(super) const MAX_DEPTH: u8 = 8;
 
 /// The I/O functions shared by all row types.
 pub(super) const FUNCTIONS: [Named; 4] =
@@ -156,7 +156,7 @@ const CODEC: Codec = Codec {
                 |at: usize| values.output_type(at).unwrap_or_else(|| values[at].natural_type());
             write(values, (0..values.len()).map(ty), format, out);
         }
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |_, bytes, depth| receive(bytes, depth).map(Datum::record),
     send,
@@ -189,7 +189,7 @@ pub(super) fn write(
 }
 
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
-    let Datum::Record(values) = value else { return value.send_as_it_is(ty, out) };
+    let Datum::Record(values) = value else { return value.send_as_natural_type(ty, out) };
     out.put_i32(values.len() as i32);
     let mut declared = values.declared.iter().peekable();
     for (at, value) in values.iter().enumerate() {
@@ -201,7 +201,7 @@ fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
 }
 
 fn receive(mut bytes: &[u8], depth: u8) -> SqlResult<Vec<Datum>> {
-    if depth == DEPTH_MAX {
+    if depth == MAX_DEPTH {
         return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "record is nested too deeply"));
     }
     let count = bytes.try_get_i32().map_err(|_| too_short())?;

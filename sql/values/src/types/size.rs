@@ -6,7 +6,7 @@ use super::{Datum, TextStyle, TypeId};
 /// Upper bound on the text length of a fixed-size value, such as a `timestamptz` or an interval.
 const SHORT_TEXT: usize = 80;
 /// The text of a larger value is not estimated.
-const SCANNED_BYTES_MAX: usize = 1 << 32;
+const MAX_SCANNED_BYTES: usize = 1 << 32;
 /// Sizes are capped at this value, which exceeds every budget, so that their sums cannot overflow.
 pub(super) const BYTES_CAP: usize = 1 << 36;
 
@@ -97,7 +97,7 @@ impl Datum {
         match self {
             Datum::Text(text) => text.len(),
             // No value may be this large, and reading all copies of a shared element takes long.
-            Datum::Array(_) | Datum::Record(_) if heap_bytes(self) > SCANNED_BYTES_MAX => BYTES_CAP,
+            Datum::Array(_) | Datum::Record(_) if heap_bytes(self) > MAX_SCANNED_BYTES => BYTES_CAP,
             value => Extent::of(value, style).len,
         }
     }
@@ -114,37 +114,5 @@ impl Datum {
             }
             _ => 0,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::types::{SqlType, TextFormat};
-
-    #[test]
-    fn the_estimate_covers_the_text_of_every_type_at_every_depth() {
-        for ty in SqlType::all() {
-            for example in ty.def().examples {
-                let Ok(mut value) = Datum::parse_text(ty, example, &TextFormat::UTC) else {
-                    continue;
-                };
-                for depth in 0..8 {
-                    let text = value.to_text(value.natural_type(), &TextFormat::UTC);
-                    let estimate = value.shown_bytes(TextStyle::DEFAULT);
-                    assert!(text.len() <= estimate, "{example} at depth {depth}: {estimate}");
-                    value = Datum::record(vec![value, Datum::text("a \"b\"")]);
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn a_record_that_repeats_its_parts_is_measured_without_visiting_them() {
-        let mut value = Datum::Int4(1);
-        for _ in 0..100 {
-            value = Datum::record(vec![value; 10]);
-        }
-        assert_eq!((heap_bytes(&value), value.record_depth()), (BYTES_CAP, 100));
     }
 }

@@ -46,7 +46,7 @@ const CODEC: Codec = Codec {
             let open: Vec<String> = open.iter().map(u64::to_string).collect();
             out.push_str(&format!("{first}:{end}:{}", open.join(",")));
         }
-        _ => value.write_as_it_is(ty, format, out),
+        _ => value.write_as_natural_type(ty, format, out),
     },
     receive: |ty, mut bytes, _| {
         let count = bytes.try_get_u32().map_err(|_| too_short())?;
@@ -64,7 +64,7 @@ const CODEC: Codec = Codec {
             out.put_u32(numbers.len() as u32 - 2);
             numbers.iter().for_each(|number| out.put_u64(*number));
         }
-        None => value.send_as_it_is(ty, out),
+        None => value.send_as_natural_type(ty, out),
     },
 };
 

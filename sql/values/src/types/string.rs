@@ -9,7 +9,7 @@ use super::{Datum, SqlType, TextFormat, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// Maximum length of a `name` in bytes.
-pub const NAME_MAX: usize = 63;
+pub const MAX_NAME: usize = 63;
 /// The length header size that PostgreSQL adds to string and numeric typmods.
 pub(super) const TYPMOD_BIAS: i32 = 4;
 
@@ -95,7 +95,7 @@ pub(super) static NAME: TypeDef = TypeDef {
     collation: Collation::C,
     functions: [(34, "namein"), (35, "nameout"), (2422, "namerecv"), (2423, "namesend")],
     fit: Some(|value, _, _| match value {
-        Datum::Text(text) if text.len() > NAME_MAX => Ok(Datum::text(cut_bytes(&text, NAME_MAX))),
+        Datum::Text(text) if text.len() > MAX_NAME => Ok(Datum::text(cut_bytes(&text, MAX_NAME))),
         value => Ok(value),
     }),
     examples: &["", "a", "a ", "b"],
@@ -104,7 +104,7 @@ pub(super) static NAME: TypeDef = TypeDef {
         19,
         "name",
         Form::Text,
-        Codec { parse: |_, text, _| Ok(Datum::text(cut_bytes(text, NAME_MAX))), ..CODEC },
+        Codec { parse: |_, text, _| Ok(Datum::text(cut_bytes(text, MAX_NAME))), ..CODEC },
     )
 };
 
@@ -125,7 +125,7 @@ pub(super) static INTERNAL_CHAR: TypeDef = TypeDef {
             parse: |_, text, _| Ok(internal_char(byte_in(text))),
             write: |value, ty, format, out| match value {
                 Datum::Text(value) => out.push_str(&shown_byte(value)),
-                other => other.write_as_it_is(ty, format, out),
+                other => other.write_as_natural_type(ty, format, out),
             },
             receive: |_, bytes, _| Ok(internal_char(wire::exactly::<1>(bytes)?[0])),
             send: |value, ty, out| match value {
@@ -182,14 +182,14 @@ pub(super) const CODEC: Codec = Codec {
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     match value {
         Datum::Text(value) => out.push_str(value),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     }
 }
 
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     match value {
         Datum::Text(value) => out.put_slice(value.as_bytes()),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     }
 }
 

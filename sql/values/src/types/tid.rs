@@ -77,7 +77,7 @@ const CODEC: Codec = Codec {
             out.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
             out.push_str(",0)");
         }
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |_, bytes, _| {
         if !bytes.starts_with(&LONG) {
@@ -87,7 +87,7 @@ const CODEC: Codec = Codec {
     },
     send: |value, ty, out| match value {
         Datum::Packed(TypeId::Tid, bytes) => out.put_slice(bytes),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 

@@ -13,13 +13,13 @@ use super::{Datum, SqlType, TextFormat, TypeId, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// The longest lexeme, in bytes.
-pub const WORD_MAX: usize = 2_046;
+pub const MAX_WORD: usize = 2_046;
 /// The greatest position. Later words all have this one.
-pub const POSITION_MAX: u32 = 16_383;
+pub const MAX_POSITION: u32 = 16_383;
 /// The most positions of one lexeme.
-pub const POSITIONS_MAX: usize = 256;
+pub const MAX_POSITIONS: usize = 256;
 /// The most bytes of words and positions.
-const CONTENT_MAX: usize = (1 << 20) - 1;
+const MAX_CONTENT: usize = (1 << 20) - 1;
 
 /// The letters of the weights 0 to 3.
 pub const WEIGHT_LETTERS: [char; 4] = ['D', 'C', 'B', 'A'];
@@ -57,15 +57,15 @@ pub fn weight_of(letter: char) -> Option<u8> {
 pub struct Position(u16);
 
 impl Position {
-    /// Creates a position, which is capped at [`POSITION_MAX`].
+    /// Creates a position, which is capped at [`MAX_POSITION`].
     pub fn new(number: u32, weight: u8) -> Position {
-        Position(u16::from(weight) << 14 | number.min(POSITION_MAX) as u16)
+        Position(u16::from(weight) << 14 | number.min(MAX_POSITION) as u16)
     }
 
     /// The number of the word in its document, from 1.
     #[inline]
     pub fn number(self) -> u32 {
-        u32::from(self.0) & POSITION_MAX
+        u32::from(self.0) & MAX_POSITION
     }
 
     /// The weight, from 0 for D to 3 for A.
@@ -178,9 +178,9 @@ impl TsVectorBuilder {
             positions.take(positions_max).for_each(|position| entries.put_u16(position.0));
         }
         let (count, size) = (bytes.len() / 4 - 1, entries.len());
-        if size - 2 * count > CONTENT_MAX {
+        if size - 2 * count > MAX_CONTENT {
             let text =
-                format!("string is too long for tsvector ({size} bytes, max {CONTENT_MAX} bytes)");
+                format!("string is too long for tsvector ({size} bytes, max {MAX_CONTENT} bytes)");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         bytes[..4].copy_from_slice(&(count as u32).to_be_bytes());
@@ -190,8 +190,8 @@ impl TsVectorBuilder {
 }
 
 pub(super) fn check_word(word: &[u8]) -> SqlResult<()> {
-    if word.len() > WORD_MAX {
-        let text = format!("word is too long ({} bytes, max {WORD_MAX} bytes)", word.len());
+    if word.len() > MAX_WORD {
+        let text = format!("word is too long ({} bytes, max {MAX_WORD} bytes)", word.len());
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
     Ok(())
@@ -254,7 +254,7 @@ fn parse_position(text: &str) -> Option<Position> {
         "*" => 3,
         letter => weight_of(letter.parse().ok()?)?,
     };
-    Some(Position::new(number.try_into().unwrap_or(POSITION_MAX), weight))
+    Some(Position::new(number.try_into().unwrap_or(MAX_POSITION), weight))
 }
 
 fn parse(text: &str) -> SqlResult<Datum> {
@@ -277,12 +277,12 @@ fn parse(text: &str) -> SqlResult<Datum> {
         builder.add(word.as_bytes(), positions);
         rest = rest.trim_start_matches(is_space);
     }
-    builder.finish(POSITIONS_MAX)
+    builder.finish(MAX_POSITIONS)
 }
 
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     let Datum::Packed(TypeId::TsVector, bytes) = value else {
-        return value.write_as_it_is(ty, format, out);
+        return value.write_as_natural_type(ty, format, out);
     };
     for (at, lexeme) in TsVector::of(bytes).lexemes().enumerate() {
         out.extend((at > 0).then_some(' '));
@@ -305,11 +305,13 @@ fn receive(_: SqlType, mut bytes: &[u8], _: u8) -> SqlResult<Datum> {
         builder.add(word, Lexeme { word, positions }.positions());
     }
     wire::check_consumed(bytes)?;
-    builder.finish(POSITIONS_MAX)
+    builder.finish(MAX_POSITIONS)
 }
 
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
-    let Datum::Packed(TypeId::TsVector, bytes) = value else { return value.send_as_it_is(ty, out) };
+    let Datum::Packed(TypeId::TsVector, bytes) = value else {
+        return value.send_as_natural_type(ty, out);
+    };
     let lexemes = TsVector::of(bytes).lexemes();
     out.put_u32(lexemes.len() as u32);
     for lexeme in lexemes {

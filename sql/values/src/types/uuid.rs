@@ -60,7 +60,7 @@ fn parse(text: &str) -> SqlResult<[u8; 16]> {
 }
 
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
-    let Datum::Uuid(bytes) = value else { return value.write_as_it_is(ty, format, out) };
+    let Datum::Uuid(bytes) = value else { return value.write_as_natural_type(ty, format, out) };
     for (at, byte) in bytes.iter().enumerate() {
         let dash = if matches!(at, 4 | 6 | 8 | 10) { "-" } else { "" };
         // Writing to a string cannot fail.
@@ -71,6 +71,6 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     match value {
         Datum::Uuid(bytes) => out.put_slice(bytes),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     }
 }

@@ -17,8 +17,8 @@ use super::{Datum, SqlType, TextFormat, TypeId, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// The most elements of a dense vector, and nonzero elements of a sparse one.
-pub const ELEMENTS_MAX: usize = 16_000;
-const SPARSE_DIMENSIONS_MAX: usize = 1_000_000_000;
+pub const MAX_ELEMENTS: usize = 16_000;
+const MAX_SPARSE_DIMENSIONS: usize = 1_000_000_000;
 
 const NEGATIVE: u8 = 0;
 const END: u8 = 1;
@@ -95,7 +95,7 @@ fn fit(value: Datum, ty: SqlType, _: bool) -> SqlResult<Datum> {
 
 /// Returns the most dimensions that a vector type allows.
 pub fn dimensions_max(id: TypeId) -> usize {
-    if id == TypeId::SparseVec { SPARSE_DIMENSIONS_MAX } else { ELEMENTS_MAX }
+    if id == TypeId::SparseVec { MAX_SPARSE_DIMENSIONS } else { MAX_ELEMENTS }
 }
 
 /// Returns a vector's number of dimensions, or zero for any other value.
@@ -214,8 +214,8 @@ pub fn from_elements(id: TypeId, elements: &[f32]) -> SqlResult<Datum> {
 
 /// Creates a `sparsevec` from elements with zero-based indexes, in any order.
 pub fn from_entries(dimensions: usize, mut entries: Vec<(u32, f32)>) -> SqlResult<Datum> {
-    if entries.len() > ELEMENTS_MAX {
-        let text = format!("sparsevec cannot have more than {ELEMENTS_MAX} non-zero elements");
+    if entries.len() > MAX_ELEMENTS {
+        let text = format!("sparsevec cannot have more than {MAX_ELEMENTS} non-zero elements");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
     check_dimensions(TypeId::SparseVec, dimensions)?;
@@ -251,7 +251,7 @@ fn parse(ty: SqlType, text: &str, _: &TextFormat) -> SqlResult<Datum> {
     let (open, close) = if id == TypeId::SparseVec { ('{', '}') } else { ('[', ']') };
     let parts = trim(text).strip_prefix(open).and_then(|rest| rest.split_once(close));
     let (list, rest) = parts.ok_or_else(malformed)?;
-    let items = list.split(',').take(if trim(list).is_empty() { 0 } else { ELEMENTS_MAX + 1 });
+    let items = list.split(',').take(if trim(list).is_empty() { 0 } else { MAX_ELEMENTS + 1 });
     if id != TypeId::SparseVec {
         if !rest.is_empty() {
             return Err(malformed());
@@ -280,7 +280,9 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
         let _ = write!(out, "}}/{}", dimensions(value));
         return;
     }
-    let Some(elements) = elements(value) else { return value.write_as_it_is(ty, format, out) };
+    let Some(elements) = elements(value) else {
+        return value.write_as_natural_type(ty, format, out);
+    };
     for (at, element) in elements.into_iter().enumerate() {
         out.push(if at > 0 { ',' } else { '[' });
         write_f32(out, element);
@@ -305,7 +307,7 @@ fn receive(ty: SqlType, mut bytes: &[u8], _: u8) -> SqlResult<Datum> {
     if id == TypeId::SparseVec {
         let (mut indexes, mut elements) = bytes.split_at(4 * count);
         let entries = (0..count).map(|_| (indexes.get_u32(), elements.get_f32()));
-        return from_entries(dimensions, entries.take(ELEMENTS_MAX + 1).collect());
+        return from_entries(dimensions, entries.take(MAX_ELEMENTS + 1).collect());
     }
     let elements = (0..count).map(|_| match id {
         TypeId::HalfVec => f16::from_bits(bytes.get_u16()).to_f32(),
@@ -323,7 +325,7 @@ fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
         sparse_entries(bytes).for_each(|(_, element)| out.put_f32(element));
         return;
     }
-    let Some(elements) = elements(value) else { return value.send_as_it_is(ty, out) };
+    let Some(elements) = elements(value) else { return value.send_as_natural_type(ty, out) };
     out.put_u16(elements.len() as u16);
     out.put_u16(0);
     for element in elements {

@@ -39,7 +39,7 @@ const CODEC: Codec = Codec {
     },
     write: |value, ty, format, out| match value.as_xid() {
         Some(number) => out.push_str(&number.to_string()),
-        None => value.write_as_it_is(ty, format, out),
+        None => value.write_as_natural_type(ty, format, out),
     },
     receive: |ty, bytes, _| match ty {
         SqlType::Xid => wire::exactly(bytes).map(u32::from_be_bytes).map(Datum::xid),
@@ -47,7 +47,7 @@ const CODEC: Codec = Codec {
     },
     send: |value, ty, out| match value {
         Datum::Packed(_, bytes) => out.put_slice(bytes),
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 

@@ -25,7 +25,7 @@ const CODEC: Codec = Codec {
     parse: |_, text, _| parse(text, false),
     write: |value, ty, format, out| match value {
         Datum::Packed(TypeId::Xml, bytes) => write(text_of(bytes), out),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive: |_, bytes, _| parse(wire::checked_text(bytes)?, false),
     send: |value, ty, out| match value {
@@ -34,7 +34,7 @@ const CODEC: Codec = Codec {
             write(text_of(bytes), &mut text);
             out.put_slice(text.as_bytes());
         }
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     },
 };
 

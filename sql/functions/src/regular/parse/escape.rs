@@ -3,7 +3,7 @@
 use sql_values::error::{SqlError, SqlResult};
 
 use super::{Assertion, Node, Parser, invalid, named_class};
-use crate::char_set::{CODE_MAX, CharSet};
+use crate::char_set::{CharSet, MAX_CODE};
 
 pub(super) enum Escape {
     Character(u32),
@@ -101,5 +101,5 @@ fn digits(parser: &mut Parser<'_>, radix: u32, min: usize, max: usize) -> SqlRes
     let (number, rest) = parser.rest.split_at(count);
     parser.rest = rest;
     let code = u32::from_str_radix(number, radix).ok();
-    code.filter(|code| count >= min && *code <= CODE_MAX).ok_or_else(bad)
+    code.filter(|code| count >= min && *code <= MAX_CODE).ok_or_else(bad)
 }

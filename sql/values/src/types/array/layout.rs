@@ -8,12 +8,12 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::ARRAY_LEN_MAX;
+use super::MAX_ARRAY_LEN;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::Datum;
 
 /// Maximum number of dimensions.
-pub const ARRAY_DIMENSIONS_MAX: usize = 6;
+pub const MAX_ARRAY_DIMENSIONS: usize = 6;
 
 /// One dimension of an array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -42,7 +42,7 @@ pub struct Array {
 /// Returns the 54000 error for too many dimensions.
 pub fn too_many_dimensions(count: usize) -> SqlError {
     let text = format!(
-        "number of array dimensions ({count}) exceeds the maximum allowed ({ARRAY_DIMENSIONS_MAX})"
+        "number of array dimensions ({count}) exceeds the maximum allowed ({MAX_ARRAY_DIMENSIONS})"
     );
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
 }
@@ -54,8 +54,8 @@ pub(super) fn count(dimensions: &[Dimension]) -> SqlResult<usize> {
     for Dimension { len, .. } in dimensions {
         count = usize::try_from(*len).map_or(usize::MAX, |len| count.saturating_mul(len));
     }
-    if count > ARRAY_LEN_MAX {
-        return too_large(format!("array size exceeds the maximum allowed ({ARRAY_LEN_MAX})"));
+    if count > MAX_ARRAY_LEN {
+        return too_large(format!("array size exceeds the maximum allowed ({MAX_ARRAY_LEN})"));
     }
     match dimensions.iter().find(|dimension| dimension.lower.checked_add(dimension.len).is_none()) {
         Some(dimension) => {
@@ -104,7 +104,7 @@ impl Array {
         if empty {
             return Err(different());
         }
-        if within.len() == ARRAY_DIMENSIONS_MAX {
+        if within.len() == MAX_ARRAY_DIMENSIONS {
             return Err(too_many_dimensions(within.len() + 1));
         }
         let outer = Dimension { len: parts.len() as i32, lower: 1 };

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::iter::Peekable;
 use std::str::Chars;
 
-use super::layout::{ARRAY_DIMENSIONS_MAX, Array, Dimension, count, too_many_dimensions};
+use super::layout::{Array, Dimension, MAX_ARRAY_DIMENSIONS, count, too_many_dimensions};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::{Datum, SqlType, TextFormat};
 
@@ -29,7 +29,7 @@ fn bounds(text: &str) -> SqlResult<(Vec<Dimension>, &str)> {
     let mut rest = text.trim_start_matches(is_blank);
     let mut dimensions = Vec::new();
     while let Some(inner) = rest.strip_prefix('[') {
-        if dimensions.len() == ARRAY_DIMENSIONS_MAX {
+        if dimensions.len() == MAX_ARRAY_DIMENSIONS {
             return Err(too_many_dimensions(dimensions.len() + 1));
         }
         let number = |text: &str| {
@@ -145,7 +145,7 @@ impl Reader<'_> {
     /// Reads one nesting level, starting at its brace. Recursion is limited to six levels.
     fn level(&mut self, level: usize) -> SqlResult<()> {
         self.next()?;
-        if level >= ARRAY_DIMENSIONS_MAX {
+        if level >= MAX_ARRAY_DIMENSIONS {
             return Err(too_many_dimensions(level + 1));
         }
         if self.lens.len() == level {

@@ -272,7 +272,7 @@ mod tests {
     use crate::types::datetime::zone::{Zone, zone_of};
 
     #[test]
-    fn they_are_in_order_and_found_in_any_case() {
+    fn abbreviations_are_sorted_and_ignore_case() {
         assert!(ABBREVIATIONS.is_sorted_by_key(|(name, ..)| *name));
         assert!(OF_ZONES.is_sorted_by_key(|(name, _)| *name));
         let offset_of = |name| zone_of(name).map(|(zone, _)| zone.offset_at(0));

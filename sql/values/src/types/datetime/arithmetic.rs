@@ -348,7 +348,7 @@ pub fn extract(unit: &str, source: Source<'_>) -> SqlResult<Option<Numeric>> {
             }
             let local = i128::from(days) * i128::from(DAY);
             match wanted {
-                Field::Julian => Ok(Some(Numeric::from(days - super::DATE_MIN))),
+                Field::Julian => Ok(Some(Numeric::from(days - super::MIN_DATE))),
                 Field::Epoch => {
                     let seconds = (local + i128::from(UNIX_EPOCH_MICROS)) / i128::from(SECOND);
                     Ok(Some(Numeric::from_i128(seconds)))
@@ -395,7 +395,7 @@ fn of_local(wanted: Field, local: i64, utc: i64) -> SqlResult<Option<Numeric>> {
     Ok(match wanted {
         Field::Epoch => Some(scaled(i128::from(utc) + i128::from(UNIX_EPOCH_MICROS), 6)?),
         Field::Julian => {
-            let whole = Numeric::from(day - i64::from(super::DATE_MIN));
+            let whole = Numeric::from(day - i64::from(super::MIN_DATE));
             let part = Numeric::from(time).div(&Numeric::from(DAY), Interrupt::none())?;
             Some(whole.add(&part)?)
         }

@@ -267,7 +267,7 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
             let interval = Interval { months: *months, days: *days, micros: *micros };
             write_interval(out, interval, format.style.intervals);
         }
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     }
 }
 
@@ -282,6 +282,6 @@ fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
             out.put_i32(*days);
             out.put_i32(*months);
         }
-        other => other.send_as_it_is(ty, out),
+        other => other.send_as_natural_type(ty, out),
     }
 }

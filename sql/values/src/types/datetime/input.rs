@@ -408,7 +408,7 @@ impl Fields {
     }
 
     fn set_julian(&mut self, day: i64) {
-        self.julian = Some(day + i64::from(super::DATE_MIN));
+        self.julian = Some(day + i64::from(super::MIN_DATE));
     }
 
     fn word(&mut self, word: Word) -> FieldResult {

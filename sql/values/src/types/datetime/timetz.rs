@@ -57,7 +57,7 @@ const CODEC: Codec = Codec {
             write_time(out, time.micros);
             write_offset(out, time.east);
         }
-        None => value.write_as_it_is(ty, format, out),
+        None => value.write_as_natural_type(ty, format, out),
     },
     receive: |_, bytes, _| {
         let bytes = wire::exactly::<12>(bytes)?;
@@ -78,7 +78,7 @@ const CODEC: Codec = Codec {
             out.put_i64(time.micros);
             out.put_i32(-time.east);
         }
-        None => value.send_as_it_is(ty, out),
+        None => value.send_as_natural_type(ty, out),
     },
 };
 

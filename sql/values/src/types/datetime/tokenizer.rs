@@ -2,9 +2,9 @@
 //! delimiters determine its kind.
 
 /// Maximum input length, which bounds the parsing work.
-const TEXT_MAX: usize = 256;
+const MAX_TEXT: usize = 256;
 /// Maximum number of tokens.
-const PIECES_MAX: usize = 25;
+const MAX_PIECES: usize = 25;
 
 /// The kind of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl Tokenizer<'_> {
 
 /// Tokenizes `text`, or returns `None` if it is invalid. `is_known` recognizes date keywords.
 pub(super) fn pieces(text: &str, is_known: impl Fn(&str) -> bool) -> Option<Vec<Token>> {
-    if text.len() > TEXT_MAX {
+    if text.len() > MAX_TEXT {
         return None;
     }
     let lower = text.to_ascii_lowercase();
@@ -140,7 +140,7 @@ pub(super) fn pieces(text: &str, is_known: impl Fn(&str) -> bool) -> Option<Vec<
             }
             _ => return None,
         };
-        if pieces.len() == PIECES_MAX {
+        if pieces.len() == MAX_PIECES {
             return None;
         }
         pieces.push(Token { kind, text: std::mem::take(&mut cutter.taken) });

@@ -13,7 +13,7 @@ use super::{DAY, SECOND, UNIX_EPOCH_DAYS};
 static DATABASE: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
 /// Maximum UTC offset in seconds (15:59:59).
-const OFFSET_MAX: i32 = 15 * 3600 + 59 * 60 + 59;
+const MAX_OFFSET: i32 = 15 * 3600 + 59 * 60 + 59;
 
 /// Exclusive bound on a numeric `TimeZone` setting, in hours.
 const SETTING_HOURS_END: f64 = 168.0;
@@ -256,7 +256,7 @@ pub(super) fn parse_offset(text: &str) -> Option<i32> {
         }
     };
     let total = hours * 3600 + minutes * 60 + seconds;
-    (minutes < 60 && seconds < 60 && total <= OFFSET_MAX).then_some(sign * total)
+    (minutes < 60 && seconds < 60 && total <= MAX_OFFSET).then_some(sign * total)
 }
 
 /// Looks up an abbreviation, ignoring case. Returns its zone and DST flag.

@@ -16,7 +16,7 @@
 use std::sync::Arc;
 
 use super::read::{Event, Reader, too_deep};
-use super::{DEPTH_MAX, order};
+use super::{MAX_DEPTH, order};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::Numeric;
 
@@ -369,7 +369,7 @@ impl Writer {
 
     fn begin(&mut self, tag: u8) {
         self.value();
-        self.is_too_deep |= self.open.len() == DEPTH_MAX;
+        self.is_too_deep |= self.open.len() == MAX_DEPTH;
         let members = (tag == OBJECT).then(Vec::new);
         self.open.push(Open { start: self.out.len(), count: 0, members });
         self.out.extend([tag, 0, 0, 0, 0, 0, 0, 0, 0]);

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::DEPTH_MAX;
+use super::MAX_DEPTH;
 use crate::error::{ErrorObject, SqlError, SqlResult, SqlState};
 
 /// A parser event.
@@ -147,7 +147,7 @@ impl<'t> Reader<'t> {
         let event = match token {
             Token::Sign(sign @ (b'[' | b'{')) => {
                 let is_object = sign == b'{';
-                if self.open.len() == DEPTH_MAX {
+                if self.open.len() == MAX_DEPTH {
                     return Err(too_deep());
                 }
                 self.open.push(is_object);
@@ -406,5 +406,5 @@ pub fn is_number(text: &str) -> bool {
 /// Returns the 54001 error that PostgreSQL reports at its stack limit.
 pub(super) fn too_deep() -> SqlError {
     SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-        .detail(format!("A JSON value may be nested {DEPTH_MAX} levels deep."))
+        .detail(format!("A JSON value may be nested {MAX_DEPTH} levels deep."))
 }

@@ -6,7 +6,7 @@ use crate::stack::grow_stack;
 use crate::types::Numeric;
 
 /// Maximum number of operators and parentheses, which bounds the tree depth.
-const DEPTH_MAX: u32 = 1_000;
+const MAX_DEPTH: u32 = 1_000;
 
 #[derive(Clone, Debug, PartialEq)]
 enum Token {
@@ -327,11 +327,11 @@ impl Parser<'_> {
     /// Counts one level towards the limit, which also protects recursive drops and traversals.
     fn deeper(&mut self) -> SqlResult<()> {
         self.depth += 1;
-        if self.depth <= DEPTH_MAX {
+        if self.depth <= MAX_DEPTH {
             return Ok(());
         }
         let text = "stack depth limit exceeded";
-        let detail = format!("A jsonpath may have {DEPTH_MAX} operators and parentheses.");
+        let detail = format!("A jsonpath may have {MAX_DEPTH} operators and parentheses.");
         Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, text).detail(detail))
     }
 

@@ -3,18 +3,18 @@
 use std::cmp::Ordering;
 
 use super::decimal::{DIGIT_PLACES, Decimal};
-use super::{Numeric, NumericSign, SCALE_MAX};
+use super::{MAX_SCALE, Numeric, NumericSign};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::interrupt::Interrupt;
 
 /// Maximum number of integer digits plus one. Rounding further left yields zero.
-const PLACES_MAX: i32 = 131_073;
+const MAX_PLACES: i32 = 131_073;
 
 /// Minimum number of significant digits in a quotient.
-pub(super) const SIGNIFICANT_MIN: i32 = 16;
+pub(super) const MIN_SIGNIFICANT: i32 = 16;
 
 /// Maximum scale of a quotient, root or logarithm.
-pub(super) const DISPLAY_SCALE_MAX: i32 = 1000;
+pub(super) const MAX_DISPLAY_SCALE: i32 = 1000;
 
 fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
@@ -28,8 +28,8 @@ pub(super) fn quotient_scale(a: &Decimal, b: &Decimal) -> i32 {
     if first(a) <= first(b) {
         weight -= 1;
     }
-    let scale = SIGNIFICANT_MIN - weight * DIGIT_PLACES;
-    scale.max(a.scale).max(b.scale).clamp(0, DISPLAY_SCALE_MAX)
+    let scale = MIN_SIGNIFICANT - weight * DIGIT_PLACES;
+    scale.max(a.scale).max(b.scale).clamp(0, MAX_DISPLAY_SCALE)
 }
 
 impl Numeric {
@@ -131,12 +131,12 @@ impl Numeric {
     /// Rounds half away from zero to `scale` places. A negative scale rounds left of the point.
     pub fn round(&self, scale: i32) -> SqlResult<Numeric> {
         // Clamping does not change the result and prevents `i32` overflow.
-        self.map(|value| value.round(scale.clamp(-PLACES_MAX, SCALE_MAX)))
+        self.map(|value| value.round(scale.clamp(-MAX_PLACES, MAX_SCALE)))
     }
 
     /// Truncates to `scale` places.
     pub fn trunc(&self, scale: i32) -> SqlResult<Numeric> {
-        self.map(|value| value.truncate(scale.clamp(-PLACES_MAX, SCALE_MAX)))
+        self.map(|value| value.truncate(scale.clamp(-MAX_PLACES, MAX_SCALE)))
     }
 
     /// Rounds up to an integer.

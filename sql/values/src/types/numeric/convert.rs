@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::decimal::Decimal;
-use super::{Numeric, NumericSign, SCALE_MAX, overflow};
+use super::{MAX_SCALE, Numeric, NumericSign, overflow};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 impl fmt::Display for Numeric {
@@ -181,7 +181,7 @@ impl Numeric {
             0xf000 => return Ok(Numeric::NEGATIVE_INFINITY),
             _ => return Err(invalid("sign")),
         };
-        if i32::from(scale) > SCALE_MAX {
+        if i32::from(scale) > MAX_SCALE {
             return Err(invalid("scale"));
         }
         if digits.iter().any(|d| *d > 9999) {
@@ -214,10 +214,10 @@ fn from_places(whole: &str, fraction: &str, exponent: i32, negative: bool) -> Sq
     let places: Vec<u8> = whole.bytes().chain(fraction.bytes()).map(|b| b - b'0').collect();
     let first = places.iter().position(|d| *d != 0);
     let Some(first) = first else {
-        let scale = scale.min(i64::from(SCALE_MAX)) as i32;
+        let scale = scale.min(i64::from(MAX_SCALE)) as i32;
         return Ok(Decimal { scale, ..Decimal::default() });
     };
-    if scale > i64::from(SCALE_MAX) {
+    if scale > i64::from(MAX_SCALE) {
         return Err(overflow());
     }
     // Decimal exponent of the first significant digit.

@@ -103,7 +103,7 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
         Datum::Numeric(value) if value.is_normal() => write_normal(value, out),
         // Writing to a string cannot fail.
         Datum::Numeric(value) => drop(write!(out, "{value}")),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     }
 }
 
@@ -145,7 +145,7 @@ fn receive(mut bytes: &[u8]) -> SqlResult<Numeric> {
 }
 
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
-    let Datum::Numeric(value) = value else { return value.send_as_it_is(ty, out) };
+    let Datum::Numeric(value) = value else { return value.send_as_natural_type(ty, out) };
     out.put_u16(value.digits.len() as u16);
     out.put_i16(value.weight);
     out.put_u16(value.wire_sign());

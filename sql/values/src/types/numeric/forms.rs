@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 /// The most digits in a base other than ten. The conversion takes quadratic time.
-const DIGITS_MAX: usize = 4_096;
+const MAX_DIGITS: usize = 4_096;
 
 /// The base of the intermediate digits.
 const BILLION: u64 = 1_000_000_000;
@@ -32,7 +32,7 @@ fn length(text: &[u8]) -> Option<usize> {
     if let Some(radix) = radix_of(text) {
         let from = 2 + usize::from(text.get(2) == Some(&b'_'));
         let end = digits_end(text, from, radix);
-        return (end > from && end - from <= DIGITS_MAX).then_some(end);
+        return (end > from && end - from <= MAX_DIGITS).then_some(end);
     }
     let mut end = digits_end(text, 0, 10);
     // Two dots separate the bounds of a loop in PL/pgSQL.

@@ -2,7 +2,7 @@
 
 use std::f64::consts::LOG10_E;
 
-use super::arithmetic::{DISPLAY_SCALE_MAX, SIGNIFICANT_MIN};
+use super::arithmetic::{MAX_DISPLAY_SCALE, MIN_SIGNIFICANT};
 use super::decimal::{DIGIT_PLACES, Decimal};
 use super::{Numeric, NumericSign, overflow};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -12,7 +12,7 @@ use crate::interrupt::Interrupt;
 const GUARD: i32 = 24;
 
 /// The smallest `exp` argument that PostgreSQL rejects.
-const EXPONENT_MAX: f64 = 6000.0;
+const MAX_EXPONENT: f64 = 6000.0;
 
 fn power_error(what: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION, what)
@@ -115,11 +115,11 @@ fn round_root(
 }
 
 /// Beyond this weight, `ln` first factors out the power of ten.
-const WEIGHT_MAX: i32 = 2;
+const MAX_WEIGHT: i32 = 2;
 
 /// Computes the natural logarithm of a positive value to `places` plus [`GUARD`] digits.
 fn ln(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<Decimal> {
-    if value.weight.abs() <= WEIGHT_MAX {
+    if value.weight.abs() <= MAX_WEIGHT {
         return ln_of_small(value, places, within);
     }
     // ln(m · 10^e) = ln(m) + e · ln(10), so m needs only the result's precision.
@@ -225,7 +225,7 @@ impl Numeric {
         let Some(value) = self.decimal() else { return Ok(self.clone()) };
         // The root has about half as many integer digits as the argument.
         let weight = (value.weight + 1) * DIGIT_PLACES / 2 - 1;
-        let scale = (SIGNIFICANT_MIN - weight).max(value.scale).clamp(0, DISPLAY_SCALE_MAX);
+        let scale = (MIN_SIGNIFICANT - weight).max(value.scale).clamp(0, MAX_DISPLAY_SCALE);
         self.root(scale, within)
     }
 
@@ -246,12 +246,12 @@ impl Numeric {
             return Ok(if negative { Numeric::ZERO } else { self.clone() });
         };
         // As in PostgreSQL, very large arguments overflow and very negative ones yield zero.
-        if value.to_f64() >= EXPONENT_MAX {
+        if value.to_f64() >= MAX_EXPONENT {
             return Err(overflow());
         }
         let places = value.to_f64() * LOG10_E;
         let clamped = places.clamp(-2000.0, 2000.0) as i32;
-        let scale = (SIGNIFICANT_MIN - clamped).max(value.scale).clamp(0, DISPLAY_SCALE_MAX);
+        let scale = (MIN_SIGNIFICANT - clamped).max(value.scale).clamp(0, MAX_DISPLAY_SCALE);
         if places < -f64::from(scale) - 2.0 {
             return finish(Decimal::default(), scale);
         }
@@ -263,7 +263,7 @@ impl Numeric {
         let value = self.logarithm_argument()?;
         let Some(value) = value else { return Ok(self.clone()) };
         let scale =
-            (SIGNIFICANT_MIN - ln_weight(&value)).max(value.scale).clamp(0, DISPLAY_SCALE_MAX);
+            (MIN_SIGNIFICANT - ln_weight(&value)).max(value.scale).clamp(0, MAX_DISPLAY_SCALE);
         finish(ln(&value, scale, within)?, scale)
     }
 
@@ -293,10 +293,10 @@ impl Numeric {
             return Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero"));
         }
         let (weight_base, weight) = (ln_weight(&base), ln_weight(&value));
-        let scale = (SIGNIFICANT_MIN - (weight - weight_base))
+        let scale = (MIN_SIGNIFICANT - (weight - weight_base))
             .max(base.scale)
             .max(value.scale)
-            .clamp(0, DISPLAY_SCALE_MAX);
+            .clamp(0, MAX_DISPLAY_SCALE);
         let places = scale + weight_base.abs() + weight.abs() + 8;
         let (above, below) = (ln(&value, places, within)?, ln(&base, places, within)?);
         finish(above.div(&below, scale, true, within)?, scale)
@@ -321,7 +321,7 @@ impl Numeric {
             return whole_power(&base, times, base.scale, within);
         }
         if base.is_zero() {
-            return finish(Decimal::default(), SIGNIFICANT_MIN);
+            return finish(Decimal::default(), MIN_SIGNIFICANT);
         }
         let magnitude = Decimal { negative: false, ..base.clone() };
         let odd = whole
@@ -333,13 +333,13 @@ impl Numeric {
         let mut logarithm = ln(&magnitude, rough_places, within)?;
         logarithm.round(rough_places);
         let rough = mul(&logarithm, &power, rough_places, within)?.to_f64();
-        if rough > EXPONENT_MAX * 1.003_333 {
+        if rough > MAX_EXPONENT * 1.003_333 {
             return Err(overflow());
         }
         let rough = rough * LOG10_E;
         let places = rough.clamp(-3000.0, 3000.0) as i32;
         let scale =
-            (SIGNIFICANT_MIN - places).max(base.scale).max(power.scale).clamp(0, DISPLAY_SCALE_MAX);
+            (MIN_SIGNIFICANT - places).max(base.scale).max(power.scale).clamp(0, MAX_DISPLAY_SCALE);
         if rough < -f64::from(scale) - 2.0 {
             return finish(Decimal::default(), scale);
         }
@@ -414,7 +414,7 @@ fn whole_power(
         return Err(overflow());
     }
     let places = exponent.clamp(-20_000.0, 131_072.0) as i32;
-    let scale = SIGNIFICANT_MIN.max(scale_min).min(DISPLAY_SCALE_MAX);
+    let scale = MIN_SIGNIFICANT.max(scale_min).min(MAX_DISPLAY_SCALE);
     if exponent < -f64::from(scale) - 2.0 {
         return finish(Decimal::default(), scale);
     }

@@ -13,7 +13,7 @@ use crate::types::{Datum, SqlType, TypeId, wire};
 const WIRE_TERM: u8 = 1;
 const WIRE_OPERATOR: u8 = 2;
 /// More nodes than fit in the largest query.
-const NODES_MAX: u32 = 1 << 18;
+const MAX_NODES: u32 = 1 << 18;
 
 pub(in crate::types) static TSQUERY: TypeDef = TypeDef {
     array_oid: 3645,
@@ -40,7 +40,7 @@ const CODEC: Codec = Codec {
     parse: |_, text, _| parse_with(text, &TsQueryBuilder::term),
     write: |value, ty, format, out| match value {
         Datum::Packed(TypeId::TsQuery, bytes) => grow_stack(|| write(TsQuery::of(bytes), 0, out)),
-        other => other.write_as_it_is(ty, format, out),
+        other => other.write_as_natural_type(ty, format, out),
     },
     receive,
     send,
@@ -83,7 +83,7 @@ fn receive(_: SqlType, mut bytes: &[u8], _: u8) -> SqlResult<Datum> {
     let malformed = || wire::invalid("malformed tsquery");
     let short = |_| wire::too_short();
     let count = bytes.try_get_u32().map_err(short)?;
-    if count > NODES_MAX {
+    if count > MAX_NODES {
         return Err(malformed());
     }
     // The operands are filled in by the second pass.
@@ -123,7 +123,9 @@ fn receive(_: SqlType, mut bytes: &[u8], _: u8) -> SqlResult<Datum> {
 }
 
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
-    let Datum::Packed(TypeId::TsQuery, bytes) = value else { return value.send_as_it_is(ty, out) };
+    let Datum::Packed(TypeId::TsQuery, bytes) = value else {
+        return value.send_as_natural_type(ty, out);
+    };
     out.put_u32(TsQuery::of(bytes).nodes().count() as u32);
     for node in TsQuery::of(bytes).nodes() {
         match node {

@@ -7,7 +7,7 @@ use crate::types::Datum;
 use crate::types::tsvector::{is_space, read_word, weight_of};
 
 /// The deepest nesting of parentheses and negations.
-const NESTING_MAX: usize = 1_000;
+const MAX_NESTING: usize = 1_000;
 
 /// Turns an operand as it was written into a query.
 type Normalize<'a> = &'a dyn Fn(Term<'_>) -> SqlResult<TsQueryBuilder>;
@@ -75,8 +75,8 @@ impl Parser<'_> {
     }
 
     fn operand(&mut self, nesting: usize) -> SqlResult<TsQueryBuilder> {
-        if nesting > NESTING_MAX {
-            let text = format!("tsquery is nested more than {NESTING_MAX} levels deep");
+        if nesting > MAX_NESTING {
+            let text = format!("tsquery is nested more than {MAX_NESTING} levels deep");
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, text));
         }
         if self.eat("!") {

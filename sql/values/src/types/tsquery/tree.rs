@@ -18,9 +18,9 @@ pub(super) const OR: u8 = 3;
 pub(super) const PHRASE: u8 = 4;
 
 /// The greatest depth. One call of [`crate::stack::grow_stack`] covers a recursion this deep.
-const DEPTH_MAX: u16 = 10_000;
-const BYTES_MAX: usize = 1 << 20;
-const DISTANCE_MAX: u16 = 16_384;
+const MAX_DEPTH: u16 = 10_000;
+const MAX_BYTES: usize = 1 << 20;
+const MAX_DISTANCE: u16 = 16_384;
 
 /// A lexeme to search for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,11 +55,11 @@ pub enum Connective {
 impl Connective {
     /// Creates a phrase operator. Fails with 22023 if the distance is out of range.
     pub fn phrase(distance: i64) -> SqlResult<Connective> {
-        let distance = u16::try_from(distance).ok().filter(|distance| *distance <= DISTANCE_MAX);
+        let distance = u16::try_from(distance).ok().filter(|distance| *distance <= MAX_DISTANCE);
         distance.map(Connective::Phrase).ok_or_else(|| {
             let text = format!(
                 "distance in phrase operator must be an integer value between zero and \
-                 {DISTANCE_MAX} inclusive"
+                 {MAX_DISTANCE} inclusive"
             );
             SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
         })
@@ -191,9 +191,9 @@ impl TsQueryBuilder {
 
     fn append(mut self, tag: u8, distance: u16, right: &[u8]) -> SqlResult<Self> {
         let depth = TsQuery(&self.bytes).depth().max(TsQuery(right).depth()) + 1;
-        if depth > DEPTH_MAX || self.bytes.len() + right.len() > BYTES_MAX {
+        if depth > MAX_DEPTH || self.bytes.len() + right.len() > MAX_BYTES {
             let detail =
-                format!("The limits are {DEPTH_MAX} chained operators and {BYTES_MAX} bytes.");
+                format!("The limits are {MAX_DEPTH} chained operators and {MAX_BYTES} bytes.");
             let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "tsquery is too large");
             return Err(error.detail(detail));
         }
@@ -220,7 +220,7 @@ impl TsQueryBuilder {
                 _ => Self { gaps: (0, 0), ..self }.append(connective.tag(), 0, &right.bytes),
             };
         };
-        let between = (self.gaps.1 + distance.min(DISTANCE_MAX) + right.gaps.0).min(DISTANCE_MAX);
+        let between = (self.gaps.1 + distance.min(MAX_DISTANCE) + right.gaps.0).min(MAX_DISTANCE);
         let (before, after) = (self.gaps.0, right.gaps.1);
         match (self.is_empty(), right.is_empty()) {
             (true, true) => Ok(Self { gaps: (between, between), ..self }),

@@ -1,7 +1,9 @@
-use sql_values::error::SqlState;
-use sql_values::stack::grow_stack;
+//! Tests of statements, syntax errors and limits.
 
-use super::*;
+use sql_parse::{Ddl, Parsed, Script, Statement, parse, parse_expression, scan};
+use sql_values::error::SqlState;
+use sql_values::memory::Pool;
+use sql_values::stack::grow_stack;
 
 fn error(text: &str) -> (String, Option<u32>, &'static str) {
     let error = parse(text).expect_err(text);
@@ -81,14 +83,14 @@ fn nesting_is_bounded_before_parsing() {
 /// Guards against quadratic time from counting positions from the start of the text or removing
 /// tokens from the middle.
 #[test]
-fn long_texts_take_no_longer_than_their_length_says() {
+fn long_texts_parse_in_linear_time() {
     assert_eq!(parse(&"select 1;".repeat(50_000)).map(|all| all.len()), Ok(50_000));
     let between = format!("select array[1{}]", ", a between symmetric 2 and 1".repeat(30_000));
     assert!(parse(&between).is_ok());
 }
 
 #[test]
-fn what_pgbench_and_drivers_send_parses() {
+fn statements_of_pgbench_and_drivers_parse() {
     for text in [
         "begin isolation level serializable, read only, deferrable",
         "copy pgbench_accounts from stdin with (freeze on)",
@@ -155,7 +157,7 @@ fn statements_are_parsed_one_by_one_and_none_if_one_is_wrong() {
 }
 
 #[test]
-fn trees_take_from_the_pool_what_is_held_at_a_time() {
+fn only_live_trees_are_charged() {
     let list = format!("select 1 in (1{})", ", 1".repeat(50_000));
     let pool = Pool::new(100 << 20);
     let parsed: Vec<Parsed> = Script::read(&list, &pool).unwrap().map(Result::unwrap).collect();
@@ -190,7 +192,7 @@ fn long_texts_are_read_in_parts_as_if_they_were_one() {
 }
 
 /// Runs on a thread with hardly any stack of its own.
-fn cramped(run: impl FnOnce() + Send) {
+fn on_small_stack(run: impl FnOnce() + Send) {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(256 << 10);
         thread.spawn_scoped(scope, run).unwrap().join().unwrap();
@@ -200,9 +202,9 @@ fn cramped(run: impl FnOnce() + Send) {
 /// The deepest syntax trees can be cloned, compared, printed, spanned and dropped within the stack
 /// that `grow_stack` provides (S3 of `sql_values::stack`).
 #[test]
-fn the_deepest_syntax_trees_have_room() {
+fn the_deepest_syntax_trees_fit_the_stack() {
     let text = format!("1{}", " + a".repeat(20_900));
-    cramped(|| {
+    on_small_stack(|| {
         let parsed = parse_expression(&text).unwrap();
         let other = parsed.clone();
         grow_stack(|| {

@@ -11,23 +11,24 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use sql_catalog::function::{Body, ParamType};
+use sql_catalog::function::{Body, Function, ParamType};
+use sql_functions::registry;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, heap_bytes};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::awkward::Awkward;
-use super::bounds::{call, context};
-use super::*;
+use super::bounds::call;
+use super::golden::context;
 
 const MEMORY_BYTES: usize = 8 << 20;
 /// The timeout, in work units.
 const WORK: u32 = 2_000;
 /// Growing buffers and copies touch more pages than a function holds at a time.
-const TOUCHED_BYTES_MAX: u64 = 8 * MEMORY_BYTES as u64;
+const MAX_TOUCHED_BYTES: u64 = 8 * MEMORY_BYTES as u64;
 /// In hundredths of a second. One pass over the arguments takes less than a tenth of this.
-const TICKS_MAX: u64 = 100;
+const MAX_TICKS: u64 = 100;
 
 /// Returns the bytes of fresh pages that this thread has touched, and the ticks that it has run.
 #[expect(clippy::disallowed_methods, reason = "measures the real thread")]
@@ -97,8 +98,8 @@ fn check(function: &Function, args: &[Datum]) -> Option<String> {
     let made: usize = made.iter().flatten().filter(is_charged_here).map(heap_bytes).sum();
     let allowed = pool.scratch() + args.iter().map(heap_bytes).sum::<usize>() + (4 << 10);
     match () {
-        () if touched > TOUCHED_BYTES_MAX => Some(format!("touched {} MiB", touched >> 20)),
-        () if ticks > TICKS_MAX => Some(format!("ran for {ticks} ticks")),
+        () if touched > MAX_TOUCHED_BYTES => Some(format!("touched {} MiB", touched >> 20)),
+        () if ticks > MAX_TICKS => Some(format!("ran for {ticks} ticks")),
         () if made > 2 * allowed => {
             Some(format!("made {made} bytes and charged {}", pool.scratch()))
         }
@@ -141,13 +142,15 @@ fn no_function_exceeds_its_memory_or_outlasts_its_timeout() {
 }
 
 #[test]
-fn the_check_notices_what_a_function_does_not_report() {
-    use crate::signature::{TEXT, scalar};
-    let fault = |body| check(&scalar(1, "faulty", &[], TEXT, body), &[]).unwrap_or_default();
+fn the_check_detects_unreported_memory_and_work() {
+    fn fault(body: sql_catalog::function::ScalarFn) -> String {
+        let version = registry().functions("version")[0];
+        check(&Function { body: Body::Scalar(body), ..*version }, &[]).unwrap_or_default()
+    }
     assert!(fault(|_, _| Ok(Datum::text("a".repeat(1 << 20)))).starts_with("made"));
     let spins = fault(|_, _| {
         let begun = thread_counts().1;
-        while thread_counts().1 <= begun + TICKS_MAX {}
+        while thread_counts().1 <= begun + MAX_TICKS {}
         Ok(Datum::Null)
     });
     assert!(spins.starts_with("ran"));

@@ -1,13 +1,12 @@
 //! Tests of calendar properties. Expected results for specific inputs are in `testdata/values.tsv`.
 
-use super::*;
-use crate::types::TextFormat;
-use crate::types::{IntervalStyle, TextStyle};
+use sql_values::types::datetime::*;
+use sql_values::types::{IntervalStyle, TextFormat, TextStyle};
 
 #[test]
-fn every_day_comes_back() {
+fn dates_round_trip() {
     let ends = [
-        i64::from(DATE_MIN),
+        i64::from(MIN_DATE),
         -2_000_000,
         -1,
         0,
@@ -33,7 +32,7 @@ fn every_day_comes_back() {
         }
     }
     assert_eq!(civil_from_days(0), (2000, 1, 1));
-    assert_eq!(civil_from_days(i64::from(DATE_MIN)), (-4713, 11, 24));
+    assert_eq!(civil_from_days(i64::from(MIN_DATE)), (-4713, 11, 24));
     assert_eq!(civil_from_days(i64::from(DATE_END) - 1), (5_874_897, 12, 31));
 }
 
@@ -41,7 +40,7 @@ fn every_day_comes_back() {
 fn output_reads_back() {
     let format = TextFormat::new("Europe/Berlin", 0);
     let step = (TIMESTAMP_END / 1000) * 2 - 12_345_678_901;
-    let mut at = TIMESTAMP_MIN;
+    let mut at = MIN_TIMESTAMP;
     while at < TIMESTAMP_END - step {
         let mut text = String::new();
         write_timestamp(&mut text, at, &TextStyle::DEFAULT);
@@ -62,7 +61,7 @@ fn output_reads_back() {
 }
 
 #[test]
-fn words_are_of_the_transactions_time() {
+fn relative_words_use_the_transaction_time() {
     // 2020-06-30 22:30 UTC is the next day in Berlin.
     let now = parse_timestamptz("2020-06-30 22:30:00Z", &TextFormat::UTC).unwrap();
     let format = TextFormat::new("Europe/Berlin", now);

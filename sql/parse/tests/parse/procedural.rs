@@ -1,4 +1,6 @@
-use super::*;
+//! Tests of the PL/pgSQL parser.
+
+use sql_parse::procedural::{Action, Block, DeclaredKind, Destination};
 
 fn steps(text: &str) -> Vec<Action> {
     let block = Block::read(text).unwrap_or_else(|error| panic!("{text}: {}", error.message));
@@ -6,7 +8,7 @@ fn steps(text: &str) -> Vec<Action> {
 }
 
 #[test]
-fn sql_is_text_up_to_where_it_ends() {
+fn embedded_sql_is_kept_as_text() {
     let text = "
         declare n int := 0; r t%rowtype; -- a comment; with a semicolon
         begin
@@ -36,7 +38,7 @@ fn sql_is_text_up_to_where_it_ends() {
 }
 
 #[test]
-fn what_is_no_statement_is_refused_where_it_stands() {
+fn syntax_errors_name_the_offending_token() {
     for (text, at) in [
         ("begin if a then end; end", "syntax error at or near \";\""),
         ("begin return 1 end", "syntax error at end of input"),

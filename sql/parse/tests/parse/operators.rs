@@ -1,8 +1,9 @@
+//! Compares the precedence of every pair of operators with PostgreSQL's.
+
 use std::ops::ControlFlow;
 
+use sql_parse::{Statement, parse};
 use sqlparser::ast::{self, Expr, VisitMut, VisitorMut};
-
-use crate::{Statement, parse};
 
 /// Takes the parentheses away.
 struct Bare;
@@ -30,7 +31,7 @@ fn tree(text: &str) -> Result<ast::Statement, String> {
 
 #[test]
 fn operators_group_as_in_postgresql() {
-    let file = include_str!("../../../../testdata/precedence.tsv");
+    let file = include_str!("../../../testdata/precedence.tsv");
     let mut wrong = Vec::new();
     let mut count = 0;
     for line in file.lines().filter(|line| !line.starts_with('#')) {

@@ -7,16 +7,14 @@ use std::sync::Arc;
 
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_catalog::function::{Body, EvalContext, NoSession};
+use sql_catalog::function::{Body, EvalContext, Function, NoSession};
+use sql_functions::{cast as run_cast, input, output, registry};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 
-use super::*;
-use crate::{cast as run_cast, input, output};
-
-pub(super) struct NoCatalog;
+struct NoCatalog;
 
 impl CatalogView for NoCatalog {
     fn version(&self) -> u64 {
@@ -42,6 +40,23 @@ impl CatalogView for NoCatalog {
     }
     fn type_named(&self, text: &str) -> SqlResult<SqlType> {
         sql_parse::parse_type(text)
+    }
+}
+
+pub(super) fn context<'a>(interrupt: &'a Interrupt, memory: &'a Pool) -> EvalContext<'a> {
+    EvalContext {
+        statement_time: 0,
+        transaction_time: 0,
+        clock: &|| 0,
+        random: &|| 7,
+        time_zone: "America/New_York",
+        style: sql_values::types::TextStyle::DEFAULT,
+        catalog: &NoCatalog,
+        functions: registry(),
+        session: &NoSession,
+        backend_pid: 0,
+        interrupt,
+        memory,
     }
 }
 
@@ -155,20 +170,8 @@ fn answer(ctx: &EvalContext<'_>, fields: &[&str]) -> SqlResult<String> {
 
 #[test]
 fn values_are_postgresqls() {
-    let ctx = EvalContext {
-        statement_time: 0,
-        transaction_time: 0,
-        clock: &|| 0,
-        random: &|| 0,
-        time_zone: "America/New_York",
-        style: sql_values::types::TextStyle::DEFAULT,
-        catalog: &NoCatalog,
-        functions: registry(),
-        session: &NoSession,
-        backend_pid: 0,
-        interrupt: &Interrupt::bounded(u32::MAX),
-        memory: &Pool::new(usize::MAX),
-    };
+    let (interrupt, pool) = (Interrupt::bounded(u32::MAX), Pool::new(usize::MAX));
+    let ctx = EvalContext { random: &|| 0, ..context(&interrupt, &pool) };
     let mut wrong = Vec::new();
     let mut counts = BTreeMap::new();
     let file = include_str!("../../../testdata/values.tsv");
@@ -185,4 +188,14 @@ fn values_are_postgresqls() {
         }
     }
     assert!(wrong.is_empty(), "{} of {counts:?}:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+#[test]
+fn exponents_have_at_least_two_digits() {
+    let (interrupt, pool) = (Interrupt::bounded(u32::MAX), Pool::new(usize::MAX));
+    let ctx = context(&interrupt, &pool);
+    let to_char = |value, template| call(&ctx, &["1776", "to_char", value, template]).unwrap();
+    assert_eq!(to_char("float8:1234.5", "text:9.99EEEE"), " 1.23e+03");
+    assert_eq!(to_char("float8:-1e-100", "text:9EEEE"), "-1e-100");
+    assert_eq!(to_char("float8:0", "text:9.9EEEE"), " 0.0e+00");
 }

@@ -1,9 +1,10 @@
+//! Checks that the rows of the registry agree with each other.
+
 use std::collections::BTreeSet;
 
 use sql_catalog::function::{Body, CastMethod, ParamType};
+use sql_functions::{families, io, registry};
 use sql_values::types::SqlType;
-
-use super::*;
 
 #[test]
 fn no_two_functions_share_an_oid() {
@@ -19,14 +20,15 @@ fn no_two_functions_share_an_oid() {
 
 #[test]
 fn operators_fit_their_functions() {
-    for operator in registry().all_operators() {
+    let operators = registry().all_operators();
+    for operator in &operators {
         let function = registry().function(operator.function).expect(operator.name);
         let args: Vec<ParamType> = operator.left.into_iter().chain([operator.right]).collect();
         assert_eq!(function.args, args, "{} {}", operator.name, operator.oid);
         assert_eq!(function.result, operator.result);
         assert!(matches!(function.body, Body::Scalar(_)));
         for other in [operator.commutator, operator.negator] {
-            let known = registry().all_operators().iter().any(|o| o.oid == other);
+            let known = operators.iter().any(|o| o.oid == other);
             assert!(other == 0 || known, "{other}");
         }
     }
@@ -50,11 +52,27 @@ fn casts_fit_their_functions() {
 }
 
 #[test]
-fn what_is_said_to_be_absent_is() {
+fn unsupported_names_are_not_registered() {
     for (name, _) in sql_values::unsupported::functions() {
         assert!(registry().functions(name).is_empty(), "{name}");
     }
     for (name, _) in sql_values::unsupported::types() {
         assert_eq!(SqlType::from_name(name), None);
+    }
+}
+
+#[test]
+fn every_type_has_known_io_functions() {
+    assert!(io::functions().is_sorted_by(|a, b| a.oid < b.oid));
+    for ty in SqlType::all() {
+        let io::TypeFunctions { input, output, receive, send, .. } = io::of_type(ty);
+        for oid in [input, output, receive, send].into_iter().filter(|oid| *oid != 0) {
+            let is_callable = registry().function(oid).is_some();
+            let is_named = io::functions().iter().any(|function| function.oid == oid);
+            assert!(is_callable || is_named, "{ty:?} {oid}");
+        }
+    }
+    for function in io::functions() {
+        assert!(registry().function(function.oid).is_none(), "{}", function.name);
     }
 }

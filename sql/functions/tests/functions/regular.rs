@@ -1,14 +1,15 @@
 //! `testdata/logic/regex_rules.slt` compares the results with PostgreSQL's.
 
+use sql_catalog::function::EvalContext;
+use sql_functions::regular::{
+    Expression, Groups, Matches, Purpose, RegexOptions, cached_bytes, is_match,
+};
 use sql_values::case::CaseRules;
 use sql_values::error::{SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 
-use super::expression::cached_bytes;
-use super::*;
-use crate::EvalContext;
-use crate::registry::bounds::context;
+use super::golden::context;
 
 fn within<T>(work: u32, bytes: usize, run: impl FnOnce(&EvalContext<'_>) -> T) -> T {
     run(&context(&Interrupt::bounded(work), &Pool::new(bytes)))
@@ -81,7 +82,7 @@ fn the_fast_path_agrees_with_the_search() {
             let [quick, plain] = [Purpose::Test, Purpose::Find].map(|purpose| {
                 Expression::of(ctx, pattern, RegexOptions::default(), purpose).unwrap()
             });
-            assert!(quick.quick.is_some() && plain.quick.is_none(), "{pattern}");
+            assert!(quick.has_quick_test() && !plain.has_quick_test(), "{pattern}");
             for text in &texts {
                 let expected = find(ctx, pattern, text).unwrap().is_some();
                 assert_eq!(is_match(ctx, &quick, text).unwrap(), expected, "{pattern}");
@@ -129,6 +130,13 @@ fn every_class_is_defined_under_every_collation() {
     let names =
         "alnum alpha ascii blank cntrl digit graph lower print punct space upper word xdigit";
     for rules in [CaseRules::Ascii, CaseRules::Database, CaseRules::Icu] {
-        assert!(names.split(' ').all(|name| named_class(name, rules).is_some()), "{rules:?}");
+        let options = RegexOptions::of("", rules).unwrap();
+        for name in names.split(' ') {
+            let pattern = format!("[[:{name}:]]");
+            let compiles = within(u32::MAX, usize::MAX, |ctx| {
+                Expression::of(ctx, &pattern, options, Purpose::Find).is_ok()
+            });
+            assert!(compiles, "{name} {rules:?}");
+        }
     }
 }

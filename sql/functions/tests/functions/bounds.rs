@@ -1,43 +1,40 @@
 //! Calls every function with extreme arguments to check memory accounting and cancellation.
 
-use sql_catalog::function::{Body, EvalContext, NoSession, ParamType, WindowRows};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use sql_catalog::function::{Body, EvalContext, Function, ParamType, WindowRows};
+use sql_functions::{cast as run_cast, input, output, registry};
 use sql_values::error::SqlState;
 use sql_values::interrupt::{Interrupt, Reason};
 use sql_values::memory::{Pool, heap_bytes};
 use sql_values::types::{Datum, Form, Numeric, SqlType, TextFormat, TypeId};
 
-use super::golden::NoCatalog;
-use super::*;
-use crate::{cast as run_cast, input, output};
+use super::golden::context;
 
 /// Bytes of a long argument.
 const LONG: usize = 1 << 18;
 /// Time limit per call. It allows for a busy machine, since a runaway call takes hours.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(20);
+const MAX_CALL_TIME: std::time::Duration = std::time::Duration::from_secs(20);
 /// Number of bytes that may go unaccounted.
 const SLACK: usize = 4 << 10;
 /// Number of rows to read from a set-returning function.
 const ROWS: usize = 1_000;
 
-pub(crate) fn context<'a>(interrupt: &'a Interrupt, memory: &'a Pool) -> EvalContext<'a> {
-    EvalContext {
-        statement_time: 0,
-        transaction_time: 0,
-        clock: &|| 0,
-        random: &|| 7,
-        time_zone: "America/New_York",
-        style: sql_values::types::TextStyle::DEFAULT,
-        catalog: &NoCatalog,
-        functions: registry(),
-        session: &NoSession,
-        backend_pid: 0,
-        interrupt,
-        memory,
-    }
-}
-
 /// Returns one of three extreme values of a type.
 pub(super) fn extreme(ty: SqlType, nth: usize) -> Datum {
+    thread_local! {
+        /// Building a value costs more than most of the calls that take it.
+        static BUILT: RefCell<BTreeMap<(SqlType, usize), Datum>> = RefCell::default();
+    }
+    BUILT.with_borrow(|built| built.get(&(ty, nth)).cloned()).unwrap_or_else(|| {
+        let value = build_extreme(ty, nth);
+        BUILT.with_borrow_mut(|built| built.insert((ty, nth), value.clone()));
+        value
+    })
+}
+
+fn build_extreme(ty: SqlType, nth: usize) -> Datum {
     let long = |piece: &str| Datum::text(piece.repeat(LONG / piece.len()));
     match ty {
         SqlType::Bool => Datum::Bool(nth == 0),
@@ -165,17 +162,17 @@ pub(super) fn call(
     made.map_err(|error| error.state)
 }
 
-/// Runs `run` and panics if it exceeds `PATIENCE`.
+/// Runs `run` and panics if it exceeds `MAX_CALL_TIME`.
 #[expect(clippy::disallowed_methods, reason = "how long it takes is what is tested")]
 fn timed<R>(what: &str, run: impl FnOnce() -> R) -> R {
     let begun = std::time::Instant::now();
     let result = run();
-    assert!(begun.elapsed() < PATIENCE, "{what}: {:?}", begun.elapsed());
+    assert!(begun.elapsed() < MAX_CALL_TIME, "{what}: {:?}", begun.elapsed());
     result
 }
 
 #[test]
-fn what_functions_make_is_counted_and_all_of_them_end() {
+fn results_are_charged_and_every_function_ends() {
     // A work budget that ends any loop that checks for interrupts.
     const WORK: u32 = 20_000;
     for function in registry().all_functions() {
@@ -200,7 +197,7 @@ fn what_functions_make_is_counted_and_all_of_them_end() {
 }
 
 #[test]
-fn functions_stop_when_they_are_asked_to() {
+fn functions_stop_when_cancelled() {
     let interrupt = Interrupt::bounded(u32::MAX);
     interrupt.raise(Reason::User);
     for function in registry().all_functions() {
@@ -216,7 +213,7 @@ fn functions_stop_when_they_are_asked_to() {
 }
 
 #[test]
-fn little_memory_is_enough_for_an_error() {
+fn functions_stay_within_a_small_memory_limit() {
     for function in registry().all_functions() {
         for nth in 0..3 {
             let args = arguments(function, nth);
@@ -230,7 +227,7 @@ fn little_memory_is_enough_for_an_error() {
 }
 
 #[test]
-fn texts_of_values_and_values_of_texts_are_counted() {
+fn text_input_and_output_are_charged() {
     let mut types: Vec<SqlType> = Vec::new();
     for ty in registry().all_casts().iter().flat_map(|cast| [cast.from, cast.to]) {
         if !types.contains(&ty) {

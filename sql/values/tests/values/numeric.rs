@@ -1,8 +1,12 @@
 //! Tests of limits and algebraic properties. Expected results for specific inputs are in
 //! `testdata/values.tsv`.
 
-use super::*;
-use crate::interrupt::Interrupt;
+use sql_values::interrupt::Interrupt;
+use sql_values::types::Numeric;
+
+fn unlimited() -> Interrupt {
+    Interrupt::bounded(u32::MAX)
+}
 
 fn number(text: &str) -> Numeric {
     Numeric::parse(text).unwrap()
@@ -13,7 +17,7 @@ fn the_size_is_bounded_and_the_bound_is_reached() {
     let largest = number(&"9".repeat(131_072));
     assert_eq!(largest.to_string().len(), 131_072);
     assert_eq!(largest.add(&number("1")).unwrap_err().state.0, "22003");
-    assert_eq!(largest.mul(&number("10"), Interrupt::none()).unwrap_err().state.0, "22003");
+    assert_eq!(largest.mul(&number("10"), &unlimited()).unwrap_err().state.0, "22003");
     assert_eq!(number("1e131071").to_string().len(), 131_072);
     assert!(Numeric::parse("1e131072").is_err());
     assert_eq!(number("1e-16383").scale, 16_383);
@@ -24,10 +28,10 @@ fn the_size_is_bounded_and_the_bound_is_reached() {
 fn large_products_divide_again() {
     let mut a = number("123456789123456789987654321");
     for _ in 0..6 {
-        let square = a.mul(&a, Interrupt::none()).unwrap();
-        assert!(square.div(&a, Interrupt::none()).unwrap().compare(&a).is_eq());
-        assert!(square.sqrt(Interrupt::none()).unwrap().compare(&a).is_eq());
-        assert!(square.rem(&a, Interrupt::none()).unwrap().is_zero());
+        let square = a.mul(&a, &unlimited()).unwrap();
+        assert!(square.div(&a, &unlimited()).unwrap().compare(&a).is_eq());
+        assert!(square.sqrt(&unlimited()).unwrap().compare(&a).is_eq());
+        assert!(square.rem(&a, &unlimited()).unwrap().is_zero());
         a = square;
     }
 }
@@ -38,14 +42,14 @@ fn quotient_and_remainder_make_the_dividend() {
     for a in values.map(number) {
         for b in values.map(number) {
             if b.is_zero() {
-                assert_eq!(a.div(&b, Interrupt::none()).unwrap_err().state.0, "22012");
+                assert_eq!(a.div(&b, &unlimited()).unwrap_err().state.0, "22012");
                 continue;
             }
-            let whole = a.div_trunc(&b, Interrupt::none()).unwrap();
+            let whole = a.div_trunc(&b, &unlimited()).unwrap();
             let back = whole
-                .mul(&b, Interrupt::none())
+                .mul(&b, &unlimited())
                 .unwrap()
-                .add(&a.rem(&b, Interrupt::none()).unwrap())
+                .add(&a.rem(&b, &unlimited()).unwrap())
                 .unwrap();
             assert!(back.compare(&a).is_eq(), "{a} {b}");
         }
@@ -78,7 +82,7 @@ fn long_numbers() -> Vec<Numeric> {
 
 #[test]
 fn long_division_has_the_remainder_that_products_leave() {
-    let within = Interrupt::none();
+    let within = &unlimited();
     let numbers = long_numbers();
     for a in &numbers {
         for b in &numbers {
@@ -90,8 +94,8 @@ fn long_division_has_the_remainder_that_products_leave() {
 }
 
 #[test]
-fn roots_are_rounded_as_their_squares_say() {
-    let within = Interrupt::none();
+fn square_roots_are_correctly_rounded() {
+    let within = &unlimited();
     let square = |n: &Numeric| n.mul(n, within).unwrap();
     for a in long_numbers() {
         let root = a.sqrt(within).unwrap();
@@ -131,7 +135,7 @@ fn logarithms_of_long_numbers_are_those_of_their_first_places() {
 }
 
 #[test]
-fn integers_come_back() {
+fn integers_round_trip() {
     for value in [0, 1, -1, 9999, 10_000, -10_001, i64::MAX, i64::MIN] {
         let number = Numeric::from(value);
         assert_eq!(number.to_i64().unwrap(), value);

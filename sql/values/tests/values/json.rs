@@ -1,4 +1,8 @@
-use super::*;
+//! Tests of `jsonb` documents and `jsonpath`.
+
+use sql_values::error::SqlState;
+use sql_values::types::json::{Document, Json, MAX_DEPTH, Writer};
+use sql_values::types::jsonpath::Path;
 
 fn shown(text: &str) -> String {
     let document = Document::parse(text).unwrap();
@@ -8,7 +12,7 @@ fn shown(text: &str) -> String {
 }
 
 #[test]
-fn keys_are_once_and_in_order_and_numbers_as_written() {
+fn keys_are_unique_and_sorted_and_numbers_keep_their_scale() {
     let cases = [
         (
             " { \"bb\" : 1 , \"a\":[ 1.50,-0 , 1e3,1E-2], \"bb\":{} } ",
@@ -29,12 +33,12 @@ fn keys_are_once_and_in_order_and_numbers_as_written() {
 }
 
 #[test]
-fn as_deep_as_it_may_be_and_no_deeper() {
+fn nesting_is_limited() {
     let nested = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
-    let deepest = Document::parse(&nested(DEPTH_MAX)).unwrap();
+    let deepest = Document::parse(&nested(MAX_DEPTH)).unwrap();
     assert!(deepest.json().compare(deepest.json()).is_eq());
-    assert_eq!(shown(&nested(DEPTH_MAX)), nested(DEPTH_MAX));
-    let error = Document::parse(&nested(DEPTH_MAX + 1)).unwrap_err();
+    assert_eq!(shown(&nested(MAX_DEPTH)), nested(MAX_DEPTH));
+    let error = Document::parse(&nested(MAX_DEPTH + 1)).unwrap_err();
     assert_eq!(error.state, SqlState::STATEMENT_TOO_COMPLEX);
     let mut writer = Writer::default();
     writer.array();
@@ -46,7 +50,7 @@ fn as_deep_as_it_may_be_and_no_deeper() {
 }
 
 #[test]
-fn damaged_bytes_show_something() {
+fn damaged_documents_do_not_panic() {
     let whole = Document::parse(r#"{"a":[1,"b",{"c":null}],"d":2.5}"#).unwrap().into_bytes();
     let mut state = 7u64;
     for _ in 0..20_000 {
@@ -66,4 +70,22 @@ fn damaged_bytes_show_something() {
         assert!(json.compare(json).is_eq());
         assert!(json.get("a").and_then(|a| a.at(-1)).is_none_or(|last| last.bytes().len() < 99));
     }
+}
+
+#[test]
+fn deep_paths_are_refused_and_long_ones_round_trip() {
+    for text in [
+        "(".repeat(20_000) + "$",
+        "-".repeat(20_000) + "1",
+        "1".to_owned() + &"+1".repeat(20_000),
+        "$".to_owned() + &"?(@".repeat(20_000),
+        "$".to_owned() + &"[$".repeat(20_000),
+        "$==1".to_owned() + &"&&$==1".repeat(20_000),
+    ] {
+        let error = Path::parse(&text).unwrap_err();
+        assert_eq!(error.state, SqlState::STATEMENT_TOO_COMPLEX, "{}", &text[..10]);
+    }
+    let long = "$".to_owned() + &".a".repeat(20_000);
+    let shown = Path::parse(&long).unwrap().to_string();
+    assert_eq!(Path::parse(&shown).unwrap().to_string(), shown);
 }
