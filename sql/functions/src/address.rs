@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::system::{check_oid, checked_table, default_oid, rule_oid, table_of_row_type};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
@@ -12,7 +12,7 @@ use sql_values::types::{Datum, SqlType};
 use super::definition::view_of_rule;
 use super::naming::written_function;
 use super::signature::*;
-use super::system::{qualified, reg_missing, reg_name, reg_oid, relation};
+use super::system::{qualified, qualified_in, reg_missing, reg_name, reg_oid, relation};
 use super::{EvalContext, Function, SetRows};
 
 /// The oids of catalogs.
@@ -46,8 +46,8 @@ fn joined(names: &[impl AsRef<str>]) -> String {
     names.iter().map(|name| quoted_identifier(name.as_ref())).collect::<Vec<_>>().join(".")
 }
 
-fn kind_of(table: &TableDescriptor) -> String {
-    table.object_kind().keyword().to_lowercase()
+fn kind_of(kind: ObjectKind) -> String {
+    kind.keyword().to_lowercase()
 }
 
 impl Object {
@@ -76,13 +76,13 @@ impl Object {
         Ok(Object {
             has_name: false,
             identity: format!("{} on {}", quoted_identifier(name), joined(&names[..2])),
-            described: format!("{noun} {name} on {} {whole}", kind_of(table)),
+            described: format!("{noun} {name} on {} {whole}", kind_of(table.object_kind())),
             ..Object::named(kind, &names, "")
         })
     }
 
     fn column(ctx: &EvalContext<'_>, table: &TableDescriptor, name: &str) -> SqlResult<Object> {
-        let (kind, whole) = (kind_of(table), qualified(ctx, table, &table.name)?);
+        let (kind, whole) = (kind_of(table.object_kind()), qualified(ctx, table, &table.name)?);
         let column =
             Object::named(&format!("{kind} column"), &[&table.schema, &table.name, name], "");
         Ok(Object { described: format!("column {name} of {kind} {whole}"), ..column })
@@ -120,8 +120,10 @@ fn owners(ctx: &EvalContext<'_>, class: u32, oid: u32) -> SqlResult<Vec<Arc<Tabl
     if let Some((table, _)) = checked_table(oid & !0x3ff) {
         return Ok(ctx.catalog.table_by_id(TableId(table))?.into_iter().collect());
     }
-    let schemas = ctx.catalog.schemas().into_iter().map(|(schema, _)| ctx.catalog.tables(&schema));
-    Ok(schemas.collect::<SqlResult<Vec<_>>>()?.concat())
+    let schemas =
+        ctx.catalog.schemas().into_iter().map(|(schema, _)| ctx.catalog.descriptors(&schema));
+    let all = schemas.collect::<SqlResult<Vec<_>>>()?.into_iter().flatten();
+    Ok(all.filter_map(Descriptor::into_relation).collect())
 }
 
 fn part(ctx: &EvalContext<'_>, class: u32, oid: u32) -> SqlResult<Option<Object>> {
@@ -180,7 +182,7 @@ fn type_names(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<[String; 3]>>
     for (id, is_array) in places {
         if let Some(made) = ctx
             .catalog
-            .table_by_id(TableId(id))?
+            .descriptor_by_id(TableId(id))?
             .filter(|made| made.is_type() || table_of_row_type(oid).is_some())
         {
             let (before, behind) = if is_array { ("_", "[]") } else { ("", "") };
@@ -250,6 +252,7 @@ fn object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Object>> {
         CLASS => match relation(ctx, oid)? {
             None => Ok(None),
             Some((table, None)) if number != 0 => {
+                let Some(table) = table.into_relation() else { return Ok(None) };
                 let column = table
                     .columns
                     .iter()
@@ -257,13 +260,14 @@ fn object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Object>> {
                 column.map(|column| Object::column(ctx, &table, &column.name)).transpose()
             }
             Some((table, index)) => {
-                let (kind, name) = index.map_or((kind_of(&table), &table.name), |at| {
-                    ("index".to_owned(), &table.indexes[at].name)
-                });
+                let (kind, name) = index
+                    .map_or((kind_of(table.object_kind()), &table.name), |at| {
+                        ("index".to_owned(), &table.indexes()[at].name)
+                    });
                 Ok(Some(Object::named(
                     &kind,
                     &[&table.schema, name],
-                    &qualified(ctx, &table, name)?,
+                    &qualified_in(ctx, &table, table.is_type(), name)?,
                 )))
             }
         },
@@ -353,8 +357,9 @@ fn address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
         )
     };
     let of_table = |class| {
-        let found =
-            parts(&*table()?).find(|part| (part.0, part.2) == (class, *last)).map(|part| part.1);
+        let found = table()?.into_relation().and_then(|table| {
+            parts(&table).find(|part| (part.0, part.2) == (class, *last)).map(|part| part.1)
+        });
         found.map(|oid| (class, oid, 0)).ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, kind))
     };
     let (class, oid, number) = match kind {
@@ -363,7 +368,8 @@ fn address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
         }
         "table column" => {
             let table = table()?;
-            let column = table.columns.iter().find(|column| column.name == *last && !column.hidden);
+            let column =
+                table.columns().iter().find(|column| column.name == *last && !column.hidden);
             (
                 CLASS,
                 table.id.0,

@@ -6,14 +6,14 @@ use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::roles::role_of_name;
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{RelationKind, TableDescriptor, TableId};
 use sql_catalog::system::{checked_table, rule_oid};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::Datum;
 
 use super::signature::*;
-use super::system::{relation, table_of_text};
+use super::system::{index_of_oid, table_of_text};
 use super::{EvalContext, Function};
 
 fn tablespace_location(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
@@ -42,9 +42,9 @@ fn rule_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Returns the mask of supported writes: INSERT, UPDATE and DELETE are bits 3, 2 and 4.
 fn changes(table: &TableDescriptor) -> i32 {
     match &table.kind {
-        DescriptorKind::Table | DescriptorKind::Roles(_) => 28,
-        DescriptorKind::View(view) if view.updatable && !view.written.is_empty() => 28,
-        DescriptorKind::View(view) if view.updatable => 16,
+        RelationKind::Table => 28,
+        RelationKind::View(view) if view.updatable && !view.written.is_empty() => 28,
+        RelationKind::View(view) if view.updatable => 16,
         _ => 0,
     }
 }
@@ -101,7 +101,7 @@ fn access_method_property(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datu
 }
 
 fn index_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let Some((table, Some(at))) = relation(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
+    let Some((table, at)) = index_of_oid(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
     let property = text(args, 1)?.to_ascii_lowercase();
     let is_of_index = property == "clusterable" || property.ends_with("_scan");
     let answer = has_property(table.indexes[at].method, &property).filter(|_| is_of_index);
@@ -109,7 +109,7 @@ fn index_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn index_column_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let Some((table, Some(at))) = relation(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
+    let Some((table, at)) = index_of_oid(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
     let (index, number) = (&table.indexes[at], int(args, 1)?);
     let property = text(args, 2)?.to_ascii_lowercase();
     let nth = usize::try_from(number - 1).ok();

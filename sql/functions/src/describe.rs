@@ -1,7 +1,9 @@
 //! Functions that describe objects to clients, and `set_config`.
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
-use sql_catalog::descriptor::{CheckDescriptor, ColumnId, Deferral, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    CheckDescriptor, ColumnId, Deferral, Descriptor, TableDescriptor, TableId,
+};
 use sql_catalog::function::{Body, ExecutorRequest, SettingChange};
 use sql_catalog::system::{checked_table, not_null_column};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -10,7 +12,7 @@ use sql_values::types::{Datum, SqlType, UserType};
 use super::signature::{
     BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, boolean, function, oid, scalar, set, text,
 };
-use super::system::{column_name, key_parts, qualified, relation, table_of_text, with_clause};
+use super::system::{column_name, index_of_oid, key_parts, qualified, table_of_text, with_clause};
 use super::{EvalContext, Function, SetRows};
 
 fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
@@ -56,20 +58,22 @@ pub(super) fn constraint_definition(
         let Some(table) = ctx.catalog.table_by_id(TableId(table))? else { return Ok(None) };
         let check = table.checks.get(number);
         let definition = |check: &CheckDescriptor| {
-            let expr = ctx.catalog.shown_over(&table, &check.expr, pretty)?;
+            let expr = ctx.catalog.shown_over(&Descriptor::from(&table), &check.expr, pretty)?;
             let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
             Ok(format!("CHECK ({expr}){no_inherit}{}", not_valid(check.validated)))
         };
         return check.map(definition).transpose();
     }
     if let Some((owner, id)) = not_null_column(oid)
-        && let Some(owner) = ctx.catalog.table_by_id(owner)?
+        && let Some(owner) = ctx.catalog.descriptor_by_id(owner)?
     {
         if matches!(owner.user_type(), Some(UserType::Domain(ty)) if ty.get().not_null) {
             return Ok(Some("NOT NULL".to_owned()));
         }
-        if owner.columns.iter().any(|column| column.id == id && column.not_null) {
-            return Ok(Some(format!("NOT NULL {}", column_name(&owner, id))));
+        if let Some(table) = owner.relation()
+            && table.columns.iter().any(|column| column.id == id && column.not_null)
+        {
+            return Ok(Some(format!("NOT NULL {}", column_name(table, id))));
         }
     }
     if let Some(table) = ctx.catalog.owner_of_oid(oid)? {
@@ -80,8 +84,10 @@ pub(super) fn constraint_definition(
             let expr = ctx.catalog.shown_over(&table, &check.expr, pretty)?;
             return Ok(Some(format!("CHECK ({expr}){}", not_valid(check.validated))));
         }
-        if let Some(key) = table.declared_foreign_keys().find(|key| key.oid == oid) {
-            return foreign_key_definition(ctx, &table, key).map(Some);
+        if let Some(table) = table.relation()
+            && let Some(key) = table.declared_foreign_keys().find(|key| key.oid == oid)
+        {
+            return foreign_key_definition(ctx, table, key).map(Some);
         }
     }
     Ok(None)
@@ -137,7 +143,7 @@ fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
     if let Some(definition) = constraint_definition(ctx, oid(args, 0)?, is_pretty(args))? {
         return Ok(Datum::text(definition));
     }
-    let Some((table, Some(at))) = relation(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
+    let Some((table, at)) = index_of_oid(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
     let index = &table.indexes[at];
     let columns: Vec<String> = index.key.iter().map(|(id, _)| column_name(&table, *id)).collect();
     let kind = match (index.primary, index.nulls_equal) {
@@ -153,7 +159,8 @@ fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
         format!(" INCLUDE ({})", include.join(", "))
     };
     if index.is_exclusion() {
-        let show = |text: &str| ctx.catalog.shown_over(&table, text, is_pretty(args));
+        let show =
+            |text: &str| ctx.catalog.shown_over(&Descriptor::from(&table), text, is_pretty(args));
         let mut parts = key_parts(&table, index, &show)?;
         for ((part, operator), (id, _)) in
             parts.iter_mut().zip(&index.exclusion).zip(index.declared())

@@ -69,7 +69,7 @@ fn base_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if SqlType::from_oid(own).is_some() {
         return Ok(Datum::Oid(own));
     }
-    Ok(match ctx.catalog.table_by_id(TableId(own))?.and_then(|found| found.user_type()) {
+    Ok(match ctx.catalog.descriptor_by_id(TableId(own))?.and_then(|found| found.user_type()) {
         Some(domain @ UserType::Domain(_)) => Datum::Oid(domain.ty().underlying().oid()),
         _ => reg_name(ctx, SqlType::RegType, own)?.map_or(Datum::Null, |_| Datum::Oid(own)),
     })

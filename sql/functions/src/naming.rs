@@ -1,8 +1,6 @@
 //! Parses and resolves object names for the `reg` types and the catalog functions.
 
-use std::sync::Arc;
-
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
@@ -14,7 +12,7 @@ use super::{EvalContext, ParamType};
 pub(super) fn written_function(
     ctx: &EvalContext<'_>,
     oid: u32,
-) -> SqlResult<Option<(Arc<TableDescriptor>, u32)>> {
+) -> SqlResult<Option<(Descriptor, u32)>> {
     if ctx.functions.function(oid).is_some() {
         return Ok(None);
     }
@@ -22,7 +20,7 @@ pub(super) fn written_function(
         if system::is_virtual_schema(&schema) {
             continue;
         }
-        let found = ctx.catalog.tables(&schema)?.into_iter();
+        let found = ctx.catalog.descriptors(&schema)?.into_iter();
         if let Some(group) = found.filter(|table| table.routine(oid).is_some()).last() {
             return Ok(Some((group, oid)));
         }
@@ -31,7 +29,7 @@ pub(super) fn written_function(
 }
 
 /// Returns a user-defined function's name, qualified unless the search path finds it first.
-pub(super) fn routine_called(ctx: &EvalContext<'_>, group: &TableDescriptor) -> SqlResult<String> {
+pub(super) fn routine_called(ctx: &EvalContext<'_>, group: &Descriptor) -> SqlResult<String> {
     let name = quoted_identifier(group.routine_name());
     let found = ctx.catalog.routines(None, group.routine_name())?;
     let is_built_in = !ctx.functions.functions(group.routine_name()).is_empty();

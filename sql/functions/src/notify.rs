@@ -10,7 +10,7 @@ use super::{EvalContext, Function};
 fn notify(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     // A NULL channel or payload counts as an empty string.
     let or_empty = |index: usize| if args[index].is_null() { Ok("") } else { text(args, index) };
-    ctx.session.say(or_empty(0)?, or_empty(1)?)?;
+    ctx.session.notify(or_empty(0)?, or_empty(1)?)?;
     Ok(Datum::text(""))
 }
 
@@ -20,7 +20,7 @@ fn channels(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<SetRows> {
 }
 
 fn usage(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    Ok(Datum::Float8(ctx.session.unheard()))
+    Ok(Datum::Float8(ctx.session.queue_usage()))
 }
 
 /// Functions to register, listed by oid.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::partition::{condition, key_text};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, partition_hash};
@@ -20,7 +20,8 @@ fn table(ctx: &EvalContext<'_>, id: u32) -> SqlResult<Option<Arc<TableDescriptor
 fn key_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let text = table(ctx, oid(args, 0)?)?.and_then(|table| {
         key_text(&table, |text| {
-            ctx.catalog.printed(&table, text, false).unwrap_or_else(|| ctx.catalog.with_names(text))
+            let printed = ctx.catalog.printed(&Descriptor::from(&table), text, false);
+            printed.unwrap_or_else(|| ctx.catalog.with_names(text))
         })
     });
     Ok(text.map_or(Datum::Null, Datum::text))

@@ -3,12 +3,10 @@
 //! The arguments are an optional role (by default the current user), an object by name or oid, and
 //! a list of privileges, any one of which suffices. An unknown oid yields NULL.
 
-use std::sync::Arc;
-
-use sql_catalog::descriptor::FIRST_USER_OID;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, EVERYBODY, Privileges, Rights, Securable};
 use sql_catalog::descriptor::roles::{Authority, LANGUAGES, Roles, role_of_name};
-use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId, table_of_row_type};
+use sql_catalog::descriptor::{ColumnDescriptor, Descriptor, TableId, table_of_row_type};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, UserType};
 
@@ -89,7 +87,7 @@ fn has_one(
     Datum::Bool(requested.iter().any(|one| authority.is_superuser && !one.0.is_empty() || has(one)))
 }
 
-fn relation_at(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Arc<TableDescriptor>>> {
+fn relation_at(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Descriptor>> {
     let found = match args.first() {
         Some(Datum::Text(name)) => {
             let found = reg_oid(ctx, SqlType::RegClass, name)?;
@@ -110,19 +108,16 @@ fn object_at(ctx: &EvalContext<'_>, ty: SqlType, args: &[Datum]) -> SqlResult<u3
 }
 
 /// Returns a table's ACL, adding SELECT for PUBLIC on non-secret system tables.
-fn rights_of(table: &TableDescriptor) -> Rights {
+fn rights_of(table: &Descriptor) -> Rights {
     let mut rights = table.rights.own.clone();
-    if table.id.0 < FIRST_USER_OID && !sql_catalog::system::is_secret(table) {
+    let is_public = table.relation().is_some_and(|table| !sql_catalog::system::is_secret(table));
+    if table.id.0 < FIRST_USER_OID && is_public {
         rights.grant(Securable::Table, EVERYBODY, BOOTSTRAP_ROLE, Privileges::SELECT, false);
     }
     rights
 }
 
-fn has_on_table(
-    role: &Authority,
-    table: &TableDescriptor,
-    requested: &RequestedPrivileges,
-) -> Datum {
+fn has_on_table(role: &Authority, table: &Descriptor, requested: &RequestedPrivileges) -> Datum {
     let mut requested = requested.clone();
     // `pg_write_all_data` does not cover system tables.
     if table.id.0 < FIRST_USER_OID && !role.is_superuser {
@@ -152,7 +147,7 @@ fn sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Tests the privileges on the table or on any of `columns`.
 fn on_columns<'c>(
     authority: &Authority,
-    table: &TableDescriptor,
+    table: &Descriptor,
     columns: impl Iterator<Item = &'c ColumnDescriptor>,
     requested: &RequestedPrivileges,
 ) -> Datum {
@@ -169,7 +164,7 @@ fn any_column(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let found = relation_at(ctx, args)?;
     let requested = privileges_of(args, Securable::Column)?;
     Ok(found.map_or(Datum::Null, |table| {
-        on_columns(&authority, &table, table.columns.iter(), &requested)
+        on_columns(&authority, &table, table.columns().iter(), &requested)
     }))
 }
 
@@ -180,7 +175,7 @@ fn column(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     };
     let found = match args.get(1) {
         Some(Datum::Text(name)) => {
-            let mut visible = table.columns.iter().filter(|column| !column.hidden);
+            let mut visible = table.columns().iter().filter(|column| !column.hidden);
             Some(visible.find(|column| column.name == **name).ok_or_else(|| {
                 let table = &table.name;
                 let text = format!("column \"{name}\" of relation \"{table}\" does not exist");
@@ -189,7 +184,7 @@ fn column(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         }
         _ => {
             let number = int(args, 1)?;
-            table.columns.iter().find(|column| i64::from(column.id.0) == number)
+            table.columns().iter().find(|column| i64::from(column.id.0) == number)
         }
     };
     let requested = privileges_of(args, Securable::Column)?;
@@ -274,7 +269,7 @@ fn of_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         None => {
             let mut found = None;
             for id in [ty, ty.saturating_sub(1)] {
-                let made = ctx.catalog.table_by_id(TableId(id))?;
+                let made = ctx.catalog.descriptor_by_id(TableId(id))?;
                 let is_it = |made: UserType| made.oid() == ty || made.array_oid() == ty;
                 found = found.or(made.filter(|made| made.user_type().is_some_and(is_it)));
             }

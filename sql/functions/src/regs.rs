@@ -1,11 +1,12 @@
 //! Input and output for `regprocedure`, `regoper`, `regoperator`, `regrole` and `regcollation`.
 
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::roles::{name_of_role, role_of_name};
 use sql_catalog::function::Operator;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{CollationDef, Datum, SqlType};
 
 use super::naming::{
     routine_called, schema_oid, split_name, type_called, type_oid, written_function,
@@ -205,10 +206,14 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
             name.as_deref().map(quoted_identifier)
         }
         SqlType::RegCollation => {
-            match ctx.catalog.collations()?.into_iter().find(|(known, _)| known.oid == oid) {
-                Some((found, _)) => Some(ctx.catalog.collation_called(&found)?),
-                None => None,
-            }
+            let found = match CollationDef::of_oid(oid) {
+                Some(def) => Some(def.clone()),
+                None => ctx
+                    .catalog
+                    .descriptor_by_id(TableId(oid))?
+                    .and_then(|found| Some(found.collation()?.def.clone())),
+            };
+            found.map(|def| ctx.catalog.collation_called(&def)).transpose()?
         }
         _ => None,
     })

@@ -36,7 +36,8 @@ fn parts(
         None if *at == 0 => itself,
         None => indexes,
     };
-    let stored = table.maintained().filter(|_| table.is_stored()).enumerate();
+    let stored = table.relation().filter(|table| table.is_stored()).into_iter();
+    let stored = stored.flat_map(|table| table.maintained()).enumerate();
     let indexes = stored.filter(counts).map(|(_, index)| index.id.0).collect();
     Ok(ExecutorRequest::Size(SizeTarget::Indexes {
         database: table.database.0,

@@ -1,6 +1,6 @@
 //! Prints the signatures and definitions of built-in and user-defined functions.
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::routine::{BodyForm, Parameter, ParameterMode, RoutineDescriptor};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
@@ -116,11 +116,7 @@ fn delimiter(text: &str, word: &str) -> String {
     format!("${word}$")
 }
 
-fn definition(
-    ctx: &EvalContext<'_>,
-    group: &TableDescriptor,
-    routine: &RoutineDescriptor,
-) -> String {
+fn definition(ctx: &EvalContext<'_>, group: &Descriptor, routine: &RoutineDescriptor) -> String {
     let kind = if routine.is_procedure { "PROCEDURE" } else { "FUNCTION" };
     let name = [group.schema.as_str(), group.routine_name()].map(quoted_identifier).join(".");
     let mut text = format!("CREATE OR REPLACE {kind} {name}({})\n", parameters(ctx, routine, true));

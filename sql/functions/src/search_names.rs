@@ -29,7 +29,7 @@ pub fn resolve(catalog: &dyn CatalogView, ty: SqlType, text: &str) -> SqlResult<
 
 /// Returns a user's object's schema and name, and whether the bare name finds it.
 fn user_object(catalog: &dyn CatalogView, oid: u32) -> SqlResult<Option<(String, String, bool)>> {
-    let found = if oid < FIRST_USER_OID { None } else { catalog.table_by_id(TableId(oid))? };
+    let found = if oid < FIRST_USER_OID { None } else { catalog.descriptor_by_id(TableId(oid))? };
     Ok(found.as_ref().and_then(|found| {
         let (name, object) = found.search_object()?;
         let ty = object.reference_type();

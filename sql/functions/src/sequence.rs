@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::rights::Securable;
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::{ExecutorRequest, RequestFn, SequenceRequest};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -55,18 +55,18 @@ fn serial_sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         let text = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
         SqlError::new(SqlState::UNDEFINED_COLUMN, text)
     })?;
-    let owns = |other: &TableDescriptor| {
+    let owns = |other: &Descriptor| {
         let owner = other.sequence().and_then(|sequence| sequence.owner);
         owner.is_some_and(|owner| owner.table == table.id && owner.column == column.id)
     };
-    let found = ctx.catalog.tables(&table.schema)?.into_iter().find(|other| owns(other));
+    let found = ctx.catalog.descriptors(&table.schema)?.into_iter().find(|other| owns(other));
     Ok(found.map_or(Datum::Null, |sequence| Datum::text(qualified_in_full(&sequence))))
 }
 
 /// Returns a sequence's parameters as a record.
 fn parameters(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let id = oid(args, 0)?;
-    let table = ctx.catalog.table_by_id(TableId(id))?;
+    let table = ctx.catalog.descriptor_by_id(TableId(id))?;
     let sequence = table.as_ref().and_then(|table| table.sequence().copied());
     let Some(SequenceDescriptor { ty, start, increment, min, max, cache, cycle, .. }) = sequence
     else {

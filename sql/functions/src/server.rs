@@ -71,7 +71,9 @@ fn words(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<SetRows> {
 fn file_node(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let id = TableId(oid(args, 0)?);
     let found = relation(ctx, id.0)?;
-    let stored = found.filter(|(table, _)| !table.is_view() && !table.is_partitioned());
+    let stored = found.filter(|(table, _)| {
+        table.relation().is_none_or(|table| !table.is_view() && !table.is_partitioned())
+    });
     Ok(stored.map_or(Datum::Null, |_| Datum::Oid(id.0)))
 }
 

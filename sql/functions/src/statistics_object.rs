@@ -1,8 +1,10 @@
 //! Functions that describe extended statistics objects.
 
+use std::sync::Arc;
+
 use sql_catalog::descriptor::definition::is_call;
 use sql_catalog::descriptor::statistics_object::{KINDS, StatisticsObject};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Header, TableDescriptor, TableId};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::Datum;
@@ -13,16 +15,18 @@ use super::{EvalContext, Function};
 
 /// A statistics object with its table.
 struct Found<'f> {
-    descriptor: &'f TableDescriptor,
+    descriptor: &'f Header,
     name: &'f str,
     object: &'f StatisticsObject,
-    table: &'f TableDescriptor,
+    table: &'f Arc<TableDescriptor>,
 }
 
 impl Found<'_> {
     fn expressions(&self, ctx: &EvalContext<'_>) -> SqlResult<Vec<String>> {
         let texts = self.object.expressions.iter();
-        texts.map(|text| ctx.catalog.shown_over(self.table, text, false)).collect()
+        texts
+            .map(|text| ctx.catalog.shown_over(&Descriptor::from(self.table), text, false))
+            .collect()
     }
 
     /// Prints the list after ON.
@@ -30,7 +34,7 @@ impl Found<'_> {
         let mut parts: Vec<_> =
             self.object.columns.iter().map(|it| quoted_identifier(it)).collect();
         for text in &self.object.expressions {
-            let shown = ctx.catalog.shown_over(self.table, text, true)?;
+            let shown = ctx.catalog.shown_over(&Descriptor::from(self.table), text, true)?;
             parts.push(if is_call(&shown) { shown } else { format!("({shown})") });
         }
         Ok(parts.join(", "))
@@ -43,7 +47,7 @@ fn describe(
     args: &[Datum],
     show: impl FnOnce(Found<'_>) -> SqlResult<Datum>,
 ) -> SqlResult<Datum> {
-    if let Some(descriptor) = ctx.catalog.table_by_id(TableId(oid(args, 0)?))?
+    if let Some(descriptor) = ctx.catalog.descriptor_by_id(TableId(oid(args, 0)?))?
         && let Some((name, object)) = descriptor.statistics_object()
         && let Some(table) = ctx.catalog.table_by_id(object.table)?
     {

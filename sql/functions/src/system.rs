@@ -5,7 +5,9 @@ use std::sync::Arc;
 use sql_catalog::descriptor::definition::is_call;
 use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, Persistence, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnId, Descriptor, Header, IndexDescriptor, Persistence, TableDescriptor, TableId,
+};
 use sql_catalog::function::ParamType;
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -19,47 +21,67 @@ use super::naming::{routine_called, schema_oid, split_name, type_oid, written_fu
 use super::signature::*;
 use super::{EvalContext, Function, regs};
 
-/// Finds a table or index by oid. Returns the table and, for an index, its position.
+/// Finds what has an oid in `pg_class`, which includes composite types. For an index, returns its
+/// table and its position.
 pub(super) fn relation(
     ctx: &EvalContext<'_>,
     oid: u32,
-) -> SqlResult<Option<(Arc<TableDescriptor>, Option<usize>)>> {
-    if let Some(table) = ctx.catalog.table_by_id(TableId(oid))? {
-        return Ok(Some((table, None)));
+) -> SqlResult<Option<(Descriptor, Option<usize>)>> {
+    if let Some(found) = ctx.catalog.descriptor_by_id(TableId(oid))? {
+        return Ok(Some((found, None)));
     }
     Ok(ctx.catalog.owner_of_oid(oid)?.and_then(|table| {
-        let at = table.indexes.iter().position(|index| index.oid == oid)?;
+        let at = table.indexes().iter().position(|index| index.oid == oid)?;
         Some((table, Some(at)))
     }))
 }
 
-fn visible(ctx: &EvalContext<'_>, table: &TableDescriptor) -> SqlResult<bool> {
-    let found = match table.is_type() {
-        true => ctx.catalog.type_descriptor(None, &table.name)?,
-        false => ctx.catalog.table(None, &table.name)?,
+/// Finds an index by oid. Returns its table and its position.
+pub(super) fn index_of_oid(
+    ctx: &EvalContext<'_>,
+    oid: u32,
+) -> SqlResult<Option<(Arc<TableDescriptor>, usize)>> {
+    Ok(relation(ctx, oid)?.and_then(|(table, at)| table.into_relation().zip(at)))
+}
+
+fn visible(ctx: &EvalContext<'_>, object: &Header, is_type: bool) -> SqlResult<bool> {
+    let found = match is_type {
+        true => ctx.catalog.type_descriptor(None, &object.name)?.map(|found| found.id),
+        false => ctx.catalog.table(None, &object.name)?.map(|found| found.id),
     };
-    Ok(found.is_some_and(|found| found.id == table.id))
+    Ok(found == Some(object.id))
 }
 
 fn index_is_visible(ctx: &EvalContext<'_>, index: &IndexDescriptor) -> SqlResult<bool> {
     for schema in ctx.catalog.search_path() {
         if let Some(owner) = ctx.catalog.owner_of_name(&schema, &index.name)? {
-            return Ok(owner.indexes.iter().any(|own| own.oid == index.oid));
+            return Ok(owner.indexes().iter().any(|own| own.oid == index.oid));
         }
     }
     Ok(false)
 }
 
+/// Returns the name of a table or of its index, with the schema if the table is not visible.
 pub(super) fn qualified(
     ctx: &EvalContext<'_>,
     table: &TableDescriptor,
     name: &str,
 ) -> SqlResult<String> {
+    qualified_in(ctx, table, false, name)
+}
+
+/// Like [`qualified`], for a table or a composite type.
+pub(super) fn qualified_in(
+    ctx: &EvalContext<'_>,
+    object: &Header,
+    is_type: bool,
+    name: &str,
+) -> SqlResult<String> {
     let name = quoted_identifier(name);
-    if visible(ctx, table)? {
+    if visible(ctx, object, is_type)? {
         return Ok(name);
     }
-    Ok(format!("{}.{name}", quoted_identifier(&table.schema)))
+    Ok(format!("{}.{name}", quoted_identifier(&object.schema)))
 }
 
 /// Returns the display name of a `reg` value, or `None` for a numeric display or another type.
@@ -67,8 +89,8 @@ pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResul
     match ty {
         SqlType::RegClass => match relation(ctx, oid)? {
             Some((table, index)) => {
-                let name = index.map_or(&table.name, |at| &table.indexes[at].name);
-                qualified(ctx, &table, name).map(Some)
+                let name = index.map_or(&table.name, |at| &table.indexes()[at].name);
+                qualified_in(ctx, &table, table.is_type(), name).map(Some)
             }
             None => Ok(None),
         },
@@ -105,7 +127,7 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
     }
     // A type's array type has the next oid.
     for (id, is_array) in [(oid, false), (oid.wrapping_sub(1), true)] {
-        if let Some(found) = ctx.catalog.table_by_id(TableId(id))?
+        if let Some(found) = ctx.catalog.descriptor_by_id(TableId(id))?
             && let Some(ty) = found.user_type()
             && (!is_array || ty.array_oid() == oid)
         {
@@ -131,7 +153,7 @@ pub(super) fn table_of_text(ctx: &EvalContext<'_>, text: &str) -> SqlResult<Arc<
 }
 
 /// A relation's name with its schema.
-pub(super) fn qualified_in_full(table: &TableDescriptor) -> String {
+pub(super) fn qualified_in_full(table: &Header) -> String {
     format!("{}.{}", quoted_identifier(&table.schema), quoted_identifier(&table.name))
 }
 
@@ -199,7 +221,7 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
             let schemas = schema.map_or_else(|| ctx.catalog.search_path(), |schema| vec![schema]);
             for schema in schemas {
                 if let Some(table) = ctx.catalog.owner_of_name(&schema, &name)?
-                    && let Some(index) = table.indexes.iter().find(|index| index.name == name)
+                    && let Some(index) = table.indexes().iter().find(|index| index.name == name)
                 {
                     return Ok(Some(index.oid));
                 }
@@ -319,8 +341,8 @@ fn backend_pid(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 
 fn table_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     match relation(ctx, oid(args, 0)?)? {
-        Some((table, None)) => visible(ctx, &table).map(Datum::Bool),
-        Some((table, Some(at))) => index_is_visible(ctx, &table.indexes[at]).map(Datum::Bool),
+        Some((table, None)) => visible(ctx, &table, table.is_type()).map(Datum::Bool),
+        Some((table, Some(at))) => index_is_visible(ctx, &table.indexes()[at]).map(Datum::Bool),
         None => Ok(Datum::Null),
     }
 }
@@ -375,9 +397,9 @@ fn operator_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
 
 fn collation_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
-    let found = match ctx.catalog.table_by_id(TableId(oid))? {
+    let found = match ctx.catalog.descriptor_by_id(TableId(oid))? {
         Some(made) => made.collation().map(|made| made.def.clone()),
-        None => CollationDef::built_in().find(|def| def.oid == oid),
+        None => CollationDef::of_oid(oid).cloned(),
     };
     let Some(def) = found else { return Ok(Datum::Null) };
     let first = ctx.catalog.collation(None, &def.name)?;
@@ -397,8 +419,10 @@ fn search_object_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<
 /// Tests whether a relation is a permanent user table, which a publication could include.
 fn is_publishable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(relation(ctx, oid(args, 0)?)?.map_or(Datum::Null, |(table, index)| {
-        let is_table = index.is_none() && table.is_stored() && table.view().is_none();
-        Datum::Bool(is_table && table.persistence == Persistence::Permanent)
+        Datum::Bool(table.relation().is_some_and(|table| {
+            let is_table = index.is_none() && table.is_stored() && table.view().is_none();
+            is_table && table.persistence == Persistence::Permanent
+        }))
     }))
 }
 
@@ -442,7 +466,7 @@ fn get_expr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if text == "DEFAULT" || text.starts_with("FOR VALUES ") {
         return Ok(Datum::text(text));
     }
-    let table = ctx.catalog.table_by_id(TableId(oid(args, 1)?))?;
+    let table = ctx.catalog.descriptor_by_id(TableId(oid(args, 1)?))?;
     let pretty = args.get(2) == Some(&Datum::Bool(true));
     let printed = table.and_then(|table| ctx.catalog.printed(&table, text, pretty));
     printed.map_or_else(|| ctx.catalog.shown_expression(text), Ok).map(Datum::text)
@@ -565,10 +589,10 @@ pub fn index_options(index: &IndexDescriptor, zone: Option<String>) -> Vec<(Stri
 }
 
 fn get_indexdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let Some((table, Some(at))) = relation(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
+    let Some((table, at)) = index_of_oid(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
     let index = &table.indexes[at];
     let pretty = args.get(2) == Some(&Datum::Bool(true));
-    let show = |text: &str| ctx.catalog.shown_over(&table, text, pretty);
+    let show = |text: &str| ctx.catalog.shown_over(&Descriptor::from(&table), text, pretty);
     if args.len() > 1 && int(args, 1)? != 0 {
         let nth = usize::try_from(int(args, 1)? - 1).ok();
         let mut columns = index.declared().iter().map(|(id, _)| id).chain(&index.include);
@@ -597,7 +621,7 @@ pub fn shown_index_definition(
         *class = ctx.catalog.member_called(extension, class)?;
     }
     let zone = ctx.catalog.comment(index.oid, system::ZONE_LABEL);
-    let show = |text: &str| ctx.catalog.shown_over(table, text, pretty);
+    let show = |text: &str| ctx.catalog.shown_over(&Descriptor::from(table), text, pretty);
     match pretty {
         true => {
             let name = qualified(ctx, table, &table.name)?;

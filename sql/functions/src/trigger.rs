@@ -1,8 +1,7 @@
 //! Prints trigger definitions and declares the only built-in trigger function.
 
-use sql_catalog::descriptor::TableDescriptor;
-use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::Datum;
@@ -16,7 +15,7 @@ use super::{EvalContext, Function};
 /// Formats a trigger's function call, such as `f('a', 'b')`.
 fn call(ctx: &EvalContext<'_>, trigger: &TriggerDescriptor) -> SqlResult<String> {
     let function = trigger.function;
-    let name = match ctx.catalog.table_by_id(TableId(function.group))? {
+    let name = match ctx.catalog.descriptor_by_id(TableId(function.group))? {
         Some(group) if function.group != 0 => routine_called(ctx, &group)?,
         _ => {
             let known = ctx.functions.function(function.oid);
@@ -41,7 +40,10 @@ fn condition(
     trigger: &TriggerDescriptor,
     pretty: bool,
 ) -> SqlResult<Option<String>> {
-    let shown = trigger.condition.as_ref().map(|text| ctx.catalog.shown_over(table, text, pretty));
+    let shown = trigger
+        .condition
+        .as_ref()
+        .map(|text| ctx.catalog.shown_over(&Descriptor::from(table), text, pretty));
     shown.transpose()
 }
 
@@ -115,7 +117,9 @@ fn get_triggerdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
     let is_short = args.len() > 1 && boolean(args, 1)?;
     for (schema, _) in ctx.catalog.schemas() {
-        for table in ctx.catalog.tables(&schema)? {
+        for table in
+            ctx.catalog.descriptors(&schema)?.into_iter().filter_map(Descriptor::into_relation)
+        {
             if let Some(trigger) = table.triggers.iter().find(|trigger| trigger.oid == oid) {
                 return definition(ctx, &table, trigger, is_short).map(Datum::text);
             }

@@ -57,7 +57,7 @@ impl Configuration {
                 SIMPLE,
             ]));
         }
-        let found = catalog.table_by_id(TableId(oid))?;
+        let found = catalog.descriptor_by_id(TableId(oid))?;
         let Some((_, SearchObject::Configuration(mappings))) =
             found.as_ref().and_then(|it| it.search_object())
         else {

@@ -181,7 +181,11 @@ impl Dictionary {
         if let Some(language) = LANGUAGES.iter().find(|language| language.oid == oid) {
             return Ok(language.dictionary());
         }
-        match catalog.table_by_id(TableId(oid))?.as_ref().and_then(|found| found.search_object()) {
+        match catalog
+            .descriptor_by_id(TableId(oid))?
+            .as_ref()
+            .and_then(|found| found.search_object())
+        {
             Some((_, SearchObject::Dictionary(definition))) => Dictionary::defined(oid, definition),
             _ => Err(undefined("dictionary", oid)),
         }

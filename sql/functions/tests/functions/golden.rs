@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::CatalogView;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::{Body, EvalContext, Function, NoSession};
 use sql_functions::{cast as run_cast, input, output, registry};
 use sql_values::error::{SqlError, SqlResult};
@@ -17,16 +17,13 @@ use sql_values::types::{Datum, SqlType};
 struct NoCatalog;
 
 impl CatalogView for NoCatalog {
-    fn version(&self) -> u64 {
-        1
-    }
     fn table(&self, _: Option<&str>, _: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
         Ok(None)
     }
-    fn table_by_id(&self, _: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    fn descriptor_by_id(&self, _: TableId) -> SqlResult<Option<Descriptor>> {
         Ok(None)
     }
-    fn tables(&self, _: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    fn descriptors(&self, _: &str) -> SqlResult<Vec<Descriptor>> {
         Ok(Vec::new())
     }
     fn search_path(&self) -> Vec<String> {

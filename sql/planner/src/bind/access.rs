@@ -4,7 +4,7 @@ use sql_catalog::function::{Body, CastContext, Function};
 use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{MAX_ARRAY_DIMENSIONS, Datum, SqlType, TypeId, too_many_dimensions};
+use sql_values::types::{Datum, MAX_ARRAY_DIMENSIONS, SqlType, TypeId, too_many_dimensions};
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::function_columns::set_types;
