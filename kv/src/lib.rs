@@ -49,11 +49,20 @@ pub mod node_status;
 pub mod env;
 
 pub mod api;
-mod raft;
+pub mod raft;
 pub mod store;
 
 pub mod report;
 pub mod router;
 pub mod service;
+
+// Unit tests need simulated storage for this build of the crate, in which `sync` switches threads.
+// The crate `kv-sim` is linked with the ordinary build.
+#[cfg(test)]
+extern crate self as kv;
+#[cfg(test)]
+#[path = "../sim/src/lib.rs"]
+#[allow(dead_code, unused_imports, unreachable_pub, reason = "unit tests use only a part of it")]
+mod sim;
 
 pub use boxed::boxed;

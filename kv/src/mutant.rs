@@ -178,7 +178,7 @@ mutants! {
     /// are single-threaded, so the observer in `kv/testdata/store` checks this.
     ServedBeforeTold "served-before-told" Nowhere 0;
     /// A clock accepts timestamps arbitrarily far ahead (breaks I2 of `node::inbound`). Seeded
-    /// nodes stop before drifting that far, so `store::tests` covers this.
+    /// nodes stop before drifting that far, so a test of the store covers this.
     ClockFollowsAnybody "clock-follows-anybody" Nowhere 0;
     /// A replica move is abandoned when its request ends (breaks P5 of `service::placement`).
     /// Seeded ranges copy too quickly, so the harness's `sim::tests` covers this.

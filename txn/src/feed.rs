@@ -378,6 +378,3 @@ fn found_in(answer: BatchResponse, spans: &[Span]) -> Result<Option<Changed>, Tx
     }
     Ok(Some((changes, rest)))
 }
-
-#[cfg(test)]
-mod tests;

@@ -7,8 +7,6 @@
 
 mod clear;
 mod delivery;
-#[cfg(test)]
-mod tests;
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;

@@ -60,9 +60,6 @@ extern crate self as txn;
 #[allow(dead_code, unreachable_pub, reason = "unit tests use only a part of it")]
 mod testing;
 
-#[cfg(test)]
-mod scripts;
-
 /// Re-exports of the node's clock and environment, for crates that use nothing else from kv.
 pub use kv::clock::{Clock, Timestamp};
 pub use kv::env::Env;

@@ -20,14 +20,14 @@ use std::sync::{Arc, RwLock};
 
 use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
-
-use crate::disk::{DiskError, ENGINE_FILE, SimDisk};
-use crate::journal::Journal;
 use kv::engine::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, FileCheck,
     FileChoice, RecordLoss,
 };
 use kv::keys::{self, Space};
+
+use super::disk::{DiskError, ENGINE_FILE, SimDisk};
+use super::journal::Journal;
 
 /// Below this a journal is never rewritten.
 const CHECKPOINT_FLOOR: usize = 256 << 10;

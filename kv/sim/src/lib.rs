@@ -6,6 +6,9 @@
 //! - A [`disk`] that loses unsynced pages, and a `journal` of checksummed records on it.
 //! - An [`engine`] and a Raft [`log`](mod@log), which each keep such a journal.
 //! - A model of nodes and ranges for the [`placement`] planner.
+//! - A [`store`] of a single node on such a disk.
+//!
+//! `kv` also compiles these files into its unit tests, so they name each other through `super`.
 
 pub mod damage;
 pub mod rng;
@@ -17,3 +20,4 @@ pub mod engine;
 pub mod log;
 
 pub mod placement;
+pub mod store;

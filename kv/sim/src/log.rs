@@ -7,7 +7,7 @@
 //! a crash reveals it.
 
 mod mem_group;
-mod record;
+pub mod record;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,13 +16,13 @@ use std::sync::{Arc, RwLock};
 use futures::future::BoxFuture;
 use protobuf::Message;
 use raft::eraftpb::Entry;
+use kv::ids::RangeId;
+use kv::log::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, group};
 
 use self::mem_group::MemGroup;
 use self::record::{decode_batch, encode_batch};
-use crate::disk::{DiskError, SimDisk};
-use crate::journal::Journal;
-use kv::ids::RangeId;
-use kv::log::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, group};
+use super::disk::{DiskError, SimDisk};
+use super::journal::Journal;
 
 const FILE: &str = "raft-log";
 /// Below this a journal is never rewritten.

@@ -222,7 +222,7 @@ mod tests {
 
     use super::*;
     use crate::env::Rng;
-    use crate::sim::testing::Seeded;
+    use crate::sim::rng::Seeded;
 
     #[test]
     fn row_cache_does_not_change_snapshot_reads() {

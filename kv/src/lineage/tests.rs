@@ -9,7 +9,7 @@ use crate::engine::Engine;
 use crate::env::Rng;
 use crate::sim::disk::SimDisk;
 use crate::sim::engine::SimEngine;
-use crate::sim::testing::Seeded;
+use crate::sim::rng::Seeded;
 
 struct Node {
     id: NodeId,

@@ -276,6 +276,3 @@ pub fn is_possible(hosts: &[Host], range: &RangeDescriptor, places: &[ReplicaTar
         host.is_some_and(|host| host.is_up && host.stays && (host.has_room || has_data()))
     })
 }
-
-#[cfg(test)]
-mod tests;

@@ -25,7 +25,7 @@ const LACKED_BYTES_MAX: usize = 16 << 10;
 
 /// Total cached bytes of a store.
 #[derive(Default)]
-pub(crate) struct EntryCacheBytes(AtomicUsize);
+pub struct EntryCacheBytes(AtomicUsize);
 
 /// A group's recent entries, and the term of those further back.
 pub(super) struct EntryCache {

@@ -15,7 +15,7 @@ use crate::raft::{GroupStorage, conf, contradiction, wire};
 use crate::rpc::RaftMessage;
 
 /// Ticks without a leader before a replica campaigns, at least; at most twice as many.
-pub(crate) const ELECTION_TICKS: usize = 10;
+pub const ELECTION_TICKS: usize = 10;
 /// Ticks between a leader's heartbeats.
 const HEARTBEAT_TICKS: usize = 2;
 /// Bytes of entries in one message.
@@ -25,9 +25,9 @@ const INFLIGHT_MESSAGES_MAX: usize = 64;
 /// Raft's limit on uncommitted bytes. Client proposals hit a lower limit first.
 pub(crate) const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
 /// Maximum backlog of withheld committed bytes with which a replica may campaign.
-const STANDING_BYTES_MAX: usize = 64 << 20;
+pub const STANDING_BYTES_MAX: usize = 64 << 20;
 /// Approximate overhead per entry.
-const ENTRY_OVERHEAD: usize = 128;
+pub const ENTRY_OVERHEAD: usize = 128;
 /// Maximum lag, in entries, for promotion to voter.
 const LEARNT_BUT_FOR: u64 = 100;
 /// Bytes of committed entries handed out in one turn.
@@ -36,17 +36,18 @@ const COMMITTED_BYTES_PER_TURN_MAX: u64 = 4 << 20;
 /// A group's effects, in order: send `messages`, write and sync `write`, send `after_sync`, and
 /// call [`Group::persisted`] with `number`. The group keeps running, and `committed` can be applied
 /// at any time.
-pub(crate) struct Turn<W> {
+pub struct Turn<W> {
     pub(crate) messages: Vec<RaftMessage>,
-    pub(crate) write: GroupWrite,
+    /// What to write to the log.
+    pub write: GroupWrite,
     pub(crate) must_sync: bool,
     pub(crate) after_sync: Vec<RaftMessage>,
     /// Committed entries, with their waiters if proposed locally.
-    pub(crate) committed: Vec<(Entry, Option<W>)>,
+    pub committed: Vec<(Entry, Option<W>)>,
     /// Proposals which the committed entries prove dead.
-    pub(crate) superseded: Vec<W>,
+    pub superseded: Vec<W>,
     /// The argument for [`Group::persisted`], if this turn writes or depends on an earlier write.
-    pub(crate) number: Option<u64>,
+    pub number: Option<u64>,
 }
 
 /// A follower's replication state.
@@ -71,7 +72,7 @@ pub(crate) struct Follower {
 }
 
 /// One replica's consensus.
-pub(crate) struct Group<W> {
+pub struct Group<W> {
     range: RangeId,
     node: RawNode<GroupStorage>,
     rng: Arc<dyn Rng>,
@@ -111,7 +112,7 @@ fn changes_members(entry: &Entry) -> bool {
 
 impl<W> Group<W> {
     /// A replica that has applied through `applied`.
-    pub(crate) fn new(
+    pub fn new(
         range: RangeId,
         replica: ReplicaId,
         storage: GroupStorage,
@@ -199,7 +200,7 @@ impl<W> Group<W> {
 
     /// Returns true if this replica may campaign. Its unapplied backlog must be small, since
     /// raft-rs reads it all. A sole voter wins immediately, so its log must be durable first.
-    pub(crate) fn may_stand(&self) -> bool {
+    pub fn may_stand(&self) -> bool {
         let leads_at_once = !self.has_followers() && self.is_writing();
         self.withheld_bytes <= STANDING_BYTES_MAX && !leads_at_once
     }
@@ -210,7 +211,7 @@ impl<W> Group<W> {
     }
 
     /// Ticks the group, unless this is a follower that may not campaign.
-    pub(crate) fn tick(&mut self) {
+    pub fn tick(&mut self) {
         if !self.is_leader() && !self.may_stand() {
             return;
         }
@@ -220,7 +221,7 @@ impl<W> Group<W> {
 
     /// Campaigns immediately. Skips uninitialised replicas: with no members, raft-rs would declare
     /// a win and panic.
-    pub(crate) fn campaign(&mut self) {
+    pub fn campaign(&mut self) {
         let raft = &self.node.raft;
         if !self.may_stand() || raft.prs().get(raft.id).is_none() {
             return;
@@ -254,7 +255,7 @@ impl<W> Group<W> {
     }
 
     /// A message from another replica. Nonsense is ignored.
-    pub(crate) fn receive(&mut self, message: RaftMessage) {
+    pub fn receive(&mut self, message: RaftMessage) {
         if message.to != self.node.raft.id {
             return;
         }
@@ -279,7 +280,7 @@ impl<W> Group<W> {
 
     /// Returns true if appends to the replica may be delayed: it was outside the last quorum,
     /// replicates normally and knows all urgent commits.
-    pub(crate) fn is_spare(&self, replica: ReplicaId) -> bool {
+    pub fn is_spare(&self, replica: ReplicaId) -> bool {
         let raft = &self.node.raft;
         self.spare.contains(&replica.0)
             && raft.lead_transferee.is_none()
@@ -291,7 +292,7 @@ impl<W> Group<W> {
 
     /// Appends a proposal, or returns the waiter if it was definitely not appended. `at_once`
     /// broadcasts its commit immediately.
-    pub(crate) fn propose(&mut self, data: Bytes, waiter: W, at_once: bool) -> Result<u64, W> {
+    pub fn propose(&mut self, data: Bytes, waiter: W, at_once: bool) -> Result<u64, W> {
         if !self.is_leader() || self.node.propose(Vec::new(), data.into()).is_err() {
             return Err(waiter);
         }
@@ -307,7 +308,7 @@ impl<W> Group<W> {
 
     /// Like [`Group::propose`], for a change to configuration `next`. Fails during another change
     /// or a leadership transfer, or if a new voter lags.
-    pub(crate) fn propose_members(
+    pub fn propose_members(
         &mut self,
         data: Bytes,
         next: &ConfState,
@@ -341,7 +342,7 @@ impl<W> Group<W> {
     }
 
     /// Adopts the configuration of the entry just applied.
-    pub(crate) fn change_members(&mut self, next: ConfState) -> Result<(), LogError> {
+    pub fn change_members(&mut self, next: ConfState) -> Result<(), LogError> {
         if let Some(change) = conf::change(self.node.store().conf(), &next) {
             let changed = self.node.apply_conf_change(&change);
             changed.map_err(|why| LogError::Corrupt(format!("{}: {why}", self.range)))?;
@@ -401,13 +402,18 @@ impl<W> Group<W> {
         self.node.mut_store().forget_applied();
     }
 
+    /// This replica's role.
+    pub fn role(&self) -> StateRole {
+        self.node.raft.state
+    }
+
     /// True iff this replica believes to lead.
-    pub(crate) fn is_leader(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.node.raft.state == StateRole::Leader
     }
 
     /// The current term.
-    pub(crate) fn term(&self) -> u64 {
+    pub fn term(&self) -> u64 {
         self.node.raft.term
     }
 
@@ -428,7 +434,7 @@ impl<W> Group<W> {
     }
 
     /// Proposals not decided yet.
-    pub(crate) fn pending_len(&self) -> usize {
+    pub fn pending_len(&self) -> usize {
         self.pending.len()
     }
 
@@ -520,13 +526,13 @@ impl<W> Group<W> {
     }
 
     /// True iff [`Group::turn`] has something to do.
-    pub(crate) fn has_turn(&self) -> bool {
+    pub fn has_turn(&self) -> bool {
         self.node.has_ready()
     }
 
     /// Collects the group's effects. Committed entries beyond `room` bytes wait for
     /// [`Group::take_withheld`].
-    pub(crate) fn turn(&mut self, room: usize) -> Turn<W> {
+    pub fn turn(&mut self, room: usize) -> Turn<W> {
         let mut ready = self.node.ready();
         let mut messages = self.to_wire(ready.take_messages());
         let mut after_sync = self.to_wire(ready.take_persisted_messages());
@@ -598,13 +604,13 @@ impl<W> Group<W> {
     }
 
     /// True iff committed entries wait for room, or for a change of members.
-    pub(crate) fn has_withheld(&self) -> bool {
+    pub fn has_withheld(&self) -> bool {
         self.withheld.is_some()
     }
 
     /// Returns the withheld entries that fit in `room` bytes, possibly none. Adds the waiters of
     /// dead proposals to `superseded`.
-    pub(crate) fn take_withheld(
+    pub fn take_withheld(
         &mut self,
         room: usize,
         superseded: &mut Vec<W>,
@@ -634,7 +640,7 @@ impl<W> Group<W> {
     }
 
     /// Bytes of the committed entries that wait for room.
-    pub(crate) fn withheld_bytes(&self) -> usize {
+    pub fn withheld_bytes(&self) -> usize {
         self.withheld_bytes
     }
 
@@ -664,7 +670,7 @@ impl<W> Group<W> {
     }
 
     /// Records that writes through turn `number` are complete, and synced where required.
-    pub(crate) fn persisted(&mut self, number: u64) {
+    pub fn persisted(&mut self, number: u64) {
         while self.writing.front().is_some_and(|(turn, _)| *turn <= number) {
             self.writing.pop_front();
         }
@@ -686,230 +692,5 @@ impl<W> Group<W> {
         let waiting = self.pending.range_mut((from, 0)..=(committed, u64::MAX));
         // Entries from the leader's own term cannot have been replaced.
         waiting.filter(move |((_, of), _)| is_leader && *of == term).map(|(_, waiter)| waiter)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt;
-
-    use super::*;
-    use crate::log::{LogBatch, RaftLog};
-    use crate::sim::disk::SimDisk;
-    use crate::sim::log::SimLog;
-    use crate::sim::testing::Seeded;
-
-    /// Replica 1 of three, with its proposal outcomes.
-    struct World {
-        log: Arc<SimLog>,
-        group: Group<&'static str>,
-        settled: Vec<(u64, &'static str)>,
-        superseded: Vec<&'static str>,
-        room: usize,
-    }
-
-    impl World {
-        fn new() -> Self {
-            let log = Arc::new(SimLog::open(SimDisk::new(), false).unwrap());
-            let range = RangeId(7);
-            let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
-            let (recent, gate) = (Arc::default(), Arc::default());
-            let storage =
-                GroupStorage::open(log.clone(), range, conf, (10, 5), recent, gate).unwrap();
-            let rng = Arc::new(Seeded::new(1));
-            let group = Group::new(range, ReplicaId(1), storage, 10, rng).unwrap();
-            World { log, group, settled: Vec::new(), superseded: Vec::new(), room: usize::MAX }
-        }
-
-        fn drive(&mut self) {
-            while self.group.has_turn() {
-                let turn = self.group.turn(self.room);
-                let batch = LogBatch { groups: vec![(RangeId(7), turn.write)] };
-                self.log.write(batch, true).now_or_never().expect("no latency").unwrap();
-                let newly_committed_entries = turn.committed.into_iter();
-                self.settled.extend(
-                    newly_committed_entries.filter_map(|(entry, w)| Some((entry.index, w?))),
-                );
-                self.superseded.extend(turn.superseded);
-                turn.number.into_iter().for_each(|number| self.group.persisted(number));
-            }
-        }
-
-        fn receive_from_peer(
-            &mut self,
-            msg_type: MessageType,
-            term: u64,
-            index: u64,
-            change: Message,
-        ) {
-            let message = Message { msg_type, from: 2, to: 1, term, index, ..change };
-            self.group.receive(wire::encode(RangeId(7), message));
-            self.drive();
-        }
-
-        fn win(&mut self) {
-            self.group.campaign();
-            self.drive();
-            let term = self.group.term() + 1;
-            self.receive_from_peer(
-                MessageType::MsgRequestPreVoteResponse,
-                term,
-                0,
-                Message::default(),
-            );
-            self.receive_from_peer(
-                MessageType::MsgRequestVoteResponse,
-                term,
-                0,
-                Message::default(),
-            );
-            assert!(self.group.is_leader());
-        }
-    }
-
-    #[test]
-    fn a_joint_configuration_refuses_every_change_except_leaving() {
-        let mut world = World::new();
-        world.win();
-        let settled = ConfState { voters: vec![1, 2], ..ConfState::default() };
-        let joint = ConfState { voters_outgoing: vec![1, 2, 3], ..settled.clone() };
-        world.group.change_members(joint.clone()).unwrap();
-        let mut propose = |next| world.group.propose_members("x".into(), &next, "change");
-        assert_eq!(propose(ConfState { learners: vec![4], ..joint }), Err("change"));
-        assert_eq!(propose(settled), Ok(12));
-    }
-
-    #[test]
-    fn follower_outside_the_last_quorum_is_spare() {
-        let mut world = World::new();
-        world.win();
-        // The replicas get one more entry on their disks in this order; 1 leads.
-        let mut spare_after = |order: &[u64]| {
-            let group = &mut world.group;
-            let index = group.propose(Bytes::from_static(b"x"), "", false).unwrap();
-            let turn = group.turn(usize::MAX);
-            let batch = LogBatch { groups: vec![(RangeId(7), turn.write)] };
-            world.log.write(batch, true).now_or_never().expect("no latency").unwrap();
-            for &from in order {
-                let (kind, term) = (MessageType::MsgAppendResponse as i32, group.term());
-                let has = RaftMessage { kind, from, to: 1, term, index, ..RaftMessage::default() };
-                match from {
-                    1 => group.persisted(turn.number.unwrap()),
-                    _ => group.receive(has),
-                }
-            }
-            [2, 3].into_iter().filter(|id| group.is_spare(ReplicaId(*id))).collect::<Vec<_>>()
-        };
-        assert_eq!(spare_after(&[1, 2]), [], "what 3 has is not known");
-        assert_eq!(spare_after(&[1, 2, 3]), [3]);
-        assert_eq!(spare_after(&[3, 1]), [2]);
-        assert_eq!(spare_after(&[2, 3, 1]), [], "the leader's disk is the slowest");
-    }
-
-    #[test]
-    fn overwritten_proposal_receives_its_outcome() {
-        let mut world = World::new();
-        world.win();
-        for name in ["first", "second"] {
-            world.group.propose(Bytes::from_static(b"x"), name, false).unwrap();
-        }
-        world.drive();
-        // Another leader's uncommitted first entry overwrites those proposals.
-        let entry = Entry { term: 7, index: 11, ..Entry::default() };
-        let append = Message { log_term: 5, entries: vec![entry].into(), ..Message::default() };
-        world.receive_from_peer(MessageType::MsgAppend, 7, 10, append);
-        world.win();
-        world.group.propose(Bytes::from_static(b"y"), "third", false).unwrap();
-        world.drive();
-        assert_eq!((world.settled.len(), world.superseded.len()), (0, 0), "nothing is proved yet");
-        assert_eq!(world.group.pending_len(), 3);
-        world.receive_from_peer(MessageType::MsgAppendResponse, 8, 13, Message::default());
-        assert_eq!(world.settled, [(13, "third")]);
-        assert_eq!(world.superseded, ["first", "second"]);
-    }
-
-    #[test]
-    fn entries_over_the_apply_budget_wait_and_stay_ordered() {
-        let mut world = World::new();
-        world.win();
-        let names = ["a", "b", "c", "d"];
-        for (name, bytes) in names.into_iter().zip([10, 1_000, 10, 10]) {
-            world.group.propose(Bytes::from(vec![7; bytes]), name, false).unwrap();
-        }
-        let first = world.group.propose(Bytes::new(), "last", false).unwrap() - 4;
-        let term = world.group.term();
-        world.room = 0;
-        world.drive();
-        world.receive_from_peer(
-            MessageType::MsgAppendResponse,
-            term,
-            first + 4,
-            Message::default(),
-        );
-        assert!(world.settled.is_empty() && world.group.has_withheld());
-        assert_eq!(
-            world.group.withheld_bytes(),
-            1_030 + 6 * ENTRY_OVERHEAD,
-            "with the leader's first"
-        );
-        let mut superseded = Vec::new();
-        let mut take = |room| -> Vec<&str> {
-            let taken = world.group.take_withheld(room, &mut superseded).unwrap();
-            taken.into_iter().filter_map(|(_, waiter)| waiter).collect()
-        };
-        assert!(take(0).is_empty());
-        assert_eq!(take(2 * ENTRY_OVERHEAD + 20), ["a"]);
-        assert!(take(1_000).is_empty(), "the next one is larger");
-        assert_eq!(take(1_000 + ENTRY_OVERHEAD), ["b"]);
-        assert_eq!(take(usize::MAX), ["c", "d", "last"]);
-        assert!(superseded.is_empty() && !world.group.has_withheld());
-        assert_eq!(world.group.withheld_bytes(), 0);
-    }
-
-    #[test]
-    fn replica_with_apply_backlog_does_not_campaign() {
-        let mut world = World::new();
-        world.win();
-        world.room = 0;
-        const PIECE: usize = 8 << 20;
-        while world.group.may_stand() {
-            let index = world.group.propose(Bytes::from(vec![7; PIECE]), "x", false).unwrap();
-            let term = world.group.term();
-            world.receive_from_peer(
-                MessageType::MsgAppendResponse,
-                term,
-                index,
-                Message::default(),
-            );
-        }
-        assert!(
-            (STANDING_BYTES_MAX..2 * STANDING_BYTES_MAX).contains(&world.group.withheld_bytes())
-        );
-        let term = world.group.term() + 1;
-        world.receive_from_peer(MessageType::MsgHeartbeat, term, 0, Message::default());
-        assert!(!world.group.is_leader());
-        let role = |world: &World| world.group.node.raft.state;
-        world.group.campaign();
-        for _ in 0..10 * ELECTION_TICKS {
-            world.group.tick();
-        }
-        assert_eq!(role(&world), StateRole::Follower);
-        while !world.group.may_stand() {
-            assert!(!world.group.take_withheld(2 * PIECE, &mut Vec::new()).unwrap().is_empty());
-        }
-        world.group.campaign();
-        assert_eq!(role(&world), StateRole::PreCandidate);
-    }
-
-    /// A split can apply after its right replica was removed and re-added. The new, uninitialised
-    /// replica must not campaign in the old one's place.
-    #[test]
-    fn uninitialised_replica_does_not_campaign() {
-        let log = Arc::new(SimLog::open(SimDisk::new(), false).unwrap());
-        let storage = GroupStorage::uninitialised(log, RangeId(7), Arc::default()).unwrap();
-        let rng = Arc::new(Seeded::new(1));
-        let mut group = Group::<()>::new(RangeId(7), ReplicaId(5), storage, 0, rng).unwrap();
-        group.campaign();
-        assert_eq!(group.node.raft.state, StateRole::Follower);
     }
 }

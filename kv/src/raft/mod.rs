@@ -39,11 +39,11 @@ mod group;
 mod log_size;
 mod peers;
 mod storage;
-pub(crate) mod wire;
+pub mod wire;
 
 pub(crate) use entry_cache::EntryCacheBytes;
-pub(crate) use group::{
-    ELECTION_TICKS, Follower, FollowerState, Group, UNCOMMITTED_BYTES_MAX, bytes_of,
-};
+pub use group::{ELECTION_TICKS, ENTRY_OVERHEAD, Group, STANDING_BYTES_MAX};
+pub(crate) use group::{Follower, FollowerState, UNCOMMITTED_BYTES_MAX, bytes_of};
 pub(crate) use peers::{Address, Peers};
-pub(crate) use storage::{GroupStorage, SnapshotGate};
+pub use storage::GroupStorage;
+pub(crate) use storage::SnapshotGate;

@@ -14,8 +14,9 @@ const KNOWN_PEERS_MAX: usize = 64;
 
 /// A store of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Address {
-    pub(crate) node: NodeId,
+pub struct Address {
+    /// The node.
+    pub node: NodeId,
     pub(crate) store: StoreId,
 }
 

@@ -13,7 +13,7 @@ use crate::ids::RangeId;
 use crate::log::{GroupState, INITIAL_INDEX, INITIAL_TERM, LogError, RaftLog};
 
 /// A group's log with its bounds kept at hand, because raft-rs asks for them all the time.
-pub(crate) struct GroupStorage {
+pub struct GroupStorage {
     range: RangeId,
     log: Arc<dyn RaftLog>,
     conf_state: ConfState,
@@ -31,7 +31,7 @@ pub(crate) struct GroupStorage {
 
 /// Whether Raft may ask for a snapshot: a store sends one at a time.
 #[derive(Default)]
-pub(crate) struct SnapshotGate {
+pub struct SnapshotGate {
     is_closed: AtomicBool,
 }
 
@@ -43,7 +43,7 @@ impl SnapshotGate {
 
 impl GroupStorage {
     /// Opens storage at the given applied index and term. A missing log gets the initial state.
-    pub(crate) fn open(
+    pub fn open(
         log: Arc<dyn RaftLog>,
         range: RangeId,
         conf_state: ConfState,
@@ -97,7 +97,7 @@ impl GroupStorage {
 
     /// Opens storage for an uninitialised replica: a hard state and an empty log that matches no
     /// append.
-    pub(crate) fn uninitialised(
+    pub fn uninitialised(
         log: Arc<dyn RaftLog>,
         range: RangeId,
         recent: Arc<EntryCacheBytes>,

@@ -10,7 +10,7 @@ use crate::ids::RangeId;
 use crate::rpc::{LogEntry, RaftMessage};
 
 /// Converts a message of `range` to the wire format.
-pub(crate) fn encode(range: RangeId, message: Message) -> RaftMessage {
+pub fn encode(range: RangeId, message: Message) -> RaftMessage {
     RaftMessage {
         range_id: range.0,
         from: message.from,

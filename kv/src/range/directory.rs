@@ -120,7 +120,7 @@ mod tests {
     fn acceptance_matches_exhaustive_check() {
         use crate::env::Rng;
         // Compare with a brute-force search, over four IDs and ten keys.
-        let rng = crate::sim::testing::Seeded::new(7);
+        let rng = crate::sim::rng::Seeded::new(7);
         let mut directory = Directory::default();
         for _ in 0..20_000 {
             let start = rng.below(9) as u8;

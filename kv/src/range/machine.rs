@@ -136,6 +136,3 @@ impl RangeState {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

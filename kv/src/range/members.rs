@@ -207,7 +207,7 @@ impl RangeDescriptor {
 mod tests {
     use super::*;
     use crate::env::Rng;
-    use crate::sim::testing::Seeded;
+    use crate::sim::rng::Seeded;
 
     fn range(nodes: &[u64]) -> RangeDescriptor {
         let replicas =

@@ -111,7 +111,7 @@ impl RangeDescriptor {
 mod tests {
     use super::*;
     use crate::env::Rng;
-    use crate::sim::testing::Seeded;
+    use crate::sim::rng::Seeded;
 
     /// After any splits and merges, exactly the merged-away ranges are superseded.
     #[test]

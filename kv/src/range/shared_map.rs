@@ -106,7 +106,7 @@ impl<K: PartialEq, V: PartialEq> PartialEq for SharedMap<K, V> {
 mod tests {
     use super::*;
     use crate::env::Rng;
-    use crate::sim::testing::Seeded;
+    use crate::sim::rng::Seeded;
 
     #[test]
     fn behaves_as_a_map_with_independent_clones() {

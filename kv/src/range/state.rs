@@ -158,7 +158,7 @@ impl RangeState {
     }
 
     /// A range's state in the engine, if it has one.
-    pub(crate) fn load(
+    pub fn load(
         engine: &dyn EngineSnapshot,
         range: RangeId,
     ) -> Result<Option<RangeState>, EngineError> {
@@ -243,7 +243,7 @@ impl RangeState {
     }
 
     /// Merges the right range's metadata into this range and deletes it (M6 of `range::merge`).
-    pub(crate) fn absorb(&mut self, right: &RangeState, batch: &mut EngineBatch) {
+    pub fn absorb(&mut self, right: &RangeState, batch: &mut EngineBatch) {
         let range = right.descriptor.id();
         for name in [APPLIED, DESCRIPTOR, LEASE] {
             batch.delete(keys::range_id_key(range, name));

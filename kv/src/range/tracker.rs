@@ -269,7 +269,7 @@ mod tests {
 
     use super::*;
     use crate::env::Rng;
-    use crate::sim::testing::Seeded;
+    use crate::sim::rng::Seeded;
 
     fn ts(raw: u64) -> Timestamp {
         Timestamp::from_raw(raw)

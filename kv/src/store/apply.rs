@@ -38,7 +38,8 @@ const TASKS_PER_BATCH_MAX: usize = 64;
 const BYTES_PER_BATCH_MAX: usize = 256 << 10;
 
 /// Work from the core, executed in order.
-pub(crate) enum Work {
+pub enum Work {
+    /// Apply committed entries.
     Apply(ApplyTask),
     /// Installs a snapshot. The group sends no other work until it completes.
     Install(Box<Staged>),
@@ -51,11 +52,13 @@ pub(crate) enum Work {
 }
 
 /// Committed entries of one range, with their waiters.
-pub(crate) struct ApplyTask {
-    pub(crate) range: RangeId,
-    pub(crate) entries: Vec<(Entry, Option<Waiter>)>,
+pub struct ApplyTask {
+    /// The range.
+    pub range: RangeId,
+    /// The entries in log order, with the waiters of local proposals.
+    pub entries: Vec<(Entry, Option<Waiter>)>,
     /// Bytes charged to the apply budget.
-    pub(crate) bytes: usize,
+    pub bytes: usize,
 }
 
 impl ApplyTask {
@@ -68,12 +71,13 @@ impl ApplyTask {
 }
 
 /// The apply loop's state.
-pub(crate) struct Applier {
+pub struct Applier {
     pub(crate) env: Env,
     pub(crate) store: StoreId,
     pub(crate) holder: Holder,
     pub(crate) engine: Arc<dyn Engine>,
-    pub(crate) states: BTreeMap<RangeId, RangeState>,
+    /// The applied state of each local replica.
+    pub states: BTreeMap<RangeId, RangeState>,
     pub(crate) shared: SharedRef,
     pub(crate) observer: Arc<dyn RangeObserver>,
     pub(crate) tasks: mpsc::Receiver<Work>,
@@ -202,7 +206,7 @@ impl Applier {
     }
 
     /// Executes one work item.
-    pub(super) fn work(&mut self, work: Work) -> Result<(), EngineError> {
+    pub fn work(&mut self, work: Work) -> Result<(), EngineError> {
         match work {
             Work::Apply(task) => {
                 let done = self.apply(vec![task])?;
@@ -231,7 +235,7 @@ impl Applier {
     }
 
     /// Stages a snapshot part.
-    pub(super) fn stage(&mut self, stage: Stage) -> Result<(), EngineError> {
+    pub fn stage(&mut self, stage: Stage) -> Result<(), EngineError> {
         let now = self.env.clock.monotonic();
         if stage.part.number == 0 {
             let new = stage.part.head.as_ref().map(|head| &head.descriptor);
@@ -302,13 +306,13 @@ impl Applier {
     }
 
     /// Returns whether an installation or the deletion of a removed replica's data is unfinished.
-    pub(super) fn has_batches(&self) -> bool {
+    pub fn has_batches(&self) -> bool {
         self.installing.is_some() || !self.remains.is_empty()
     }
 
     /// Runs one batch of a removal, or else of an installation. Publishes the replica when
     /// installed.
-    pub(super) fn chunk(&mut self) -> Result<(), EngineError> {
+    pub fn chunk(&mut self) -> Result<(), EngineError> {
         if !self.remains.is_empty() {
             return self.remains.chunk(&*self.engine);
         }

@@ -40,7 +40,7 @@ struct Level {
 }
 
 /// A reservation, released on drop.
-pub(crate) struct Reservation {
+pub struct Reservation {
     credit: Arc<Level>,
     bytes: usize,
 }

@@ -48,7 +48,7 @@ const NEWS_MAX: usize = 10_000;
 
 impl StoreHandle {
     /// Accepts a closed timestamp update from another node.
-    pub(crate) fn receive_closed_timestamps(
+    pub fn receive_closed_timestamps(
         &self,
         from: NodeId,
         mut news: ClosedTimestamps,
@@ -179,7 +179,7 @@ impl Peer {
 
 /// Sends closed timestamp updates for idle ranges.
 #[derive(Default)]
-pub(crate) struct ClosedTsSender {
+pub struct ClosedTsSender {
     incarnation: u64,
     /// Number of the last round.
     number: u64,
@@ -188,12 +188,12 @@ pub(crate) struct ClosedTsSender {
 
 impl ClosedTsSender {
     /// Creates a sender for this store incarnation.
-    pub(crate) fn new(incarnation: u64) -> Self {
+    pub fn new(incarnation: u64) -> Self {
         ClosedTsSender { incarnation, ..ClosedTsSender::default() }
     }
 
     /// Sends one update to each peer with idle ranges. The cost scales with the changed ranges.
-    pub(crate) async fn round(&mut self, env: &Env, shared: &Shared) {
+    pub async fn round(&mut self, env: &Env, shared: &Shared) {
         let Some((through, changed)) = shared.closed_ts_receiver().take_news(env.node_id) else {
             return;
         };

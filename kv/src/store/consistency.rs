@@ -97,9 +97,9 @@ pub struct Difference {
 
 /// The result of a consistency check.
 #[derive(Debug, Default)]
-pub(crate) struct Comparison {
+pub struct Comparison {
     /// How the replicas that took part differ, if they do.
-    pub(crate) difference: Option<Difference>,
+    pub difference: Option<Difference>,
     /// The range's keys, if all its replicas took part.
     pub(crate) covered: Option<Range<Bytes>>,
 }
@@ -136,7 +136,7 @@ impl StoreHandle {
     ///
     /// # Errors
     /// If the check could not start.
-    pub(crate) async fn check(&self, range: RangeId) -> Result<Comparison, ProposeError> {
+    pub async fn check(&self, range: RangeId) -> Result<Comparison, ProposeError> {
         let index = self.propose_command(range, CommandKind::Checksum(Checksum {})).await?;
         let view = self.shared.views().find(range, index);
         // The local engine snapshot may already have been evicted.
@@ -240,7 +240,7 @@ impl StoreHandle {
     }
 
     /// Returns a span's digest at a log index, waiting for that index to apply.
-    pub(crate) async fn digest(&self, request: DigestRequest) -> Result<DigestAnswer, RangeError> {
+    pub async fn digest(&self, request: DigestRequest) -> Result<DigestAnswer, RangeError> {
         let DigestRequest { range_id, index, from, to } = request;
         let range = RangeId(range_id);
         let refuse = || self.refuse(range, None, RangeErrorReason::Unavailable);
@@ -268,7 +268,7 @@ impl StoreHandle {
     }
 
     /// Acts on a divergence report, if it refers to a check that ran here (V2).
-    pub(crate) fn differs(&self, mismatch: &DigestMismatch) {
+    pub fn differs(&self, mismatch: &DigestMismatch) {
         let range = RangeId(mismatch.range_id);
         let Some(view) = self.shared.views().find(range, mismatch.index) else { return };
         if !self.env.version.is_active(Gate::DamageRepair) {

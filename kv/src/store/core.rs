@@ -83,7 +83,7 @@ const TRUNCATION_TICKS: u64 = 10;
 const FOLLOWER_DOWN_TICKS: u64 = 30;
 
 /// An input to the core.
-pub(crate) enum Input {
+pub enum Input {
     /// Messages of other nodes' replicas, and their bytes in the queue.
     Raft(Vec<RaftMessage>, Option<Reservation>),
     /// A command to replicate, if this replica leads.
@@ -96,24 +96,30 @@ pub(crate) enum Input {
 /// write, call [`Core::persisted`] with `persisting` and send `after_sync`. The core keeps running
 /// meanwhile.
 #[derive(Default)]
-pub(crate) struct Effects {
-    pub(crate) messages: BTreeMap<NodeId, Vec<RaftMessage>>,
+pub struct Effects {
+    /// Messages to send at once.
+    pub messages: BTreeMap<NodeId, Vec<RaftMessage>>,
     /// Nodes with a message that must not be delayed for batching: see [`super::append_batching`].
     pub(crate) awaited: BTreeSet<NodeId>,
-    pub(crate) log: LogBatch,
-    pub(crate) must_sync: bool,
-    pub(crate) persisting: Vec<Persisting>,
-    pub(crate) after_sync: BTreeMap<NodeId, Vec<RaftMessage>>,
-    pub(crate) apply: Vec<Work>,
+    /// What to write to the log.
+    pub log: LogBatch,
+    /// The write must be durable before it counts as done.
+    pub must_sync: bool,
+    /// The argument for [`Core::persisted`] after the write.
+    pub persisting: Vec<Persisting>,
+    /// Messages to send after the write.
+    pub after_sync: BTreeMap<NodeId, Vec<RaftMessage>>,
+    /// Work for the apply loop.
+    pub apply: Vec<Work>,
     /// Followers may commit these entries before the local write completes.
     pub(crate) is_replicated: bool,
     /// A log is removed or reset, so this write must complete alone before anything else runs. Then
     /// call [`Core::logs_are_reset`] and dispatch the non-entry work in `apply`.
-    pub(crate) is_alone: bool,
+    pub is_alone: bool,
 }
 
 /// A turn of a group whose write is under way.
-pub(crate) struct Persisting {
+pub struct Persisting {
     range: RangeId,
     /// Identifies the group instance, which may be replaced during the write.
     group: u64,
@@ -295,7 +301,7 @@ impl Replica {
 }
 
 /// The groups of one store.
-pub(crate) struct Core {
+pub struct Core {
     env: Env,
     config: StoreConfig,
     log: Arc<dyn RaftLog>,
@@ -458,7 +464,7 @@ impl Core {
     ///
     /// # Errors
     /// Those of the log, when a replica comes into being.
-    pub(crate) fn step(&mut self, now: Timestamp, input: Input) -> Result<(), LogError> {
+    pub fn step(&mut self, now: Timestamp, input: Input) -> Result<(), LogError> {
         match input {
             Input::Raft(messages, _queued) => {
                 let stalls = self.shared.disk.is_suspected();
@@ -690,7 +696,7 @@ impl Core {
     }
 
     /// Processes notices from the apply and sync loops.
-    pub(crate) fn notices(&mut self) -> Result<(), LogError> {
+    pub fn notices(&mut self) -> Result<(), LogError> {
         let notices = self.shared.take_notices();
         self.refills.lost = self.shared.damage.lost();
         let splits = notices.created.iter().map(|(right, (left, _))| (*right, *left));
@@ -776,7 +782,7 @@ impl Core {
     ///
     /// # Errors
     /// Those of the log, when committed entries that have waited there cannot be read.
-    pub(crate) fn turn(&mut self) -> Result<Option<Effects>, LogError> {
+    pub fn turn(&mut self) -> Result<Option<Effects>, LogError> {
         let mut effects = Effects::default();
         let mut snapshots = Vec::new();
         let mut is_turn = false;
@@ -917,7 +923,7 @@ impl Core {
     }
 
     /// Records that these turns' log writes are complete, and synced where required.
-    pub(crate) fn persisted(&mut self, turns: Vec<Persisting>) {
+    pub fn persisted(&mut self, turns: Vec<Persisting>) {
         for Persisting { range, group, turn } in turns {
             // A write of a replaced group says nothing about its successor's log.
             if let Some(replica) = self.replicas.get_mut(&range)
@@ -930,7 +936,7 @@ impl Core {
     }
 
     /// Publishes leader changes.
-    pub(crate) fn publish_leaders(&mut self) {
+    pub fn publish_leaders(&mut self) {
         if self.turned.is_empty() {
             return;
         }

@@ -96,10 +96,11 @@ struct DeferredEffects {
 }
 
 /// The lock that serializes turns (D1).
-pub(crate) struct DriverLock(Mutex<Driver>);
+pub struct DriverLock(Mutex<Driver>);
 
 impl DriverLock {
-    pub(crate) fn new(
+    /// Connects a core to its log and its queues.
+    pub fn new(
         env: Env,
         core: Core,
         (log, writes): (Arc<dyn RaftLog>, Writes),
@@ -125,7 +126,7 @@ impl DriverLock {
     }
 
     /// Runs the consensus loop until the store fails or all input senders are dropped.
-    pub(crate) async fn run(self: Arc<Self>, env: Env, shared: SharedRef, tick: Duration) {
+    pub async fn run(self: Arc<Self>, env: Env, shared: SharedRef, tick: Duration) {
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
         let mut next_tick = env.clock.monotonic() + tick;
         let mut timer = env.clock.pace(tick);
@@ -165,7 +166,7 @@ impl DriverLock {
     }
 
     /// Tries to run a turn inline (D2 to D4). Returns false if the loop must be woken.
-    pub(super) fn take_turn(&self) -> bool {
+    pub fn take_turn(&self) -> bool {
         let Ok(mut driver) = self.0.try_lock() else { return false };
         if !driver.is_calm() {
             return false;
@@ -375,7 +376,7 @@ impl Driver {
 
 /// Stops the store on an oversized message, so that another replica can lead. Otherwise the message
 /// would be retried forever and block the range.
-pub(crate) fn check_size(node: NodeId, messages: &[RaftMessage]) -> Result<(), LogError> {
+pub fn check_size(node: NodeId, messages: &[RaftMessage]) -> Result<(), LogError> {
     let mut sizes = messages.iter().map(|message| (message.range_id, message.encoded_len()));
     match sizes.find(|(_, bytes)| *bytes > MAX_MESSAGE_BYTES) {
         None => Ok(()),

@@ -29,7 +29,7 @@ use crate::version::{Gate, NodeVersion};
 const FRUITLESS_MAX: usize = 3;
 
 /// An engine whose errors stop the store, and whose damaged files are repaired.
-pub(crate) struct FailStopEngine {
+pub struct FailStopEngine {
     engine: Arc<dyn Engine>,
     shared: SharedRef,
     version: NodeVersion,
@@ -78,7 +78,7 @@ impl FailStopEngine {
     }
 
     /// Checks and repairs one file. An error has stopped the store.
-    pub(super) fn check(&self, choice: FileChoice) -> Result<Option<FileCheck>, EngineError> {
+    pub fn check(&self, choice: FileChoice) -> Result<Option<FileCheck>, EngineError> {
         let checked = self.check_and_record(choice).and_then(|checked| {
             self.restore_metadata()?;
             Ok(checked)

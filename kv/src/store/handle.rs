@@ -74,16 +74,19 @@ impl Deref for StoreHandle {
 
 /// State shared by all handles of a store.
 pub struct Running {
-    pub(super) env: Env,
+    /// The node's environment.
+    pub env: Env,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) shared: SharedRef,
-    pub(super) inputs: mpsc::Sender<Input>,
+    /// The core's input queue.
+    pub inputs: mpsc::Sender<Input>,
     /// Set when the store starts.
     pub(super) driver_lock: OnceLock<Weak<DriverLock>>,
     /// The reference count tracks waiting proposers.
     proposers: Arc<()>,
     parts: mpsc::Sender<Stage>,
-    pub(super) holder: Holder,
+    /// The identity under which this process holds leases.
+    pub holder: Holder,
     pub(super) lease_duration: Duration,
     pub(super) support_duration: Duration,
 }
@@ -112,13 +115,8 @@ impl StoreHandle {
         }))
     }
 
-    /// The node's hybrid time.
-    #[cfg(test)]
-    pub(super) fn now(&self) -> Timestamp {
-        self.env.clock.now()
-    }
-
-    pub(crate) fn shared(&self) -> SharedRef {
+    /// Returns the state that the store's loops share.
+    pub fn shared(&self) -> SharedRef {
         self.shared.clone()
     }
 
@@ -333,14 +331,14 @@ impl StoreHandle {
     }
 
     /// The range, if this node holds its lease and may use it now.
-    pub(crate) fn held_range(&self, range: RangeId) -> Option<RangeDescriptor> {
+    pub fn held_range(&self, range: RangeId) -> Option<RangeDescriptor> {
         let published = self.shared.published(range)?;
         self.usable_lease(&published, self.env.clock.now())?;
         Some((*published.descriptor).clone())
     }
 
     /// Returns the descriptor if the latest lease is this node's, even if currently unusable.
-    pub(crate) fn own_range(&self, range: RangeId) -> Option<RangeDescriptor> {
+    pub fn own_range(&self, range: RangeId) -> Option<RangeDescriptor> {
         let published = self.shared.published(range)?;
         self.own_lease(&published)?;
         Some((*published.descriptor).clone())
@@ -371,7 +369,7 @@ impl StoreHandle {
 
     /// Accepts a leaseholder's descriptor, and removes the local replica if it is no longer a
     /// member.
-    pub(crate) fn learn_members(&self, now: RangeDescriptor) {
+    pub fn learn_members(&self, now: RangeDescriptor) {
         self.shared.notify(|notices| notices.members.push(now));
     }
 

@@ -18,35 +18,36 @@ const NOTE: &[u8] = b"n";
 
 /// Marks a snapshot installation from its start until the log has been reset.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct InstallNote {
+pub struct InstallNote {
     /// The snapshot's descriptor.
     #[prost(message, required, tag = "1")]
-    pub(crate) descriptor: RangeDescriptor,
+    pub descriptor: RangeDescriptor,
     /// The snapshot's applied index.
     #[prost(uint64, tag = "2")]
-    pub(crate) index: u64,
+    pub index: u64,
     /// The term at that index.
     #[prost(uint64, tag = "3")]
-    pub(crate) term: u64,
+    pub term: u64,
     /// How many parts are staged.
     #[prost(uint32, tag = "4")]
-    pub(crate) parts: u32,
+    pub parts: u32,
     /// Start key of the replica's previous span, if any.
     #[prost(bytes = "bytes", tag = "5")]
-    pub(crate) old_start: Bytes,
+    pub old_start: Bytes,
     /// Exclusive end key of the previous span.
     #[prost(bytes = "bytes", tag = "6")]
-    pub(crate) old_end: Bytes,
+    pub old_end: Bytes,
     /// All data has been installed.
     #[prost(bool, tag = "7")]
-    pub(crate) is_done: bool,
+    pub is_done: bool,
     /// Merged-away ranges that the snapshot replaces.
     #[prost(message, repeated, tag = "8")]
-    pub(crate) superseded: Vec<RangeDescriptor>,
+    pub superseded: Vec<RangeDescriptor>,
 }
 
 impl InstallNote {
-    pub(crate) fn save(&self, batch: &mut EngineBatch) {
+    /// Adds the note to a batch.
+    pub fn save(&self, batch: &mut EngineBatch) {
         let mut value = BytesMut::with_capacity(1 + self.encoded_len());
         value.put_u8(VERSION);
         self.encode(&mut value).expect("the buffer grows");
@@ -54,7 +55,7 @@ impl InstallNote {
     }
 
     /// Loads all installation markers.
-    pub(crate) fn load_all(view: &dyn EngineSnapshot) -> Result<Vec<InstallNote>, EngineError> {
+    pub fn load_all(view: &dyn EngineSnapshot) -> Result<Vec<InstallNote>, EngineError> {
         let span = keys::store_key(NOTE)..keys::store_key(&[NOTE[0] + 1]);
         view.scan(span)
             .map(|entry| {

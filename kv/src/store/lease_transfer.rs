@@ -93,7 +93,7 @@ impl Drop for Revoked {
 
 impl StoreHandle {
     /// Answers a lease offer with this store's incarnation, if it can serve (I3).
-    pub(crate) fn lease_taker(&self, range: RangeId) -> Result<LeaseCandidate, RangeError> {
+    pub fn lease_taker(&self, range: RangeId) -> Result<LeaseCandidate, RangeError> {
         let published = self.shared.published(range);
         let would = self.trouble().is_none() && self.trusts_clock();
         match published {

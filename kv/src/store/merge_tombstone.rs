@@ -21,7 +21,7 @@ fn key(range: RangeId) -> Bytes {
 }
 
 /// Writes a tombstone and returns the range's lowest unused replica ID.
-pub(crate) fn note(old: &RangeDescriptor, batch: &mut EngineBatch) -> ReplicaId {
+pub fn note(old: &RangeDescriptor, batch: &mut EngineBatch) -> ReplicaId {
     let heir = old.next_id();
     let mut value = BytesMut::new();
     value.put_u8(VERSION);
@@ -41,7 +41,7 @@ pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineEr
 }
 
 /// Loads all tombstones.
-pub(crate) fn load_all(
+pub fn load_all(
     view: &dyn EngineSnapshot,
 ) -> Result<Vec<(RangeId, ReplicaId)>, EngineError> {
     let damaged = || EngineError::Corrupt("undecodable merge tombstone record".into());

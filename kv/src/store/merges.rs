@@ -51,7 +51,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// Why a merge did not complete.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-pub(crate) enum MergeError {
+pub enum MergeError {
     /// This node is not the leaseholder.
     #[error("the range is not served here")]
     NotHere,
@@ -98,7 +98,7 @@ enum FreezeError {
 impl StoreHandle {
     /// Merges `range` with its right neighbour, or resumes an unfinished merge. Requires both
     /// leases. Returns the resulting descriptor.
-    pub(crate) async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, MergeError> {
+    pub async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, MergeError> {
         // Only one task may drive a range's merge: a second could roll back while the first is
         // freezing.
         if !self.shared.merges().insert(range) {
@@ -220,7 +220,7 @@ impl StoreHandle {
     }
 
     /// Syncs the engine and returns the range's durable applied index.
-    pub(crate) async fn make_durable(&self, range: RangeId) -> Result<u64, RangeError> {
+    pub async fn make_durable(&self, range: RangeId) -> Result<u64, RangeError> {
         let Some(shown) = self.shared.published(range) else { return Err(self.not_holder(range)) };
         self.shared.synced().await;
         // A merge would spread the damage to the neighbour.

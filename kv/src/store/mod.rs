@@ -75,8 +75,6 @@ mod removal;
 mod repair;
 pub mod salvage;
 mod scanner;
-#[cfg(test)]
-mod scripts;
 mod scrub;
 mod shared;
 mod snapshot;
@@ -86,7 +84,7 @@ pub mod stats;
 mod store_liveness;
 mod sync;
 #[cfg(test)]
-mod tests;
+mod threads;
 mod truncation;
 mod tuner;
 mod versions;
@@ -109,6 +107,26 @@ pub use scrub::uncovered;
 pub(crate) use shared::SharedRef;
 pub use stall::{ENDED_AFTER, SUSPECTED_AFTER};
 pub use tuner::Tuner;
+
+/// The parts of a store, for tests that replace its loops.
+#[doc(hidden)]
+pub mod internals {
+    pub use crate::store::apply::{Applier, ApplyTask, Work};
+    pub use crate::store::closed_ts::ClosedTsSender;
+    pub use crate::store::core::{Core, Effects, Input};
+    pub use crate::store::driver::{DriverLock, check_size};
+    pub use crate::store::fail_stop::FailStopEngine;
+    pub use crate::store::install_note::InstallNote;
+    pub use crate::store::merge_tombstone::{
+        load_all as load_merge_tombstones, note as note_merge_tombstone,
+    };
+    pub use crate::store::proposal::{Proposal, ProposalResult, Waiter};
+    pub use crate::store::shared::{SnapshotRequest, Staged};
+    pub use crate::store::snapshot::{OutgoingSnapshot, Stage};
+    pub use crate::store::store_liveness::ask;
+    pub use crate::store::sync::notify_synced;
+    pub use crate::store::writer::{Write, writer};
+}
 
 /// Settings of a store, the same on every node.
 #[derive(Clone, Debug)]

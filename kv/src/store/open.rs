@@ -84,8 +84,10 @@ pub struct Store {
     log: Arc<dyn RaftLog>,
     states: BTreeMap<RangeId, RangeState>,
     remains: PendingRemovals,
-    pub(super) core: Core,
-    pub(super) inputs: mpsc::Receiver<Input>,
+    /// The consensus state, which [`Store::start`] moves into its loop.
+    pub core: Core,
+    /// The core's input queue.
+    pub inputs: mpsc::Receiver<Input>,
     handle: StoreHandle,
     holder: Holder,
     ident: StoreIdent,
@@ -223,14 +225,12 @@ impl Store {
     }
 
     /// Returns the engine, whose files no loop repairs yet.
-    #[cfg(test)]
-    pub(super) fn engine(&self) -> Arc<FailStopEngine> {
+    pub fn engine(&self) -> Arc<FailStopEngine> {
         self.engine.clone()
     }
 
     /// Returns the core and applier without starting their loops.
-    #[cfg(test)]
-    pub(super) fn into_parts(
+    pub fn into_parts(
         self,
         observer: Arc<dyn RangeObserver>,
         tasks: mpsc::Receiver<super::apply::Work>,

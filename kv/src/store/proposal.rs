@@ -12,7 +12,7 @@ use crate::store::backpressure::Reservation;
 
 /// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ProposalResult {
+pub enum ProposalResult {
     /// Applied. For an allocation, the first id.
     Applied(u64),
     /// The checks at apply time failed.
@@ -24,7 +24,7 @@ pub(crate) enum ProposalResult {
 }
 
 /// A proposal's response channel and callbacks. Dropping it reports an unknown outcome.
-pub(crate) struct Waiter {
+pub struct Waiter {
     answer: Option<oneshot::Sender<ProposalResult>>,
     consequences: Option<Box<dyn ProposalCallbacks>>,
     /// No earlier entry can make the proposal fail, so commit implies success.
@@ -33,7 +33,7 @@ pub(crate) struct Waiter {
 
 impl Waiter {
     /// Creates a waiter with optional callbacks.
-    pub(crate) fn new(
+    pub fn new(
         consequences: Option<Box<dyn ProposalCallbacks>>,
     ) -> (Waiter, oneshot::Receiver<ProposalResult>) {
         let (answer, result) = oneshot::channel();
@@ -83,21 +83,24 @@ impl Drop for Waiter {
 }
 
 /// A command to replicate. The core fills in the lease index.
-pub(crate) struct Proposal {
-    pub(crate) range: RangeId,
-    pub(crate) command: Command,
+pub struct Proposal {
+    /// The range.
+    pub range: RangeId,
+    /// The command to replicate.
+    pub command: Command,
     /// The lowest and the highest of the user keys that it is about, if it is about keys.
-    pub(crate) span: Option<(Bytes, Bytes)>,
-    pub(crate) waiter: Waiter,
+    pub span: Option<(Bytes, Bytes)>,
+    /// Receives the outcome.
+    pub waiter: Waiter,
     /// The evaluation's slot, released once the command has a log position.
-    pub(crate) slot: Option<Slot>,
+    pub slot: Option<Slot>,
     /// Input queue reservation, released when the core receives the proposal.
-    pub(crate) queued: Option<Reservation>,
+    pub queued: Option<Reservation>,
 }
 
 impl Proposal {
     /// Creates a store-internal proposal.
-    pub(crate) fn of_store(range: RangeId, command: Command, waiter: Waiter) -> Self {
+    pub fn of_store(range: RangeId, command: Command, waiter: Waiter) -> Self {
         Proposal { range, command, span: None, waiter, slot: None, queued: None }
     }
 }

@@ -46,13 +46,14 @@ pub(crate) use closed_ts::{Changes, ClosedTsReceiver, IdleRanges, LogPosition};
 pub(crate) use damage::{LossCount, LostSpans, SpanSet};
 pub(crate) use demand::{Demand, TopRequester};
 pub(crate) use disk::{Disk, DiskOperation};
-pub(crate) use notices::{Answer, Installed, Notices, SnapshotRequest, Staged, Unsynced};
+pub(crate) use notices::{Answer, Installed, Notices, Unsynced};
+pub use notices::{SnapshotRequest, Staged};
 pub(crate) use store_liveness::{Promise, ReceivedSupport, WithdrawnSupport};
 pub(crate) use table::{Published, Table};
 
 /// State shared between the loops and the handles.
 #[derive(Default)]
-pub(crate) struct Shared {
+pub struct Shared {
     table: Mutex<Table>,
     /// Directory of the meta range's replica, if it is here.
     directory: Mutex<Arc<Directory>>,
@@ -66,7 +67,7 @@ pub(crate) struct Shared {
     /// Wakes all its waiters when `failure` is set.
     pub(crate) failed: Notify,
     /// Requests an immediate engine sync.
-    pub(crate) sync_due: Notify,
+    pub sync_due: Notify,
     synced: Notify,
     /// The snapshot that is to be sent next.
     order: Mutex<Option<SnapshotRequest>>,
@@ -76,7 +77,7 @@ pub(crate) struct Shared {
     /// How many snapshots were installed.
     pub(crate) installed: AtomicU64,
     /// Wakes the consensus loop.
-    pub(crate) wake: Notify,
+    pub wake: Notify,
     /// The core awaits apply budget. Otherwise apply notices need not wake it.
     awaits_room: AtomicBool,
     /// The dominant remote requester of each range.
@@ -93,7 +94,7 @@ pub(crate) struct Shared {
     /// Store liveness support given and received.
     pub(super) supports: Mutex<StoreLiveness>,
     /// The others are to be asked for their support.
-    pub(crate) support_due: Notify,
+    pub support_due: Notify,
     /// Views of the engine by which replicas are compared.
     views: Mutex<Views>,
     /// Left ranges of the merges running on this node.
@@ -115,7 +116,7 @@ pub(crate) struct Shared {
     pub(super) room: AtomicI32,
     pub(crate) failure: OnceLock<Failure>,
     /// The node is draining and accepts no leases.
-    pub(crate) draining: AtomicBool,
+    pub draining: AtomicBool,
     /// Set at startup. Weak because the observer may reference the store.
     pub(crate) observed_by: OnceLock<Weak<dyn RangeObserver>>,
     pub(crate) disk: Disk,
@@ -135,7 +136,7 @@ impl Shared {
     }
 
     /// Posts a notice and wakes the core.
-    pub(crate) fn notify(&self, write: impl FnOnce(&mut Notices)) {
+    pub fn notify(&self, write: impl FnOnce(&mut Notices)) {
         write(&mut self.notices.lock().expect("no panic while notices are held"));
         self.wake.notify_one();
     }
@@ -166,7 +167,8 @@ impl Shared {
         self.table.lock().expect("no panic while ranges are held")
     }
 
-    pub(crate) fn published(&self, range: RangeId) -> Option<Arc<Published>> {
+    /// Returns a local replica's published state.
+    pub fn published(&self, range: RangeId) -> Option<Arc<Published>> {
         self.table().get(range).cloned()
     }
 
@@ -184,7 +186,7 @@ impl Shared {
 
     /// Publishes a range's loaded or applied state. Posts the core's notice before the state is
     /// visible, so the core knows any state that a proposer saw. Does not wake the core.
-    pub(crate) fn publish(
+    pub fn publish(
         &self,
         state: &RangeState,
         note: impl FnOnce(&mut Notices, &Arc<Published>),
@@ -249,7 +251,7 @@ impl Shared {
     }
 
     /// Records a notice to deliver after the next engine sync.
-    pub(crate) fn unsynced(&self, note: impl FnOnce(&mut Unsynced)) {
+    pub fn unsynced(&self, note: impl FnOnce(&mut Unsynced)) {
         note(&mut self.unsynced.lock().expect("no panic while indexes are held"));
     }
 
@@ -313,7 +315,8 @@ impl Shared {
         self.ordered.notify_one();
     }
 
-    pub(crate) fn take_snapshot_order(&self) -> Option<SnapshotRequest> {
+    /// Takes the request for a snapshot, if there is one.
+    pub fn take_snapshot_order(&self) -> Option<SnapshotRequest> {
         self.order.lock().expect("no panic while an order is held").take()
     }
 
@@ -350,7 +353,7 @@ impl Shared {
     }
 
     /// Numbers a new sync and takes the notices that it will cover.
-    pub(crate) fn take_unsynced(&self) -> Unsynced {
+    pub fn take_unsynced(&self) -> Unsynced {
         let number = self.syncs.0.fetch_add(1, Ordering::SeqCst) + 1;
         let mut unsynced = self.unsynced.lock().expect("no panic while indexes are held");
         Unsynced { number, ..std::mem::take(&mut *unsynced) }
@@ -416,7 +419,8 @@ impl Shared {
         }
     }
 
-    pub(crate) fn take_doubted(&self) -> BTreeSet<RangeId> {
+    /// Takes the ranges whose replicas here may have been removed.
+    pub fn take_doubted(&self) -> BTreeSet<RangeId> {
         std::mem::take(&mut *self.doubted.lock().expect("no panic while doubts are held"))
     }
 

@@ -52,7 +52,7 @@ use crate::store::shared::{Promise, SharedRef};
 
 impl StoreHandle {
     /// Another node asks for support. See `StoreLiveness::give`.
-    pub(crate) fn support(
+    pub fn support(
         &self,
         from: NodeId,
         request: SupportRequest,
@@ -78,7 +78,7 @@ impl StoreHandle {
 }
 
 /// Requests support for `duration` from each node that shares a range with this one.
-pub(crate) fn ask(
+pub fn ask(
     env: &Env,
     shared: &SharedRef,
     incarnation: u64,

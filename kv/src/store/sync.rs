@@ -41,7 +41,7 @@ pub(crate) async fn sync_loop(
 }
 
 /// Notifies the core and waiters of a completed sync.
-pub(crate) fn notify_synced(shared: &Shared, unsynced: Unsynced) {
+pub fn notify_synced(shared: &Shared, unsynced: Unsynced) {
     shared.sync_ended(unsynced.number());
     if !unsynced.is_empty() {
         shared.notify(|notices| {

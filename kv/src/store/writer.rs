@@ -39,11 +39,15 @@ const WRITING_BYTES_MAX: usize = 16 << 20;
 
 /// An appended batch, with the actions to take after its flush.
 #[derive(Default)]
-pub(crate) struct Write {
-    pub(crate) must_sync: bool,
-    pub(crate) persisting: Vec<Persisting>,
-    pub(crate) after_sync: BTreeMap<NodeId, Vec<RaftMessage>>,
-    pub(crate) bytes: usize,
+pub struct Write {
+    /// The flush must sync.
+    pub must_sync: bool,
+    /// The turns that it completes.
+    pub persisting: Vec<Persisting>,
+    /// Messages to send after it.
+    pub after_sync: BTreeMap<NodeId, Vec<RaftMessage>>,
+    /// The size of its entries.
+    pub bytes: usize,
 }
 
 impl Write {
@@ -60,7 +64,7 @@ pub(crate) struct Written {
 }
 
 /// The consensus loop's handle to pending writes.
-pub(crate) struct Writes {
+pub struct Writes {
     queue: mpsc::Sender<Write>,
     ended: mpsc::Receiver<Written>,
     under_way: usize,
@@ -68,7 +72,7 @@ pub(crate) struct Writes {
 }
 
 /// The writer task.
-pub(crate) struct Writer {
+pub struct Writer {
     env: Env,
     log: Arc<dyn RaftLog>,
     shared: SharedRef,
@@ -82,7 +86,7 @@ pub(crate) fn bytes_in(batch: &LogBatch) -> usize {
 }
 
 /// Creates the writer and its handle.
-pub(crate) fn writer(env: Env, log: Arc<dyn RaftLog>, shared: SharedRef) -> (Writes, Writer) {
+pub fn writer(env: Env, log: Arc<dyn RaftLog>, shared: SharedRef) -> (Writes, Writer) {
     let (sender, queue) = mpsc::channel(WRITES_MAX);
     let (done, ended) = mpsc::channel(WRITES_MAX);
     let writes = Writes { queue: sender, ended, under_way: 0, bytes: 0 };

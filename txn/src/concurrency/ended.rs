@@ -67,7 +67,7 @@ impl EndedTxns {
         number > 0 && self.has(&numbered(txn_id, number))
     }
 
-    #[cfg(test)]
+    /// Empties the cache.
     pub(crate) fn forget(&self) {
         (0..SHARDS).for_each(|shard| *self.0.numbered(shard) = State::default());
     }

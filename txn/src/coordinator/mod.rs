@@ -71,8 +71,6 @@ pub(crate) mod sender;
 mod session;
 mod spans;
 mod state;
-#[cfg(test)]
-mod tests;
 mod wait;
 mod write_time;
 

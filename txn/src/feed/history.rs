@@ -106,34 +106,3 @@ impl History {
         }))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::db::{Config, Db, TxnOptions};
-    use crate::feed::FeedOptions;
-    use crate::testing::LocalCluster;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_key_with_more_history_than_a_page_stays_in_order() {
-        let cluster = LocalCluster::new();
-        let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
-        let (from, mut written) = (cluster.env.clock.now(), Vec::new());
-        for key in ["e", "b", "d", "d", "c", "d", "d", "d", "d", "e"] {
-            let mut txn = db.begin(TxnOptions::default());
-            txn.put(key.into(), vec![1; if key == "d" { 1 << 20 } else { 1 }].into()).unwrap();
-            written.push((Bytes::from(key), txn.commit().await.unwrap().raw()));
-        }
-        let feed = db.subscribe("b".into().."z".into(), from, FeedOptions::default());
-        let (mut history, mut read) = (History::new(feed, cluster.env.clock.now()), Vec::new());
-        while let Some(page) = history.next_page().await.unwrap() {
-            assert!(page.len() < 6);
-            read.extend(page.into_iter().map(|change| (change.key, change.ts)));
-            if let Some(resume) = history.resume_key() {
-                assert_eq!(read.len(), written.iter().filter(|(key, _)| key < resume).count());
-            }
-        }
-        written.sort();
-        assert_eq!(read, written);
-    }
-}

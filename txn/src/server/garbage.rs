@@ -49,7 +49,7 @@ impl Server {
     }
 
     /// Like [`Server::collect`], but only under the range tombstones that the threshold has passed.
-    pub(crate) async fn collect_erased(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
+    pub async fn collect_erased(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
         let (server, whole) = (&self.0, (&range.start, &range.end));
         let gc_threshold = match server.env.mutation(Mutant::SpanClearedEarly) {
             true => server.env.clock.now(),

@@ -241,14 +241,12 @@ impl Server {
     }
 
     /// Keys in the lock table.
-    #[cfg(test)]
-    pub(crate) fn locked_keys(&self) -> usize {
+    pub fn locked_keys(&self) -> usize {
         self.0.locks.len()
     }
 
     /// Clears the cache of finished transactions, as eviction eventually would.
-    #[cfg(test)]
-    pub(crate) fn forget_ended(&self) {
+    pub fn forget_ended(&self) {
         self.0.ended.forget();
     }
 }

@@ -38,11 +38,11 @@ use kv::rpc::{RaftMessage, RangeError, RangeErrorReason, RangeStatus, RpcRequest
 use prost::Message;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
-
-use crate::sync::Mutex;
 use txn::api::{BatchError, BatchProtocol, BatchRequest, BatchResponse, ErrorKind, RequestKind};
 use txn::concurrency::CacheConfig;
 use txn::server::Server;
+
+use crate::sync::Mutex;
 
 /// Unix milliseconds at which every test begins.
 pub const START_MS: u64 = 1_800_000_000_000;

@@ -16,7 +16,7 @@ const TRUNCATE_TO: u8 = 6;
 const REPLICA_FLOOR: u8 = 7;
 
 /// Encodes a batch as one journal record, with a sequence of tagged fields per group.
-pub(crate) fn encode_batch(batch: &LogBatch) -> Result<Vec<u8>, LogError> {
+pub fn encode_batch(batch: &LogBatch) -> Result<Vec<u8>, LogError> {
     let entries = batch.groups.iter().flat_map(|(_, write)| &write.entries);
     // Allow for per-entry framing.
     let mut out = Vec::with_capacity(entries.map(|entry| entry.data.len() + 64).sum());
@@ -55,7 +55,7 @@ pub(crate) fn encode_batch(batch: &LogBatch) -> Result<Vec<u8>, LogError> {
 }
 
 /// Decodes the output of [`encode_batch`].
-pub(crate) fn decode_batch(mut bytes: Bytes) -> Result<LogBatch, LogError> {
+pub fn decode_batch(mut bytes: Bytes) -> Result<LogBatch, LogError> {
     version(&mut bytes)?;
     let mut batch = LogBatch::default();
     while bytes.has_remaining() {
@@ -77,41 +77,4 @@ pub(crate) fn decode_batch(mut bytes: Bytes) -> Result<LogBatch, LogError> {
         batch.groups.push((range, write));
     }
     Ok(batch)
-}
-
-#[cfg(test)]
-mod tests {
-    use kv::log::codec::{decode_hard_state, decode_numbers, encode_hard_state, encode_numbers};
-
-    use super::*;
-    use crate::damage::damaged;
-
-    #[test]
-    fn damaged_records_decode_without_panic() {
-        let hard_state = HardState { term: 3, vote: 2, commit: 300, ..HardState::default() };
-        let entry = Entry { term: 3, index: 301, data: vec![1, 2, 3].into(), ..Entry::default() };
-        let write = GroupWrite {
-            remove: true,
-            replica_floor: Some(4),
-            reset: Some((300, 3)),
-            entries: vec![entry],
-            hard_state: Some(hard_state.clone()),
-            durable_applied: Some(300),
-            truncate_to: Some(200),
-        };
-        let records = [
-            encode_batch(&LogBatch { groups: vec![(RangeId(7), write)] }),
-            encode_hard_state(&hard_state),
-            Ok(encode_numbers(&[1, 2])),
-        ];
-        for whole in records.map(|record| record.expect("it is small")) {
-            let is_read = |bytes: Bytes| {
-                decode_batch(bytes.clone()).is_ok()
-                    | decode_hard_state(bytes.to_vec()).is_ok()
-                    | decode_numbers::<2>(bytes.to_vec()).is_ok()
-            };
-            assert!(is_read(whole.clone().into()));
-            assert!(damaged(&whole).filter(|bytes| !is_read(bytes.clone())).count() > 0);
-        }
-    }
 }

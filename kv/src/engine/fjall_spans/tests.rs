@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::env::Rng;
-use crate::sim::testing::Seeded;
+use crate::sim::rng::Seeded;
 
 const KEYS: u64 = 400;
 

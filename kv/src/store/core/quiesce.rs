@@ -138,12 +138,9 @@ impl Core {
         }
         Some(replica)
     }
-}
 
-#[cfg(test)]
-impl Core {
     /// Describes a replica's quiescence state, for scripts.
-    pub(crate) fn rest_of(&self, range: RangeId) -> Option<&'static str> {
+    pub fn rest_of(&self, range: RangeId) -> Option<&'static str> {
         let fortifications = &self.replicas.get(&range)?.fortifications;
         Some(match fortifications.fortified() {
             Some(_) if self.quiesced_ranges.contains(range) => "quiesced leader",

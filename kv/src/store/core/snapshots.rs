@@ -191,7 +191,7 @@ impl Core {
     }
 
     /// Reopens the groups whose log resets have been written.
-    pub(crate) fn logs_are_reset(&mut self) -> Result<(), LogError> {
+    pub fn logs_are_reset(&mut self) -> Result<(), LogError> {
         let mut has_reset = false;
         while let Some(range) = self.resets.iter().find(|(_, r)| r.is_written).map(|(id, _)| *id) {
             let Reset { installed: Installed { state, answer }, .. } =

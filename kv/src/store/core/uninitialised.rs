@@ -205,8 +205,7 @@ impl Core {
     }
 
     /// The replica of a range, for scripts.
-    #[cfg(test)]
-    pub(crate) fn shown(&self, range: RangeId) -> Option<String> {
+    pub fn shown(&self, range: RangeId) -> Option<String> {
         let replica = self.replicas.get(&range)?;
         let has = if replica.state.is_some() { "" } else { " without data" };
         let is_installing = if replica.is_installing { ", installing" } else { "" };

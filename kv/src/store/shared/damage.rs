@@ -185,7 +185,7 @@ impl Damage {
 mod tests {
     use super::*;
     use crate::env::Rng;
-    use crate::sim::testing::Seeded;
+    use crate::sim::rng::Seeded;
 
     #[test]
     fn a_span_set_equals_a_set_of_keys() {

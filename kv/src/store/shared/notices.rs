@@ -15,15 +15,15 @@ use crate::store::shared::table::Published;
 /// Notices for the core. They coalesce per range, so their size is bounded however far the core
 /// lags.
 #[derive(Default)]
-pub(crate) struct Notices {
+pub struct Notices {
     /// Ranges created by splits, with their parent and initial state.
     pub(crate) created: BTreeMap<RangeId, (RangeId, Arc<Published>)>,
     /// Apply progress per range.
     pub(crate) applied: BTreeMap<RangeId, Applied>,
     /// The engine is durable through these applied indexes.
-    pub(crate) durable: BTreeMap<RangeId, u64>,
+    pub durable: BTreeMap<RangeId, u64>,
     /// Snapshots that are staged whole, durably. There is one at a time.
-    pub(crate) staged: Vec<Staged>,
+    pub staged: Vec<Staged>,
     /// Durably installed snapshots, or `None` for rejected ones.
     pub(crate) installed: Vec<(RangeId, Option<Installed>)>,
     /// Current descriptors fetched from leaseholders.
@@ -35,18 +35,20 @@ pub(crate) struct Notices {
     /// Durably subsumed ranges whose logs can be deleted, with their replica ID floors.
     pub(crate) ended: Vec<(RangeId, ReplicaId)>,
     /// The outcome of an outgoing snapshot.
-    pub(crate) sent: Option<(RangeId, ReplicaId, bool)>,
+    pub sent: Option<(RangeId, ReplicaId, bool)>,
 }
 
 /// Changes since the last engine sync began.
 #[derive(Default)]
-pub(crate) struct Unsynced {
+pub struct Unsynced {
     /// Number of the sync that covers them.
     pub(super) number: u64,
     /// Applied index per range.
     pub(crate) applied: BTreeMap<RangeId, u64>,
-    pub(crate) staged: Vec<Staged>,
-    pub(crate) installed: Vec<(RangeId, Option<Installed>)>,
+    /// Snapshots whose parts are all staged.
+    pub staged: Vec<Staged>,
+    /// Finished installations.
+    pub installed: Vec<(RangeId, Option<Installed>)>,
     /// Subsumed ranges with their replica ID floors.
     pub(crate) ended: Vec<(RangeId, ReplicaId)>,
 }
@@ -76,7 +78,7 @@ pub(crate) struct Applied {
 
 impl Notices {
     /// Records an applied task of size `bytes`.
-    pub(crate) fn applied(
+    pub fn applied(
         &mut self,
         range: RangeId,
         state: &Arc<Published>,
@@ -98,29 +100,36 @@ impl Notices {
 pub(crate) type Answer = oneshot::Sender<Result<(), String>>;
 
 /// An installed snapshot.
-pub(crate) struct Installed {
+pub struct Installed {
     pub(crate) state: Arc<Published>,
     /// `None` after a restart.
     pub(crate) answer: Option<Answer>,
 }
 
 /// A snapshot that is staged whole.
-pub(crate) struct Staged {
-    pub(crate) range: RangeId,
-    pub(crate) replica: ReplicaId,
+pub struct Staged {
+    /// The range.
+    pub range: RangeId,
+    /// The receiving replica.
+    pub replica: ReplicaId,
     /// The leader that has sent it.
-    pub(crate) from: ReplicaId,
-    pub(crate) note: InstallNote,
-    pub(crate) answer: Answer,
+    pub from: ReplicaId,
+    /// What to install.
+    pub note: InstallNote,
+    /// Receives the result of the installation.
+    pub answer: Answer,
 }
 
 /// A request to send a snapshot to a follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SnapshotRequest {
-    pub(crate) range: RangeId,
+pub struct SnapshotRequest {
+    /// The range.
+    pub range: RangeId,
     pub(crate) from: ReplicaId,
-    pub(crate) to: ReplicaId,
-    pub(crate) address: Address,
+    /// The receiving replica.
+    pub to: ReplicaId,
+    /// That replica's node and store.
+    pub address: Address,
     /// Minimum snapshot index, so that the log can continue from it.
     pub(crate) index: u64,
 }

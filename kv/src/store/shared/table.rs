@@ -21,17 +21,21 @@ use crate::range::tracker::Tracker;
 
 /// A range's applied state and current leader.
 #[derive(Clone, Debug)]
-pub(crate) struct Published {
-    pub(crate) descriptor: Arc<RangeDescriptor>,
-    pub(crate) lease: Option<Lease>,
+pub struct Published {
+    /// The bounds and members.
+    pub descriptor: Arc<RangeDescriptor>,
+    /// The latest applied lease.
+    pub lease: Option<Lease>,
     pub(crate) spans: Arc<SpanEntries>,
     /// In-flight evaluations. The same tracker is kept for the store's lifetime.
-    pub(crate) tracker: Arc<Tracker>,
+    pub tracker: Arc<Tracker>,
     /// Request statistics.
     pub(crate) load: Arc<Load>,
-    pub(crate) applied_index: u64,
+    /// The index of the last applied entry.
+    pub applied_index: u64,
     pub(crate) applied_term: u64,
-    pub(crate) lease_index: u64,
+    /// The lease index of the last applied command.
+    pub lease_index: u64,
     /// The closed timestamp as of the last applied command.
     pub(crate) closed_ts: Timestamp,
     pub(crate) size: Size,

@@ -44,10 +44,8 @@
 pub(crate) mod install;
 mod send;
 mod stage;
-#[cfg(test)]
-mod tests;
 
-#[cfg(test)]
-pub(crate) use send::OutgoingSnapshot;
+pub use send::OutgoingSnapshot;
 pub(crate) use send::send_loop;
-pub(crate) use stage::{Stage, Staging, check};
+pub use stage::Stage;
+pub(crate) use stage::{Staging, check};

@@ -58,7 +58,7 @@ pub(crate) async fn send_loop(
 }
 
 /// A snapshot that is being sent.
-pub(crate) struct OutgoingSnapshot {
+pub struct OutgoingSnapshot {
     part: SnapshotPart,
     parts: Parts,
 }
@@ -66,7 +66,7 @@ pub(crate) struct OutgoingSnapshot {
 impl OutgoingSnapshot {
     /// Starts a stream with random ID `snapshot`. Returns `None` if the recipient is no longer a
     /// member or `view` is too old.
-    pub(crate) fn begin(
+    pub fn begin(
         view: Arc<dyn EngineSnapshot>,
         order: &SnapshotRequest,
         snapshot: u64,
@@ -90,7 +90,7 @@ impl OutgoingSnapshot {
     }
 
     /// The next part.
-    pub(crate) fn next_part(&mut self) -> Result<SnapshotPart, EngineError> {
+    pub fn next_part(&mut self) -> Result<SnapshotPart, EngineError> {
         let (entries, is_last) = self.parts.next_part()?;
         let checksum = crc32fast::hash(&entries);
         let number = self.part.number;
@@ -168,7 +168,7 @@ mod tests {
     use crate::ids::{RangeId, ReplicaId};
     use crate::raft::Address;
     use crate::rpc::{RaftMessage, RpcResponse};
-    use crate::sim::testing::Seeded;
+    use crate::sim::rng::Seeded;
 
     /// A clock that advances when a task sleeps.
     #[derive(Default)]

@@ -16,9 +16,11 @@ use crate::store::snapshot::install::wipe_all;
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// An incoming part and its response channel.
-pub(crate) struct Stage {
-    pub(crate) part: SnapshotPart,
-    pub(crate) answer: Answer,
+pub struct Stage {
+    /// The part.
+    pub part: SnapshotPart,
+    /// Receives the result of staging it, or of the installation after the last part.
+    pub answer: Answer,
 }
 
 /// A snapshot that is being staged or awaits installation.

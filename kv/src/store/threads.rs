@@ -1,0 +1,113 @@
+//! Requests race the apply loop under shuttle. They must never see a range state whose events the
+//! observer has not received (I2 of `kv::store`).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use raft::eraftpb::Entry;
+use tokio::sync::mpsc;
+
+use crate::api::{Access, LeaseTransferState, RangeEvent, RangeObserver, Ranges};
+use crate::ids::RangeId;
+use crate::range::bootstrap::{FIRST_DATA_RANGE, SYSTEM_RANGE};
+use crate::range::command::{Command, CommandKind, CommitMerge, LeaseChange, PrepareMerge, Split};
+use crate::range::descriptor::RangeDescriptor;
+use crate::range::lease::Lease;
+use crate::range::merge::MergeSource;
+use crate::sim::store::{batch, store};
+use crate::store::StoreHandle;
+use crate::store::apply::{ApplyTask, Work};
+use crate::sync::{Mutex, explore};
+
+const SCHEDULES: usize = 100;
+const KEY: &[u8] = b"k";
+
+/// Records the generation of the latest descriptor that an event announced.
+#[derive(Default)]
+struct Observer(Mutex<Option<u64>>);
+
+impl RangeObserver for Observer {
+    fn prepare_transfer(&self, _: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState> {
+        unreachable!("these tests transfer no lease")
+    }
+
+    fn on_event(&self, event: &RangeEvent) {
+        if let RangeEvent::LeaseAcquired { descriptor, .. }
+        | RangeEvent::Split { left: descriptor, .. }
+        | RangeEvent::Merged { merged: descriptor, .. } = event
+        {
+            *self.0.lock().unwrap() = Some(descriptor.generation);
+        }
+    }
+}
+
+fn descriptor(store: &StoreHandle, range: RangeId) -> RangeDescriptor {
+    (*store.shared.published(range).unwrap().descriptor).clone()
+}
+
+fn lease(store: &StoreHandle) -> CommandKind {
+    let (node_id, incarnation) = (store.holder.node.0, store.holder.incarnation);
+    let next =
+        Lease { sequence: 1, replica_id: 1, node_id, incarnation, start: 1, expiration: u64::MAX };
+    CommandKind::Lease(LeaseChange { next, ..LeaseChange::default() })
+}
+
+/// Applies the commands in one pass, each as a task of its own, while another thread reads [`KEY`].
+fn race(range: RangeId, commands: fn(&StoreHandle) -> Vec<CommandKind>) {
+    explore(SCHEDULES, move || {
+        let (store, observer) = (store().0, Arc::new(Observer::default()));
+        let handle = store.handle();
+        let (queue, tasks) = mpsc::channel(8);
+        let first = handle.shared.published(range).unwrap().applied_index + 1;
+        for (index, kind) in (first..).zip(commands(&handle)) {
+            let (max_lease_index, kind) = (index, Some(kind));
+            let command =
+                Command { lease_sequence: 1, max_lease_index, kind, ..Command::default() };
+            let entry = Entry { index, term: 6, data: command.to_entry_data(), ..Entry::default() };
+            let task = ApplyTask { range, entries: vec![(entry, None)], bytes: 1 };
+            assert!(queue.try_send(Work::Apply(task)).is_ok());
+        }
+        drop(queue);
+        let (_core, applier, _inputs) = store.into_parts(observer.clone(), tasks);
+        let applying = shuttle::thread::spawn(|| applier.run().now_or_never().unwrap());
+        let read = || {
+            let eval = handle.begin_here(&Access::read((KEY, b"l"), handle.clock().now()));
+            (eval.map(|eval| eval.descriptor.generation), *observer.0.lock().unwrap())
+        };
+        let reads = [(); 8].map(|()| read());
+        applying.join().unwrap();
+        for (served, announced) in reads {
+            assert!(served <= announced, "served {served:?} with only {announced:?} announced");
+        }
+        let (served, announced) = read();
+        assert!(served.is_some() && served == announced, "every command must take effect");
+    });
+}
+
+#[test]
+fn a_lease_behind_a_batch_is_not_used_before_its_event() {
+    race(FIRST_DATA_RANGE, |store| vec![CommandKind::Batch(batch(1).into()), lease(store)]);
+}
+
+#[test]
+fn a_split_range_is_not_served_before_its_event() {
+    race(FIRST_DATA_RANGE, |store| {
+        let whole = RangeDescriptor { generation: 2, ..descriptor(store, FIRST_DATA_RANGE) };
+        let key = Bytes::from_static(b"m");
+        let left = RangeDescriptor { end: key.clone(), ..whole.clone() };
+        let right = RangeDescriptor { range_id: 100, start: key, ..whole };
+        vec![lease(store), CommandKind::Split(Split { left, right })]
+    });
+}
+
+#[test]
+fn a_merged_range_is_not_served_before_its_event() {
+    race(SYSTEM_RANGE, |store| {
+        let takes = MergeSource { right: descriptor(store, FIRST_DATA_RANGE), sequence: 0 };
+        let commit = CommitMerge { right_id: FIRST_DATA_RANGE.0, ..CommitMerge::default() };
+        let prepare = CommandKind::PrepareMerge(PrepareMerge { takes, generation: 1 });
+        vec![lease(store), prepare, CommandKind::CommitMerge(commit)]
+    });
+}

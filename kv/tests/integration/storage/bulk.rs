@@ -1,0 +1,149 @@
+//! Bulk operations on the real engine, through ingestion and through the journal.
+
+#![allow(clippy::disallowed_methods, reason = "reads the engine's files and waits for its threads")]
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use kv_sim::rng::Seeded;
+use bytes::Bytes;
+use kv::engine::fjall::{FjallEngine, FjallOptions};
+use kv::engine::{BulkOp, Engine, EngineBatch, EngineSnapshot, RunBuilder};
+use kv::env::Rng;
+use kv::keys::{self, Space};
+
+type Model = BTreeMap<Bytes, Bytes>;
+
+fn open(dir: &Path) -> FjallEngine {
+    let options = FjallOptions { ingest_bytes_min: 0, compaction_threads: 2, ..Default::default() };
+    FjallEngine::open_with(dir, &options).unwrap()
+}
+
+fn key(number: u64) -> Bytes {
+    keys::engine_key(Space::Data, &number.to_be_bytes(), &[])
+}
+
+fn contents(view: &dyn EngineSnapshot) -> Model {
+    view.scan(key(0)..key(u64::MAX)).map(Result::unwrap).collect()
+}
+
+fn noise(rng: &Seeded) -> Bytes {
+    (0..128).flat_map(|_| rng.next_u64().to_be_bytes()).collect()
+}
+
+fn ingest(batch: &mut EngineBatch, model: &mut Model, numbers: Range<u64>, rng: &Seeded) {
+    let mut run = RunBuilder::default();
+    for number in numbers {
+        let value = noise(rng);
+        run.push(&number.to_be_bytes(), &value);
+        model.insert(key(number), [b"prefix", &value[..]].concat().into());
+    }
+    batch.push_bulk(BulkOp::Ingest { run: run.finish().unwrap(), value_prefix: "prefix".into() });
+}
+
+fn clear(batch: &mut EngineBatch, model: &mut Model, numbers: Range<u64>) {
+    let span = key(numbers.start)..key(numbers.end);
+    model.retain(|key, _| !span.contains(key));
+    batch.push_bulk(BulkOp::Clear { span, entries: 0 });
+}
+
+fn put(batch: &mut EngineBatch, model: &mut Model, number: u64, rng: &Seeded) {
+    let value = noise(rng).slice(..800);
+    batch.put(key(number), value.clone());
+    model.insert(key(number), value);
+}
+
+fn apply(engine: &FjallEngine, fill: impl FnOnce(&mut EngineBatch)) {
+    let mut batch = EngineBatch::default();
+    fill(&mut batch);
+    engine.apply(batch).unwrap();
+}
+
+fn reclaim(engine: &FjallEngine) {
+    engine.reclaim(true).unwrap();
+    while engine.reclaim(false).unwrap() {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+fn allocated(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| allocated(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512),
+    }
+}
+
+#[test]
+fn mixed_batches_match_a_model_in_scans_cached_reads_and_snapshots() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(1), Model::new());
+    let mut engine = open(dir.path());
+    for step in 0..120 {
+        let (before, old) = (engine.snapshot(), model.clone());
+        apply(&engine, |batch| {
+            for _ in 0..=rng.below(4) {
+                let start = rng.below(40);
+                let numbers = start..start + 1 + rng.below(10);
+                match rng.below(4) {
+                    0 => ingest(batch, &mut model, numbers, &rng),
+                    1 => clear(batch, &mut model, numbers),
+                    _ => put(batch, &mut model, start, &rng),
+                }
+            }
+        });
+        for (view, expected) in [(before, &old), (engine.snapshot(), &model)] {
+            assert!(contents(&*view) == *expected, "step {step}");
+            for key in (0..50).map(key) {
+                assert!(view.get(&key).unwrap().as_ref() == expected.get(&key), "step {step}");
+            }
+        }
+        if step % 50 == 49 {
+            drop(engine);
+            engine = open(dir.path());
+        }
+    }
+}
+
+#[test]
+fn an_ingestion_and_the_batches_before_it_do_not_need_the_journal() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(2), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| put(batch, &mut model, 1, &rng));
+    apply(&engine, |batch| {
+        ingest(batch, &mut model, 10..20, &rng);
+        put(batch, &mut model, 2, &rng);
+    });
+    drop(engine);
+    assert!(dir.path().join("0.jnl").exists());
+    std::fs::write(dir.path().join("0.jnl"), []).unwrap();
+    assert!(contents(&*open(dir.path()).snapshot()) == model);
+}
+
+#[test]
+fn the_journal_does_not_restore_a_cleared_and_compacted_span() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(3), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| (0..500).for_each(|number| put(batch, &mut model, number, &rng)));
+    apply(&engine, |batch| clear(batch, &mut model, 0..500));
+    reclaim(&engine);
+    drop(engine);
+    assert_eq!(contents(&*open(dir.path()).snapshot()).len(), 0);
+}
+
+#[test]
+fn clearing_frees_tables_and_the_journal() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(4), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| ingest(batch, &mut model, 0..4_000, &rng));
+    reclaim(&engine);
+    apply(&engine, |batch| (4_000..8_000).for_each(|number| put(batch, &mut model, number, &rng)));
+    let full = allocated(dir.path());
+    apply(&engine, |batch| clear(batch, &mut model, 10..7_990));
+    reclaim(&engine);
+    assert!(contents(&*engine.snapshot()) == model);
+    drop(engine);
+    let rest = allocated(dir.path());
+    assert!(rest < full / 10, "{rest} of {full} bytes are left");
+}

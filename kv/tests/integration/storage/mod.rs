@@ -1,0 +1,13 @@
+//! Tests of the storage engines and the Raft log, real and simulated.
+
+mod bulk;
+mod engines;
+mod fjall_model;
+mod logs;
+mod open;
+mod reclaim;
+mod sim_disk;
+mod sim_stores;
+mod records;
+mod torn_journal;
+mod torn_log;

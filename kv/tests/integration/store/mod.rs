@@ -1,0 +1,5 @@
+//! Tests that take the steps of a store's loops themselves.
+
+mod replication;
+mod scripts;
+mod snapshots;

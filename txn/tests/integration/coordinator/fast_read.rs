@@ -1,0 +1,158 @@
+//! Tests of fast-path point reads from a local leaseholder (`server::fast_read`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use txn::db::{Db, Txn, TxnOptions};
+use txn_testing::LocalCluster;
+
+use super::end_to_end::{bytes, db, number};
+
+const KEY: Bytes = Bytes::from_static(b"a");
+
+fn beside(cluster: &Arc<LocalCluster>) -> Db {
+    db(cluster).beside(cluster.server().local_server())
+}
+
+async fn read(txn: &mut Txn) -> i64 {
+    number(txn.get(KEY).await.expect("read"))
+}
+
+async fn write(txn: &mut Txn, value: i64) {
+    txn.put(KEY, bytes(value)).expect("there is room");
+}
+
+#[tokio::test(start_paused = true)]
+async fn fast_read_sends_a_request_only_on_conflict() {
+    let cluster = LocalCluster::new();
+    let gateway = beside(&cluster);
+    let begin = || gateway.begin(TxnOptions::default());
+    let mut first = begin();
+    write(&mut first, 1).await;
+    first.commit().await.expect("committed");
+    let sent = cluster.sent().len();
+    assert_eq!(read(&mut begin()).await, 1);
+    assert_eq!(cluster.sent().len(), sent);
+    // Acknowledged, and not applied yet: its latches are held.
+    cluster.answer_first();
+    cluster.set_apply_delay(Duration::from_millis(50));
+    let mut second = begin();
+    write(&mut second, 2).await;
+    second.commit().await.expect("committed");
+    let sent = cluster.sent().len();
+    assert_eq!(read(&mut begin()).await, 2);
+    assert_eq!(cluster.sent().len(), sent + 1);
+    // Own writes are seen.
+    let mut third = begin();
+    write(&mut third, 3).await;
+    assert_eq!(read(&mut third).await, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_writer_commits_above_a_fast_read() {
+    let cluster = LocalCluster::new();
+    let gateway = beside(&cluster);
+    // The writer began first, and would commit at that time.
+    let mut writer = gateway.begin(TxnOptions::default());
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    let mut reader = gateway.begin(TxnOptions::default());
+    assert_eq!(read(&mut reader).await, 0);
+    write(&mut writer, 1).await;
+    let committed = writer.commit().await.expect("committed");
+    assert!(committed > reader.read_ts());
+    assert_eq!(read(&mut reader).await, 0);
+    reader.commit().await.expect("nothing that it has read has changed as of its time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn uncontended_read_for_update_takes_no_lock() {
+    let cluster = LocalCluster::new();
+    let gateway = beside(&cluster);
+    let begin = || gateway.begin(TxnOptions::default());
+    // The first regular request loads the range's replicated locks.
+    assert_eq!(begin().get_unlocked(&KEY), Ok(None));
+    assert_eq!(read(&mut begin()).await, 0);
+    let mut first = begin();
+    assert_eq!(first.get_unlocked(&KEY), Ok(Some(None)));
+    let mut second = begin();
+    assert_eq!(second.get_unlocked(&KEY), Ok(Some(None)));
+    write(&mut first, 1).await;
+    first.commit().await.expect("the first to commit");
+    write(&mut second, 2).await;
+    let lost = second.commit().await.expect_err("it has not seen the first's");
+    assert!(lost.is_retry());
+    let mut holder = begin();
+    holder.get_for_update(KEY).await.expect("locked");
+    assert_eq!(begin().get_unlocked(&KEY), Ok(None), "somebody has it");
+    assert_eq!(holder.get_unlocked(&KEY), Ok(None), "with its own lock there is a way already");
+}
+
+/// Reads must confirm that the transaction is live (R3 of `coordinator::read`).
+#[tokio::test(start_paused = true)]
+async fn possibly_aborted_transaction_distrusts_fast_reads() {
+    let cluster = LocalCluster::new();
+    let gateway = beside(&cluster);
+    let mut lost = gateway.begin(TxnOptions::default());
+    write(&mut lost, 1).await;
+    lost.write_through([]).await.expect("laid");
+    // It has no record yet, so the next leaseholder treats it as aborted and removes its intent.
+    cluster.change_lease(&KEY);
+    let mut other = gateway.begin(TxnOptions::default());
+    other.get_for_update(KEY).await.expect("locked");
+    other.commit().await.expect("committed");
+    assert!(lost.get(KEY).await.expect_err("it has been given up").is_retry());
+}
+
+#[tokio::test(start_paused = true)]
+async fn fast_lock_blocks_other_writers_and_loses_no_update() {
+    let cluster = LocalCluster::new();
+    let gateway = beside(&cluster);
+    let begin = || gateway.begin(TxnOptions::default());
+    assert_eq!(read(&mut begin()).await, 0);
+    let (mut stale, mut waiter, mut holder) = (begin(), begin(), begin());
+    let sent = cluster.sent().len();
+    assert_eq!(holder.get_for_update(KEY).await, Ok(None));
+    assert_eq!(cluster.sent().len(), sent);
+    let commit = async {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        write(&mut holder, 1).await;
+        holder.commit().await.expect("committed");
+    };
+    let (seen, ()) = futures::future::join(waiter.get_for_update(KEY), commit).await;
+    assert_eq!(number(seen.expect("locked")), 1);
+    waiter.commit().await.expect("committed");
+    // The key is free, but its version is above the read timestamp.
+    assert_eq!(number(stale.get_for_update(KEY).await.expect("locked")), 1);
+    stale.commit().await.expect("committed");
+    assert_eq!(cluster.server().locked_keys(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn fast_read_of_several_keys_protects_each_of_them() {
+    let keys = ["c", "a", "b", "c"].map(Bytes::from);
+    for written in &keys {
+        let cluster = LocalCluster::new();
+        let gateway = beside(&cluster);
+        let begin = || gateway.begin(TxnOptions::default());
+        // The first regular request loads the range's replicated locks.
+        read(&mut begin()).await;
+        let mut writer = begin();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let (mut reader, sent) = (begin(), cluster.sent().len());
+        assert_eq!(reader.get_many(&keys).await, Ok(vec![None; 4]));
+        assert_eq!(cluster.sent().len(), sent);
+
+        // The write is acknowledged before it is applied, so the next read must wait for its latch.
+        cluster.answer_first();
+        cluster.set_apply_delay(Duration::from_millis(50));
+        writer.put(written.clone(), bytes(1)).expect("there is room");
+        assert!(writer.commit().await.expect("committed") > reader.read_ts());
+        let expected: Vec<_> = keys.iter().map(|key| (key == written).then(|| bytes(1))).collect();
+        assert_eq!(begin().get_many(&keys).await, Ok(expected.clone()));
+        let sent = cluster.sent().len();
+        assert_eq!(begin().get_many(&keys).await, Ok(expected));
+        assert_eq!(cluster.sent().len(), sent);
+        assert!(reader.catch_up().await.expect_err("a key that it read has changed").is_retry());
+    }
+}

@@ -1,0 +1,8 @@
+//! The tests that run whole transactions. They link the library instead of compiling it again.
+
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+mod coordinator;
+mod feed;
+mod ingest;
+mod scripts;
