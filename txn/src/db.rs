@@ -22,7 +22,7 @@ pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
 pub use crate::coordinator::{
     BodyError, CommitDeadline, Isolation, LockWaitObserver, ReadLog, Released, RetryCause, RowLock,
-    Savepoint, ScanStream, SessionLocks, Suspended, Txn, TxnError, fetch_rows,
+    Savepoint, ScanStream, SessionLocks, Suspended, Txn, TxnError,
 };
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};

@@ -93,6 +93,32 @@ const SLOW_REFRESH: Duration = Duration::from_secs(1);
 /// falls back to intents.
 const MAX_WAITS: u32 = 3;
 
+/// The conditions and the progress of a transaction's commit.
+#[derive(Default)]
+pub(super) struct CommitState {
+    pub(super) deadlines: Vec<CommitDeadline>,
+    /// Delay the acknowledgement until all clocks have passed the commit timestamp.
+    pub(super) waits: bool,
+    /// If a later call finds the phase still `Open`, the commit's future was dropped.
+    pub(super) has_begun: bool,
+    /// When the staging request was sent. From then on, recovery may commit the transaction.
+    pub(super) staged: Option<Duration>,
+}
+
+impl CommitState {
+    /// Returns the earliest current deadline.
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
+        self.deadlines.iter().map(CommitDeadline::get).min()
+    }
+
+    pub(super) fn check_deadline(&self, ts: Timestamp) -> Result<(), TxnError> {
+        match self.deadline() {
+            Some(deadline) if ts >= deadline => Err(TxnError::DeadlineExceeded),
+            _ => Ok(()),
+        }
+    }
+}
+
 /// The result of a commit attempt that did not fail.
 enum Attempt {
     Committed(Timestamp),
@@ -116,9 +142,9 @@ impl Txn {
         // (P1 of `pipeline`).
         self.await_pipelined_writes().await?;
         let deadline = self.op_deadline();
-        if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
+        if !self.has_writes() {
             // Without writes, it is enough that all reads are valid at one timestamp.
-            self.check_commit_deadline(self.state.read_ts())?;
+            self.commit.check_deadline(self.state.read_ts())?;
             return Ok(self.state.read_ts());
         }
         let first = self.buffer.first_written().or(self.erased.first().map(|span| &span.start));
@@ -173,7 +199,7 @@ impl Txn {
             if self.sender.env.clock.monotonic() > before + SLOW_REFRESH {
                 break;
             }
-            self.check_commit_deadline(self.state.write_ts())?;
+            self.commit.check_deadline(self.state.write_ts())?;
             match self.one_phase(range, keys, &mut wait, deadline).await? {
                 Attempt::Committed(ts) => return Ok(Some(ts)),
                 Attempt::MoveTo(ts) => {
@@ -333,7 +359,7 @@ impl Txn {
             let deadline = self.op_deadline();
             let ts = self.state.write_ts();
             self.refresh_reads(ts, deadline).await?;
-            self.check_commit_deadline(ts)?;
+            self.commit.check_deadline(ts)?;
             match self.end(keys, deadline).await? {
                 Attempt::Committed(ts) => return Ok(ts),
                 Attempt::MoveTo(ts) => {
@@ -541,19 +567,7 @@ impl Txn {
     }
 
     fn end_txn(&self, (keys, spans): (Vec<Bytes>, Vec<Span>)) -> EndTxn {
-        let deadline = self.commit_deadline().map_or(0, Timestamp::raw);
+        let deadline = self.commit.deadline().map_or(0, Timestamp::raw);
         EndTxn { commit: true, keys, deadline, spans, ..EndTxn::default() }
-    }
-
-    /// Returns the earliest current commit deadline.
-    pub(super) fn commit_deadline(&self) -> Option<Timestamp> {
-        self.commit_deadlines.iter().map(CommitDeadline::get).min()
-    }
-
-    pub(super) fn check_commit_deadline(&self, ts: Timestamp) -> Result<(), TxnError> {
-        match self.commit_deadline() {
-            Some(deadline) if ts >= deadline => Err(TxnError::DeadlineExceeded),
-            _ => Ok(()),
-        }
     }
 }

@@ -18,35 +18,39 @@
 use std::time::Duration;
 
 use kv::clock::Timestamp;
+use kv::env::Env;
 use kv::mutant::Mutant;
 
 use super::{Isolation, Txn};
 
-/// Returns the timestamp, if any, that all clocks must pass before a commit at `ts` is
-/// acknowledged. Call before the transaction ends.
-pub(super) async fn target(txn: &mut Txn, ts: Timestamp) -> Option<Timestamp> {
-    if !txn.commit_wait || txn.state.is_historical {
-        return None;
+impl Txn {
+    /// Returns the timestamp, if any, that all clocks must pass before a commit at `ts` is
+    /// acknowledged. Call before the transaction ends.
+    pub(super) async fn commit_wait_target(&mut self, ts: Timestamp) -> Option<Timestamp> {
+        if !self.commit.waits || self.state.is_historical {
+            return None;
+        }
+        if self.has_writes() {
+            return Some(ts);
+        }
+        if self.isolation != Isolation::Serializable || self.state.reads.is_empty() {
+            return None;
+        }
+        let passed = self.sender.env.clock.passed_everywhere();
+        if ts <= passed {
+            return None;
+        }
+        let deadline = self.op_deadline();
+        // If no read has changed since `passed`, every clock is beyond all that was seen (O2).
+        let is_old = Box::pin(self.refresh(passed, ts, deadline)).await.is_ok();
+        (!is_old).then_some(ts)
     }
-    if !txn.buffer.is_empty() || txn.flushed || !txn.erased.is_empty() {
-        return Some(ts);
-    }
-    if txn.isolation != Isolation::Serializable || txn.state.reads.is_empty() {
-        return None;
-    }
-    let passed = txn.sender.env.clock.passed_everywhere();
-    if ts <= passed {
-        return None;
-    }
-    let deadline = txn.op_deadline();
-    let is_old = Box::pin(txn.refresh(passed, ts, deadline)).await.is_ok();
-    (!is_old).then_some(ts)
 }
 
 /// Returns when the clocks of all nodes show more than `ts`.
-pub(super) async fn wait_until_passed(txn: &Txn, ts: Timestamp) {
-    let clock = &txn.sender.env.clock;
-    while !txn.sender.env.mutation(Mutant::ToldTooSoon) {
+pub(super) async fn wait_until_passed(env: &Env, ts: Timestamp) {
+    let clock = &env.clock;
+    while !env.mutation(Mutant::ToldTooSoon) {
         let left = ts.wall_ms().saturating_sub(clock.passed_everywhere().wall_ms());
         if left == 0 {
             return;

@@ -15,53 +15,55 @@ use crate::rows::{Rows, RowsBuilder};
 /// The most keys that are read without yielding.
 const SLICE: usize = 512;
 
-/// Like [`Txn::get_many`] for the keys of `keys`. Returns the rows that exist, in that order.
-#[kv::boxed]
-pub async fn fetch_rows(txn: &mut Txn, mut keys: Rows) -> Result<Rows, TxnError> {
-    txn.ensure_open()?;
-    txn.ensure_goes_on()?;
-    txn.see_until(txn.pinned);
-    let (mut rows, mut last_yield) = (RowsBuilder::default(), keys.len());
-    while let Some(found) = fetch_locally(txn, &mut keys) {
-        rows.append(found);
-        if !keys.is_empty() && last_yield - keys.len() >= SLICE {
-            last_yield = keys.len();
-            txn.sender.env.tasks.give_way().await;
+impl Txn {
+    /// Like [`Txn::get_many`] for the keys of `keys`. Returns the rows that exist, in that order.
+    #[kv::boxed]
+    pub async fn fetch_rows(&mut self, mut keys: Rows) -> Result<Rows, TxnError> {
+        self.ensure_open()?;
+        self.ensure_goes_on()?;
+        self.see_until(self.pinned);
+        let (mut rows, mut last_yield) = (RowsBuilder::default(), keys.len());
+        while let Some(found) = self.fetch_locally(&mut keys) {
+            rows.append(found);
+            if !keys.is_empty() && last_yield - keys.len() >= SLICE {
+                last_yield = keys.len();
+                self.sender.env.tasks.give_way().await;
+            }
         }
-    }
-    if !keys.is_empty() {
-        let keys: Vec<Bytes> = keys.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
-        let values = txn.get_many(&keys).await?;
-        for (key, value) in keys.iter().zip(values) {
-            value.iter().for_each(|value| rows.push(key, value));
+        if !keys.is_empty() {
+            let keys: Vec<Bytes> = keys.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
+            let values = self.get_many(&keys).await?;
+            for (key, value) in keys.iter().zip(values) {
+                value.iter().for_each(|value| rows.push(key, value));
+            }
         }
+        Ok(rows.finish())
     }
-    Ok(rows.finish())
-}
 
-/// Reads and removes leading keys of one range. Returns `None` if they need an ordinary read.
-fn fetch_locally(txn: &mut Txn, keys: &mut Rows) -> Option<Rows> {
-    let has_intents = txn.flushed || txn.flight.is_some();
-    if has_intents || txn.relies || txn.state.is_historical || txn.must_end_uncertainty() {
-        return None;
+    /// Reads and removes leading keys of one range. Returns `None` if they need an ordinary read.
+    fn fetch_locally(&mut self, keys: &mut Rows) -> Option<Rows> {
+        let has_intents = self.flushed || self.flight.is_some();
+        if has_intents || self.relies || self.state.is_historical || self.must_end_uncertainty() {
+            return None;
+        }
+        let (server, first) = (self.sender.here()?, Bytes::copy_from_slice(keys.iter().next()?.0));
+        let range = self.sender.lookup(&first, self.op_deadline()).now_or_never()?.ok()?;
+        let is_here = |key: &&[u8]| key.len() <= MAX_KEY_BYTES && range.contains_key(key);
+        let mut wanted: Vec<&[u8]> = Vec::with_capacity(keys.len().min(SLICE));
+        wanted.extend(keys.iter().map(|(key, _)| key).take(SLICE).take_while(is_here));
+        let start = Bytes::copy_from_slice(wanted.iter().copied().min()?);
+        let end = successor(wanted.iter().copied().max()?);
+        if self.buffer.range(&start, &end, self.last_visible()).next().is_some() {
+            return None;
+        }
+        let observed = self.state.observed(self.sender.env.node_id);
+        let rows = server.fast_read_rows(&self.state.meta, observed, (&start, &end), &wanted)?;
+        let count = wanted.len();
+        self.state.reads.insert_keys(keys.take(count), &self.sender.config);
+        if let Some(log) = &mut self.read_log {
+            log.note_batch(range.range_id, &[]);
+            rows.iter().for_each(|(key, value)| log.note_row(key, value));
+        }
+        Some(rows)
     }
-    let (server, first) = (txn.sender.here()?, Bytes::copy_from_slice(keys.iter().next()?.0));
-    let range = txn.sender.lookup(&first, txn.op_deadline()).now_or_never()?.ok()?;
-    let is_here = |key: &&[u8]| key.len() <= MAX_KEY_BYTES && range.contains_key(key);
-    let mut wanted: Vec<&[u8]> = Vec::with_capacity(keys.len().min(SLICE));
-    wanted.extend(keys.iter().map(|(key, _)| key).take(SLICE).take_while(is_here));
-    let start = Bytes::copy_from_slice(wanted.iter().copied().min()?);
-    let end = successor(wanted.iter().copied().max()?);
-    if txn.buffer.range(&start, &end, txn.last_visible()).next().is_some() {
-        return None;
-    }
-    let observed = txn.state.observed(txn.sender.env.node_id);
-    let rows = server.fast_read_rows(&txn.state.meta, observed, (&start, &end), &wanted)?;
-    let count = wanted.len();
-    txn.state.reads.insert_keys(keys.take(count), &txn.sender.config);
-    if let Some(log) = &mut txn.read_log {
-        log.note_batch(range.range_id, &[]);
-        rows.iter().for_each(|(key, value)| log.note_row(key, value));
-    }
-    Some(rows)
 }

@@ -103,7 +103,7 @@ impl Txn {
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.
     pub fn end_nested_statement(&mut self, outer: OuterReads) {
         self.state.reads = outer.0;
-        self.track_local_locks();
+        self.locks.track_local(&mut self.state.reads);
         for span in self.firm.iter() {
             self.state.reads.insert(span.start, span.end);
         }
@@ -167,12 +167,6 @@ impl Txn {
         keys
     }
 
-    /// Forgets a lock that an intent has replaced.
-    pub(super) fn replace_lock(&mut self, key: &Bytes) {
-        self.locks.remove(key);
-        self.kept.remove(key);
-    }
-
     async fn flush(&mut self) -> Result<(), TxnError> {
         self.await_pipelined_writes().await?;
         let keys = self.cover_buffered();
@@ -181,7 +175,7 @@ impl Txn {
         }
         self.write_intents().await?;
         for key in &keys {
-            self.replace_lock(key);
+            self.locks.forget(key);
         }
         self.buffer.forget();
         Ok(())

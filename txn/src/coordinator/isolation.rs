@@ -112,7 +112,7 @@ impl Txn {
         (self.relies, self.repeats) = (false, 0);
         // Keep only the reads of earlier statements that the commit depends on.
         self.state.reads = self.firm.clone();
-        self.track_local_locks();
+        self.locks.track_local(&mut self.state.reads);
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
         self.survives = false;
@@ -139,12 +139,12 @@ impl Txn {
         if let Some(undone) = self.buffer.rollback_to(savepoint)? {
             self.state.ignore(undone);
         }
-        self.lock_numbers.keep_since(savepoint);
+        self.locks.numbers.keep_since(savepoint);
         self.repeats += 1;
         (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
         self.firm = self.firm_before.clone();
         self.state.reads = self.firm.clone();
-        self.track_local_locks();
+        self.locks.track_local(&mut self.state.reads);
         // Keep the uncertainty interval and observed timestamps (V4).
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
@@ -167,15 +167,8 @@ impl Txn {
     pub(super) fn may_lock_locally(&self, lock: RowLock) -> bool {
         self.isolation == Isolation::ReadCommitted
             && lock.strength != LockStrength::KeyShare
-            && self.local_locks.len() < MAX_LOCAL_LOCKS
+            && self.locks.local.len() < MAX_LOCAL_LOCKS
             && self.is_on_single_node()
-    }
-
-    /// Adds the keys of the local locks to a read set that has been reset.
-    pub(super) fn track_local_locks(&mut self) {
-        for key in self.local_locks.keys() {
-            self.state.reads.insert(key.clone(), successor(key));
-        }
     }
 
     /// Records the span that a read covered and the keys that it found.
@@ -197,7 +190,7 @@ impl Txn {
         if by_rows || is_firm || keeps {
             for key in found {
                 if keeps {
-                    self.kept.insert(key.clone());
+                    self.locks.kept.insert(key.clone());
                 }
                 let next = successor(&key);
                 if by_rows && !(is_replicated && level == Isolation::ReadCommitted) {
@@ -228,7 +221,7 @@ impl Txn {
         // A span deletion depends on the scan that counted its rows.
         if self.isolation != Isolation::Serializable && self.erased.is_empty() {
             self.state.reads = std::mem::take(&mut self.firm);
-            self.track_local_locks();
+            self.locks.track_local(&mut self.state.reads);
         }
     }
 
@@ -237,7 +230,7 @@ impl Txn {
     pub(super) fn refusal(&mut self, error: &BatchError) -> TxnError {
         let is_of_statement = matches!(error.kind(), ErrorKind::RetryAt | ErrorKind::RefreshFailed);
         self.survives =
-            is_of_statement && self.isolation == Isolation::ReadCommitted && !self.committing;
+            is_of_statement && self.isolation == Isolation::ReadCommitted && !self.commit.has_begun;
         TxnError::from_server(error)
     }
 

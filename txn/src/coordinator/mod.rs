@@ -10,7 +10,7 @@
 //!    outgrows it sends intents early (`flush`) without waiting (`pipeline`), and then tracks only
 //!    their spans.
 //! 2. `read` queries leaseholders range by range and overlays the buffer. Locking reads lock and
-//!    wait at the leaseholder (`wait`), and plain reads pass idle writers (`passing`).
+//!    wait at the leaseholder (`locks`, `wait`), and plain reads pass idle writers (`passing`).
 //!    `scan_stream` has leaseholders compute on long scans.
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work.
@@ -58,6 +58,7 @@ mod flush;
 mod heartbeat;
 mod heartbeat_state;
 mod isolation;
+mod locks;
 mod parallel_commit;
 mod passing;
 mod pipeline;
@@ -74,8 +75,7 @@ mod state;
 mod wait;
 mod write_time;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -87,19 +87,18 @@ use kv::version::NodeVersion;
 pub use buffer::Savepoint;
 pub use deadline::CommitDeadline;
 pub use error::{BodyError, RetryCause, TxnError};
-pub use fetch::fetch_rows;
 pub use flush::Suspended;
 pub use isolation::Isolation;
+pub use locks::Released;
 use read::SpanPage;
 pub use read_log::ReadLog;
 pub use row_lock::RowLock;
 pub use scan_stream::ScanStream;
 pub use session::SessionLocks;
-pub(crate) use session::shown as list_locks;
+pub(crate) use session::list_locks;
 pub(crate) use state::new_id;
-use tokio::sync::oneshot;
-pub(crate) use wait::tell as report_wait;
-pub use wait::{LockWaitObserver, Released};
+pub use wait::LockWaitObserver;
+pub(crate) use wait::report_wait;
 
 use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Row, Span, TxnMeta};
 use crate::coordinator::config::TxnOptions;
@@ -109,13 +108,15 @@ use crate::rows::Rows;
 use buffer::WriteBuffer;
 use certainty::Certainty;
 use cleanup::{Outcome, Unresolved};
+use commit::CommitState;
 use heartbeat::{Heartbeater, aborted_error};
+use locks::HeldLocks;
 use pipeline::InFlightWrites;
 use running::RunningGuard;
 use sender::Sender;
 use spans::SpanSet;
 use state::TxnState;
-use wait::LockNumbering;
+use wait::WaitOptions;
 use write_time::RequestTimes;
 
 /// Maximum number of ignored sequence ranges, which arise from rolling back sent writes.
@@ -137,23 +138,13 @@ pub struct Txn {
     sender: Sender,
     state: TxnState,
     buffer: WriteBuffer,
-    /// Locked keys, with the numbers of their locks.
-    locks: BTreeMap<Bytes, u32>,
-    /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
-    /// (V5 of `isolation`).
-    kept: BTreeSet<Bytes>,
-    lock_numbers: LockNumbering,
-    lock_timeout: Option<Duration>,
-    /// The transaction that owns this session's advisory locks.
-    session: Option<TxnMeta>,
-    wait_observer: Option<Arc<dyn LockWaitObserver>>,
+    locks: HeldLocks,
+    waits: WaitOptions,
     isolation: Isolation,
     /// The reads that the commit depends on below SERIALIZABLE (`isolation`).
     firm: SpanSet,
     /// `firm` at the start of the current statement.
     firm_before: SpanSet,
-    /// The keys and numbers of the locks that stand in for replicated ones (V6 of `isolation`).
-    local_locks: BTreeMap<Bytes, u32>,
     /// How often the present statement has been repeated.
     repeats: u32,
     /// New reads are added to `firm`.
@@ -167,8 +158,6 @@ pub struct Txn {
     read_log: Option<Box<ReadLog>>,
     /// The last error failed only the current statement.
     survives: bool,
-    /// Locks are being released.
-    releasing: Option<oneshot::Receiver<()>>,
     /// Spans that the commit deletes with range tombstones. Excludes other writes and later reads.
     erased: Vec<Span>,
     /// Covers the keys of writes that have left the buffer.
@@ -183,13 +172,7 @@ pub struct Txn {
     /// Runs from before the first lock or intent.
     heartbeater: Option<Heartbeater>,
     phase: Phase,
-    /// When the staging request was sent. From then on, recovery may commit the transaction.
-    staged: Option<Duration>,
-    /// A commit has begun. If a later call finds `phase` still `Open`, its future was dropped.
-    committing: bool,
-    /// Delay the acknowledgement until all clocks have passed the commit timestamp.
-    commit_wait: bool,
-    commit_deadlines: Vec<CommitDeadline>,
+    commit: CommitState,
     /// See [`Txn::is_marked_as_writer`].
     is_marked_as_writer: bool,
     deadline: Option<Duration>,
@@ -215,16 +198,11 @@ impl Txn {
         Txn {
             state,
             buffer,
-            locks: BTreeMap::new(),
-            kept: BTreeSet::new(),
-            lock_numbers: LockNumbering::new(),
-            lock_timeout: Some(config.lock_timeout),
-            session: None,
-            wait_observer: None,
+            locks: HeldLocks::new(),
+            waits: WaitOptions::new(config.lock_timeout),
             isolation,
             firm: SpanSet::default(),
             firm_before: SpanSet::default(),
-            local_locks: BTreeMap::new(),
             repeats: 0,
             relies: false,
             awaits_writers: false,
@@ -233,7 +211,6 @@ impl Txn {
             certainty: Certainty::default(),
             read_log: None,
             survives: false,
-            releasing: None,
             erased: Vec::new(),
             laid: SpanSet::default(),
             flight: None,
@@ -241,10 +218,7 @@ impl Txn {
             pinned: None,
             heartbeater: None,
             phase: Phase::Open,
-            staged: None,
-            committing: false,
-            commit_wait: options.commit_wait,
-            commit_deadlines: Vec::new(),
+            commit: CommitState { waits: options.commit_wait, ..CommitState::default() },
             is_marked_as_writer: false,
             deadline: options.deadline,
             runs: Some(runs),
@@ -352,7 +326,7 @@ impl Txn {
     /// Adds a deadline for the commit timestamp, such as the end of a schema lease. Missing any
     /// deadline fails the commit with [`TxnError::DeadlineExceeded`].
     pub fn commit_before(&mut self, deadline: CommitDeadline) {
-        self.commit_deadlines.push(deadline);
+        self.commit.deadlines.push(deadline);
     }
 
     /// Requires a commit timestamp of at least `ts`, which some node's clock must have reached.
@@ -585,7 +559,7 @@ impl Txn {
         self.ensure_open()?;
         self.ensure_goes_on()?;
         let savepoint = self.buffer.savepoint()?;
-        self.lock_numbers.mark(savepoint);
+        self.locks.numbers.mark(savepoint);
         Ok(savepoint)
     }
 
@@ -603,7 +577,7 @@ impl Txn {
         if let Some(undone) = self.buffer.rollback_to(savepoint)? {
             self.state.ignore(undone);
         }
-        self.release_since(savepoint);
+        self.locks.release_since(savepoint, &self.sender, &self.state.meta.id);
         (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
         Ok(())
     }
@@ -617,14 +591,14 @@ impl Txn {
     pub fn release(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
         self.ensure_open()?;
         self.buffer.release(savepoint)?;
-        self.lock_numbers.forget(savepoint);
+        self.locks.numbers.forget(savepoint);
         Ok(())
     }
 
     /// Sets whether the acknowledgement waits until no later transaction can be ordered before the
     /// commit.
     pub fn set_commit_wait(&mut self, waits: bool) {
-        self.commit_wait = waits;
+        self.commit.waits = waits;
     }
 
     /// Commits and returns the commit timestamp. The transaction ends in every case.
@@ -632,20 +606,20 @@ impl Txn {
     #[kv::boxed]
     pub async fn commit(&mut self) -> Result<Timestamp, TxnError> {
         self.ensure_open()?;
-        self.committing = true;
+        self.commit.has_begun = true;
         match self.try_commit().await {
             Ok(ts) => {
                 observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
-                let awaited = commit_wait::target(self, ts).await;
+                let awaited = self.commit_wait_target(ts).await;
                 // Without writes, no commit protocol ran, so release the locks here.
-                if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
+                if !self.has_writes() {
                     self.abandon();
                     self.end_as(Phase::Ended);
                     self.released().await;
                 }
                 self.end_as(Phase::Ended);
                 if let Some(ts) = awaited {
-                    commit_wait::wait_until_passed(self, ts).await;
+                    commit_wait::wait_until_passed(&self.sender.env, ts).await;
                 }
                 Ok(ts)
             }
@@ -667,6 +641,18 @@ impl Txn {
     pub fn rollback(&mut self) {
         self.abandon();
         self.end_as(Phase::Ended);
+    }
+
+    /// Waits up to a second for [`Txn::rollback_to`] or [`Txn::rollback`] to release locks, so that
+    /// a subsequent non-waiting request does not meet them.
+    #[kv::boxed]
+    pub async fn released(&mut self) {
+        self.locks.released(&self.sender.env.clock).await;
+    }
+
+    /// Returns whether the commit has anything to write.
+    fn has_writes(&self) -> bool {
+        !self.buffer.is_empty() || self.flushed || !self.erased.is_empty()
     }
 
     fn report_failure(&self, error: &TxnError) {
@@ -700,11 +686,11 @@ impl Txn {
 
     fn ensure_open(&mut self) -> Result<(), TxnError> {
         match &self.phase {
-            Phase::Open if self.committing && self.staged.is_some() => {
+            Phase::Open if self.commit.has_begun && self.commit.staged.is_some() => {
                 return Err(TxnError::Ambiguous);
             }
             // Intents may already exist, so neither the writes nor the protocol can change.
-            Phase::Open if self.committing => {
+            Phase::Open if self.commit.has_begun => {
                 return self.settle(Err(TxnError::retry("the commit was interrupted")));
             }
             Phase::Open => {}
@@ -759,7 +745,7 @@ impl Txn {
 
     fn held_keys(&self, with_writes: bool) -> BTreeSet<Bytes> {
         let written = self.buffer.iter().filter(|_| with_writes).map(|(key, ..)| key.clone());
-        self.locks.keys().cloned().chain(written).collect()
+        self.locks.keys.keys().cloned().chain(written).collect()
     }
 
     /// Releases the locks and intents of an unfinished transaction. If a commit was sent, the
@@ -772,12 +758,12 @@ impl Txn {
         }
         let keys = self.held_keys(self.flushed).into_iter().collect();
         let (meta, spans) = (self.state.meta.clone(), self.laid.clone());
-        let outcome = match self.staged.is_some() || matches!(self.phase, Phase::Committing) {
+        let outcome = match self.commit.staged.is_some() || matches!(self.phase, Phase::Committing) {
             true => Outcome::InDoubt,
             false => Outcome::Aborted,
         };
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: self.flushed };
-        self.releasing = Some(unresolved.spawn(&self.sender));
+        self.locks.releasing = Some(unresolved.spawn(&self.sender));
     }
 
     async fn unless_aborted<T>(&self, future: impl Future<Output = T>) -> Result<T, TxnError> {

@@ -44,7 +44,7 @@ impl Txn {
         let deadline = self.op_deadline();
         let ts = self.state.write_ts();
         self.refresh_reads(ts, deadline).await?;
-        self.check_commit_deadline(ts)?;
+        self.commit.check_deadline(ts)?;
         // A record is staged only at the timestamp at which all reads are valid
         // (G1 of `command::stage`). Otherwise commit in two phases.
         if self.state.read_ts() != self.state.write_ts() {
@@ -58,12 +58,12 @@ impl Txn {
             writes: self.buffer.send().iter().map(in_flight).collect(),
             keys,
             spans,
-            deadline: self.commit_deadline().map_or(0, Timestamp::raw),
+            deadline: self.commit.deadline().map_or(0, Timestamp::raw),
         };
         let batch = self.state.fixed_batch(vec![request(RequestKind::Stage(Box::new(stage)))]);
         let (sender, anchor) = (self.sender.clone(), self.state.meta.anchor.clone());
         // Set this before sending, so that a dropped future still lets the record decide.
-        self.staged = Some(sender.env.clock.monotonic());
+        self.commit.staged = Some(sender.env.clock.monotonic());
         let staging = async {
             // Send without retries first, so that an error shows whether the request may have
             // arrived.
@@ -80,7 +80,7 @@ impl Txn {
         let (laid, staged) = future::join(self.write_intents(), staging).await;
         // The request never reached the anchor, so recovery cannot commit the transaction (G2).
         if staged.as_ref().is_err_and(|error| *error != SendError::Unknown) {
-            self.staged = None;
+            self.commit.staged = None;
         }
         laid?;
         // Staging is unconfirmed, so write the record in a second phase.
@@ -113,7 +113,7 @@ impl Txn {
         error: TxnError,
     ) -> Result<Timestamp, TxnError> {
         // An unstaged commit has simply failed. An ambiguous one has already tried the record.
-        let Some(since) = self.staged.filter(|_| error != TxnError::Ambiguous) else {
+        let Some(since) = self.commit.staged.filter(|_| error != TxnError::Ambiguous) else {
             return Err(error);
         };
         if self.sender.env.mutation(Mutant::StagedTakenForFailed) {

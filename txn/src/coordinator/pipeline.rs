@@ -145,7 +145,7 @@ impl Txn {
         }
         for put in puts.iter() {
             if !self.state.is_undone(put.sequence) {
-                self.replace_lock(&put.key);
+                self.locks.forget(&put.key);
             }
         }
         // Clear this last, so that the writes stay in flight if this future fails or is dropped

@@ -77,7 +77,7 @@ impl Txn {
         let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
         // A buffered write answers the read, unless the key still has to be locked.
         if let Some(value) = &buffered
-            && (lock.is_none() || self.locks.contains_key(&key))
+            && (lock.is_none() || self.locks.keys.contains_key(&key))
         {
             return Ok(value.clone());
         }
@@ -157,11 +157,11 @@ impl Txn {
         if self.flushed || is_local && !self.may_lock_locally(lock) {
             return None;
         }
-        let number = *self.locks.get(key)?;
+        let number = *self.locks.keys.get(key)?;
         let read =
             self.sender.here()?.fast_lock(&self.state.meta, key, lock.mode(number, false))?;
         if is_local {
-            self.local_locks.insert(key.clone(), number);
+            self.locks.local.insert(key.clone(), number);
             self.state.reads.insert(key.clone(), successor(key));
         } else {
             let covered = (key.clone(), successor(key));
@@ -189,7 +189,7 @@ impl Txn {
             let is_buffered = self.buffer.get_until(key, self.last_visible()).is_some();
             // No such key can have been written, so it needs no request.
             let is_nowhere = key.len() > MAX_KEY_BYTES;
-            is_nowhere || is_buffered && (lock.is_none() || self.locks.contains_key(key))
+            is_nowhere || is_buffered && (lock.is_none() || self.locks.keys.contains_key(key))
         };
         let mut order: Vec<usize> = (0..keys.len()).filter(|at| !is_known(&keys[*at])).collect();
         order.sort_by_key(|at| &keys[*at]);
@@ -202,8 +202,8 @@ impl Txn {
             }
             positions[at] = Some(asked.len() - 1);
         }
-        let more = asked.iter().filter(|key| !self.locks.contains_key(*key)).count();
-        if lock.is_some() && self.locks.len() + more > self.sender.config.max_locks {
+        let more = asked.iter().filter(|key| !self.locks.keys.contains_key(*key)).count();
+        if lock.is_some() && self.locks.keys.len() + more > self.sender.config.max_locks {
             return Err(TxnError::TooLarge);
         }
         let local = if lock.or(look).is_none() { self.fast_read_many(&asked) } else { None };
@@ -283,13 +283,13 @@ impl Txn {
     /// Records keys as locked before sending, since a request may lock them and lose its response.
     fn may_lock(&mut self, lock: Option<RowLock>, keys: &[Bytes]) -> Result<(), TxnError> {
         let (Some(_), Some(first)) = (lock, keys.first()) else { return Ok(()) };
-        if self.locks.len() >= self.sender.config.max_locks && !self.locks.contains_key(first) {
+        if self.locks.keys.len() >= self.sender.config.max_locks && !self.locks.keys.contains_key(first) {
             return Err(TxnError::TooLarge);
         }
         self.hold(first);
-        let number = self.lock_numbers.take();
+        let number = self.locks.numbers.take();
         for key in keys {
-            self.locks.entry(key.clone()).or_insert(number);
+            self.locks.keys.entry(key.clone()).or_insert(number);
         }
         Ok(())
     }
@@ -303,7 +303,7 @@ impl Txn {
     ) -> impl Fn(&RangeDescriptor) -> Vec<RequestKind> + use<> {
         let look = look.and_then(RowLock::look_mode);
         let get = |key: &Bytes| {
-            let number = self.locks.get(key).copied().unwrap_or_default();
+            let number = self.locks.keys.get(key).copied().unwrap_or_default();
             let mode = lock.map(|(lock, replicated)| lock.mode(number, replicated)).or(look);
             Get { key: key.clone(), lock: lock.is_some(), mode }
         };
@@ -347,7 +347,7 @@ impl Txn {
                 // The locked keys are not known yet, but any key can be the anchor except the empty
                 // key, which means "no anchor".
                 self.hold(&start.clone().max(Bytes::from_static(b"\0")));
-                number = self.lock_numbers.take();
+                number = self.locks.numbers.take();
             }
             let locked = lock.map(|lock| (lock, self.replicates()));
             // The next iteration makes up for rows hidden by buffered deletions.
@@ -388,9 +388,9 @@ impl Txn {
             }
             if lock.is_some() {
                 for (key, _) in found.iter() {
-                    self.locks.entry(Bytes::copy_from_slice(key)).or_insert(number);
+                    self.locks.keys.entry(Bytes::copy_from_slice(key)).or_insert(number);
                 }
-                if self.locks.len() > self.sender.config.max_locks {
+                if self.locks.keys.len() > self.sender.config.max_locks {
                     return Err(TxnError::TooLarge);
                 }
             }
@@ -529,7 +529,7 @@ impl Txn {
             };
             self.state.learn(&answer);
             if lock.is_some() {
-                self.note_locked(&answer.response);
+                self.locks.note_locked(&answer.response);
             }
             if wait.note(&answer.response, self.sender.env.clock.monotonic()) {
                 wait.turn();

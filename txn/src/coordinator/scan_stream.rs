@@ -77,11 +77,6 @@ impl ScanStream {
     /// The typical memory of a stream that reads ahead of a slow consumer.
     pub const READ_AHEAD_BYTES: usize = 4 * PARALLEL_RANGES * QUEUE_BYTES;
 
-    /// Returns the configured number of rows per chunk.
-    pub fn chunk_rows(txn: &Txn) -> u32 {
-        txn.sender.config.memory.chunk_rows
-    }
-
     /// Creates a stream over a half-open span. Sends nothing.
     pub fn new((start, end): (Bytes, Bytes), program: Bytes, chunk_rows: u32) -> Self {
         let span = Span { start: bound(start), end: bound(end) };
@@ -137,7 +132,7 @@ impl ScanStream {
             });
             let reading = self.reading.get_or_insert_with(|| Reading::new(txn, self.scan.clone()));
             if let Some(piece) = reading.pieces.pop_front() {
-                if first_own_write(txn, &start, &piece.end).is_some() {
+                if txn.first_own_write(&start, &piece.end).is_some() {
                     break;
                 }
                 txn.note_read((start, piece.end.clone()), None, std::iter::empty());
@@ -167,14 +162,21 @@ impl ScanStream {
     }
 }
 
-fn first_own_write<'t>(txn: &'t Txn, start: &Bytes, end: &Bytes) -> Option<&'t Bytes> {
-    let (key, _) = txn.buffer.range(start, end, txn.last_visible()).next()?;
-    (!txn.mutation(Mutant::PushdownSkipsOwnWrites)).then_some(key)
+impl Txn {
+    /// Returns the configured number of rows per chunk of a [`ScanStream`].
+    pub fn scan_chunk_rows(&self) -> u32 {
+        self.sender.config.memory.chunk_rows
+    }
+
+    fn first_own_write(&self, start: &Bytes, end: &Bytes) -> Option<&Bytes> {
+        let (key, _) = self.buffer.range(start, end, self.last_visible()).next()?;
+        (!self.mutation(Mutant::PushdownSkipsOwnWrites)).then_some(key)
+    }
 }
 
 impl Reading {
     fn new(txn: &Txn, mut scan: ProcessScan) -> Self {
-        if let Some(key) = first_own_write(txn, &scan.span.start, &scan.span.end) {
+        if let Some(key) = txn.first_own_write(&scan.span.start, &scan.span.end) {
             scan.span.end = key.clone();
         }
         let requester = Requester {

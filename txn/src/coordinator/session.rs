@@ -16,7 +16,7 @@
 //! - S3. A requested lock is released if the request is cancelled.
 //!
 //! A session waits for one lock at a time, but that lock's holder may be waiting for the session's
-//! transaction. After a long wait, [`tell`] therefore links the session and its transaction in the
+//! transaction. After a long wait, [`report_wait`] therefore links the session and its transaction in the
 //! wait-for graph.
 
 use std::collections::BTreeMap;
@@ -32,11 +32,12 @@ use super::cleanup::{Outcome, Unresolved};
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
+use super::locks::{Released, release};
 use super::row_lock::RowLock;
 use super::sender::{Backoff, FanOutDeadline, Sender, request};
 use super::spans::SpanSet;
 use super::state::TxnState;
-use super::wait::{LockWait, Released, release, tell};
+use super::wait::{LockWait, report_wait};
 use crate::api::{
     BatchRequest, ErrorKind, Get, Heartbeat, LockInfo, LockMode, LockNumbers, RequestKind,
     ShowLocks, Span, TxnMeta,
@@ -124,7 +125,7 @@ impl SessionLocks {
                 wait.turn();
                 deadline = self.sender.deadline_in(self.sender.config.op_timeout);
                 if let Some(txn) = txn {
-                    tell(&self.sender, txn, &self.state().meta);
+                    report_wait(&self.sender, txn, &self.state().meta);
                 }
                 continue;
             }
@@ -258,7 +259,7 @@ impl Drop for SessionLocks {
 }
 
 /// Lists the held and awaited locks in a span. The result may be slightly stale.
-pub(crate) async fn shown(sender: &Sender, span: Span) -> Result<Vec<LockInfo>, TxnError> {
+pub(crate) async fn list_locks(sender: &Sender, span: Span) -> Result<Vec<LockInfo>, TxnError> {
     let bound = FanOutDeadline { each: sender.config.op_timeout, end: Duration::MAX };
     let sent = sender.fan_out(vec![span], bound, |spans| {
         let show = |span: &Span| request(RequestKind::ShowLocks(ShowLocks { span: span.clone() }));
