@@ -402,14 +402,14 @@ pub trait Ranges: Send + Sync {
     fn damaged(&self, error: &EngineError);
     /// Replicates a batch evaluated under `eval`. Its highest timestamp, `write_ts`, must be at
     /// least [`Eval::min_write_ts`] and below the lease's expiration, and its size at most
-    /// [`MAX_BATCH_BYTES`]. Resolves once the outcome is certain or unknowable. Use `consequences`
+    /// [`MAX_BATCH_BYTES`]. Resolves once the outcome is certain or unknowable. Use `callbacks`
     /// to wait for local application.
     fn propose(
         &self,
         eval: Eval,
         batch: WriteBatch,
         write_ts: Timestamp,
-        consequences: Box<dyn ProposalCallbacks>,
+        callbacks: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>>;
 }
 

@@ -4,7 +4,7 @@
 //! the nodes that the local store knows of, so they need no majority.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -65,7 +65,7 @@ impl Reports {
         name: &'static str,
         handler: impl Fn(Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync + 'static,
     ) {
-        let mut handlers = self.0.handlers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handlers = self.0.handlers.lock().expect("lock poisoned");
         handlers.insert(name, Arc::new(handler));
     }
 
@@ -120,7 +120,7 @@ impl Reports {
     /// Runs the local handler for a request.
     pub fn serve(&self, request: ReportRequest) -> BoxFuture<'static, RpcResponse> {
         let ReportRequest { name, argument } = request;
-        let handlers = self.0.handlers.lock().unwrap_or_else(PoisonError::into_inner);
+        let handlers = self.0.handlers.lock().expect("lock poisoned");
         let handler = handlers.get(name.as_str()).cloned();
         Box::pin(async move {
             let report = match handler {

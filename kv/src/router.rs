@@ -21,7 +21,7 @@ mod relay;
 mod scatter;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -203,7 +203,7 @@ impl<P: Protocol> Router<P> {
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.0.state.lock().expect("no panic while the cache is held")
+        self.0.state.lock().expect("lock poisoned")
     }
 
     pub(crate) fn env(&self) -> &Env {
@@ -331,7 +331,7 @@ impl<P: Protocol> Router<P> {
                     if known().is_none() {
                         // Neighbours may have evicted the range from the cache, but its start key
                         // never changes.
-                        self.look_again(&range, deadline).await;
+                        self.refresh_descriptor(&range, deadline).await;
                     }
                     let now = known();
                     range = now.ok_or(SendError::Moved)?;
@@ -433,7 +433,7 @@ impl<P: Protocol> Router<P> {
     }
 
     /// Refreshes a cached descriptor. Returns true if it changed.
-    async fn look_again(&self, range: &RangeDescriptor, deadline: Duration) -> bool {
+    async fn refresh_descriptor(&self, range: &RangeDescriptor, deadline: Duration) -> bool {
         let key = &range.start;
         let is_newer = |known: &Directory| known.lookup(key).is_some_and(|now| now != range);
         Box::pin(self.ask_directory(key, deadline, is_newer)).await
@@ -535,7 +535,7 @@ impl<P: Protocol> Router<P> {
         };
         let attempt = Arc::new(Mutex::new(Attempt::NotSent));
         let outcome = attempt.clone();
-        let note = move |attempt| *outcome.lock().unwrap_or_else(PoisonError::into_inner) = attempt;
+        let note = move |attempt| *outcome.lock().expect("lock poisoned") = attempt;
         let call = async move {
             // From here the batch may take effect, even if the call is cut short.
             note(Attempt::Unknown);
@@ -546,7 +546,7 @@ impl<P: Protocol> Router<P> {
         };
         // After a timeout or shutdown, the last recorded outcome applies.
         let _ = env.clock.timeout(left, env.tasks.enter(Box::pin(call))).await;
-        let mut attempt = attempt.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attempt = attempt.lock().expect("lock poisoned");
         std::mem::replace(&mut *attempt, Attempt::Unknown)
     }
 
@@ -583,7 +583,7 @@ impl<P: Protocol> Router<P> {
             });
             let mut doubt =
                 EvictionGuard { router: self, range: range.id(), node, answered: false };
-            match self.attempt_by_any_way(node, ways, ask, deadline).await {
+            match self.attempt_or_relay(node, ways, ask, deadline).await {
                 Attempt::Answer(answer) => {
                     doubt.answered = true;
                     // A follower may have served this request, so its answer does not identify the
@@ -630,7 +630,7 @@ impl<P: Protocol> Router<P> {
             }
             // The range may have moved if a node no longer has it or all known replicas are silent.
             may_have_moved |= silent >= nodes.len();
-            if std::mem::take(&mut may_have_moved) && self.look_again(range, deadline).await {
+            if std::mem::take(&mut may_have_moved) && self.refresh_descriptor(range, deadline).await {
                 return Err(SendError::Moved);
             }
             self.pause(&mut pause, deadline).await.map_err(|_| self.unavailable(range))?;

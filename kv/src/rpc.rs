@@ -752,10 +752,10 @@ pub struct HorizonReport {
     pub latest: u64,
     /// The nodes that it has heard from recently.
     #[prost(uint64, repeated, tag = "2")]
-    pub heard: Vec<u64>,
+    pub recent_peers: Vec<u64>,
     /// The other nodes that it knows of.
     #[prost(uint64, repeated, tag = "3")]
-    pub unheard: Vec<u64>,
+    pub silent_peers: Vec<u64>,
     /// The largest number of nodes that is a minority of every range, if known.
     #[prost(uint64, optional, tag = "4")]
     pub tolerated: Option<u64>,

@@ -166,7 +166,7 @@ impl<P: Protocol> Service<P> {
                 self.store.make_durable(RangeId(range)).await.map(ResponseBody::Durable)
             }
             Some(RequestBody::LeaseOffer(range)) => {
-                self.store.lease_taker(RangeId(range)).map(ResponseBody::LeaseTaker)
+                self.store.answer_lease_offer(RangeId(range)).map(ResponseBody::LeaseTaker)
             }
             Some(RequestBody::Status(range)) => {
                 self.store.status(RangeId(range)).map(ResponseBody::Status)
@@ -186,7 +186,7 @@ impl<P: Protocol> Service<P> {
                 Ok(ResponseBody::Descriptors(Descriptors::default()))
             }
             Some(RequestBody::Snapshot(part)) => {
-                self.store.take_part(part).await?;
+                self.store.receive_snapshot_part(part).await?;
                 Ok(ResponseBody::Descriptors(Descriptors::default()))
             }
             Some(RequestBody::Describe(range)) => {
@@ -281,7 +281,7 @@ impl<P: Protocol> Service<P> {
     pub async fn removal_loop(self, env: Env) {
         let shared = self.store.shared();
         loop {
-            for range in shared.doubted().await {
+            for range in shared.removal_checks().await {
                 let Some(known) = shared.published(range) else { continue };
                 let now = match self.router.describe(&known.descriptor).await {
                     Ok(now) => now,

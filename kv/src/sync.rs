@@ -2,6 +2,9 @@
 //!
 //! These are the standard library's types. In this crate's unit tests, each operation is also a
 //! point at which shuttle can switch threads. The simulator has one thread and cannot do that.
+//!
+//! Every lock in `kv` and `txn` propagates poisoning, with `expect`. A panic under a lock may have
+//! left protocol state half updated, and a node must stop rather than serve from it.
 
 #[cfg(not(test))]
 pub(crate) use std::sync::{

@@ -50,7 +50,7 @@ pub(crate) fn cut(path: &Path, bytes: &[u8], valid: usize) -> io::Result<()> {
 
 /// Rewrites and syncs a file whose contents may be only in the page cache. After a failed sync,
 /// Linux marks such pages clean, so another sync alone would not write them.
-pub(crate) fn make_certain(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn rewrite_and_sync(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).open(path)?;
     file.write_all(&bytes[..end_of_data(bytes)])?;
     file.sync_all()?;

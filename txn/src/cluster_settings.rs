@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Setting values by name.
 pub type Values = BTreeMap<String, String>;
@@ -26,7 +26,7 @@ struct State {
 
 impl ClusterSettings {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().expect("lock poisoned")
     }
 
     /// A number that increases with every change. It is zero until the first read.

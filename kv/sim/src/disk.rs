@@ -177,7 +177,7 @@ impl SimDisk {
     }
 
     pub(crate) fn bad_blocks(&self) -> MutexGuard<'_, Vec<Range<Bytes>>> {
-        self.bad_blocks.lock().expect("no panic while blocks are held")
+        self.bad_blocks.lock().expect("lock poisoned")
     }
 
     /// Starts or ends a stall.
@@ -305,7 +305,7 @@ impl SimDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic while the disk's state is held")
+        self.state.lock().expect("lock poisoned")
     }
 }
 

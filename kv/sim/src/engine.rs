@@ -145,7 +145,7 @@ impl Engine for SimEngine {
                 }
             }
         }
-        let mut state = self.shared.write().expect("no panic while the engine is held");
+        let mut state = self.shared.write().expect("lock poisoned");
         self.journal.append(&body)?;
         state.apply(ops);
         if self.journal.len() > self.checkpoint_floor + 3 * state.checkpoint_len {
@@ -155,7 +155,7 @@ impl Engine for SimEngine {
     }
 
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
-        let mut state = self.shared.write().expect("no panic while the engine is held");
+        let mut state = self.shared.write().expect("lock poisoned");
         let seq = state.seq;
         *state.snapshots.entry(seq).or_default() += 1;
         let disk = self.journal.disk().clone();
@@ -172,7 +172,7 @@ impl Engine for SimEngine {
         choice: FileChoice,
         record: &mut RecordLoss<'_>,
     ) -> Result<Option<FileCheck>, EngineError> {
-        let state = || self.shared.read().expect("no panic while the engine is held");
+        let state = || self.shared.read().expect("lock poisoned");
         let is_chosen = match choice {
             FileChoice::Suspect => state().is_suspected.swap(false, Ordering::Relaxed),
             FileChoice::Below(number) => number > 0,
@@ -298,7 +298,7 @@ struct SimSnapshot {
 
 impl Drop for SimSnapshot {
     fn drop(&mut self) {
-        let mut state = self.shared.write().expect("no panic while the engine is held");
+        let mut state = self.shared.write().expect("lock poisoned");
         if let Some(count) = state.snapshots.get_mut(&self.seq) {
             *count -= 1;
             if *count == 0 {
@@ -322,7 +322,7 @@ impl SimSnapshot {
         if !self.disk.bad_blocks().iter().any(|block| block.start <= last && first < block.end) {
             return Ok(());
         }
-        let state = self.shared.read().expect("no panic while the engine is held");
+        let state = self.shared.read().expect("lock poisoned");
         state.is_suspected.store(true, Ordering::Relaxed);
         Err(EngineError::Unreadable("checksum mismatch".into()))
     }
@@ -343,7 +343,7 @@ impl EngineSnapshot for SimSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.check()?;
         self.check_blocks(key, key)?;
-        let state = self.shared.read().expect("no panic while the engine is held");
+        let state = self.shared.read().expect("lock poisoned");
         let key = Key::new(Bytes::copy_from_slice(key));
         Ok(state.entries.get(&key).and_then(|versions| self.visible(versions)).cloned())
     }
@@ -369,7 +369,7 @@ struct Walk<'a> {
 impl Walk<'_> {
     /// Reads the next chunk. Invisible keys count too, which bounds the time under the lock.
     fn fill(&mut self) {
-        let state = self.snapshot.shared.read().expect("no panic while the engine is held");
+        let state = self.snapshot.shared.read().expect("lock poisoned");
         let Range { start, end } = self.left.clone();
         let mut entries = state.entries.range(Key::new(start)..Key::new(end));
         let mut last = None;

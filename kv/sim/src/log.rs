@@ -88,11 +88,11 @@ impl SimLog {
 
 impl RaftLog for SimLog {
     fn groups(&self) -> Vec<RangeId> {
-        self.state.read().expect("no panic while the log is held").groups.keys().copied().collect()
+        self.state.read().expect("lock poisoned").groups.keys().copied().collect()
     }
 
     fn state(&self, range: RangeId) -> Result<Option<GroupState>, LogError> {
-        let state = self.state.read().expect("no panic while the log is held");
+        let state = self.state.read().expect("lock poisoned");
         Ok(state.groups.get(&range).map(|group| group.state.clone()))
     }
 
@@ -103,7 +103,7 @@ impl RaftLog for SimLog {
         high: u64,
         max_bytes: u64,
     ) -> Result<Vec<Entry>, LogError> {
-        let state = self.state.read().expect("no panic while the log is held");
+        let state = self.state.read().expect("lock poisoned");
         if low >= high {
             return Ok(Vec::new());
         }
@@ -129,7 +129,7 @@ impl RaftLog for SimLog {
     }
 
     fn term(&self, range: RangeId, index: u64) -> Result<u64, LogError> {
-        let state = self.state.read().expect("no panic while the log is held");
+        let state = self.state.read().expect("lock poisoned");
         let group = state.groups.get(&range).ok_or(LogError::NoEntry { range, index })?;
         if index == group.state.truncated.0 {
             return Ok(group.state.truncated.1);
@@ -138,7 +138,7 @@ impl RaftLog for SimLog {
     }
 
     fn append(&self, batch: LogBatch) -> Result<(), LogError> {
-        let mut state = self.state.write().expect("no panic while the log is held");
+        let mut state = self.state.write().expect("lock poisoned");
         state.check(&batch)?;
         if batch.groups.is_empty() {
             return Ok(());

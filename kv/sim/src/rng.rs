@@ -23,7 +23,7 @@ impl Seeded {
 
 impl Rng for Seeded {
     fn next_u64(&self) -> u64 {
-        let mut state = self.state.lock().expect("a test's generator");
+        let mut state = self.state.lock().expect("lock poisoned");
         *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = *state;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

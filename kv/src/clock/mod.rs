@@ -61,7 +61,7 @@ struct Inner {
     source: Arc<dyn TimeSource>,
     max_offset: Duration,
     steady: Mutex<Steady>,
-    /// A deliberate bug: see [`Clock::follow_anybody`].
+    /// A deliberate bug: see [`Clock::disable_offset_check`].
     is_credulous: AtomicBool,
     /// See [`Clock::restart_bound`].
     restart_bound: AtomicU64,
@@ -201,7 +201,7 @@ impl Clock {
 
     /// Locks the generator and sets its physical time to `steady_ms`.
     fn generator_at(&self, steady_ms: u64) -> MutexGuard<'_, HlcGenerator<ManualClock>> {
-        let hlc = self.0.hlc.lock().expect("no panic while the clock is held");
+        let hlc = self.0.hlc.lock().expect("lock poisoned");
         let wall = steady_ms.max(Timestamp::ZERO.wall_ms());
         hlc.set_current_timestamp(
             i64::try_from(wall).expect("a wall clock before the year 292 million"),
@@ -210,7 +210,7 @@ impl Clock {
     }
 
     fn steady(&self) -> MutexGuard<'_, Steady> {
-        self.0.steady.lock().expect("no panic while the steady time is held")
+        self.0.steady.lock().expect("lock poisoned")
     }
 
     /// The steady time, in milliseconds of the Unix epoch.
@@ -302,7 +302,7 @@ impl Clock {
     /// Advances the clock past `ts` without an offset check. Restores a bound from before a restart
     /// when no other node's clock matters.
     pub fn forward(&self, ts: Timestamp) {
-        forward(&self.0.hlc.lock().expect("no panic while the clock is held"), ts);
+        forward(&self.0.hlc.lock().expect("lock poisoned"), ts);
     }
 
     /// Rejects a timestamp more than the maximum offset ahead of steady time, so that one faulty
@@ -329,7 +329,7 @@ impl Clock {
     }
 
     /// A deliberate bug: [`Clock::update`] refuses nothing from now on.
-    pub(crate) fn follow_anybody(&self) {
+    pub(crate) fn disable_offset_check(&self) {
         self.0.is_credulous.store(true, Ordering::Relaxed);
     }
 

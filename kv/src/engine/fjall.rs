@@ -35,7 +35,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use fjall::config::{BlockSizePolicy, CompressionPolicy};
@@ -130,7 +130,7 @@ pub struct FjallEngine {
     repairs: Repairs,
     rows: Arc<RowCache>,
     spans: Arc<SpanCache>,
-    shown: Mutex<VisibleState>,
+    visible: Mutex<VisibleState>,
     pool: Option<Arc<dyn ReadPool>>,
 }
 
@@ -172,7 +172,7 @@ impl FjallEngine {
             (Arc::default(), Arc::default(), Arc::new(Suspects::new(&space)));
         let threads = options.compaction_threads;
         let compactor = Compactor::start(&db, &space, &ages, &suspects, threads)?;
-        let (applying, shown) =
+        let (applying, visible) =
             (Mutex::new(LastBatch { sequence, is_empty: false }), Mutex::default());
         let rows = Arc::new(RowCache::new(options.row_cache_bytes / 4 * 3));
         let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
@@ -192,7 +192,7 @@ impl FjallEngine {
             repairs: Repairs::default(),
             rows,
             spans: Arc::new(SpanCache::new(options.row_cache_bytes / 4)),
-            shown,
+            visible,
             pool: options.read_pool.clone(),
         };
         if engine.space.approximate_len() == 0 {
@@ -204,7 +204,7 @@ impl FjallEngine {
     }
 
     fn applying(&self) -> MutexGuard<'_, LastBatch> {
-        self.applying.lock().unwrap_or_else(PoisonError::into_inner)
+        self.applying.lock().expect("lock poisoned")
     }
 
     fn journal_batch(&self, ops: &[EngineOp]) -> fjall::OwnedWriteBatch {
@@ -241,14 +241,13 @@ impl FjallEngine {
         Ok(last.sequence)
     }
 
-    fn shown(&self) -> MutexGuard<'_, VisibleState> {
-        // Poisoning is harmless: each update is a single operation.
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
+    fn visible(&self) -> MutexGuard<'_, VisibleState> {
+        self.visible.lock().expect("lock poisoned")
     }
 
     /// Returns the snapshot shared by all readers between two batches.
     fn present(&self) -> Arc<FjallSnapshot> {
-        let VisibleState { batches, snapshot } = &mut *self.shown();
+        let VisibleState { batches, snapshot } = &mut *self.visible();
         let take = || {
             // Enter the epoch first, so that the view is no older than it.
             let _age = self.ages.enter();
@@ -291,7 +290,7 @@ impl FjallEngine {
         fjall_ingest::write(&self.space, &*before, batch, |key| {
             self.rows.invalidate(batches, key)
         })?;
-        *self.shown() = VisibleState { batches, snapshot: None };
+        *self.visible() = VisibleState { batches, snapshot: None };
         self.compactor.note_ingestion();
         Ok(true)
     }
@@ -311,15 +310,15 @@ impl FjallEngine {
     }
 
     /// Drops the cached snapshot, which would pin obsolete tables indefinitely on an idle store.
-    fn let_go(&self) {
+    fn release_snapshot(&self) {
         if let Ok(_applying) = self.applying.try_lock() {
-            self.shown().snapshot = None;
+            self.visible().snapshot = None;
         }
     }
 
     /// Makes all applied batches durable. `fsync` runs without any of fjall's locks.
     fn sync_with(&self, fsync: impl FnOnce(&File) -> io::Result<()>) -> Result<(), EngineError> {
-        self.let_go();
+        self.release_snapshot();
         let write_out =
             || self.db.persist(PersistMode::Buffer).map_err(|error| self.explain(error));
         write_out()?;
@@ -378,7 +377,7 @@ impl Engine for FjallEngine {
         self.rows.write(batches, &ops);
         self.spans.write(batches, &ops);
         self.commit(writes, &mut last)?;
-        *self.shown() = VisibleState { batches, snapshot: None };
+        *self.visible() = VisibleState { batches, snapshot: None };
         self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
     }
 
@@ -412,7 +411,7 @@ impl Engine for FjallEngine {
     }
 
     fn reclaim(&self, begins: bool) -> Result<bool, EngineError> {
-        self.let_go();
+        self.release_snapshot();
         if begins {
             return self.begin_reclaim().map(|()| true);
         }

@@ -10,7 +10,7 @@
 #![expect(clippy::disallowed_methods, reason = "the real engine has real threads")]
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -92,7 +92,7 @@ impl Compactor {
     /// Wakes the threads after an ingestion.
     pub(super) fn note_ingestion(&self) {
         let last = &self.shared.last_ingestion;
-        *last.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *last.lock().expect("lock poisoned") = Some(Instant::now());
         self.threads.iter().for_each(|handle| handle.thread().unpark());
     }
 
@@ -151,7 +151,7 @@ impl Shared {
 
     /// Runs at most one compaction. Returns true if the set of tables has changed.
     fn compact(&self) -> fjall::Result<bool> {
-        let last = *self.last_ingestion.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *self.last_ingestion.lock().expect("lock poisoned");
         let is_bulk = last.is_some_and(|last| last.elapsed() < BULK_PAUSE);
         let tree = &self.space.tree;
         let before = tree.current_version().id();

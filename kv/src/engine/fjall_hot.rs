@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -48,8 +48,7 @@ pub(super) enum Part {
 
 impl HotKeys {
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        // Poisoning is harmless: the counts are approximate.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().expect("lock poisoned")
     }
 
     /// Counts the writes in `ops`.

@@ -6,7 +6,7 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use super::EngineError;
 use super::fjall_repair::journals;
@@ -23,7 +23,7 @@ impl JournalSync {
         dir: &Path,
         fsync: impl FnOnce(&File) -> io::Result<()>,
     ) -> Result<(), EngineError> {
-        let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.0.lock().expect("lock poisoned");
         let missing = || EngineError::Io(format!("{} has no journal", dir.display()));
         let (newest, path) = journals(dir)?.pop().ok_or_else(missing)?;
         let file = match open.take() {

@@ -16,7 +16,7 @@
 use std::collections::VecDeque;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace, SeqNo};
@@ -54,8 +54,7 @@ impl Default for SnapshotEpochs {
 
 impl SnapshotEpochs {
     fn ages(&self) -> MutexGuard<'_, VecDeque<(SeqNo, Arc<()>)>> {
-        // Poisoning is harmless: each update is a single operation.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().expect("lock poisoned")
     }
 
     /// Pins the current epoch. Call this before taking a snapshot.

@@ -48,7 +48,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{EngineError, fjall_manifest, fjall_table};
 use crate::keys::Space;
-use crate::torn::{cut, end_of_data, lock, make_certain};
+use crate::torn::{cut, end_of_data, lock, rewrite_and_sync};
 
 const TRAILER: &[u8] = b"FJL\x03";
 /// See R5. The value is empty in a store's first batch.
@@ -109,7 +109,7 @@ pub(super) fn repair(dir: &Path) -> Result<Option<u64>, EngineError> {
         if examined.torn {
             cut(&path, &bytes, examined.valid)?;
         }
-        make_certain(&path, &bytes[..examined.valid])?;
+        rewrite_and_sync(&path, &bytes[..examined.valid])?;
     }
     for keyspace in fjall_manifest::keyspaces(dir)? {
         fjall_table::rewrite_damaged(&keyspace, false)?;

@@ -100,7 +100,7 @@ impl RowCache {
     /// Like [`RowCache::invalidate`], for all keys.
     pub(super) fn invalidate_all(&self, batch: u64) {
         for shard in &self.0 {
-            let mut shard = shard.lock().expect("no panic while rows are cached");
+            let mut shard = shard.lock().expect("lock poisoned");
             shard.written.fill(batch);
             shard.rows.clear();
         }

@@ -108,7 +108,7 @@ impl SpanCache {
 
     /// Locks the state for a caller that knows `applied` to be complete.
     fn state(&self, applied: u64) -> MutexGuard<'_, State> {
-        let mut state = self.0.lock().expect("no panic while spans are cached");
+        let mut state = self.0.lock().expect("lock poisoned");
         if state.batch < applied {
             // The cache has missed a batch (P3).
             state.chunks.clear();

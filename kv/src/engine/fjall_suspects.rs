@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use fjall::{AbstractTree, Keyspace};
 use lsm_tree::{Table, TableId};
@@ -30,8 +30,7 @@ impl Suspects {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Poisoning is harmless: the queue is only a hint.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().expect("lock poisoned")
     }
 
     /// Converts the error of a read from `first` through `last`.

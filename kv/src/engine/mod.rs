@@ -84,8 +84,8 @@ pub(crate) fn no_room(error: &io::Error) -> Option<String> {
         io::ErrorKind::FileTooLarge => "File too large",
         _ => return None,
     };
-    let told = error.to_string();
-    Some(if told.contains(words) { told } else { format!("{words} ({told})") })
+    let message = error.to_string();
+    Some(if message.contains(words) { message } else { format!("{words} ({message})") })
 }
 
 impl From<io::Error> for EngineError {

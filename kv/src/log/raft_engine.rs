@@ -192,7 +192,7 @@ impl RaftEngineLog {
     fn flush_now(&self, sync: bool) -> Result<(), LogError> {
         let mut writer = self.writer();
         let sync = sync || writer.is_purging;
-        let mut appended = self.appended.lock().expect("no panic while records are made");
+        let mut appended = self.appended.lock().expect("lock poisoned");
         let mut records = std::mem::take(&mut *appended);
         drop(appended);
         if records.is_empty() {
@@ -327,7 +327,7 @@ impl RaftEngineLog {
     }
 
     fn in_the_way(&self) -> MutexGuard<'_, BTreeSet<RangeId>> {
-        self.in_the_way.lock().expect("no panic while ranges are named")
+        self.in_the_way.lock().expect("lock poisoned")
     }
 }
 
@@ -384,11 +384,11 @@ fn load(engine: &Engine<Files>, range: RangeId) -> Result<Option<GroupState>, Lo
 
 impl RaftLog for RaftEngineLog {
     fn groups(&self) -> Vec<RangeId> {
-        self.states.read().expect("no panic while the states are held").keys().copied().collect()
+        self.states.read().expect("lock poisoned").keys().copied().collect()
     }
 
     fn state(&self, range: RangeId) -> Result<Option<GroupState>, LogError> {
-        Ok(self.states.read().expect("no panic while the states are held").get(&range).cloned())
+        Ok(self.states.read().expect("lock poisoned").get(&range).cloned())
     }
 
     fn entries(
@@ -460,10 +460,10 @@ impl RaftLog for RaftEngineLog {
         for (range, write) in &batch.groups {
             group::check(*range, self.state(*range)?.as_ref(), write)?;
         }
-        let mut records = self.appended.lock().expect("no panic while records are made");
+        let mut records = self.appended.lock().expect("lock poisoned");
         for (range, write) in &batch.groups {
             let after = self.add(&mut records, *range, self.state(*range)?, write)?;
-            let mut states = self.states.write().expect("no panic while the states are held");
+            let mut states = self.states.write().expect("lock poisoned");
             match after {
                 Some(state) => states.insert(*range, state),
                 None => states.remove(range),

@@ -39,7 +39,7 @@ use bytes::Buf;
 use super::LogError;
 use super::raft_engine_synced::{Position, Queue, Synced};
 use crate::engine::no_room;
-use crate::torn::{cut, lock, make_certain};
+use crate::torn::{cut, lock, rewrite_and_sync};
 
 const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5";
 const BATCH_HEADER: usize = 16;
@@ -76,7 +76,7 @@ pub(super) fn repair(dir: &Path) -> Result<(), LogError> {
         } else if valid < bytes.len() {
             fs::File::options().write(true).open(&path)?.set_len(valid as u64)?;
         }
-        make_certain(&path, &bytes[..valid])?;
+        rewrite_and_sync(&path, &bytes[..valid])?;
     }
     Ok(())
 }

@@ -224,7 +224,7 @@ impl Fleet {
     }
 
     /// Returns true if moving a replica from `from` to `to` does not worsen the score.
-    pub(super) fn lie_as_well(
+    pub(super) fn keeps_score(
         &self,
         fit: &Fit,
         candidates: &[usize],

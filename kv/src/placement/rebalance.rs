@@ -76,7 +76,7 @@ impl Fleet {
             groups.filter_map(|(_, group)| self.open_seat(case.fit, *group, case.candidates));
         let fits = |to: &usize| {
             self.candidate(*to).weight < below
-                && self.lie_as_well(case.fit, case.candidates, from, *to)
+                && self.keeps_score(case.fit, case.candidates, from, *to)
         };
         let to = candidates.filter(fits).min_by_key(|to| self.candidate(*to).weight)?;
         // An under-replicated range waits for more nodes. Spreading such ranges would only make the

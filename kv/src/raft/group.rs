@@ -25,11 +25,11 @@ const INFLIGHT_MESSAGES_MAX: usize = 64;
 /// Raft's limit on uncommitted bytes. Client proposals hit a lower limit first.
 pub(crate) const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
 /// Maximum backlog of withheld committed bytes with which a replica may campaign.
-pub const STANDING_BYTES_MAX: usize = 64 << 20;
+pub const CAMPAIGN_BACKLOG_MAX: usize = 64 << 20;
 /// Approximate overhead per entry.
 pub const ENTRY_OVERHEAD: usize = 128;
 /// Maximum lag, in entries, for promotion to voter.
-const LEARNT_BUT_FOR: u64 = 100;
+const PROMOTION_LAG_MAX: u64 = 100;
 /// Bytes of committed entries handed out in one turn.
 const COMMITTED_BYTES_PER_TURN_MAX: u64 = 4 << 20;
 
@@ -59,7 +59,7 @@ pub(crate) enum FollowerState {
     Probed,
     /// It needs a snapshot.
     TakesSnapshot,
-    /// It has not been heard for long.
+    /// It has not responded for a long time.
     Gone,
 }
 
@@ -200,9 +200,9 @@ impl<W> Group<W> {
 
     /// Returns true if this replica may campaign. Its unapplied backlog must be small, since
     /// raft-rs reads it all. A sole voter wins immediately, so its log must be durable first.
-    pub fn may_stand(&self) -> bool {
+    pub fn may_campaign(&self) -> bool {
         let leads_at_once = !self.has_followers() && self.is_writing();
-        self.withheld_bytes <= STANDING_BYTES_MAX && !leads_at_once
+        self.withheld_bytes <= CAMPAIGN_BACKLOG_MAX && !leads_at_once
     }
 
     /// True iff something of an earlier turn is being written.
@@ -212,7 +212,7 @@ impl<W> Group<W> {
 
     /// Ticks the group, unless this is a follower that may not campaign.
     pub fn tick(&mut self) {
-        if !self.is_leader() && !self.may_stand() {
+        if !self.is_leader() && !self.may_campaign() {
             return;
         }
         self.node.tick();
@@ -223,7 +223,7 @@ impl<W> Group<W> {
     /// a win and panic.
     pub fn campaign(&mut self) {
         let raft = &self.node.raft;
-        if !self.may_stand() || raft.prs().get(raft.id).is_none() {
+        if !self.may_campaign() || raft.prs().get(raft.id).is_none() {
             return;
         }
         // On error, the election timeout retries.
@@ -317,17 +317,17 @@ impl<W> Group<W> {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
         let now = self.node.store().conf();
-        let has_learnt = |id: &u64| {
+        let is_caught_up = |id: &u64| {
             let progress = raft.prs().get(*id);
             progress.is_some_and(|progress| {
                 progress.state == ProgressState::Replicate
-                    && progress.matched + LEARNT_BUT_FOR >= last
+                    && progress.matched + PROMOTION_LAG_MAX >= last
             })
         };
         let is_free =
             self.is_leader() && !raft.has_pending_conf() && raft.lead_transferee.is_none();
         let mut new = next.voters.iter().filter(|id| !now.voters.contains(id));
-        let change = conf::change(now, next).filter(|_| is_free && new.all(has_learnt));
+        let change = conf::change(now, next).filter(|_| is_free && new.all(is_caught_up));
         // A joint configuration can only be left. raft-rs would replace any other change with an
         // empty entry and report success.
         let is_joint = !now.voters_outgoing.is_empty();
@@ -389,7 +389,7 @@ impl<W> Group<W> {
     }
 
     /// Returns true if the follower has this leader's entire log and knows it is committed.
-    pub(crate) fn knows_all(&self, replica: ReplicaId) -> bool {
+    pub(crate) fn is_up_to_date(&self, replica: ReplicaId) -> bool {
         self.node.raft.prs().get(replica.0).is_some_and(|progress| {
             progress.state == ProgressState::Replicate
                 && progress.committed_index.min(progress.matched) == self.last_index()

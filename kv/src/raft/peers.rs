@@ -29,7 +29,7 @@ pub(crate) struct Peers {
 #[derive(Clone)]
 struct Peer {
     address: Address,
-    /// The tick in which it was last heard.
+    /// The tick of its last message.
     last_message: u64,
     /// Last tick at which the peer was known to be live. Can exceed `last_message` after
     /// quiescence.
@@ -72,7 +72,7 @@ impl Peers {
         self.known.get(&replica).map_or(0, |peer| peer.last_message)
     }
 
-    /// The tick in which a replica was last heard, or known to be there.
+    /// The last tick in which a replica sent a message or was otherwise known to be live.
     pub(crate) fn last_live(&self, replica: ReplicaId) -> u64 {
         self.known.get(&replica).map_or(0, |peer| peer.last_live)
     }

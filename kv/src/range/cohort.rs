@@ -55,6 +55,6 @@ impl Cohort {
     }
 
     fn left(&self) -> MutexGuard<'_, Vec<RangeId>> {
-        self.left.lock().expect("no panic while a range is noted")
+        self.left.lock().expect("lock poisoned")
     }
 }

@@ -4,7 +4,7 @@
 //! random number.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 
@@ -38,7 +38,7 @@ impl Load {
             return;
         }
         let asked = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
-        let mut sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sample = self.sample.lock().expect("lock poisoned");
         match sample.get_mut(place as usize) {
             Some(other) => *other = asked,
             None => sample.push(asked),
@@ -58,7 +58,7 @@ impl Load {
     /// How many requests there were since this was called last, and a sample of them.
     pub fn take(&self) -> (u64, Vec<RequestSpan>) {
         let requests = self.requests.swap(0, Ordering::Relaxed);
-        let mut sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sample = self.sample.lock().expect("lock poisoned");
         (requests, std::mem::take(&mut *sample))
     }
 }

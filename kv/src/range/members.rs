@@ -292,7 +292,7 @@ mod tests {
                     }
                     NextStep::Step(next) => {
                         assert!(range.may_become(&next) && next.may_lead(holder));
-                        assert!(do_meet(&range, &next), "{} {}", shown(&range), shown(&next));
+                        assert!(quorums_intersect(&range, &next), "{} {}", shown(&range), shown(&next));
                         range = next;
                         steps += 1;
                     }
@@ -307,7 +307,7 @@ mod tests {
     }
 
     /// Returns true if all quorums of the two configurations intersect.
-    fn do_meet(one: &RangeDescriptor, other: &RangeDescriptor) -> bool {
+    fn quorums_intersect(one: &RangeDescriptor, other: &RangeDescriptor) -> bool {
         let decides = |range: &RangeDescriptor, set: u64| {
             let conf = range.conf_state();
             let has = |voters: &[u64]| {

@@ -209,7 +209,7 @@ impl Tracker {
     }
 
     fn writers(&self) -> MutexGuard<'_, Writers> {
-        self.writers.lock().expect("no panic while slots are counted")
+        self.writers.lock().expect("lock poisoned")
     }
 }
 

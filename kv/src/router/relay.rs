@@ -41,7 +41,7 @@ const DETOUR_AFTER: Duration = Duration::from_millis(600);
 
 impl<P: Protocol> Router<P> {
     /// An attempt at a node: directly, or by way of one of `nodes`.
-    pub(super) async fn attempt_by_any_way(
+    pub(super) async fn attempt_or_relay(
         &self,
         node: NodeId,
         nodes: &[NodeId],
@@ -61,10 +61,10 @@ impl<P: Protocol> Router<P> {
         if now < since + DETOUR_AFTER || self.0.env.mutation(Mutant::NoDetours) {
             return direct;
         }
-        Box::pin(self.go_round(node, nodes, ask, deadline)).await
+        Box::pin(self.attempt_via_relay(node, nodes, ask, deadline)).await
     }
 
-    async fn go_round(
+    async fn attempt_via_relay(
         &self,
         node: NodeId,
         nodes: &[NodeId],

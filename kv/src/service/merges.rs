@@ -94,7 +94,7 @@ impl<P: Protocol> Service<P> {
             let open = self.store.unfinished_merges(&unfinished.take(&shared));
             for range in open {
                 if let Err(why) = self.merge(range).await {
-                    unfinished.look_again([range]);
+                    unfinished.requeue([range]);
                     tracing::debug!(%range, why = why.message, "merge still unfinished");
                 }
             }
@@ -148,7 +148,7 @@ impl<P: Protocol> Service<P> {
                 MergeError::Served(right) => {
                     self.router.give_lease(right, self.store.node()).await.is_ok()
                 }
-                MergeError::Placed => self.bring(left.end.clone(), &left).await,
+                MergeError::Placed => self.colocate(left.end.clone(), &left).await,
                 MergeError::NotHere => return Err(self.store.not_holder(range)),
                 MergeError::Never | MergeError::Later(_) => false,
             };
@@ -161,7 +161,7 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Colocates the range starting at `start` with `to`.
-    async fn bring(&self, start: Bytes, to: &RangeDescriptor) -> bool {
+    async fn colocate(&self, start: Bytes, to: &RangeDescriptor) -> bool {
         let places = to.replicas.iter().map(ReplicaTarget::of).collect();
         match self.router.move_replicas(start, places).await {
             // Update the directory, or placement would plan from the old descriptor.

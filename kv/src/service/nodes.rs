@@ -75,7 +75,7 @@ struct ReportState {
 
 impl NodeReports {
     fn received(&self) -> MutexGuard<'_, ReportState> {
-        self.received.lock().expect("no panic while reports are held")
+        self.received.lock().expect("lock poisoned")
     }
 
     /// Discards all reports after losing the meta lease, since they would become stale.
@@ -154,7 +154,7 @@ impl<P: Protocol> Service<P> {
             }
             Some(NodeOperation::Join(newcomer)) => self.admit(&newcomer).await?.0,
             Some(NodeOperation::Stand(change)) => {
-                self.stand(change).await?;
+                self.change_membership(change).await?;
                 0
             }
             Some(NodeOperation::CheckRemoval(node)) => {
@@ -343,7 +343,7 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Changes a node's membership status.
-    async fn stand(&self, change: MembershipChange) -> Result<(), RangeError> {
+    async fn change_membership(&self, change: MembershipChange) -> Result<(), RangeError> {
         let id = NodeId(change.node_id);
         let membership_status = MembershipStatus::try_from(change.membership_status)
             .map_err(|_| invalid("unknown node status"))?;
@@ -392,7 +392,7 @@ impl<P: Protocol> Service<P> {
 
     /// Registers unknown nodes that hold replicas, as after bootstrap, and marks silent nodes (E1).
     /// Returns the live nodes, or `None` if it is too early to tell.
-    pub(super) async fn judge(
+    pub(super) async fn live_nodes(
         &self,
         env: &Env,
         policy: &Policy,

@@ -51,11 +51,11 @@ struct ActiveMoves {
 
 impl ActiveMoves {
     fn ranges(&self) -> MutexGuard<'_, BTreeMap<RangeId, Vec<ReplicaTarget>>> {
-        self.ranges.lock().expect("no panic while moves are held")
+        self.ranges.lock().expect("lock poisoned")
     }
 
     fn hosts(&self) -> MutexGuard<'_, Vec<Host>> {
-        self.hosts.lock().expect("no panic while hosts are held")
+        self.hosts.lock().expect("lock poisoned")
     }
 }
 
@@ -123,7 +123,7 @@ impl<P: Protocol> Service<P> {
             let dead_after = self.store.shared().overrides().dead_after;
             let policy = Policy { dead_after: dead_after.unwrap_or(policy.dead_after), ..policy };
             // Register new and silent nodes before planning.
-            let Ok(Some(responsive)) = self.judge(&env, &policy).await else { continue };
+            let Ok(Some(responsive)) = self.live_nodes(&env, &policy).await else { continue };
             let Some(rules) = self.store.shared().zone_configs() else { continue };
             let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
             let (draining, now_ms) = (self.node_reports.draining(), env.clock.now().wall_ms());

@@ -151,7 +151,7 @@ mod tests {
             assert_eq!(
                 report_at(&mut tally, second, 3, 8),
                 Some(0),
-                "{node_reports:?} has not heard it"
+                "{node_reports:?} has not received it"
             );
         }
     }

@@ -64,7 +64,7 @@ impl<P: Protocol> Service<P> {
                     let looks = busy.entry(range).or_default();
                     looks.push(sample);
                     if looks.len() == BUSY_LOOKS {
-                        self.relieve(&env, range, mode, &std::mem::take(looks).concat()).await;
+                        self.split_by_load(&env, range, mode, &std::mem::take(looks).concat()).await;
                     }
                 }
             }
@@ -72,8 +72,8 @@ impl<P: Protocol> Service<P> {
             let bordered = self.store.bordered_ranges(&changed);
             let large = self.store.large_ranges(&changed);
             // Recheck these ranges regardless of the outcome.
-            looks.look_again(bordered.iter().map(|(range, _)| *range));
-            looks.look_again(large.iter().map(|(range, ..)| *range));
+            looks.requeue(bordered.iter().map(|(range, _)| *range));
+            looks.requeue(large.iter().map(|(range, ..)| *range));
             self.split_at_zone_boundaries(bordered).await;
             stuck.retain(|range, _| large.iter().any(|(large, ..)| large == range));
             let is_free = |(range, size, _): &(RangeId, u64, u64)| {
@@ -119,7 +119,7 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Splits a range at the key that balances its load, if there is one.
-    async fn relieve(&self, env: &Env, range: RangeId, mode: LoadSplit, sample: &[(Bytes, Bytes)]) {
+    async fn split_by_load(&self, env: &Env, range: RangeId, mode: LoadSplit, sample: &[(Bytes, Bytes)]) {
         let Some(key) = fair_cut(sample).map(|key| self.policy.boundary(&key)) else { return };
         let spanning = sample.iter().filter(|(start, end)| *start < key && key < *end).count();
         let is_useful =

@@ -131,7 +131,7 @@ pub(super) fn write(batch: &mut EngineBatch, bound: Timestamp) {
 }
 
 /// Explains why the node is not ready, if it is waiting for its clock.
-pub(super) fn trouble(clock: &Clock) -> Option<String> {
+pub(super) fn unavailable_reason(clock: &Clock) -> Option<String> {
     let wait = Some(remaining_wait(clock)).filter(|wait| *wait > READY_WAIT_MAX)?.as_secs();
     Some(format!("the clock went back across a restart: waiting {wait} s for it to catch up"))
 }

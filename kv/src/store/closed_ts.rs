@@ -194,7 +194,7 @@ impl ClosedTsSender {
 
     /// Sends one update to each peer with idle ranges. The cost scales with the changed ranges.
     pub async fn round(&mut self, env: &Env, shared: &Shared) {
-        let Some((through, changed)) = shared.closed_ts_receiver().take_news(env.node_id) else {
+        let Some((through, changed)) = shared.closed_ts_receiver().take_changes(env.node_id) else {
             return;
         };
         for (range, place) in changed {

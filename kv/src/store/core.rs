@@ -580,7 +580,7 @@ impl Core {
     /// Ticks every awake group and runs any maintenance that is due.
     fn tick(&mut self, now: Timestamp) {
         // A node with a stalled disk must not win elections, since it could not write the log.
-        let may_stand =
+        let may_campaign =
             self.ticks.is_multiple_of(CANDIDACY_TICKS) && !self.shared.disk.is_suspected();
         let looks_at_logs = self.ticks.is_multiple_of(TRUNCATION_TICKS);
         self.release_unsupported_followers(now);
@@ -603,7 +603,7 @@ impl Core {
             }
             let is_due = match replica.group.is_leader() {
                 true => now >= replica.quiet_until || (looks_at_logs && replica.has_grown),
-                false => may_stand && replica.group.is_leaderless(),
+                false => may_campaign && replica.group.is_leaderless(),
             };
             if is_due {
                 due.push(range);

@@ -147,7 +147,7 @@ impl DriverLock {
                 next_tick = now + tick;
                 timer = env.clock.pace(tick);
             }
-            match driver.go_on(is_tick).await {
+            match driver.run_turns(is_tick).await {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(error) => return shared.fail((&error).into()),
@@ -173,7 +173,7 @@ impl DriverLock {
         }
         let shared = driver.shared.clone();
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
-        match driver.go_on(false).now_or_never() {
+        match driver.run_turns(false).now_or_never() {
             Some(Ok(goes_on)) => goes_on && !driver.needs_alarm(),
             Some(Err(error)) => {
                 shared.fail((&error).into());
@@ -209,7 +209,7 @@ impl Driver {
     }
 
     /// Consumes inputs and runs turns. Returns false if the store has stopped. Cancel-safe (D2).
-    async fn go_on(&mut self, is_tick: bool) -> Result<bool, LogError> {
+    async fn run_turns(&mut self, is_tick: bool) -> Result<bool, LogError> {
         if self.shared.failure.get().is_some() {
             return Ok(false);
         }
@@ -244,7 +244,7 @@ impl Driver {
             self.core.step(self.env.clock.now(), input)?;
         }
         if is_tick {
-            self.hand_on_gathered();
+            self.send_buffered_work();
             self.core.step(self.env.clock.now(), Input::Tick)?;
         }
         if self.shared.disk.is_suspected() {
@@ -272,7 +272,7 @@ impl Driver {
         // write.
         let (entries, orders): (Vec<_>, Vec<_>) =
             effects.apply.into_iter().partition(|work| matches!(work, Work::Apply(_)));
-        self.hand_on(entries);
+        self.send_work(entries);
         let write = Write {
             must_sync: effects.must_sync,
             persisting: effects.persisting,
@@ -333,7 +333,7 @@ impl Driver {
         }
         if is_alone {
             self.core.logs_are_reset()?;
-            self.hand_on(orders);
+            self.send_work(orders);
         }
         Ok(())
     }
@@ -348,7 +348,7 @@ impl Driver {
     }
 
     /// Sends work to the apply loop, buffering it if it has no waiters (D5).
-    fn hand_on(&mut self, work: Vec<Work>) {
+    fn send_work(&mut self, work: Vec<Work>) {
         let (gathered, bytes) = &mut self.gathered;
         let mut is_awaited = false;
         for work in work {
@@ -359,12 +359,12 @@ impl Driver {
             gathered.push(work);
         }
         if is_awaited || gathered.len() >= GATHERED_MAX || *bytes >= GATHERED_BYTES_MAX {
-            self.hand_on_gathered();
+            self.send_buffered_work();
         }
     }
 
     /// Sends buffered work. A stopped apply loop has recorded a failure, which the next turn sees.
-    fn hand_on_gathered(&mut self) {
+    fn send_buffered_work(&mut self) {
         self.gathered.1 = 0;
         for work in self.gathered.0.drain(..) {
             if let Err(TrySendError::Full(_)) = self.apply.try_send(work) {

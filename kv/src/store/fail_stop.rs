@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
@@ -74,7 +74,7 @@ impl FailStopEngine {
     }
 
     fn mirror(&self) -> MutexGuard<'_, Mirror> {
-        self.mirror.lock().unwrap_or_else(PoisonError::into_inner)
+        self.mirror.lock().expect("lock poisoned")
     }
 
     /// Checks and repairs one file. An error has stopped the store.
@@ -115,7 +115,7 @@ impl FailStopEngine {
         let mut fruitless = 0;
         while damage::has_metadata(&state.lost().entries) {
             let changing = state.changing();
-            let writing = self.writing.write().unwrap_or_else(PoisonError::into_inner);
+            let writing = self.writing.write().expect("lock poisoned");
             let mut lost = state.lost().entries.clone();
             let restored = self.mirror().restore(&*self.engine.snapshot(), &lost);
             if let Err(error @ EngineError::Unreadable(_)) = restored {
@@ -154,7 +154,7 @@ impl FailStopEngine {
     }
 
     /// Repeats an operation that reads the engine until no damaged block is in its way.
-    fn insist(&self, mut run: impl FnMut() -> Result<(), EngineError>) -> Result<(), EngineError> {
+    fn retry_after_repair(&self, mut run: impl FnMut() -> Result<(), EngineError>) -> Result<(), EngineError> {
         let mut fruitless = 0;
         loop {
             match run() {
@@ -168,7 +168,7 @@ impl FailStopEngine {
 
     fn write(&self, batch: EngineBatch) -> Result<(), EngineError> {
         let _busy = self.shared.disk.begin(DiskOperation::Apply);
-        let _writing = self.writing.read().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.read().expect("lock poisoned");
         let changes = Mirror::changes(&batch);
         self.engine.apply(batch)?;
         self.mirror().apply(changes);
@@ -206,7 +206,7 @@ impl Engine for FailStopEngine {
 
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
         match batch.reads() {
-            true => self.insist(|| self.write(batch.clone())),
+            true => self.retry_after_repair(|| self.write(batch.clone())),
             false => watch(&self.shared, self.write(batch)),
         }
     }
@@ -219,7 +219,7 @@ impl Engine for FailStopEngine {
     }
 
     fn read_through(&self, read: &mut RepeatableRead<'_>) -> Result<(), EngineError> {
-        self.insist(|| {
+        self.retry_after_repair(|| {
             loop {
                 // No block is discarded during the read, and no metadata awaits its restoration.
                 let changing = self.shared.damage.changing();

@@ -153,7 +153,7 @@ impl StoreHandle {
     }
 
     /// Stages a snapshot part. For the last part, returns the result of installation.
-    pub(crate) async fn take_part(&self, part: SnapshotPart) -> Result<(), RangeError> {
+    pub(crate) async fn receive_snapshot_part(&self, part: SnapshotPart) -> Result<(), RangeError> {
         let (answer, taken) = oneshot::channel();
         let refuse = |message: String| RangeError {
             reason: RangeErrorReason::Unavailable as i32,
@@ -209,14 +209,14 @@ impl StoreHandle {
     }
 
     /// Why this store does not serve now, if it knows; whether or not it will again.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn unavailable_reason(&self) -> Option<String> {
         if let Some(failure) = self.failure() {
             return Some(format!("the store has stopped: {failure}"));
         }
         if let Some(distrust) = self.env.clock.distrust() {
             return Some(distrust);
         }
-        if let Some(wait) = super::clock_bound::trouble(&self.env.clock) {
+        if let Some(wait) = super::clock_bound::unavailable_reason(&self.env.clock) {
             return Some(wait);
         }
         if self.shared.draining.load(Ordering::SeqCst) {
@@ -245,19 +245,19 @@ impl StoreHandle {
     /// Returns the state of all ranges with a usable lease, reading the clock only once.
     pub(super) fn all_held(&self) -> Vec<Arc<Published>> {
         let reading = self.reading();
-        let is_held = |shown: &&Arc<Published>| self.lease_at(shown, reading.0, reading).is_some();
-        self.shared.table().iter().map(|(_, shown)| shown).filter(is_held).cloned().collect()
+        let is_held = |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
+        self.shared.table().iter().map(|(_, replica)| replica).filter(is_held).cloned().collect()
     }
 
     /// Returns the size and limit of each locally leased range in `among` that is uncounted or too
     /// large. Skips the meta range, which has no keys.
     pub(crate) fn large_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, u64, u64)> {
         let (rules, base) = (self.shared.zone_configs(), self.shared.default_zone_config());
-        let large = |shown: &Published| {
-            let terms = rules.as_ref().map(|rules| rules.of(&shown.descriptor.start));
-            let (bytes, bytes_max) = (shown.size.total(), terms.unwrap_or(&base).range_bytes_max);
-            let is_due = !shown.is_counted || bytes > bytes_max;
-            is_due.then_some((shown.descriptor.id(), bytes, bytes_max))
+        let large = |replica: &Published| {
+            let terms = rules.as_ref().map(|rules| rules.of(&replica.descriptor.start));
+            let (bytes, bytes_max) = (replica.size.total(), terms.unwrap_or(&base).range_bytes_max);
+            let is_due = !replica.is_counted || bytes > bytes_max;
+            is_due.then_some((replica.descriptor.id(), bytes, bytes_max))
         };
         self.held_with_keys(among).filter_map(large).collect()
     }
@@ -280,9 +280,9 @@ impl StoreHandle {
         among: &'r [Arc<Published>],
     ) -> impl Iterator<Item = &'r Published> {
         let reading = self.reading();
-        among.iter().map(Arc::as_ref).filter(move |shown| {
-            self.lease_at(shown, reading.0, reading).is_some()
-                && shown.descriptor.id() != META_RANGE
+        among.iter().map(Arc::as_ref).filter(move |replica| {
+            self.lease_at(replica, reading.0, reading).is_some()
+                && replica.descriptor.id() != META_RANGE
         })
     }
 
@@ -297,14 +297,14 @@ impl StoreHandle {
         let reading = self.reading();
         let table = self.shared.table();
         let mut rest = table.from(from);
-        let is_held = |shown: &&Arc<Published>| self.lease_at(shown, reading.0, reading).is_some();
-        let held = rest.by_ref().take(most).map(|(_, shown)| shown).filter(is_held);
-        let served = held.map(|shown| Counts {
-            range: shown.descriptor.id(),
-            sequence: shown.lease.as_ref().map_or(0, |lease| lease.sequence),
-            bytes: shown.size.total(),
-            requests: shown.tracker.begun(),
-            foreign: shown.load.foreign(),
+        let is_held = |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
+        let held = rest.by_ref().take(most).map(|(_, replica)| replica).filter(is_held);
+        let served = held.map(|replica| Counts {
+            range: replica.descriptor.id(),
+            sequence: replica.lease.as_ref().map_or(0, |lease| lease.sequence),
+            bytes: replica.size.total(),
+            requests: replica.tracker.begun(),
+            foreign: replica.load.foreign(),
         });
         (served.collect(), rest.next().map(|(range, _)| range))
     }
@@ -313,11 +313,11 @@ impl StoreHandle {
     /// spans.
     pub(crate) fn busy_ranges(&self, requests_max: u64) -> Vec<(RangeId, Vec<(Bytes, Bytes)>)> {
         let table = self.shared.table();
-        let shown: Vec<_> =
-            table.iter().map(|(range, shown)| (range, shown.load.clone())).collect();
+        let loads: Vec<_> =
+            table.iter().map(|(range, replica)| (range, replica.load.clone())).collect();
         drop(table);
         // Only the leaseholder counts requests, so no lease check is needed.
-        let busy = shown.into_iter().filter_map(|(range, load)| {
+        let busy = loads.into_iter().filter_map(|(range, load)| {
             let (requests, sample) = load.take();
             (requests > requests_max && range != META_RANGE).then_some((range, sample))
         });
@@ -348,7 +348,7 @@ impl StoreHandle {
     pub(crate) fn status(&self, range: RangeId) -> Result<RangeStatus, RangeError> {
         let published = self.shared.published(range);
         let now = self.env.clock.now();
-        let held = published.as_ref().filter(|shown| self.usable_lease(shown, now).is_some());
+        let held = published.as_ref().filter(|replica| self.usable_lease(replica, now).is_some());
         let Some(held) = held else { return Err(self.not_holder(range)) };
         Ok(RangeStatus {
             descriptor: (*held.descriptor).clone(),
@@ -550,7 +550,7 @@ impl StoreHandle {
         range: RangeId,
         command: Command,
         slot: Option<Slot>,
-        consequences: Option<Box<dyn ProposalCallbacks>>,
+        callbacks: Option<Box<dyn ProposalCallbacks>>,
     ) -> Result<u64, ProposeError> {
         let bytes = command.encoded_len();
         if bytes > MAX_COMMAND_BYTES {
@@ -574,8 +574,8 @@ impl StoreHandle {
         let Ok(place) = self.inputs.try_reserve() else {
             return Err(rejected(RangeErrorReason::Unavailable));
         };
-        let urgency = consequences.as_ref().map_or(Urgency::Immediate, |known| known.urgency());
-        let (waiter, mut result) = Waiter::new(consequences);
+        let urgency = callbacks.as_ref().map_or(Urgency::Immediate, |known| known.urgency());
+        let (waiter, mut result) = Waiter::new(callbacks);
         let proposal = Proposal { range, command, span: span.clone(), waiter, slot, queued };
         place.send(Input::Propose(Box::new(proposal)));
         let proposers = (urgency != Urgency::Background).then(|| self.proposers.clone());
@@ -777,12 +777,12 @@ impl Ranges for StoreHandle {
 
     fn held(&self) -> Vec<HeldRange> {
         let held = self.all_held().into_iter();
-        held.map(|shown| HeldRange {
-            applied_index: shown.applied_index,
-            gc_threshold: shown.tracker.gc_threshold(),
-            size: shown.size,
-            spans: shown.spans.clone(),
-            descriptor: shown.descriptor.clone(),
+        held.map(|replica| HeldRange {
+            applied_index: replica.applied_index,
+            gc_threshold: replica.tracker.gc_threshold(),
+            size: replica.size,
+            spans: replica.spans.clone(),
+            descriptor: replica.descriptor.clone(),
         })
         .collect()
     }
@@ -816,10 +816,10 @@ impl Ranges for StoreHandle {
     }
 
     fn is_split_overdue(&self, range: RangeId) -> bool {
-        let Some(shown) = self.shared.published(range) else { return false };
-        let large = self.large_ranges(std::slice::from_ref(&shown));
+        let Some(replica) = self.shared.published(range) else { return false };
+        let large = self.large_ranges(std::slice::from_ref(&replica));
         large.iter().any(|(_, bytes, bytes_max)| bytes / 2 > *bytes_max)
-            && !shown.load.is_unsplittable.load(Ordering::Relaxed)
+            && !replica.load.is_unsplittable.load(Ordering::Relaxed)
     }
 
     fn is_congested(&self) -> bool {
@@ -835,7 +835,7 @@ impl Ranges for StoreHandle {
         eval: Eval,
         batch: WriteBatch,
         write_ts: Timestamp,
-        consequences: Box<dyn ProposalCallbacks>,
+        callbacks: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         let range = eval.descriptor.id();
         let handle = self.clone();
@@ -869,7 +869,7 @@ impl Ranges for StoreHandle {
             }
             let write = WriteId::of(range, &command);
             handle.env.observe(|| Event::Proposed(write));
-            let result = handle.replicate(range, command, slot, Some(consequences)).await;
+            let result = handle.replicate(range, command, slot, Some(callbacks)).await;
             match &result {
                 Ok(_) => handle.env.observe(|| Event::Acknowledged(write)),
                 Err(ProposeError::Rejected(_)) => handle.env.observe(|| Event::Refused(write)),

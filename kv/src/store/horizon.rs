@@ -61,7 +61,7 @@ async fn poll(env: &Env, shared: &Shared, meta: &RangeDescriptor) -> Option<Time
     let mut reports = vec![report(env, shared)?];
     let (mut asked, mut missing) = (BTreeSet::from([env.node_id.0]), Vec::new());
     loop {
-        let named = reports.iter().flat_map(|report| report.heard.iter().chain(&report.unheard));
+        let named = reports.iter().flat_map(|report| report.recent_peers.iter().chain(&report.silent_peers));
         let named = named.copied().chain(meta.replicas.iter().map(|replica| replica.node_id));
         let nodes: Vec<u64> = named.filter(|node| asked.insert(*node)).collect();
         if nodes.is_empty() {
@@ -88,8 +88,8 @@ async fn ask(env: &Env, node: NodeId) -> Option<HorizonReport> {
 /// Returns the highest reported timestamp if only a silent minority is missing (H3).
 fn combine(reports: &[HorizonReport], missing: &[u64]) -> Option<Timestamp> {
     let tolerated = reports.iter().filter_map(|report| report.tolerated).min().unwrap_or(0);
-    let was_heard = |node| reports.iter().any(|report| report.heard.contains(node));
-    if missing.len() as u64 > tolerated || missing.iter().any(was_heard) {
+    let is_recent = |node| reports.iter().any(|report| report.recent_peers.contains(node));
+    if missing.len() as u64 > tolerated || missing.iter().any(is_recent) {
         return None;
     }
     reports.iter().map(|report| Timestamp::from_raw(report.latest)).max()
@@ -104,18 +104,18 @@ fn report(env: &Env, shared: &Shared) -> Option<HorizonReport> {
         true => now,
         false => clock.latest_write().max(now.saturating_sub(clock.max_offset())),
     };
-    let heard = clock.peers_seen_within(RECENT + 2 * clock.max_offset());
-    let mut unheard = shared.supports().neighbours().clone();
+    let recent_peers = clock.peers_seen_within(RECENT + 2 * clock.max_offset());
+    let mut silent_peers = shared.supports().neighbours().clone();
     let nodes = shared.nodes();
     let members = nodes.iter().filter(|node| node.membership_status() != MembershipStatus::Removed);
-    unheard.extend(members.map(|node| node.id()));
-    unheard.retain(|node| *node != env.node_id && !heard.contains(node));
+    silent_peers.extend(members.map(|node| node.id()));
+    silent_peers.retain(|node| *node != env.node_id && !recent_peers.contains(node));
     Some(HorizonReport {
         latest: latest.raw(),
         // This walks the directory, so it is skipped while all nodes are up.
-        tolerated: if unheard.is_empty() { None } else { largest_minority(shared) },
-        heard: heard.iter().map(|node| node.0).collect(),
-        unheard: unheard.iter().map(|node| node.0).collect(),
+        tolerated: if silent_peers.is_empty() { None } else { largest_minority(shared) },
+        recent_peers: recent_peers.iter().map(|node| node.0).collect(),
+        silent_peers: silent_peers.iter().map(|node| node.0).collect(),
     })
 }
 
@@ -145,8 +145,8 @@ mod tests {
     #[test]
     fn only_a_silent_minority_may_be_missing() {
         let horizon = |tolerated, missing: &[u64]| {
-            let first = HorizonReport { latest: 7, heard: vec![2], unheard: vec![], tolerated };
-            let second = HorizonReport { latest: 9, heard: vec![1, 3], ..HorizonReport::default() };
+            let first = HorizonReport { latest: 7, recent_peers: vec![2], silent_peers: vec![], tolerated };
+            let second = HorizonReport { latest: 9, recent_peers: vec![1, 3], ..HorizonReport::default() };
             combine(&[first, second], missing).map(Timestamp::raw)
         };
         assert_eq!(horizon(None, &[]), Some(9));

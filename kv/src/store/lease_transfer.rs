@@ -93,9 +93,9 @@ impl Drop for Revoked {
 
 impl StoreHandle {
     /// Answers a lease offer with this store's incarnation, if it can serve (I3).
-    pub fn lease_taker(&self, range: RangeId) -> Result<LeaseCandidate, RangeError> {
+    pub fn answer_lease_offer(&self, range: RangeId) -> Result<LeaseCandidate, RangeError> {
         let published = self.shared.published(range);
-        let would = self.trouble().is_none() && self.trusts_clock();
+        let would = self.unavailable_reason().is_none() && self.trusts_clock();
         match published {
             // A damaged replica takes none (D5 of `store::damage`).
             Some(published) if would && !self.shared.is_damaged(&published.descriptor) => {
@@ -275,7 +275,7 @@ impl StoreHandle {
         let end = clock.monotonic() + time_limit;
         let (mut least, mut since) = (usize::MAX, clock.monotonic());
         loop {
-            let (held, led) = self.burden();
+            let (held, led) = self.remaining_roles();
             let left = held.len() + led;
             if left < least {
                 (least, since) = (left, clock.monotonic());
@@ -294,7 +294,7 @@ impl StoreHandle {
     }
 
     /// Returns the ranges leased here and the number led here, among those with another voter.
-    fn burden(&self) -> (Vec<RangeId>, usize) {
+    fn remaining_roles(&self) -> (Vec<RangeId>, usize) {
         let table: Vec<_> = self
             .shared
             .table()

@@ -83,7 +83,7 @@ impl Drop for Turn {
 
 impl Shared {
     fn merges(&self) -> std::sync::MutexGuard<'_, std::collections::BTreeSet<RangeId>> {
-        self.merges.lock().expect("no panic while merges are held")
+        self.merges.lock().expect("lock poisoned")
     }
 }
 

@@ -113,7 +113,7 @@ impl Store {
         }
         env.version.activate(ClusterVersion::from_field(ident.active_version));
         if env.mutation(Mutant::ClockFollowsAnybody) {
-            env.clock.follow_anybody();
+            env.clock.disable_offset_check();
         }
         let holder = Holder { node: env.node_id, incarnation: env.rng.next_u64() };
         let shared = Arc::new(Shared::default());
@@ -255,7 +255,7 @@ impl Store {
         (self.core, applier, self.inputs)
     }
 
-    /// Starts the loops. `observer` hears of leases and splits from here on.
+    /// Starts the loops. `observer` receives lease and split events from here on.
     pub fn start(self, observer: Arc<dyn RangeObserver>) {
         let shared = self.handle.shared();
         // A store is started once.

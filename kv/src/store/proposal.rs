@@ -26,7 +26,7 @@ pub enum ProposalResult {
 /// A proposal's response channel and callbacks. Dropping it reports an unknown outcome.
 pub struct Waiter {
     answer: Option<oneshot::Sender<ProposalResult>>,
-    consequences: Option<Box<dyn ProposalCallbacks>>,
+    callbacks: Option<Box<dyn ProposalCallbacks>>,
     /// No earlier entry can make the proposal fail, so commit implies success.
     pub(crate) is_certain: bool,
 }
@@ -34,10 +34,10 @@ pub struct Waiter {
 impl Waiter {
     /// Creates a waiter with optional callbacks.
     pub fn new(
-        consequences: Option<Box<dyn ProposalCallbacks>>,
+        callbacks: Option<Box<dyn ProposalCallbacks>>,
     ) -> (Waiter, oneshot::Receiver<ProposalResult>) {
         let (answer, result) = oneshot::channel();
-        (Waiter { answer: Some(answer), consequences, is_certain: false }, result)
+        (Waiter { answer: Some(answer), callbacks, is_certain: false }, result)
     }
 
     /// Acknowledges the proposal at commit if it is certain to apply.
@@ -45,8 +45,8 @@ impl Waiter {
         if self.is_certain
             && let Some(answer) = self.answer.take()
         {
-            if let Some(consequences) = &mut self.consequences {
-                consequences.certain();
+            if let Some(callbacks) = &mut self.callbacks {
+                callbacks.certain();
             }
             // The proposer may have stopped waiting.
             let _ = answer.send(ProposalResult::Applied(0));
@@ -60,8 +60,8 @@ impl Waiter {
 
     /// Delivers the final outcome.
     pub(crate) fn settle(mut self, result: ProposalResult) {
-        if let Some(consequences) = self.consequences.take() {
-            consequences.settled(match result {
+        if let Some(callbacks) = self.callbacks.take() {
+            callbacks.settled(match result {
                 ProposalResult::Applied(_) => ProposalOutcome::Applied,
                 ProposalResult::Rejected(_)
                 | ProposalResult::Superseded
@@ -76,8 +76,8 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        if let Some(consequences) = self.consequences.take() {
-            consequences.settled(ProposalOutcome::Unknown);
+        if let Some(callbacks) = self.callbacks.take() {
+            callbacks.settled(ProposalOutcome::Unknown);
         }
     }
 }

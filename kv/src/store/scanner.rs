@@ -32,7 +32,7 @@ impl RangeScanner {
     }
 
     /// Requeues ranges for the next scan.
-    pub(crate) fn look_again(&mut self, ranges: impl IntoIterator<Item = RangeId>) {
+    pub(crate) fn requeue(&mut self, ranges: impl IntoIterator<Item = RangeId>) {
         self.again.extend(ranges);
     }
 }
@@ -58,7 +58,7 @@ mod tests {
         assert_eq!(take(&mut looks), []);
         [7, 6, 7].into_iter().for_each(publish);
         shared.hide(RangeId(6));
-        looks.look_again([RangeId(5)]);
+        looks.requeue([RangeId(5)]);
         assert_eq!(take(&mut looks), [5, 7]);
         shared.reload_zone_configs(Vec::new());
         assert_eq!(take(&mut looks), [5, 7, 8], "other rules may make any of them too large");

@@ -89,8 +89,8 @@ pub struct Shared {
     reportable: Mutex<BTreeSet<RangeId>>,
     reports: Notify,
     /// Ranges whose replicas here may have been removed.
-    doubted: Mutex<BTreeSet<RangeId>>,
-    doubts: Notify,
+    removal_checks: Mutex<BTreeSet<RangeId>>,
+    removal_check_due: Notify,
     /// Store liveness support given and received.
     pub(super) supports: Mutex<StoreLiveness>,
     /// The others are to be asked for their support.
@@ -137,7 +137,7 @@ impl Shared {
 
     /// Posts a notice and wakes the core.
     pub fn notify(&self, write: impl FnOnce(&mut Notices)) {
-        write(&mut self.notices.lock().expect("no panic while notices are held"));
+        write(&mut self.notices.lock().expect("lock poisoned"));
         self.wake.notify_one();
     }
 
@@ -146,7 +146,7 @@ impl Shared {
         self.awaits_room.store(awaits, Ordering::SeqCst);
         // Notices posted before the flag was set did not wake the core.
         if awaits
-            && !self.notices.lock().expect("no panic while notices are held").applied.is_empty()
+            && !self.notices.lock().expect("lock poisoned").applied.is_empty()
         {
             self.wake.notify_one();
         }
@@ -160,11 +160,11 @@ impl Shared {
     }
 
     pub(crate) fn take_notices(&self) -> Notices {
-        std::mem::take(&mut *self.notices.lock().expect("no panic while notices are held"))
+        std::mem::take(&mut *self.notices.lock().expect("lock poisoned"))
     }
 
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().expect("no panic while ranges are held")
+        self.table.lock().expect("lock poisoned")
     }
 
     /// Returns a local replica's published state.
@@ -192,7 +192,7 @@ impl Shared {
         note: impl FnOnce(&mut Notices, &Arc<Published>),
     ) {
         if let Some(directory) = state.directory() {
-            let mut shown = self.directory.lock().expect("no panic while the directory is held");
+            let mut shown = self.directory.lock().expect("lock poisoned");
             if !Arc::ptr_eq(&shown, directory) {
                 *shown = directory.clone();
             }
@@ -202,7 +202,7 @@ impl Shared {
         {
             let mut table = self.table();
             let published = table.publish(state);
-            note(&mut self.notices.lock().expect("no panic while notices are held"), &published);
+            note(&mut self.notices.lock().expect("lock poisoned"), &published);
         }
         self.unsynced(|unsynced| {
             unsynced.applied.insert(state.descriptor.id(), state.applied.index);
@@ -211,7 +211,7 @@ impl Shared {
 
     /// Publishes the local meta replica's registry if it is newer.
     fn show_nodes(&self, nodes: &Arc<Nodes>) {
-        let mut shown = self.nodes.lock().expect("no panic while nodes are held");
+        let mut shown = self.nodes.lock().expect("lock poisoned");
         if nodes.revision() > shown.revision() {
             *shown = nodes.clone();
             drop(shown);
@@ -221,7 +221,7 @@ impl Shared {
 
     /// Records updated node descriptors.
     pub(crate) fn learn_nodes(&self, changed: Vec<NodeDescriptor>) {
-        let mut shown = self.nodes.lock().expect("no panic while nodes are held");
+        let mut shown = self.nodes.lock().expect("lock poisoned");
         if changed.iter().any(|node| node.revision > shown.revision()) {
             let nodes = Arc::make_mut(&mut *shown);
             changed.into_iter().for_each(|node| nodes.learn(node));
@@ -232,14 +232,14 @@ impl Shared {
 
     /// The cluster's nodes, as far as they are known here.
     pub(crate) fn nodes(&self) -> Arc<Nodes> {
-        self.nodes.lock().expect("no panic while nodes are held").clone()
+        self.nodes.lock().expect("lock poisoned").clone()
     }
 
     /// Unpublishes a range. Call this before deleting its data.
     pub(crate) fn hide(&self, range: RangeId) {
         self.table().remove(range);
         if range == META_RANGE {
-            *self.directory.lock().expect("no panic while the directory is held") = Arc::default();
+            *self.directory.lock().expect("lock poisoned") = Arc::default();
         }
         self.hidden.fetch_add(1, Ordering::SeqCst);
     }
@@ -252,32 +252,32 @@ impl Shared {
 
     /// Records a notice to deliver after the next engine sync.
     pub fn unsynced(&self, note: impl FnOnce(&mut Unsynced)) {
-        note(&mut self.unsynced.lock().expect("no panic while indexes are held"));
+        note(&mut self.unsynced.lock().expect("lock poisoned"));
     }
 
     /// Returns the zone configurations, or `None` before they are loaded.
     pub(crate) fn zone_configs(&self) -> Option<Arc<ZoneConfigMap>> {
-        self.rules.lock().expect("no panic while rules are held").1.clone()
+        self.rules.lock().expect("lock poisoned").1.clone()
     }
 
     /// Returns the cluster settings that replace the store's configuration.
     pub(crate) fn overrides(&self) -> Overrides {
-        *self.overrides.lock().expect("no panic while overrides are held")
+        *self.overrides.lock().expect("lock poisoned")
     }
 
     /// Sets the default zone configuration.
     pub(crate) fn set_default_zone_config(&self, terms: ResolvedZoneConfig) {
-        self.rules.lock().expect("no panic while rules are held").0 = Arc::new(terms);
+        self.rules.lock().expect("lock poisoned").0 = Arc::new(terms);
     }
 
     /// Returns the default zone configuration.
     pub(crate) fn default_zone_config(&self) -> Arc<ResolvedZoneConfig> {
-        self.rules.lock().expect("no panic while rules are held").0.clone()
+        self.rules.lock().expect("lock poisoned").0.clone()
     }
 
     /// Replaces all zone configurations.
     pub(crate) fn reload_zone_configs(&self, rules: Vec<(Range<Bytes>, ZoneConfig)>) {
-        let mut shown = self.rules.lock().expect("no panic while rules are held");
+        let mut shown = self.rules.lock().expect("lock poisoned");
         shown.1 = Some(Arc::new(ZoneConfigMap::new(shown.0.clone(), rules)));
         drop(shown);
         // Any range's configuration may have changed.
@@ -301,23 +301,23 @@ impl Shared {
         if let Some(published) = self.table().get(range) {
             published.load.note_foreign();
         }
-        self.demand.lock().expect("no panic while requests are counted").note(range, node);
+        self.demand.lock().expect("lock poisoned").note(range, node);
     }
 
     /// Returns and resets the remote request counts.
     pub(crate) fn take_demand(&self) -> Demand {
-        std::mem::take(&mut *self.demand.lock().expect("no panic while requests are counted"))
+        std::mem::take(&mut *self.demand.lock().expect("lock poisoned"))
     }
 
     /// Schedules an outgoing snapshot. Only one can be pending.
     pub(crate) fn order_snapshot(&self, order: SnapshotRequest) {
-        *self.order.lock().expect("no panic while an order is held") = Some(order);
+        *self.order.lock().expect("lock poisoned") = Some(order);
         self.ordered.notify_one();
     }
 
     /// Takes the request for a snapshot, if there is one.
     pub fn take_snapshot_order(&self) -> Option<SnapshotRequest> {
-        self.order.lock().expect("no panic while an order is held").take()
+        self.order.lock().expect("lock poisoned").take()
     }
 
     /// Waits for a snapshot that is to be sent.
@@ -341,21 +341,21 @@ impl Shared {
     }
 
     pub(crate) fn views(&self) -> MutexGuard<'_, Views> {
-        self.views.lock().expect("no panic while views are held")
+        self.views.lock().expect("lock poisoned")
     }
 
     pub(crate) fn closed_ts_receiver(&self) -> MutexGuard<'_, ClosedTsReceiver> {
-        self.closed_ts_receiver.lock().expect("no panic while closings are held")
+        self.closed_ts_receiver.lock().expect("lock poisoned")
     }
 
     pub(crate) fn directory(&self) -> Arc<Directory> {
-        self.directory.lock().expect("no panic while the directory is held").clone()
+        self.directory.lock().expect("lock poisoned").clone()
     }
 
     /// Numbers a new sync and takes the notices that it will cover.
     pub fn take_unsynced(&self) -> Unsynced {
         let number = self.syncs.0.fetch_add(1, Ordering::SeqCst) + 1;
-        let mut unsynced = self.unsynced.lock().expect("no panic while indexes are held");
+        let mut unsynced = self.unsynced.lock().expect("lock poisoned");
         Unsynced { number, ..std::mem::take(&mut *unsynced) }
     }
 
@@ -381,7 +381,7 @@ impl Shared {
 
     /// Queues a range for a directory update.
     pub(crate) fn report(&self, range: RangeId) {
-        self.reportable.lock().expect("no panic while reports are held").insert(range);
+        self.reportable.lock().expect("lock poisoned").insert(range);
         self.reports.notify_one();
     }
 
@@ -398,20 +398,20 @@ impl Shared {
     }
 
     pub(crate) fn take_reportable(&self) -> BTreeSet<RangeId> {
-        std::mem::take(&mut *self.reportable.lock().expect("no panic while reports are held"))
+        std::mem::take(&mut *self.reportable.lock().expect("lock poisoned"))
     }
 
     /// Queues a membership check for a possibly removed replica.
-    pub(crate) fn doubt(&self, range: RangeId) {
-        self.doubted.lock().expect("no panic while doubts are held").insert(range);
-        self.doubts.notify_one();
+    pub(crate) fn queue_removal_check(&self, range: RangeId) {
+        self.removal_checks.lock().expect("lock poisoned").insert(range);
+        self.removal_check_due.notify_one();
     }
 
     /// Waits for ranges whose replicas here may have been removed, and takes them.
-    pub(crate) async fn doubted(&self) -> BTreeSet<RangeId> {
+    pub(crate) async fn removal_checks(&self) -> BTreeSet<RangeId> {
         loop {
-            let news = self.doubts.notified();
-            let ranges = self.take_doubted();
+            let news = self.removal_check_due.notified();
+            let ranges = self.take_removal_checks();
             if !ranges.is_empty() {
                 return ranges;
             }
@@ -420,8 +420,8 @@ impl Shared {
     }
 
     /// Takes the ranges whose replicas here may have been removed.
-    pub fn take_doubted(&self) -> BTreeSet<RangeId> {
-        std::mem::take(&mut *self.doubted.lock().expect("no panic while doubts are held"))
+    pub fn take_removal_checks(&self) -> BTreeSet<RangeId> {
+        std::mem::take(&mut *self.removal_checks.lock().expect("lock poisoned"))
     }
 
     /// Handles an engine error: starts a repair if the error is confined, or else stops the store.

@@ -10,7 +10,7 @@ use crate::store::shared::Shared;
 
 impl Shared {
     pub(super) fn lineage(&self) -> MutexGuard<'_, Lineage> {
-        self.lineage.lock().expect("no panic while the lineage is locked")
+        self.lineage.lock().expect("lock poisoned")
     }
 }
 

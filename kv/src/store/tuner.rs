@@ -17,7 +17,7 @@ impl Tuner {
     /// Replaces the settings. The default zone configuration applies from the next reload of the
     /// zone configurations.
     pub fn apply(&self, overrides: Overrides, default_zone: ResolvedZoneConfig) {
-        *self.0.overrides.lock().expect("no panic while overrides are held") = overrides;
+        *self.0.overrides.lock().expect("lock poisoned") = overrides;
         self.0.set_default_zone_config(default_zone);
         self.0.scrub.due.notify_one();
     }

@@ -13,7 +13,7 @@ use crate::version::{ClusterVersion, StoreVersions};
 
 impl Shared {
     pub(super) fn ident(&self) -> MutexGuard<'_, StoreIdent> {
-        self.ident.lock().expect("no panic while the identity is locked")
+        self.ident.lock().expect("lock poisoned")
     }
 }
 

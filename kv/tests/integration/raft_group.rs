@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use bytes::Bytes;
 use kv::ids::{RangeId, ReplicaId};
-use kv::raft::{ELECTION_TICKS, ENTRY_OVERHEAD, Group, GroupStorage, STANDING_BYTES_MAX, wire};
+use kv::raft::{ELECTION_TICKS, ENTRY_OVERHEAD, Group, GroupStorage, CAMPAIGN_BACKLOG_MAX, wire};
 use kv::rpc::RaftMessage;
 use raft::StateRole;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
@@ -187,7 +187,7 @@ fn replica_with_apply_backlog_does_not_campaign() {
     world.win();
     world.room = 0;
     const PIECE: usize = 8 << 20;
-    while world.group.may_stand() {
+    while world.group.may_campaign() {
         let index = world.group.propose(Bytes::from(vec![7; PIECE]), "x", false).unwrap();
         let term = world.group.term();
         world.receive_from_peer(
@@ -198,7 +198,7 @@ fn replica_with_apply_backlog_does_not_campaign() {
         );
     }
     assert!(
-        (STANDING_BYTES_MAX..2 * STANDING_BYTES_MAX).contains(&world.group.withheld_bytes())
+        (CAMPAIGN_BACKLOG_MAX..2 * CAMPAIGN_BACKLOG_MAX).contains(&world.group.withheld_bytes())
     );
     let term = world.group.term() + 1;
     world.receive_from_peer(MessageType::MsgHeartbeat, term, 0, Message::default());
@@ -208,7 +208,7 @@ fn replica_with_apply_backlog_does_not_campaign() {
         world.group.tick();
     }
     assert_eq!(world.group.role(), StateRole::Follower);
-    while !world.group.may_stand() {
+    while !world.group.may_campaign() {
         assert!(!world.group.take_withheld(2 * PIECE, &mut Vec::new()).unwrap().is_empty());
     }
     world.group.campaign();

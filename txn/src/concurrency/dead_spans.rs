@@ -57,7 +57,7 @@ struct Dead {
 
 impl DeadSpans {
     fn spans(&self) -> MutexGuard<'_, Spans> {
-        self.0.lock().expect("no panic under this lock")
+        self.0.lock().expect("lock poisoned")
     }
 
     /// Returns the parts of a half-open span that are dead at `ts`, ascending and non-adjacent.

@@ -61,7 +61,7 @@ impl Request {
     }
 
     fn wake(&self) -> MutexGuard<'_, Option<oneshot::Sender<()>>> {
-        self.wake.lock().expect("no panic while a request is woken")
+        self.wake.lock().expect("lock poisoned")
     }
 }
 

@@ -159,7 +159,7 @@ pub struct Blocked {
     /// request waits for those holders indirectly.
     pub before: Vec<TxnMeta>,
     /// The holders that this request must push, because no earlier request waits for them.
-    pub asks: Vec<Holder>,
+    pub to_push: Vec<Holder>,
 }
 
 impl LockTable {
@@ -253,21 +253,21 @@ impl LockTable {
                 // Only the first reader pushes, so that the writer's anchor gets one push per key
                 // and round.
                 let first = key.readers.keys().next() == Some(&place.number);
-                let asks = if first { holders.clone() } else { Vec::new() };
-                return Some(Blocked { wake, holders, before: Vec::new(), asks });
+                let to_push = if first { holders.clone() } else { Vec::new() };
+                return Some(Blocked { wake, holders, before: Vec::new(), to_push });
             };
             if key.admits(txn_id, strength, Some(place.number)) {
                 return None;
             }
             key.queue.get_mut(&place.number)?.wake = Some(sender);
-            let holders = key.in_the_way(txn_id, strength);
-            let is_asked = |holder: &&Holder| {
+            let holders = key.conflicting_holders(txn_id, strength);
+            let is_pushed = |holder: &&Holder| {
                 let mut earlier = key.queue.range(..place.number);
                 earlier.any(|(_, w)| w.txn.id != holder.txn.id && holder.conflicts(w.strength))
             };
-            let asks = holders.iter().filter(|holder| !is_asked(holder)).cloned().collect();
+            let to_push = holders.iter().filter(|holder| !is_pushed(holder)).cloned().collect();
             let before = key.before(txn_id, strength, place.number);
-            Some(Blocked { wake, holders, before, asks })
+            Some(Blocked { wake, holders, before, to_push })
         })
     }
 
@@ -276,15 +276,15 @@ impl LockTable {
         self.with(key, |state| {
             let Some(key) = state.keys.get(key) else { return Vec::new() };
             let own = key.queue.values().filter(|waiter| waiter.txn.id == txn_id);
-            let holders = own.flat_map(|waiter| key.in_the_way(txn_id, waiter.strength));
+            let holders = own.flat_map(|waiter| key.conflicting_holders(txn_id, waiter.strength));
             holders.map(|holder| holder.txn).collect()
         })
     }
 
     /// Returns the holders that conflict with the requested lock.
-    pub fn in_the_way(&self, key: &[u8], txn_id: &[u8], strength: LockStrength) -> Vec<Holder> {
+    pub fn conflicting_holders(&self, key: &[u8], txn_id: &[u8], strength: LockStrength) -> Vec<Holder> {
         self.with(key, |state| {
-            state.keys.get(key).map_or(Vec::new(), |key| key.in_the_way(txn_id, strength))
+            state.keys.get(key).map_or(Vec::new(), |key| key.conflicting_holders(txn_id, strength))
         })
     }
 
@@ -440,7 +440,7 @@ impl KeyState {
         self.holders.retain(|holder| holder.txn.id != txn_id || holder.replicated.is_some());
     }
 
-    fn in_the_way(&self, txn_id: &[u8], strength: LockStrength) -> Vec<Holder> {
+    fn conflicting_holders(&self, txn_id: &[u8], strength: LockStrength) -> Vec<Holder> {
         let others = self.holders.iter().filter(|holder| holder.txn.id != txn_id);
         others.filter(|holder| holder.conflicts(strength)).cloned().collect()
     }

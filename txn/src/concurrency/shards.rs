@@ -67,6 +67,6 @@ impl<T> Shards<T> {
     }
 
     pub(super) fn numbered(&self, number: usize) -> MutexGuard<'_, T> {
-        self.0[number].0.lock().expect("no panic under a shard's lock")
+        self.0[number].0.lock().expect("lock poisoned")
     }
 }

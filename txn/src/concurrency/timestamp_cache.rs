@@ -137,7 +137,7 @@ impl TimestampCache {
     }
 
     fn spans(&self) -> RwLockReadGuard<'_, Spans> {
-        self.spans.read().expect("no panic under the cache's lock")
+        self.spans.read().expect("lock poisoned")
     }
 
     /// Records a read of the half-open span at `ts`, by `owner` if given.
@@ -145,7 +145,7 @@ impl TimestampCache {
         if is_key(start, end) {
             return self.add_key(start, ts, owner);
         }
-        let mut spans = self.spans.write().expect("no panic under the cache's lock");
+        let mut spans = self.spans.write().expect("lock poisoned");
         // The low-water mark already covers such a read.
         if ts <= spans.low_water || start >= end {
             return;

@@ -87,7 +87,7 @@ pub struct Waiting {
 #[derive(Debug, PartialEq)]
 pub enum Search {
     /// No cycle was found.
-    NoCircle,
+    NoCycle,
     /// A local waiter was chosen as the victim and notified.
     Broken,
     /// The victim waits on another node. Send this request to its key's leaseholder.
@@ -96,7 +96,7 @@ pub enum Search {
 
 impl Waits {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no panic under the waits' lock")
+        self.0.lock().expect("lock poisoned")
     }
 
     /// Adds edges from `waiter` to a key's holders. The receiver yields a description if it becomes
@@ -125,8 +125,8 @@ impl Waits {
                 entry.key == wait.key && entry.holders.iter().any(|h| h.id == wait.holder.id)
             };
             if let Some(entry) = known.waits.iter_mut().find(same) {
-                if let Source::Reported(believed) = &mut entry.source {
-                    *believed = until.max(*believed);
+                if let Source::Reported(current) = &mut entry.source {
+                    *current = until.max(*current);
                 }
                 return;
             }
@@ -148,13 +148,13 @@ impl Waits {
     pub fn of(&self, txn_id: &[u8], now: Duration) -> Vec<Wait> {
         let state = self.state();
         let Some(waiter) = state.waiters.get(txn_id) else { return Vec::new() };
-        let believed = waiter.waits.iter().filter(|entry| entry.is_believed(now));
+        let current = waiter.waits.iter().filter(|entry| entry.is_current(now));
         let each = |entry: &Entry| {
             let key = entry.key.clone();
             let wait = move |holder: &TxnMeta| Wait { holder: holder.clone(), key: key.clone() };
             entry.holders.iter().map(wait).collect::<Vec<_>>()
         };
-        believed.flat_map(each).collect()
+        current.flat_map(each).collect()
     }
 
     /// Transitively adds edges from these local waiters to the current holders (W5). `holders`
@@ -180,15 +180,15 @@ impl Waits {
     /// Searches for a cycle through a transaction and picks a victim.
     pub fn search(&self, txn_id: &[u8], now: Duration) -> Search {
         let mut state = self.state();
-        let Some(cycle) = state.cycle(txn_id, now) else { return Search::NoCircle };
+        let Some(cycle) = state.cycle(txn_id, now) else { return Search::NoCycle };
         // A cycle of only intra-session edges is stale.
         let waits = cycle.iter().filter(|link| !link.within_session);
         let Some(last) = waits.max_by_key(|link| order(&link.waiter)) else {
-            return Search::NoCircle;
+            return Search::NoCycle;
         };
         let detail = describe(&cycle);
         let Some(entry) = state.take(&last.waiter.id, last.number) else {
-            return Search::NoCircle;
+            return Search::NoCycle;
         };
         match entry.source {
             Source::Here(sender) => {
@@ -234,7 +234,7 @@ impl Drop for Waiting {
 }
 
 impl Entry {
-    fn is_believed(&self, now: Duration) -> bool {
+    fn is_current(&self, now: Duration) -> bool {
         match &self.source {
             Source::Here(_) => true,
             Source::Reported(until) => now < *until,
@@ -274,7 +274,7 @@ impl State {
     fn forget_old_reports(&mut self, now: Duration) {
         let mut left = 0;
         self.waiters.retain(|_, waiter| {
-            waiter.waits.retain(|entry| entry.is_believed(now));
+            waiter.waits.retain(|entry| entry.is_current(now));
             let reported = |entry: &&Entry| matches!(entry.source, Source::Reported(_));
             left += waiter.waits.iter().filter(reported).count();
             !waiter.waits.is_empty()
@@ -289,7 +289,7 @@ impl State {
         let mut next = VecDeque::from([self.waiters.get(start)?]);
         let mut steps = 0;
         while let Some(waiter) = next.pop_front() {
-            for entry in waiter.waits.iter().filter(|entry| entry.is_believed(now)) {
+            for entry in waiter.waits.iter().filter(|entry| entry.is_current(now)) {
                 for holder in &entry.holders {
                     steps += 1;
                     if steps > MAX_STEPS {
@@ -395,7 +395,7 @@ mod tests {
                 let holders = vec![txn(7, 0), txn(id % 3 + 1, 0)];
                 all.push((id, waits.enter(&txn(id, 0), holders, &key())));
                 let search = waits.search(&[id], NOW);
-                assert_eq!(search, if step < 2 { Search::NoCircle } else { Search::Broken });
+                assert_eq!(search, if step < 2 { Search::NoCycle } else { Search::Broken });
             }
             for (id, (waiting, verdict)) in all {
                 let detail = verdict.now_or_never().map(|detail| detail.unwrap());
@@ -403,7 +403,7 @@ mod tests {
                 if let Some(detail) = detail {
                     assert_eq!(detail.lines().count(), 3);
                     assert!(detail.contains("Transaction 03 waits for a lock of transaction 01."));
-                    assert_eq!(waits.search(&[id], NOW), Search::NoCircle, "one is enough");
+                    assert_eq!(waits.search(&[id], NOW), Search::NoCycle, "one is enough");
                 }
                 drop(waiting);
             }
@@ -417,9 +417,9 @@ mod tests {
         let (_waiting, verdict) = there.enter(&txn(2, 0), vec![txn(1, 0)], &key());
         here.report(&txn(2, 0), &there.of(&[2], NOW)[0], NOW, LATER);
         let (_other, _verdict) = here.enter(&txn(1, 0), vec![txn(2, 0)], &key());
-        assert_eq!(here.search(&[1], LATER), Search::NoCircle, "too old");
+        assert_eq!(here.search(&[1], LATER), Search::NoCycle, "too old");
         let Search::Elsewhere(wait) = here.search(&[1], NOW) else { panic!("a circle") };
-        assert_eq!(here.search(&[1], NOW), Search::NoCircle, "already said");
+        assert_eq!(here.search(&[1], NOW), Search::NoCycle, "already reported");
         let gone = BreakWait { holder: vec![9].into(), ..wait.clone() };
         there.break_wait(&gone);
         there.break_wait(&wait);

@@ -43,7 +43,7 @@ pub struct Watch<'w> {
 
 impl Watchers {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic under this lock")
+        self.state.lock().expect("lock poisoned")
     }
 
     /// Watches a half-open span from now on.

@@ -51,7 +51,7 @@ impl Txn {
     }
 
     /// Declares whether the caller can restart the statement that begins now, until its first rows
-    /// are sent. It must call [`Txn::make_certain`] before it sends them.
+    /// are sent. It must call [`Txn::resolve_uncertainty`] before it sends them.
     pub fn set_restartable(&mut self, is_restartable: bool) {
         (self.certainty.is_restartable, self.certainty.scanned_rows) = (is_restartable, 0);
     }
@@ -64,7 +64,7 @@ impl Txn {
     /// Ensures that the remaining plain reads of a restartable statement cannot ask for a retry.
     /// Above READ COMMITTED, this applies only to a transaction that has only read.
     #[kv::boxed]
-    pub async fn make_certain(&mut self) -> Result<(), TxnError> {
+    pub async fn resolve_uncertainty(&mut self) -> Result<(), TxnError> {
         let applies = self.isolation == Isolation::ReadCommitted || self.has_only_read();
         if !(applies && self.certainty.is_restartable && self.state.is_uncertain()) {
             return Ok(());

@@ -94,8 +94,8 @@ impl Unresolved {
         let (commit_ts, is_recorded) = match self.outcome {
             Outcome::Committed(ts) => (Some(ts), true),
             Outcome::Staged(ts) => {
-                let is_hasty = sender.env.mutation(Mutant::ResolveBeforeRecord);
-                if !is_hasty && !self.confirm(sender, ts, deadline).await {
+                let skips_record = sender.env.mutation(Mutant::ResolveBeforeRecord);
+                if !skips_record && !self.confirm(sender, ts, deadline).await {
                     // Other transactions recover it after it expires.
                     return;
                 }

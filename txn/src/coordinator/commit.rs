@@ -345,7 +345,7 @@ impl Txn {
         };
         // No heartbeat may follow the deletion of the record.
         self.heartbeater = None;
-        let (meta, spans) = (self.state.meta.clone(), self.laid.clone());
+        let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
         let outcome = staged.map_or(Outcome::Committed(ts), Outcome::Staged);
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };
         // The commit is durable, so the client need not wait for intent resolution.
@@ -380,12 +380,12 @@ impl Txn {
 
     /// Writes every buffered write as an intent. The anchor must be held.
     pub(super) async fn write_intents(&mut self) -> Result<(), TxnError> {
-        let puts = self.leaving();
-        self.lay(puts).await
+        let puts = self.take_puts();
+        self.put_intents(puts).await
     }
 
     /// Returns the buffered writes and marks them as possibly sent.
-    pub(super) fn leaving(&mut self) -> Vec<Put> {
+    pub(super) fn take_puts(&mut self) -> Vec<Put> {
         self.flushed = true;
         self.state.meta.sequence = self.buffer.sequence();
         self.state.meta.keep = self.buffer.kept();
@@ -401,7 +401,7 @@ impl Txn {
     }
 
     /// Writes `puts`, ordered by key and sequence number, as intents. Waits for conflicting locks.
-    pub(super) async fn lay(&mut self, puts: Vec<Put>) -> Result<(), TxnError> {
+    pub(super) async fn put_intents(&mut self, puts: Vec<Put>) -> Result<(), TxnError> {
         let bound = self.fan_out_deadline();
         // A batch that is too large for one command is split in half.
         let mut parts = vec![puts];
@@ -461,7 +461,7 @@ impl Txn {
         keys: &mut Vec<Bytes>,
         deadline: Duration,
     ) -> Result<Attempt, TxnError> {
-        let held = named_or_covered(keys, &self.laid, &self.sender.config);
+        let held = named_or_covered(keys, &self.sent_spans, &self.sender.config);
         let end = self.end_txn(held);
         let batch = |resolve| {
             let end = RequestKind::EndTxn(EndTxn { resolve, ..end.clone() });

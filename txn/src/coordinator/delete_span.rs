@@ -22,7 +22,7 @@ impl Txn {
     ) -> Result<(), TxnError> {
         self.ensure_open()?;
         self.ensure_writes()?;
-        self.ensure_goes_on()?;
+        self.ensure_no_span_deletion()?;
         if !self.buffer.is_empty() || self.flushed {
             return Err(TxnError::Invalid("span deletion combined with other writes".into()));
         }
@@ -46,7 +46,7 @@ impl Txn {
     }
 
     /// Rejects operations after a span deletion (E1).
-    pub(super) fn ensure_goes_on(&self) -> Result<(), TxnError> {
+    pub(super) fn ensure_no_span_deletion(&self) -> Result<(), TxnError> {
         match self.erased.is_empty() {
             true => Ok(()),
             false => Err(TxnError::Invalid("no operation may follow a span deletion".into())),

@@ -20,8 +20,8 @@ impl Txn {
     #[kv::boxed]
     pub async fn fetch_rows(&mut self, mut keys: Rows) -> Result<Rows, TxnError> {
         self.ensure_open()?;
-        self.ensure_goes_on()?;
-        self.see_until(self.pinned);
+        self.ensure_no_span_deletion()?;
+        self.set_visible_sequence(self.pinned);
         let (mut rows, mut last_yield) = (RowsBuilder::default(), keys.len());
         while let Some(found) = self.fetch_locally(&mut keys) {
             rows.append(found);

@@ -133,7 +133,7 @@ impl Txn {
         keys: &[Bytes],
     ) -> Result<(Vec<Option<Bytes>>, BTreeSet<Bytes>), TxnError> {
         keys.iter().try_for_each(|key| self.ready(key))?;
-        self.see_until(None);
+        self.set_visible_sequence(None);
         let read = self.read_keys(keys, Some(RowLock::UPDATE), None).await;
         let read = self.settle(read)?;
         Ok((read.values, self.since_pin(keys, read.own)))
@@ -143,7 +143,7 @@ impl Txn {
     #[kv::boxed]
     pub async fn written_since_pin(&mut self, keys: &[Bytes]) -> Result<BTreeSet<Bytes>, TxnError> {
         keys.iter().try_for_each(|key| self.ready(key))?;
-        self.see_until(None);
+        self.set_visible_sequence(None);
         let read = self.read_keys(keys, None, None).await;
         let own = self.settle(read)?.own;
         Ok(self.since_pin(keys, own))
@@ -163,7 +163,7 @@ impl Txn {
         self.hold(&first);
         let keys = self.buffer.iter().map(|(key, ..)| key.clone());
         let keys: Vec<Bytes> = keys.filter(|key| !self.buffer.is_withheld(key)).collect();
-        self.laid.cover(&keys, &self.sender.config);
+        self.sent_spans.cover(&keys, &self.sender.config);
         keys
     }
 

@@ -52,7 +52,7 @@ impl Heartbeater {
     }
 
     /// Returns whether the first heartbeat is still queued.
-    pub(crate) fn is_silent(&self) -> bool {
+    pub(crate) fn is_first_beat_queued(&self) -> bool {
         self.first_beats.queue().waiting.contains_key(&self.due)
     }
 

@@ -67,6 +67,6 @@ impl HeartbeatState {
 
 impl FirstHeartbeats {
     pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.0.lock().expect("no panic under this lock")
+        self.0.lock().expect("lock poisoned")
     }
 }

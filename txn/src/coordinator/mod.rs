@@ -37,7 +37,7 @@
 //! - G6. The writes do not change once a commit has begun.
 //! - G7. Every write is buffered, in flight, a confirmed intent, or rolled back with its sequence
 //!   number ignored everywhere (`TxnMeta::ignored`, the record, resolutions). Every key with an
-//!   intent is in the buffer or in `laid`.
+//!   intent is in the buffer or in `sent_spans`.
 //!
 //! Hazards: a dropped `Txn` rolls back in the background, unless an in-flight commit arrives first.
 //! Dropping one of its futures may leave locks, which the rollback releases.
@@ -161,10 +161,10 @@ pub struct Txn {
     /// Spans that the commit deletes with range tombstones. Excludes other writes and later reads.
     erased: Vec<Span>,
     /// Covers the keys of writes that have left the buffer.
-    laid: SpanSet,
+    sent_spans: SpanSet,
     /// Pipelined writes that are not yet confirmed as intents.
     flight: Option<InFlightWrites>,
-    /// Intents may exist: in `laid`, and for the buffered writes.
+    /// Intents may exist: in `sent_spans`, and for the buffered writes.
     flushed: bool,
     /// Plain reads see the transaction's own writes only up to this sequence number. See
     /// `Txn::pin`.
@@ -212,7 +212,7 @@ impl Txn {
             read_log: None,
             survives: false,
             erased: Vec::new(),
-            laid: SpanSet::default(),
+            sent_spans: SpanSet::default(),
             flight: None,
             flushed: false,
             pinned: None,
@@ -342,7 +342,7 @@ impl Txn {
             return Ok(None);
         }
         self.ready(&key)?;
-        self.see_until(self.pinned);
+        self.set_visible_sequence(self.pinned);
         let read = self.read_key(key, None).await;
         self.settle(read)
     }
@@ -362,7 +362,7 @@ impl Txn {
         if self.isolation != Isolation::Serializable || self.buffer.get(key).is_some() {
             return Ok(None);
         }
-        self.see_until(self.pinned);
+        self.set_visible_sequence(self.pinned);
         Ok(self.fast_read(key, true))
     }
 
@@ -375,7 +375,7 @@ impl Txn {
     ) -> Result<Option<Bytes>, TxnError> {
         self.ensure_writes()?;
         self.ready(&key)?;
-        self.see_until(self.pinned);
+        self.set_visible_sequence(self.pinned);
         let read = self.read_key(key, Some(lock)).await;
         self.settle(read)
     }
@@ -403,7 +403,7 @@ impl Txn {
     ) -> Result<Vec<Option<Bytes>>, TxnError> {
         let readable = keys.iter().filter(|key| key.len() <= MAX_KEY_BYTES);
         readable.into_iter().try_for_each(|key| self.ready(key))?;
-        self.see_until(self.pinned);
+        self.set_visible_sequence(self.pinned);
         let read = self.read_keys(keys, None, look).await;
         self.settle(read).map(|read| read.values)
     }
@@ -426,7 +426,7 @@ impl Txn {
     ) -> Result<Vec<Option<Bytes>>, TxnError> {
         self.ensure_writes()?;
         keys.iter().try_for_each(|key| self.ready(key))?;
-        self.see_until(self.pinned);
+        self.set_visible_sequence(self.pinned);
         let read = self.read_keys(keys, Some(lock), None).await;
         self.settle(read).map(|read| read.values)
     }
@@ -493,8 +493,8 @@ impl Txn {
         limit: usize,
     ) -> Result<Vec<SpanPage>, TxnError> {
         self.ensure_open()?;
-        self.ensure_goes_on()?;
-        self.see_until(self.pinned);
+        self.ensure_no_span_deletion()?;
+        self.set_visible_sequence(self.pinned);
         let spans = spans.iter().map(|span| bound(span.start.clone())..bound(span.end.clone()));
         let read = self.read_spans(spans.collect(), limit).await;
         self.settle(read)
@@ -524,8 +524,8 @@ impl Txn {
         look: Option<RowLock>,
     ) -> Result<Rows, TxnError> {
         self.ensure_open()?;
-        self.ensure_goes_on()?;
-        self.see_until(self.pinned);
+        self.ensure_no_span_deletion()?;
+        self.set_visible_sequence(self.pinned);
         let read = self.read_span((bound(start), bound(end)), order, limit, lock, look).await;
         self.settle(read)
     }
@@ -557,7 +557,7 @@ impl Txn {
     /// Creates a savepoint for writes and locks.
     pub fn savepoint(&mut self) -> Result<Savepoint, TxnError> {
         self.ensure_open()?;
-        self.ensure_goes_on()?;
+        self.ensure_no_span_deletion()?;
         let savepoint = self.buffer.savepoint()?;
         self.locks.numbers.mark(savepoint);
         Ok(savepoint)
@@ -674,7 +674,7 @@ impl Txn {
 
     fn ready(&mut self, key: &Bytes) -> Result<(), TxnError> {
         self.ensure_open()?;
-        self.ensure_goes_on()?;
+        self.ensure_no_span_deletion()?;
         if key.is_empty() {
             return Err(TxnError::Invalid("a key must not be empty".into()));
         }
@@ -739,7 +739,7 @@ impl Txn {
     }
 
     /// Limits the next read to own writes up to `sequence`. `None` shows all.
-    fn see_until(&mut self, sequence: Option<u32>) {
+    fn set_visible_sequence(&mut self, sequence: Option<u32>) {
         self.state.meta.sequence = sequence.unwrap_or(self.buffer.sequence());
     }
 
@@ -757,7 +757,7 @@ impl Txn {
             return;
         }
         let keys = self.held_keys(self.flushed).into_iter().collect();
-        let (meta, spans) = (self.state.meta.clone(), self.laid.clone());
+        let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
         let outcome = match self.commit.staged.is_some() || matches!(self.phase, Phase::Committing) {
             true => Outcome::InDoubt,
             false => Outcome::Aborted,

@@ -53,7 +53,7 @@ impl Txn {
         }
         let in_flight =
             |put: &crate::api::Put| InFlight { key: put.key.clone(), sequence: put.sequence };
-        let (keys, spans) = named_or_covered(keys, &self.laid, &self.sender.config);
+        let (keys, spans) = named_or_covered(keys, &self.sent_spans, &self.sender.config);
         let stage = Stage {
             writes: self.buffer.send().iter().map(in_flight).collect(),
             keys,
@@ -77,12 +77,12 @@ impl Txn {
                 sent => sent,
             }
         };
-        let (laid, staged) = future::join(self.write_intents(), staging).await;
+        let (written, staged) = future::join(self.write_intents(), staging).await;
         // The request never reached the anchor, so recovery cannot commit the transaction (G2).
         if staged.as_ref().is_err_and(|error| *error != SendError::Unknown) {
             self.commit.staged = None;
         }
-        laid?;
+        written?;
         // Staging is unconfirmed, so write the record in a second phase.
         let Ok(answer) = staged else { return Ok(None) };
         if let Some(error) = &answer.response.error
@@ -119,7 +119,7 @@ impl Txn {
         if self.sender.env.mutation(Mutant::StagedTakenForFailed) {
             return Err(error);
         }
-        let (keys, spans) = named_or_covered(keys, &self.laid, &self.sender.config);
+        let (keys, spans) = named_or_covered(keys, &self.sent_spans, &self.sender.config);
         let end = EndTxn { keys, spans, ..EndTxn::default() };
         let batch = self.state.fixed_batch(vec![request(RequestKind::EndTxn(end))]);
         // Use a fresh deadline, since the failure may have exhausted the old one.

@@ -91,7 +91,7 @@ impl Txn {
         if self.cover_buffered().is_empty() {
             return Ok(());
         }
-        let puts: Arc<[Put]> = self.leaving().into();
+        let puts: Arc<[Put]> = self.take_puts().into();
         self.buffer.forget();
         // The background attempt must not wait for locks (P3).
         let blank =
@@ -141,7 +141,7 @@ impl Txn {
         self.state.forward_writes(write_ts);
         refused.retain(|put| !self.state.is_undone(put.sequence));
         if !refused.is_empty() {
-            Box::pin(self.lay(refused)).await?;
+            Box::pin(self.put_intents(refused)).await?;
         }
         for put in puts.iter() {
             if !self.state.is_undone(put.sequence) {

@@ -116,7 +116,7 @@ impl Txn {
         }
         let observed = self.state.observed(self.sender.env.node_id);
         let here = self.sender.here()?;
-        let sight = here.fast_read(&self.state.meta, observed, key, to_write)?;
+        let read = here.fast_read(&self.state.meta, observed, key, to_write)?;
         // The transaction may have been aborted and lost its intents. A request can find that out
         // (R3).
         if !self.has_its_intents() {
@@ -124,9 +124,9 @@ impl Txn {
         }
         self.note_read((key.clone(), successor(key)), None, std::iter::empty());
         if let Some(log) = &mut self.read_log {
-            log.note_fast_read(&self.sender, key, sight.value.as_ref());
+            log.note_fast_read(&self.sender, key, read.value.as_ref());
         }
-        Some(sight.value)
+        Some(read.value)
     }
 
     /// Like [`Txn::fast_read`] for ascending keys. A transaction with intents needs a request,

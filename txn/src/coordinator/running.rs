@@ -20,7 +20,7 @@ pub(crate) struct RunningGuard {
 
 impl RunningTxns {
     fn times(&self) -> MutexGuard<'_, BTreeMap<Timestamp, usize>> {
-        self.0.lock().expect("no panic under this lock")
+        self.0.lock().expect("lock poisoned")
     }
 
     /// Registers a transaction that reads at or above `since`.

@@ -108,8 +108,8 @@ impl ScanStream {
         limit: Option<u64>,
     ) -> Result<Option<Output>, TxnError> {
         txn.ensure_open()?;
-        txn.ensure_goes_on()?;
-        txn.see_until(txn.pinned);
+        txn.ensure_no_span_deletion()?;
+        txn.set_visible_sequence(txn.pinned);
         // A transaction with intents would have to prove that it still has them (R3 of `read`).
         if txn.flushed || txn.flight.is_some() || !txn.version().is_active(Gate::ScanPushdown) {
             return Ok(None);

@@ -87,7 +87,7 @@ impl SessionLocks {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic under this lock")
+        self.state.lock().expect("lock poisoned")
     }
 
     /// Locks a key and returns the lock's number. `txn` is the session's transaction, which is
@@ -237,7 +237,7 @@ impl SessionLocks {
     pub fn end(&self) -> Option<Released> {
         let mut state = self.state();
         let heartbeater = state.heartbeater.take()?;
-        if !state.has_locked && heartbeater.is_silent() {
+        if !state.has_locked && heartbeater.is_first_beat_queued() {
             return None;
         }
         let mut keys: Vec<_> = std::mem::take(&mut state.locks).into_values().collect();

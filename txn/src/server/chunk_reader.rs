@@ -140,7 +140,7 @@ impl ChunkReader<'_> {
             locking: false,
         };
         let (order, rows) = (Order::Ascending, self.lookup.max_rows);
-        self.server.sound(reader.scan_within(start, end, order, rows, Some(CHUNK_BYTES)))
+        self.server.report_damage(reader.scan_within(start, end, order, rows, Some(CHUNK_BYTES)))
     }
 
     fn chunk(&self, outcome: Outcome, end: &Bytes) -> Option<Chunk> {

@@ -162,7 +162,7 @@ impl ColumnCache {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic under the column cache's lock")
+        self.state.lock().expect("lock poisoned")
     }
 
     pub(super) fn set_limit(&self, bytes: usize) {

@@ -34,7 +34,7 @@ impl FinishedTxns {
         if finished.ignored.len() > MAX_IGNORED {
             return;
         }
-        let mut state = self.0.lock().expect("no panic under this lock");
+        let mut state = self.0.lock().expect("lock poisoned");
         if state.by_id.contains_key(id) {
             return;
         }
@@ -51,7 +51,7 @@ impl FinishedTxns {
 
     /// How a transaction ended, if that is remembered.
     pub(super) fn recall(&self, id: &[u8]) -> Option<Finished> {
-        self.0.lock().expect("no panic under this lock").by_id.get(id).cloned()
+        self.0.lock().expect("lock poisoned").by_id.get(id).cloned()
     }
 }
 

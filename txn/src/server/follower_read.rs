@@ -57,7 +57,7 @@ impl ServerState {
                 answers.push(answer);
                 continue;
             }
-            match self.sound(read(&view, txn, kind))? {
+            match self.report_damage(read(&view, txn, kind))? {
                 Some(outcome)
                     if outcome.conflicts.is_empty()
                         || self.env.mutation(Mutant::PastOverIntents) =>
@@ -88,7 +88,7 @@ impl ServerState {
         let (start, end) = (&changes.span.start, &changes.span.end);
         let from = Timestamp::from_raw(changes.from_ts);
         let found = crate::mvcc::changes(view, &Owners::default(), (start, end), (from, ts));
-        let found = self.sound(found)?;
+        let found = self.report_damage(found)?;
         // The GC threshold only rises, so if `from` is readable now, the snapshot was complete.
         if self.ranges.look_back(range, (start, end), from)?.is_none() {
             return Ok(None);

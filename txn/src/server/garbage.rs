@@ -159,12 +159,12 @@ impl ServerState {
             let eval = self.begin_removal(id, whole)?;
             let (view, mut batch) = (&eval.snapshot, WriteBatch::default());
             let next =
-                self.sound(clear_prefix(view, &mut batch, (&start, &part.end), gc_threshold))?;
+                self.report_damage(clear_prefix(view, &mut batch, (&start, &part.end), gc_threshold))?;
             if next == start {
                 break;
             }
             if next == part.end {
-                self.sound(remove_range_tombstones(view, &mut batch, whole, gc_threshold))?;
+                self.report_damage(remove_range_tombstones(view, &mut batch, whole, gc_threshold))?;
             }
             bytes += (batch.growth().data + batch.growth().history).unsigned_abs();
             self.remove(eval, batch, vec![history, newest]).await?;
@@ -189,7 +189,7 @@ impl ServerState {
         while let Some(start) = from {
             let snapshot = self.look(id, (&start, &range.end))?;
             let (keys, next) =
-                self.sound(dead_keys(&snapshot, (&start, &range.end), gc_threshold))?;
+                self.report_damage(dead_keys(&snapshot, (&start, &range.end), gc_threshold))?;
             drop(snapshot);
             if let (Some(first), Some(last)) = (keys.first(), keys.last()) {
                 let end = keys::successor(last);
@@ -203,7 +203,7 @@ impl ServerState {
                 let mut batch = WriteBatch::default();
                 for key in &keys {
                     is_clean &=
-                        self.sound(remove_dead(&eval.snapshot, &mut batch, key, gc_threshold))?;
+                        self.report_damage(remove_dead(&eval.snapshot, &mut batch, key, gc_threshold))?;
                 }
                 bytes -= batch.growth().data;
                 self.remove(eval, batch, vec![guard]).await?;
@@ -216,7 +216,7 @@ impl ServerState {
         // would reappear (X4).
         if is_clean {
             let mut batch = WriteBatch::default();
-            self.sound(remove_range_tombstones(
+            self.report_damage(remove_range_tombstones(
                 &self.look(id, whole)?,
                 &mut batch,
                 whole,
@@ -249,7 +249,7 @@ impl ServerState {
             let guard = self.latch_in_time(&self.collections, &[span]).await?;
             let eval = self.begin_removal(range.id(), (&start, &end))?;
             let mut batch = WriteBatch::default();
-            is_over = !self.sound(walk.chunk(&eval.snapshot, &mut batch))?;
+            is_over = !self.report_damage(walk.chunk(&eval.snapshot, &mut batch))?;
             bytes -= batch.growth().history;
             self.remove(eval, batch, vec![guard]).await?;
             self.env.clock.sleep(PAUSE).await;
@@ -273,7 +273,7 @@ impl ServerState {
         let mut owners: BTreeMap<Bytes, (TxnMeta, Timestamp, Bytes)> = BTreeMap::new();
         let (snapshot, mut has_none) = (self.look(id, whole)?, true);
         for entry in intent::scan(&snapshot, whole.0, whole.1, Order::Ascending).take(VISITS) {
-            let (key, intent) = self.sound(entry)?;
+            let (key, intent) = self.report_damage(entry)?;
             has_none = false;
             let written = intent.local_ts();
             if written < before && owners.len() < OWNERS {
@@ -302,7 +302,7 @@ impl ServerState {
         let (snapshot, mut has_none) = (self.look(range.id(), whole)?, true);
         let mut old = Vec::new();
         for entry in record::scan(&snapshot, whole).take(VISITS) {
-            let (anchor, id, record) = self.sound(entry)?;
+            let (anchor, id, record) = self.report_damage(entry)?;
             has_none = false;
             let active = record.commit_ts.max(record.heartbeat_ts).max(record.min_ts);
             if active < before.raw() && old.len() < OWNERS {
@@ -325,7 +325,7 @@ impl ServerState {
     }
 
     /// Reports a failed engine read to the store.
-    pub(super) fn sound<T>(
+    pub(super) fn report_damage<T>(
         &self,
         read: Result<T, kv::engine::EngineError>,
     ) -> Result<T, RangeError> {

@@ -69,7 +69,7 @@ impl Intents {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic under this lock")
+        self.state.lock().expect("lock poisoned")
     }
 
     /// Counts a read and returns whether the range is known to be free. If a scan is due, also

@@ -102,7 +102,7 @@ impl Markers {
     }
 
     fn with_exempt<T>(&self, work: impl FnOnce(&mut BTreeSet<Bytes>) -> T) -> T {
-        let mut exempt = self.exempt.lock().expect("no panic under this lock");
+        let mut exempt = self.exempt.lock().expect("lock poisoned");
         let result = work(&mut exempt);
         self.has_exempt.store(!exempt.is_empty(), Ordering::SeqCst);
         result

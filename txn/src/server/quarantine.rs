@@ -28,7 +28,7 @@ struct Kept {
 impl Quarantine {
     /// Keeps latches and returns a number for `release`.
     pub(super) fn keep(&self, range: RangeId, guards: Vec<LatchGuard>) -> u64 {
-        let mut kept = self.0.lock().expect("no panic under the quarantine's lock");
+        let mut kept = self.0.lock().expect("lock poisoned");
         kept.next += 1;
         let number = kept.next;
         kept.guards.insert((range, number), guards);
@@ -38,7 +38,7 @@ impl Quarantine {
     /// Releases the latches kept under `number`.
     pub(super) fn release(&self, range: RangeId, number: u64) {
         let released = {
-            let mut kept = self.0.lock().expect("no panic under the quarantine's lock");
+            let mut kept = self.0.lock().expect("lock poisoned");
             kept.guards.remove(&(range, number))
         };
         drop(released);
@@ -47,7 +47,7 @@ impl Quarantine {
     /// Releases all latches of a range: its lease has changed hands.
     pub(super) fn release_range(&self, range: RangeId) {
         let released = {
-            let mut kept = self.0.lock().expect("no panic under the quarantine's lock");
+            let mut kept = self.0.lock().expect("lock poisoned");
             let after = kept.guards.split_off(&(RangeId(range.0.saturating_add(1)), 0));
             let mut of_range = kept.guards.split_off(&(range, 0));
             kept.guards.extend(after);

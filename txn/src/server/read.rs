@@ -89,11 +89,11 @@ impl Evaluation<'_> {
         {
             return Ok(true);
         }
-        let in_the_way = || self.server.locks.in_the_way(key, &txn.id, mode.strength);
+        let conflicting_holders = || self.server.locks.conflicting_holders(key, &txn.id, mode.strength);
         // Skip the key only once its holders are known to be live. A dead transaction's lock would
         // otherwise hide the row from SKIP LOCKED indefinitely.
         if mode.policy == WaitPolicy::Skip
-            && in_the_way().iter().all(|holder| self.alive.contains(&holder.txn.id))
+            && conflicting_holders().iter().all(|holder| self.alive.contains(&holder.txn.id))
         {
             return Ok(false);
         }

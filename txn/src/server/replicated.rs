@@ -54,14 +54,14 @@ pub(super) struct UnloadedRanges {
 
 impl UnloadedRanges {
     fn change<T>(&self, f: impl FnOnce(&mut BTreeMap<RangeId, RangeDescriptor>) -> T) -> T {
-        let mut ranges: MutexGuard<'_, _> = self.ranges.lock().expect("no panic under this lock");
+        let mut ranges: MutexGuard<'_, _> = self.ranges.lock().expect("lock poisoned");
         let changed = f(&mut ranges);
         self.count.store(ranges.len(), Ordering::SeqCst);
         changed
     }
 
     fn split_at(&self) -> MutexGuard<'_, BTreeMap<RangeId, u64>> {
-        self.split_at.lock().expect("no panic under this lock")
+        self.split_at.lock().expect("lock poisoned")
     }
 
     /// Handles a new lease.

@@ -177,7 +177,7 @@ impl ServerState {
     ) {
         let id = Bytes::copy_from_slice(id);
         {
-            let mut sweeps = self.sweeps.lock().expect("no panic under this lock");
+            let mut sweeps = self.sweeps.lock().expect("lock poisoned");
             // Many readers may meet the same transaction's intents, and one sweep is enough.
             if sweeps.len() >= MAX_SWEEPS || !sweeps.insert(id.clone()) {
                 return;
@@ -188,7 +188,7 @@ impl ServerState {
             inner.env.clock.sleep(SWEEP_DELAY).await;
             // After a failure, the next reader that meets the intents starts again.
             let _ = inner.resolve_batches(range, &id, &finished, span, SWEEP_BATCHES).await;
-            inner.sweeps.lock().expect("no panic under this lock").remove(&id);
+            inner.sweeps.lock().expect("lock poisoned").remove(&id);
         };
         self.env.tasks.spawn("resolve-met-intents", Box::pin(sweep));
     }

@@ -53,7 +53,7 @@ const LAST_ROUND: Duration = Duration::from_millis(160);
 /// Lifetime of a reported edge. Longer than two rounds, or a request and its resend.
 const REPORT: Duration = Duration::from_secs(1);
 /// Maximum transactions pushed per round.
-const CHASE_MAX: usize = 32;
+const PUSHES_MAX: usize = 32;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a wait failed.
@@ -78,7 +78,7 @@ enum WakeReason {
     /// The request should retry.
     Woken,
     /// The transaction is a deadlock victim.
-    Doomed(String),
+    Victim(String),
 }
 
 /// A wait in the graph.
@@ -103,14 +103,14 @@ impl ServerState {
                 self.wait_for(range, txn, blocker, attempt).await
             }
             Conflict::Intents { found, mode } => {
-                let is_news = attempt.recall(self, &found);
+                let has_new_outcome = attempt.recall(self, &found);
                 let Some((key, _)) = found.first() else { return Ok(()) };
                 let passage = match mode {
                     // A locking request needs the key itself, so moving the writer's timestamp does
                     // not help.
                     Some(_) => Passage::Blocked,
                     // A non-locking reader treats the intents of finished transactions as resolved.
-                    None if is_news => Passage::Free,
+                    None if has_new_outcome => Passage::Free,
                     None => self.pass(txn, &found, attempt).await,
                 };
                 if passage != Passage::Free {
@@ -211,13 +211,13 @@ impl ServerState {
         attempt.begin_waiting(blocker.key, self.env.clock.monotonic());
         let mut pause = FIRST_ROUND;
         let mut entered: Option<RegisteredWait> = None;
-        let mut has_asked = false;
+        let mut has_pushed = false;
         loop {
             let Some(mut blocked) = self.block(txn, &blocker, attempt) else { return Ok(()) };
             let now = self.env.clock.monotonic();
             let left = attempt.deadline.saturating_sub(now);
             // Act on a push result even after the wait limit (I5).
-            if std::mem::take(&mut has_asked) || !left.is_zero() {
+            if std::mem::take(&mut has_pushed) || !left.is_zero() {
                 for holder in &blocked.holders {
                     if self.resolve_finished(range, &blocker, holder, attempt).await? {
                         return Ok(());
@@ -248,24 +248,24 @@ impl ServerState {
             let Some(wakeup) = self.env.clock.timeout(pause.min(left), wakeup).await else {
                 // A round may wait for unreachable ranges, so a wakeup must be able to interrupt
                 // it.
-                let round = pin!(self.round(txn, blocker.key, &others, &blocked.asks));
+                let round = pin!(self.round(txn, blocker.key, &others, &blocked.to_push));
                 let wakeup = pin!(next_wakeup(&mut blocked.wake, verdict));
                 match future::select(wakeup, round).await {
                     Either::Left((WakeReason::Woken, _)) => return Ok(()),
-                    Either::Left((WakeReason::Doomed(detail), _)) => return Err(doomed(detail)),
+                    Either::Left((WakeReason::Victim(detail), _)) => return Err(victim_error(detail)),
                     Either::Right((learned, _)) => {
                         for (id, record) in learned {
                             attempt.learn(self, &id, Some(record));
                         }
                     }
                 }
-                has_asked = true;
+                has_pushed = true;
                 pause = (pause * 2).min(LAST_ROUND);
                 continue;
             };
             match wakeup {
                 WakeReason::Woken => return Ok(()),
-                WakeReason::Doomed(detail) => return Err(doomed(detail)),
+                WakeReason::Victim(detail) => return Err(victim_error(detail)),
             }
         }
     }
@@ -340,10 +340,10 @@ impl ServerState {
         txn: &TxnMeta,
         key: &Bytes,
         others: &[TxnMeta],
-        asks: &[Holder],
+        to_push: &[Holder],
     ) -> Vec<(Bytes, TxnRecord)> {
         if !txn.anchor.is_empty() && !others.is_empty() {
-            let waits = others.iter().take(CHASE_MAX).map(|other| {
+            let waits = others.iter().take(PUSHES_MAX).map(|other| {
                 let wait = Wait { holder: other.clone(), key: key.clone() };
                 Request { kind: Some(RequestKind::ReportWait(Box::new(wait))) }
             });
@@ -355,17 +355,17 @@ impl ServerState {
             // If it gets lost, the next round reports again.
             let _ = self.send(txn.anchor.clone(), request).await;
         }
-        self.chase(txn, asks).await
+        self.follow_edges(txn, to_push).await
     }
 
     /// Pushes the holders, follows their edges transitively and checks for cycles.
-    async fn chase(&self, txn: &TxnMeta, holders: &[Holder]) -> Vec<(Bytes, TxnRecord)> {
+    async fn follow_edges(&self, txn: &TxnMeta, holders: &[Holder]) -> Vec<(Bytes, TxnRecord)> {
         let mut finished = Vec::new();
         let mut seen = BTreeSet::new();
         let direct = holders.iter().map(|holder| (holder.txn.clone(), Some(holder.last_active)));
         let mut next: VecDeque<_> = direct.collect();
         while let Some((other, last_active)) = next.pop_front() {
-            if seen.len() >= CHASE_MAX || other.id == txn.id || !seen.insert(other.id.clone()) {
+            if seen.len() >= PUSHES_MAX || other.id == txn.id || !seen.insert(other.id.clone()) {
                 continue;
             }
             let now = self.env.clock.monotonic();
@@ -402,7 +402,7 @@ impl ServerState {
         mode: Mode,
         attempt: &mut Attempt,
     ) -> Result<(), WaitError> {
-        for holder in self.locks.in_the_way(blocker.key, &txn.id, mode.strength) {
+        for holder in self.locks.conflicting_holders(blocker.key, &txn.id, mode.strength) {
             let id = &holder.txn.id;
             let mut pause = FIRST_ROUND;
             while !attempt.owners.finished.contains_key(id) && !attempt.alive.contains(id) {
@@ -515,7 +515,7 @@ pub(super) fn alone(txn: Option<TxnMeta>, kind: RequestKind) -> BatchRequest {
     BatchRequest { txn, requests: vec![Request { kind: Some(kind) }], ..BatchRequest::default() }
 }
 
-fn doomed(detail: String) -> WaitError {
+fn victim_error(detail: String) -> WaitError {
     WaitError::Stop(error(ErrorKind::Deadlock, Timestamp::ZERO, &detail))
 }
 
@@ -530,7 +530,7 @@ async fn next_wakeup(
             return Poll::Ready(WakeReason::Woken);
         }
         match verdict.as_mut().map(|verdict| verdict.poll_unpin(cx)) {
-            Some(Poll::Ready(Ok(detail))) => Poll::Ready(WakeReason::Doomed(detail)),
+            Some(Poll::Ready(Ok(detail))) => Poll::Ready(WakeReason::Victim(detail)),
             Some(Poll::Ready(Err(_))) => {
                 // No verdict will come, and a completed receiver must not be polled again.
                 *verdict = None;
@@ -557,17 +557,17 @@ impl Attempt {
 
     /// Loads the cached outcomes of the intents' owners. Returns whether any is new to this batch.
     fn recall(&mut self, server: &ServerState, found: &[(Bytes, Intent)]) -> bool {
-        let mut is_news = false;
+        let mut has_new_outcome = false;
         for (_, intent) in found {
             let id = &intent.txn.id;
             if !self.owners.finished.contains_key(id)
                 && let Some(finished) = server.finished.recall(id)
             {
                 self.owners.finished.insert(id.clone(), finished);
-                is_news = true;
+                has_new_outcome = true;
             }
         }
-        is_news
+        has_new_outcome
     }
 
     fn begin_waiting(&mut self, key: &Bytes, now: Duration) {

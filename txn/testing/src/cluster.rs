@@ -240,7 +240,7 @@ pub struct CrashableScope {
 impl TaskScope for CrashableScope {
     fn spawn(&self, _: &'static str, task: BoxFuture<'static, ()>) {
         if !self.dead.load(Ordering::Relaxed) {
-            self.tasks.lock().expect("no panic").push(tokio::spawn(task).abort_handle());
+            self.tasks.lock().expect("lock poisoned").push(tokio::spawn(task).abort_handle());
         }
     }
 }
@@ -249,7 +249,7 @@ impl CrashableScope {
     /// Aborts all tasks and ignores later spawns.
     pub fn crash(&self) {
         self.dead.store(true, Ordering::Relaxed);
-        for task in self.tasks.lock().expect("no panic").drain(..) {
+        for task in self.tasks.lock().expect("lock poisoned").drain(..) {
             task.abort();
         }
     }
@@ -668,11 +668,11 @@ impl Ranges for LocalCluster {
         eval: Eval,
         batch: WriteBatch,
         write_ts: Timestamp,
-        mut consequences: Box<dyn ProposalCallbacks>,
+        mut callbacks: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         assert!(batch.bytes() <= MAX_BATCH_BYTES, "evaluation stops at the bound");
         assert!(write_ts >= eval.min_write_ts(), "a write at a time that is closed");
-        assert_ne!(eval.min_write_ts(), Timestamp::ZERO, "a write of whoever writes nothing");
+        assert_ne!(eval.min_write_ts(), Timestamp::ZERO, "a read-only evaluation writes");
         let range = eval.descriptor.id();
         let lease = {
             let ranges = self.ranges.lock().unwrap();
@@ -686,7 +686,7 @@ impl Ranges for LocalCluster {
             if fates.is_empty() { None } else { Some(fates.remove(0)) }
         };
         if !valid || fate == Some(ProposalFault::Rejected) {
-            consequences.settled(ProposalOutcome::Never);
+            callbacks.settled(ProposalOutcome::Never);
             let refused = refusal(RangeErrorReason::NotLeaseHolder);
             return async { Err(ProposeError::Rejected(refused)) }.boxed();
         }
@@ -705,7 +705,7 @@ impl Ranges for LocalCluster {
         let applied = self.applied.clone();
         let answers_first = self.answers_first.load(Ordering::Relaxed) && fate.is_none();
         if answers_first {
-            consequences.certain();
+            callbacks.certain();
         }
         let apply = move || {
             if fate != Some(ProposalFault::UnknownLost) {
@@ -718,11 +718,11 @@ impl Ranges for LocalCluster {
             }
             match fate {
                 None => {
-                    consequences.settled(ProposalOutcome::Applied);
+                    callbacks.settled(ProposalOutcome::Applied);
                     Ok(())
                 }
                 Some(_) => {
-                    consequences.settled(ProposalOutcome::Unknown);
+                    callbacks.settled(ProposalOutcome::Unknown);
                     Err(ProposeError::Unknown)
                 }
             }

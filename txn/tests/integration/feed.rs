@@ -106,7 +106,7 @@ async fn run(seed: u64, mutant: Option<Mutant>) -> bool {
     let clients: Vec<_> = (0..4)
         .map(|n| tokio::spawn(client(cluster.clone(), TestRng::new(seed * 7 + n + 1))))
         .collect();
-    let trouble = tokio::spawn({
+    let faults = tokio::spawn({
         let (cluster, rng) = (cluster.clone(), TestRng::new(seed + 1));
         async move {
             for turn in 0..5 {
@@ -120,7 +120,7 @@ async fn run(seed: u64, mutant: Option<Mutant>) -> bool {
     });
     let behind = Duration::from_millis([0, 0, 30][rng.below(3) as usize]);
     let is_right = follow(&cluster, &rng, behind).await;
-    trouble.await.expect("no panic");
+    faults.await.expect("no panic");
     for client in clients {
         client.await.expect("no panic");
     }

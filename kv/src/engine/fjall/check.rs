@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::ops::{ControlFlow, Range};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,8 +35,7 @@ pub(super) struct Repairs {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is harmless: each update is a single operation.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().expect("lock poisoned")
 }
 
 /// Returns a table's size, and whether it is exactly as fjall wrote it.
@@ -168,7 +167,7 @@ impl FjallEngine {
         let _applying = self.applying();
         let batches = self.present().batches + 1;
         self.rows.invalidate_all(batches);
-        *self.shown() = VisibleState { batches, snapshot: None };
+        *self.visible() = VisibleState { batches, snapshot: None };
         Ok(())
     }
 

@@ -78,8 +78,8 @@ impl Kind for Batch {
             let space = Space::keyed_from(op.space)
                 .ok_or_else(|| damaged("write to an unknown space", state.descriptor.id()))?;
             let key = keys::engine_key(space, &op.key, &op.suffix);
-            let noted = state.spans.note(&op);
-            noted.ok_or_else(|| damaged("undecodable span", state.descriptor.id()))?;
+            let recorded = state.spans.note(&op);
+            recorded.ok_or_else(|| damaged("undecodable span", state.descriptor.id()))?;
             match op.value {
                 Some(value) => batch.put(key, value),
                 None => batch.delete(key),

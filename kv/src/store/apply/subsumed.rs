@@ -84,7 +84,7 @@ impl Applier {
     }
 
     /// Unpublishes a superseded range. The caller must record it in the installation marker.
-    pub(super) fn make_way(&mut self, range: RangeId) -> Option<RangeDescriptor> {
+    pub(super) fn unpublish_superseded(&mut self, range: RangeId) -> Option<RangeDescriptor> {
         let RangeState { descriptor, lease, .. } = self.states.remove(&range)?;
         self.shared.hide(range);
         self.gone.insert(range);

@@ -112,7 +112,7 @@ impl Core {
         // Pending proposals get an unknown outcome.
         self.remove_replica(range);
         self.leaving.excluded.insert(range);
-        self.shared.doubt(range);
+        self.shared.queue_removal_check(range);
     }
 
     /// Schedules membership checks for possibly removed replicas (R1 of `store::removal`).
@@ -123,7 +123,7 @@ impl Core {
         let is_lost =
             |range: &&RangeId| self.replicas.get(range).is_some_and(|r| r.is_lost(self.ticks));
         let lost = self.awake.iter().filter(is_lost).chain(&self.leaving.excluded);
-        lost.for_each(|range| self.shared.doubt(*range));
+        lost.for_each(|range| self.shared.queue_removal_check(*range));
         // No range has this number.
         let asked = self.leaving.asked.unwrap_or(RangeId(0));
         let after = self.replicas.range((Bound::Excluded(asked), Bound::Unbounded));
@@ -133,7 +133,7 @@ impl Core {
         let quiesced_ranges = in_turn.filter(|(_, replica)| replica.fortifications.follows());
         let mut found = 0;
         for (range, _) in quiesced_ranges.take(FOLLOWERS_PER_SCAN) {
-            self.shared.doubt(*range);
+            self.shared.queue_removal_check(*range);
             self.leaving.asked = Some(*range);
             found += 1;
         }

@@ -38,7 +38,7 @@ impl Replica {
         let lacks_nothing = |member: &Member| {
             !outlook.had.has(member.node(), outlook.now)
                 || !outlook.had.is_news(member.node(), fortified, outlook.now)
-                    && self.group.knows_all(member.id())
+                    && self.group.is_up_to_date(member.id())
                     && !self.damaged_peers.contains(&member.id())
         };
         outlook.is_well
@@ -140,7 +140,7 @@ impl Core {
     }
 
     /// Describes a replica's quiescence state, for scripts.
-    pub fn rest_of(&self, range: RangeId) -> Option<&'static str> {
+    pub fn describe_quiescence(&self, range: RangeId) -> Option<&'static str> {
         let fortifications = &self.replicas.get(&range)?.fortifications;
         Some(match fortifications.fortified() {
             Some(_) if self.quiesced_ranges.contains(range) => "quiesced leader",

@@ -75,7 +75,7 @@ impl Core {
         // A replica that cannot keep up with applying should not become leader.
         if covered
             || replica.is_installing
-            || hands_over(&message) && (stalls || !replica.group.may_stand())
+            || hands_over(&message) && (stalls || !replica.group.may_campaign())
         {
             return Ok(());
         }
@@ -205,7 +205,7 @@ impl Core {
     }
 
     /// The replica of a range, for scripts.
-    pub fn shown(&self, range: RangeId) -> Option<String> {
+    pub fn describe_replica(&self, range: RangeId) -> Option<String> {
         let replica = self.replicas.get(&range)?;
         let has = if replica.state.is_some() { "" } else { " without data" };
         let is_installing = if replica.is_installing { ", installing" } else { "" };

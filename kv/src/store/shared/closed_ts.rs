@@ -63,7 +63,7 @@ pub(crate) struct ClosedTsReceiver {
 
 impl ClosedTsReceiver {
     /// Takes the local closed timestamp and unsent changes. Returns `None` before the first close.
-    pub(crate) fn take_news(&mut self, own: NodeId) -> Option<(Timestamp, Changes)> {
+    pub(crate) fn take_changes(&mut self, own: NodeId) -> Option<(Timestamp, Changes)> {
         let own = self.by_node.get(&own)?;
         let place = |range| (range, own.ranges.get(&range).copied());
         Some((own.through, std::mem::take(&mut self.news).into_iter().map(place).collect()))

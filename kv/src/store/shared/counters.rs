@@ -1,7 +1,7 @@
 //! Counts a store's work for `store::stats`. No protocol reads these values.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// Keys in a sample.
@@ -48,7 +48,7 @@ impl KeySample {
             return;
         }
         let key = &key[..key.len().min(KEY_BYTES)];
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock().expect("lock poisoned");
         match keys.get_mut(slot as usize) {
             Some(old) => key.clone_into(old),
             None if number < SAMPLE_KEYS => keys.push(key.to_vec()),
@@ -58,7 +58,7 @@ impl KeySample {
 
     /// Returns and resets the number of requests and their sample.
     pub(crate) fn take(&self) -> (u64, Vec<Vec<u8>>) {
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock().expect("lock poisoned");
         (self.requests.swap(0, Ordering::Relaxed), std::mem::take(&mut *keys))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -129,8 +129,7 @@ pub(crate) struct Damage {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is harmless: each update is a single operation.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().expect("lock poisoned")
 }
 
 impl Damage {

@@ -1,7 +1,7 @@
 //! The state that the scrub (`store::scrub`) shares with requests and metrics.
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
@@ -29,7 +29,6 @@ pub(crate) struct RequestedCheck {
 
 impl Scrub {
     pub(crate) fn requested(&self) -> MutexGuard<'_, RequestedCheck> {
-        // Poisoning is harmless: each update is a single operation.
-        self.requested.lock().unwrap_or_else(PoisonError::into_inner)
+        self.requested.lock().expect("lock poisoned")
     }
 }

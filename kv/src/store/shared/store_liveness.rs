@@ -175,7 +175,7 @@ impl ReceivedSupport {
 
 impl Shared {
     pub(crate) fn supports(&self) -> std::sync::MutexGuard<'_, StoreLiveness> {
-        self.supports.lock().expect("no panic while promises are held")
+        self.supports.lock().expect("lock poisoned")
     }
 }
 

@@ -345,7 +345,7 @@ fn a_replica_that_is_being_installed_keeps_its_place() {
     let receive_for = |store: &mut Store, to| {
         store.core.step(Timestamp::ZERO, Input::Raft(vec![beat(to)], None)).unwrap();
         turn(store, &log);
-        store.core.shown(range).unwrap()
+        store.core.describe_replica(range).unwrap()
     };
     assert_eq!(receive_for(&mut store, 5), "p5 without data, term 6");
     // Inheriting the previous replica's durable index would look like data loss at startup.

@@ -102,7 +102,7 @@ impl Transport for Reachable {
         drop(reachable);
         let answer = match (asked, request.body) {
             (Some(handle), Some(RequestBody::LeaseOffer(range))) => {
-                handle.lease_taker(RangeId(range)).map(ResponseBody::LeaseTaker)
+                handle.answer_lease_offer(RangeId(range)).map(ResponseBody::LeaseTaker)
             }
             (Some(handle), Some(RequestBody::Support(request))) => {
                 handle.support(self.0, request).map(ResponseBody::Support)
@@ -634,7 +634,7 @@ impl World {
     fn replicas(&self, range: RangeId) -> Answer<String> {
         let mut out = String::new();
         for (id, node) in &self.nodes {
-            let runs = node.core.shown(range).unwrap_or("no replica".into());
+            let runs = node.core.describe_replica(range).unwrap_or("no replica".into());
             write!(out, "{id}: {runs}")?;
             if let Some(state) = node.log.state(range)? {
                 let (term, vote) = (state.hard_state.term, state.hard_state.vote);

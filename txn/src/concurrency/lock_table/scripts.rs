@@ -79,8 +79,8 @@ impl World {
                 before.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
             )?;
         }
-        if !blocked.asks.is_empty() {
-            write!(printed, ", asks about {}", names(&blocked.asks))?;
+        if !blocked.to_push.is_empty() {
+            write!(printed, ", asks about {}", names(&blocked.to_push))?;
         }
         Ok(printed + "\n")
     }

@@ -131,7 +131,7 @@ async fn spans_are_resolved_in_batches_without_touching_foreign_intents() {
     txn.meta.read_ts = txn.meta.write_ts;
     txn.meta.ignored = vec![SequenceRange { first: 1, last: 100 }];
     let record = txn.commit_two_phase(&["k0000"]).await.unwrap();
-    assert_eq!(record.ignored, txn.meta.ignored, "whoever pushes hears of it");
+    assert_eq!(record.ignored, txn.meta.ignored, "a pusher learns of the rollback");
     let resolve = Resolve {
         txn_id: txn.meta.id.clone(),
         commit_ts: record.commit_ts,

@@ -143,7 +143,7 @@ async fn money_survives_lost_answers_lease_changes_and_splits() {
     for locking in [false, true] {
         let cluster = LocalCluster::with_splits(&["acc/3"]);
         cluster.set_apply_delay(Duration::from_millis(2));
-        let trouble = tokio::spawn({
+        let faults = tokio::spawn({
             let cluster = cluster.clone();
             async move {
                 for turn in 0..20 {
@@ -160,7 +160,7 @@ async fn money_survives_lost_answers_lease_changes_and_splits() {
             }
         });
         bank(&cluster, locking).await;
-        trouble.await.expect("no panic");
+        faults.await.expect("no panic");
     }
 }
 

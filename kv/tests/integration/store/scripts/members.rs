@@ -57,8 +57,8 @@ impl World {
 
     /// Checks a node's possibly removed replicas with any reachable leaseholder.
     pub(super) fn ask(&mut self, id: NodeId) -> Answer<()> {
-        let doubted = self.node_mut(id)?.handle.shared().take_doubted();
-        for range in doubted {
+        let removal_checks = self.node_mut(id)?.handle.shared().take_removal_checks();
+        for range in removal_checks {
             let reachable = self.reachable.lock().expect("no panic").clone();
             let asks = reachable.contains_key(&id);
             let answer =

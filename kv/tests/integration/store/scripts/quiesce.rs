@@ -34,7 +34,7 @@ impl World {
     pub(super) fn rest(&mut self, range: RangeId) -> Answer<String> {
         let mut out = String::new();
         for (id, node) in &self.nodes {
-            let Some(rest) = node.core.rest_of(range) else { continue };
+            let Some(rest) = node.core.describe_quiescence(range) else { continue };
             let last = node.log.state(range)?.map_or(0, |state| state.last_index);
             writeln!(out, "{id}: {rest}, log to {last}")?;
         }
