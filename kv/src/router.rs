@@ -630,7 +630,8 @@ impl<P: Protocol> Router<P> {
             }
             // The range may have moved if a node no longer has it or all known replicas are silent.
             may_have_moved |= silent >= nodes.len();
-            if std::mem::take(&mut may_have_moved) && self.refresh_descriptor(range, deadline).await {
+            if std::mem::take(&mut may_have_moved) && self.refresh_descriptor(range, deadline).await
+            {
                 return Err(SendError::Moved);
             }
             self.pause(&mut pause, deadline).await.map_err(|_| self.unavailable(range))?;

@@ -139,6 +139,7 @@ impl Ingester {
             }
             Ordering::Greater => {}
         }
+        // A run goes to one range at once, so keep it well below the range's size limit.
         if self.current.last_key().is_empty() {
             self.limit = RUN_BYTES.min((self.range_bytes_max(key) / 4) as usize);
         }
@@ -164,6 +165,7 @@ impl Ingester {
             let work =
                 delivery::deliver(self.sender.clone(), run, env.clock.now(), self.fence, existing);
             self.in_flight.push_back(spawn_owned(env, "ingest", work));
+            // Remove the run only once its task exists, so that a cancelled call loses none.
             self.full.pop_front();
             // Otherwise the new task may wait on this thread while the caller fills the next run.
             env.tasks.give_way().await;
@@ -177,6 +179,8 @@ impl Ingester {
         self.cut(0);
         self.send().await?;
         let totals = self.wait(0).await?;
+        // A leaseholder's clock may be ahead. The caller's next transaction must read above the
+        // runs.
         self.sender.env.clock.reach(totals.max_ts).await;
         Ok(totals)
     }
@@ -208,6 +212,7 @@ impl Ingester {
             match (&mut self.in_flight[0]).await {
                 Ok(Ok(ingested)) => totals.merge(ingested),
                 Ok(Err(error)) => self.totals = Err(error),
+                // The task ended without a result, as when the node stops.
                 Err(_) => self.totals = Err(TxnError::Unavailable.into()),
             }
             self.in_flight.pop_front();
@@ -221,6 +226,7 @@ impl Ingester {
         if run.start >= self.frontier {
             let bytes = run.bytes + run.count * crate::mvcc::VERSION_HEADER_BYTES as u64;
             let target = self.range_bytes_max(&run.start) / 4 * 3;
+            // Split before the data arrives: an empty range moves to another node cheaply.
             if self.since_split > 0 && self.since_split + bytes > target {
                 split_and_scatter(&self.sender, run.start.clone()).await;
                 self.since_split = 0;

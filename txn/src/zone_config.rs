@@ -256,7 +256,10 @@ impl Listener {
     }
 
     /// Returns the mark and all rules if the mark differs from `known`.
-    async fn load_if_changed(&self, known: Option<Mark>) -> Result<Option<(Mark, Vec<SpanConfig>)>, TxnError> {
+    async fn load_if_changed(
+        &self,
+        known: Option<Mark>,
+    ) -> Result<Option<(Mark, Vec<SpanConfig>)>, TxnError> {
         let mut txn = self.db.begin(TxnOptions::default());
         let mark = read_mark(&self.db, &mut txn).await?;
         if known == Some(mark) {
@@ -291,7 +294,8 @@ mod tests {
         let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
         let listener =
             Listener { env: cluster.env.clone(), ranges: cluster.clone(), db: db.clone() };
-        let (first, rules) = listener.load_if_changed(None).await.unwrap().expect("nothing was known");
+        let (first, rules) =
+            listener.load_if_changed(None).await.unwrap().expect("nothing was known");
         assert_eq!((rules, listener.load_if_changed(Some(first)).await), (Vec::new(), Ok(None)));
 
         let mut txn = db.begin(TxnOptions::default());
@@ -300,7 +304,8 @@ mod tests {
         txn.set_zone_config(span("m", "n"), replicas(7)).await.unwrap();
         txn.set_zone_config(span("x", "y"), None).await.unwrap();
         txn.commit().await.unwrap();
-        let (second, rules) = listener.load_if_changed(Some(first)).await.unwrap().expect("another mark");
+        let (second, rules) =
+            listener.load_if_changed(Some(first)).await.unwrap().expect("another mark");
         let expected = [(span("m", "n"), replicas(7)), (span("mm", "mn"), replicas(1))];
         assert_eq!(rules, expected.map(|(span, rule)| (span, rule.unwrap())));
         assert_eq!(second.rules, 2);
@@ -308,7 +313,8 @@ mod tests {
         let mut txn = db.begin(TxnOptions::default());
         txn.remove_zone_configs(span("m", "n")).await.unwrap();
         txn.commit().await.unwrap();
-        let (third, rules) = listener.load_if_changed(Some(second)).await.unwrap().expect("another mark");
+        let (third, rules) =
+            listener.load_if_changed(Some(second)).await.unwrap().expect("another mark");
         assert_eq!((third.rules, rules), (0, Vec::new()));
     }
 }

@@ -21,10 +21,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
-use tokio::sync::Notify;
 use kv::clock::TimeSource;
 use kv::engine::DiskSpace;
 use kv::env::Rng;
+use tokio::sync::Notify;
 
 /// The engine's journal: the one file that [`Stall::Engine`] stops.
 pub(crate) const ENGINE_FILE: &str = "engine";

@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use futures::future::BoxFuture;
-use protobuf::Message;
-use raft::eraftpb::Entry;
 use kv::ids::RangeId;
 use kv::log::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, group};
+use protobuf::Message;
+use raft::eraftpb::Entry;
 
 use self::mem_group::MemGroup;
 use self::record::{decode_batch, encode_batch};

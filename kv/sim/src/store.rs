@@ -54,10 +54,16 @@ pub fn store() -> (Store, Arc<SimLog>, Arc<dyn Engine>) {
 }
 
 /// Like [`store`], on the given empty disk and with an optional deliberate bug.
-pub fn store_with(disk: Arc<SimDisk>, mutant: Option<Mutant>) -> (Store, Arc<SimLog>, Arc<dyn Engine>) {
+pub fn store_with(
+    disk: Arc<SimDisk>,
+    mutant: Option<Mutant>,
+) -> (Store, Arc<SimLog>, Arc<dyn Engine>) {
     let engine = SimEngine::open(disk.clone()).expect("an empty disk has room");
     let ident = StoreIdent::first(1, NodeId(1));
-    bootstrap(&engine, &ident, &[NodeId(1)]).now_or_never().expect("no latency").expect("an empty disk has room");
+    bootstrap(&engine, &ident, &[NodeId(1)])
+        .now_or_never()
+        .expect("no latency")
+        .expect("an empty disk has room");
     let log = Arc::new(SimLog::open(disk, false).expect("an empty disk has room"));
     let env = Env {
         node_id: NodeId(1),
@@ -70,7 +76,11 @@ pub fn store_with(disk: Arc<SimDisk>, mutant: Option<Mutant>) -> (Store, Arc<Sim
     };
     let engine: Arc<dyn Engine> = Arc::new(engine);
     let config = StoreConfig::recommended();
-    (Store::open(env, config, engine.clone(), log.clone()).expect("an empty disk has room"), log, engine)
+    (
+        Store::open(env, config, engine.clone(), log.clone()).expect("an empty disk has room"),
+        log,
+        engine,
+    )
 }
 
 /// A batch that writes a value of this size.

@@ -169,6 +169,8 @@ impl<W> Group<W> {
     /// To be called after everything that may have reset raft-rs's timeout.
     fn fix_election_timeout(&mut self) {
         let now = (self.node.raft.term, self.node.raft.state);
+        // Draw once per term and role, so that split votes end. Otherwise restore the timeout,
+        // which raft-rs may have replaced with one that the simulator cannot reproduce.
         if now != self.drawn_for {
             self.drawn_for = now;
             self.draw_election_timeout();
@@ -243,6 +245,8 @@ impl<W> Group<W> {
         let raft = &self.node.raft;
         let is_recently_active =
             raft.prs().get(replica.0).is_some_and(|progress| progress.recent_active);
+        // A transfer blocks proposals until it times out, so never start one to a silent replica. A
+        // new target would also restart that timeout.
         if self.is_leader() && is_recently_active && raft.lead_transferee.is_none() {
             self.node.transfer_leader(replica.0);
             self.fix_election_timeout();
@@ -256,6 +260,7 @@ impl<W> Group<W> {
 
     /// A message from another replica. Nonsense is ignored.
     pub fn receive(&mut self, message: RaftMessage) {
+        // The message is for an earlier or later replica of this range on this store (I2).
         if message.to != self.node.raft.id {
             return;
         }
@@ -299,6 +304,8 @@ impl<W> Group<W> {
         let index = self.node.raft.raft_log.last_index();
         let term = self.node.raft.term;
         self.pending.insert((index, term), waiter);
+        // Followers otherwise learn of a commit only with the next append or heartbeat. `turn`
+        // restores that once this entry has committed.
         if at_once {
             self.announce_until = index;
             self.node.raft.skip_bcast_commit(false);
@@ -308,12 +315,7 @@ impl<W> Group<W> {
 
     /// Like [`Group::propose`], for a change to configuration `next`. Fails during another change
     /// or a leadership transfer, or if a new voter lags.
-    pub fn propose_members(
-        &mut self,
-        data: Bytes,
-        next: &ConfState,
-        waiter: W,
-    ) -> Result<u64, W> {
+    pub fn propose_members(&mut self, data: Bytes, next: &ConfState, waiter: W) -> Result<u64, W> {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
         let now = self.node.store().conf();
@@ -326,6 +328,7 @@ impl<W> Group<W> {
         };
         let is_free =
             self.is_leader() && !raft.has_pending_conf() && raft.lead_transferee.is_none();
+        // A lagging voter would enlarge the quorum without being able to complete it.
         let mut new = next.voters.iter().filter(|id| !now.voters.contains(id));
         let change = conf::change(now, next).filter(|_| is_free && new.all(is_caught_up));
         // A joint configuration can only be left. raft-rs would replace any other change with an
@@ -482,6 +485,7 @@ impl<W> Group<W> {
     /// The state machine has applied through `index`, an entry of this term.
     pub(crate) fn applied_to(&mut self, index: u64, term: u64) {
         self.node.advance_apply_to(index);
+        // Once a membership change has applied, later entries may be delivered (I6).
         self.changing = self.changing.filter(|change| *change > index);
         // Keep entries cached for followers: a log read would load their entire multi-group batch.
         let has = self.followers().map(|(_, follower)| follower.has).min();
@@ -555,6 +559,8 @@ impl<W> Group<W> {
         self.node.mut_store().note_appended(write.entries.clone());
         self.node.advance_append_async(ready);
         let writes = first.is_some() || write.hard_state.is_some();
+        // A response may acknowledge what an earlier turn is still writing, so it waits for that
+        // write too (I1).
         let waits = writes || self.is_writing() && !after_sync.is_empty();
         if waits {
             self.writing.push_back((number, first.unwrap_or(u64::MAX)));
@@ -581,6 +587,8 @@ impl<W> Group<W> {
             return Vec::new();
         };
         let bytes: usize = entries.iter().map(bytes_of).sum();
+        // Membership changes go through `take_withheld`, which delivers them alone (I6). Nothing
+        // may overtake entries that are already withheld (I5).
         let waits = self.changing.is_some() || entries.iter().any(changes_members);
         if waits || self.withheld.is_some() || bytes > room {
             let first = self.withheld.map_or(first.index, |(first, _)| first);
@@ -655,6 +663,7 @@ impl<W> Group<W> {
                 break;
             }
             let settled = first.remove();
+            // Index and term identify an entry. Any other proposal up to here has lost its place.
             if index == entry.index && term == entry.term {
                 waiter = Some(settled);
             } else {
@@ -674,8 +683,10 @@ impl<W> Group<W> {
         while self.writing.front().is_some_and(|(turn, _)| *turn <= number) {
             self.writing.pop_front();
         }
+        // The log cannot supply entries that are still being written, so the cache must keep them.
         let unwritten = self.writing.iter().map(|(_, first)| *first).min();
         self.node.mut_store().unwritten_from(unwritten.unwrap_or(u64::MAX));
+        // The leader's own copy counts only now (I1), and may complete a quorum.
         let committed = self.node.raft.raft_log.committed;
         self.node.on_persist_ready(number);
         self.note_spare(committed);

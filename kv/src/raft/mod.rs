@@ -42,7 +42,7 @@ mod storage;
 pub mod wire;
 
 pub(crate) use entry_cache::EntryCacheBytes;
-pub use group::{ELECTION_TICKS, ENTRY_OVERHEAD, Group, CAMPAIGN_BACKLOG_MAX};
+pub use group::{CAMPAIGN_BACKLOG_MAX, ELECTION_TICKS, ENTRY_OVERHEAD, Group};
 pub(crate) use group::{Follower, FollowerState, UNCOMMITTED_BYTES_MAX, bytes_of};
 pub(crate) use peers::{Address, Peers};
 pub use storage::GroupStorage;

@@ -3,8 +3,8 @@
 //! Uses reservoir sampling (Vitter's algorithm R), with a hash of the request number in place of a
 //! random number.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 

@@ -292,7 +292,12 @@ mod tests {
                     }
                     NextStep::Step(next) => {
                         assert!(range.may_become(&next) && next.may_lead(holder));
-                        assert!(quorums_intersect(&range, &next), "{} {}", shown(&range), shown(&next));
+                        assert!(
+                            quorums_intersect(&range, &next),
+                            "{} {}",
+                            shown(&range),
+                            shown(&next)
+                        );
                         range = next;
                         steps += 1;
                     }

@@ -64,7 +64,8 @@ impl<P: Protocol> Service<P> {
                     let looks = busy.entry(range).or_default();
                     looks.push(sample);
                     if looks.len() == BUSY_LOOKS {
-                        self.split_by_load(&env, range, mode, &std::mem::take(looks).concat()).await;
+                        self.split_by_load(&env, range, mode, &std::mem::take(looks).concat())
+                            .await;
                     }
                 }
             }
@@ -119,7 +120,13 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Splits a range at the key that balances its load, if there is one.
-    async fn split_by_load(&self, env: &Env, range: RangeId, mode: LoadSplit, sample: &[(Bytes, Bytes)]) {
+    async fn split_by_load(
+        &self,
+        env: &Env,
+        range: RangeId,
+        mode: LoadSplit,
+        sample: &[(Bytes, Bytes)],
+    ) {
         let Some(key) = fair_cut(sample).map(|key| self.policy.boundary(&key)) else { return };
         let spanning = sample.iter().filter(|(start, end)| *start < key && key < *end).count();
         let is_useful =

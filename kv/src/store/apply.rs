@@ -296,7 +296,8 @@ impl Applier {
             note.old_start = old.descriptor.start;
             note.old_end = old.descriptor.end;
         }
-        note.superseded = old.into_iter().filter_map(|old| self.unpublish_superseded(old)).collect();
+        note.superseded =
+            old.into_iter().filter_map(|old| self.unpublish_superseded(old)).collect();
         tracing::info!(%range, index, "a snapshot is being installed");
         let ended = note.superseded.iter().map(|old| (old.id(), old.next_id())).collect();
         let losses = self.shared.damage.losses();

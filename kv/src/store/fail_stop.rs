@@ -154,7 +154,10 @@ impl FailStopEngine {
     }
 
     /// Repeats an operation that reads the engine until no damaged block is in its way.
-    fn retry_after_repair(&self, mut run: impl FnMut() -> Result<(), EngineError>) -> Result<(), EngineError> {
+    fn retry_after_repair(
+        &self,
+        mut run: impl FnMut() -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
         let mut fruitless = 0;
         loop {
             match run() {

@@ -127,6 +127,7 @@ impl StoreHandle {
 
     /// Completes once the store has stopped.
     pub async fn failed(&self) {
+        // Register before checking, to avoid a lost wakeup.
         let failed = self.shared.failed.notified();
         if self.shared.failure.get().is_none() {
             failed.await;
@@ -245,7 +246,8 @@ impl StoreHandle {
     /// Returns the state of all ranges with a usable lease, reading the clock only once.
     pub(super) fn all_held(&self) -> Vec<Arc<Published>> {
         let reading = self.reading();
-        let is_held = |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
+        let is_held =
+            |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
         self.shared.table().iter().map(|(_, replica)| replica).filter(is_held).cloned().collect()
     }
 
@@ -297,7 +299,8 @@ impl StoreHandle {
         let reading = self.reading();
         let table = self.shared.table();
         let mut rest = table.from(from);
-        let is_held = |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
+        let is_held =
+            |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
         let held = rest.by_ref().take(most).map(|(_, replica)| replica).filter(is_held);
         let served = held.map(|replica| Counts {
             range: replica.descriptor.id(),
@@ -444,6 +447,8 @@ impl StoreHandle {
     fn own_lease<'r>(&self, published: &'r Published) -> Option<&'r Lease> {
         let lease = published.lease.as_ref()?;
         let is_former = lease.node_id == self.holder.node.0;
+        // A lease belongs to one incarnation. After a restart, this node has lost the reads and
+        // locks that it served under it.
         let is_own = lease.is_held_by(self.holder)
             || is_former && self.env.mutation(Mutant::LeaseOfFormerLife);
         is_own.then_some(lease)
@@ -461,11 +466,15 @@ impl StoreHandle {
         (now, trusts_clock): Reading,
     ) -> Option<Lease> {
         let lease = self.own_lease(published)?;
+        // Store liveness may sustain the lease beyond the expiration in the log.
         let lease = Lease { expiration: published.lease_end().raw(), ..lease.clone() };
+        // Another node takes over by its own clock, which may be ahead by the maximum offset.
         let margin = match self.env.mutation(Mutant::LeaseToItsEnd) {
             true => Duration::ZERO,
             false => self.env.clock.max_offset(),
         };
+        // A revoked lease may already have been transferred, and a frozen range may already be
+        // served by its left neighbour.
         let valid = trusts_clock
             && lease.covers(ts, now, margin)
             && !published.tracker.is_revoked(lease.sequence)
@@ -534,6 +543,7 @@ impl StoreHandle {
         let now = self.env.clock.now();
         let usable = published.as_ref().and_then(|published| {
             let lease = self.usable_lease(published, now)?;
+            // The slot makes a lease transfer wait for this command.
             let slot = published.tracker.enter(lease.sequence, None)?;
             Some((lease, slot))
         });
@@ -568,6 +578,8 @@ impl StoreHandle {
             ProposeError::Rejected(self.refuse(range, published.as_deref(), reason))
         };
         let queued = self.shared.credits.proposed.take(bytes);
+        // Refuse while the command is certainly not in the log, so that the caller can retry. Once
+        // queued behind a stalled disk, its outcome could become unknown.
         if queued.is_none() || self.shared.disk.is_suspected() {
             return Err(rejected(RangeErrorReason::Unavailable));
         }
@@ -580,6 +592,8 @@ impl StoreHandle {
         place.send(Input::Propose(Box::new(proposal)));
         let proposers = (urgency != Urgency::Background).then(|| self.proposers.clone());
         let mut early = None;
+        // Background work waits briefly to share the turn and the sync of another proposal. The
+        // guard wakes the loop if none came, even if this future is dropped.
         if proposers.is_none() {
             let _turn = WakeGuard(self);
             early = self.env.clock.timeout(BACKGROUND_DELAY, &mut result).await;
@@ -596,6 +610,7 @@ impl StoreHandle {
         };
         match result {
             Ok(ProposalResult::Applied(value)) => Ok(value),
+            // The range changed its bounds after the evaluation. Name the new ranges.
             Ok(ProposalResult::Rejected(Rejection::Bounds)) => {
                 let published = self.shared.published(range);
                 let (start, last) = span.unwrap_or_default();
@@ -612,10 +627,12 @@ impl StoreHandle {
                 self.shared.fail(Failure::new(FailureKind::Bug, what));
                 Err(rejected(RangeErrorReason::Unavailable))
             }
+            // The command can never apply, and the range may now be served elsewhere.
             Ok(
                 ProposalResult::Rejected(Rejection::Lease | Rejection::Members)
                 | ProposalResult::Superseded,
             ) => Err(rejected(RangeErrorReason::NotLeaseHolder)),
+            // The command can never apply, but a retry on this node may succeed.
             Ok(
                 ProposalResult::Rejected(Rejection::LeaseIndex | Rejection::Merging)
                 | ProposalResult::Overloaded,
@@ -623,12 +640,15 @@ impl StoreHandle {
             Err(_) if self.env.mutation(Mutant::UnknownTakenForRefused) => {
                 Err(rejected(RangeErrorReason::NotLeaseHolder))
             }
+            // The waiter was dropped without a result, and the entry may still commit. A refusal
+            // would let the caller apply the command twice.
             Err(_) => Err(ProposeError::Unknown),
         }
     }
 
     /// Checks the lease: the first half of [`Ranges::begin`].
     fn admit(&self, range: RangeId, access: &Access<'_>) -> Result<Admitted, RangeError> {
+        // Read the count first, so that `eval` notices any replica that is hidden after the lookup.
         let hidden = self.shared.hidden();
         match self.shared.published(range) {
             Some(published) => self.admit_to(published, hidden, access),
@@ -843,8 +863,11 @@ impl Ranges for StoreHandle {
         let too_long = batch.ops.iter().any(|op| {
             keys::engine_key_len_max(op.key.len(), op.suffix.len()) > crate::engine::MAX_KEY_LEN
         });
+        // The next lease may have served reads from the expiration on, and followers may have
+        // served them below the minimum write timestamp. A write must invalidate neither.
         let too_late = write_ts >= eval.lease.expiration_ts();
         let too_early = write_ts < eval.min_write_ts();
+        // An evaluation that declared no write does not hold back the closed timestamp.
         let is_read = eval.min_write_ts() == Timestamp::ZERO;
         let command = Command {
             lease_sequence: eval.lease.sequence,

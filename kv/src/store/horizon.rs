@@ -61,7 +61,9 @@ async fn poll(env: &Env, shared: &Shared, meta: &RangeDescriptor) -> Option<Time
     let mut reports = vec![report(env, shared)?];
     let (mut asked, mut missing) = (BTreeSet::from([env.node_id.0]), Vec::new());
     loop {
-        let named = reports.iter().flat_map(|report| report.recent_peers.iter().chain(&report.silent_peers));
+        let named = reports
+            .iter()
+            .flat_map(|report| report.recent_peers.iter().chain(&report.silent_peers));
         let named = named.copied().chain(meta.replicas.iter().map(|replica| replica.node_id));
         let nodes: Vec<u64> = named.filter(|node| asked.insert(*node)).collect();
         if nodes.is_empty() {
@@ -145,8 +147,10 @@ mod tests {
     #[test]
     fn only_a_silent_minority_may_be_missing() {
         let horizon = |tolerated, missing: &[u64]| {
-            let first = HorizonReport { latest: 7, recent_peers: vec![2], silent_peers: vec![], tolerated };
-            let second = HorizonReport { latest: 9, recent_peers: vec![1, 3], ..HorizonReport::default() };
+            let first =
+                HorizonReport { latest: 7, recent_peers: vec![2], silent_peers: vec![], tolerated };
+            let second =
+                HorizonReport { latest: 9, recent_peers: vec![1, 3], ..HorizonReport::default() };
             combine(&[first, second], missing).map(Timestamp::raw)
         };
         assert_eq!(horizon(None, &[]), Some(9));

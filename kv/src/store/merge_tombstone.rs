@@ -41,9 +41,7 @@ pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineEr
 }
 
 /// Loads all tombstones.
-pub fn load_all(
-    view: &dyn EngineSnapshot,
-) -> Result<Vec<(RangeId, ReplicaId)>, EngineError> {
+pub fn load_all(view: &dyn EngineSnapshot) -> Result<Vec<(RangeId, ReplicaId)>, EngineError> {
     let damaged = || EngineError::Corrupt("undecodable merge tombstone record".into());
     let span = keys::store_key(&[NOTE])..keys::store_key(&[NOTE + 1]);
     let read = |entry: Result<(Bytes, Bytes), EngineError>| {

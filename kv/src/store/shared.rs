@@ -145,9 +145,7 @@ impl Shared {
     pub(crate) fn await_room(&self, awaits: bool) {
         self.awaits_room.store(awaits, Ordering::SeqCst);
         // Notices posted before the flag was set did not wake the core.
-        if awaits
-            && !self.notices.lock().expect("lock poisoned").applied.is_empty()
-        {
+        if awaits && !self.notices.lock().expect("lock poisoned").applied.is_empty() {
             self.wake.notify_one();
         }
     }
@@ -186,11 +184,7 @@ impl Shared {
 
     /// Publishes a range's loaded or applied state. Posts the core's notice before the state is
     /// visible, so the core knows any state that a proposer saw. Does not wake the core.
-    pub fn publish(
-        &self,
-        state: &RangeState,
-        note: impl FnOnce(&mut Notices, &Arc<Published>),
-    ) {
+    pub fn publish(&self, state: &RangeState, note: impl FnOnce(&mut Notices, &Arc<Published>)) {
         if let Some(directory) = state.directory() {
             let mut shown = self.directory.lock().expect("lock poisoned");
             if !Arc::ptr_eq(&shown, directory) {

@@ -5,18 +5,16 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use goldenscript::Command as Line;
-use kv::mutant::Mutant;
-use kv::range::state::RangeState;
-use raft::eraftpb::Entry;
 use kv::clock::Timestamp;
 use kv::engine::{Engine, EngineBatch, EngineOp};
 use kv::ids::{NodeId, RangeId};
 use kv::keys::{self, Space};
+use kv::mutant::Mutant;
 use kv::range::batch::WriteBatch;
 use kv::range::bootstrap::{FIRST_DATA_RANGE, initial_ranges};
 use kv::range::command::{
-    Command, SideEffects, CommandKind, CommitMerge, Freeze, LeaseChange, PrepareMerge, Recount, RollbackMerge, Split,
-    Truncate,
+    Command, CommandKind, CommitMerge, Freeze, LeaseChange, PrepareMerge, Recount, RollbackMerge,
+    SideEffects, Split, Truncate,
 };
 use kv::range::descriptor::RangeDescriptor;
 use kv::range::lease::{Lease, ReadSummary};
@@ -24,6 +22,8 @@ use kv::range::merge::{Frozen, MergeSource, Merging};
 use kv::range::nodes::NodeDescriptor;
 use kv::range::size::Size;
 use kv::range::span_entry::SpanEntry;
+use kv::range::state::RangeState;
+use raft::eraftpb::Entry;
 
 use crate::common::{assert_finds, each_file};
 

@@ -1,17 +1,17 @@
 //! Randomized planner tests and the scripts in `kv/testdata/placement`. `UPDATE_GOLDENFILES=1`
 //! updates their output.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::fmt::Write as _;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use goldenscript::Command as Line;
-use kv::placement::*;
-use kv::range::members::ReplicaTarget;
 use kv::env::Rng;
 use kv::ids::{NodeId, RangeId, ReplicaId};
+use kv::placement::*;
 use kv::range::descriptor::{Replica, ReplicaKind};
+use kv::range::members::ReplicaTarget;
 use kv_sim::placement::World;
 use kv_sim::rng::Seeded;
 

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt;
 use bytes::Bytes;
+use futures::FutureExt;
 use kv::ids::{RangeId, ReplicaId};
-use kv::raft::{ELECTION_TICKS, ENTRY_OVERHEAD, Group, GroupStorage, CAMPAIGN_BACKLOG_MAX, wire};
-use kv::rpc::RaftMessage;
-use raft::StateRole;
-use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use kv::log::{LogBatch, RaftLog};
+use kv::raft::{CAMPAIGN_BACKLOG_MAX, ELECTION_TICKS, ENTRY_OVERHEAD, Group, GroupStorage, wire};
+use kv::rpc::RaftMessage;
 use kv_sim::disk::SimDisk;
 use kv_sim::log::SimLog;
 use kv_sim::rng::Seeded;
+use raft::StateRole;
+use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 
 /// Replica 1 of three, with its proposal outcomes.
 struct World {
@@ -29,8 +29,7 @@ impl World {
         let range = RangeId(7);
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
         let (recent, gate) = (Arc::default(), Arc::default());
-        let storage =
-            GroupStorage::open(log.clone(), range, conf, (10, 5), recent, gate).unwrap();
+        let storage = GroupStorage::open(log.clone(), range, conf, (10, 5), recent, gate).unwrap();
         let rng = Arc::new(Seeded::new(1));
         let group = Group::new(range, ReplicaId(1), storage, 10, rng).unwrap();
         World { log, group, settled: Vec::new(), superseded: Vec::new(), room: usize::MAX }
@@ -42,21 +41,14 @@ impl World {
             let batch = LogBatch { groups: vec![(RangeId(7), turn.write)] };
             self.log.write(batch, true).now_or_never().expect("no latency").unwrap();
             let newly_committed_entries = turn.committed.into_iter();
-            self.settled.extend(
-                newly_committed_entries.filter_map(|(entry, w)| Some((entry.index, w?))),
-            );
+            self.settled
+                .extend(newly_committed_entries.filter_map(|(entry, w)| Some((entry.index, w?))));
             self.superseded.extend(turn.superseded);
             turn.number.into_iter().for_each(|number| self.group.persisted(number));
         }
     }
 
-    fn receive_from_peer(
-        &mut self,
-        msg_type: MessageType,
-        term: u64,
-        index: u64,
-        change: Message,
-    ) {
+    fn receive_from_peer(&mut self, msg_type: MessageType, term: u64, index: u64, change: Message) {
         let message = Message { msg_type, from: 2, to: 1, term, index, ..change };
         self.group.receive(wire::encode(RangeId(7), message));
         self.drive();
@@ -66,18 +58,8 @@ impl World {
         self.group.campaign();
         self.drive();
         let term = self.group.term() + 1;
-        self.receive_from_peer(
-            MessageType::MsgRequestPreVoteResponse,
-            term,
-            0,
-            Message::default(),
-        );
-        self.receive_from_peer(
-            MessageType::MsgRequestVoteResponse,
-            term,
-            0,
-            Message::default(),
-        );
+        self.receive_from_peer(MessageType::MsgRequestPreVoteResponse, term, 0, Message::default());
+        self.receive_from_peer(MessageType::MsgRequestVoteResponse, term, 0, Message::default());
         assert!(self.group.is_leader());
     }
 }
@@ -155,18 +137,9 @@ fn entries_over_the_apply_budget_wait_and_stay_ordered() {
     let term = world.group.term();
     world.room = 0;
     world.drive();
-    world.receive_from_peer(
-        MessageType::MsgAppendResponse,
-        term,
-        first + 4,
-        Message::default(),
-    );
+    world.receive_from_peer(MessageType::MsgAppendResponse, term, first + 4, Message::default());
     assert!(world.settled.is_empty() && world.group.has_withheld());
-    assert_eq!(
-        world.group.withheld_bytes(),
-        1_030 + 6 * ENTRY_OVERHEAD,
-        "with the leader's first"
-    );
+    assert_eq!(world.group.withheld_bytes(), 1_030 + 6 * ENTRY_OVERHEAD, "with the leader's first");
     let mut superseded = Vec::new();
     let mut take = |room| -> Vec<&str> {
         let taken = world.group.take_withheld(room, &mut superseded).unwrap();
@@ -190,12 +163,7 @@ fn replica_with_apply_backlog_does_not_campaign() {
     while world.group.may_campaign() {
         let index = world.group.propose(Bytes::from(vec![7; PIECE]), "x", false).unwrap();
         let term = world.group.term();
-        world.receive_from_peer(
-            MessageType::MsgAppendResponse,
-            term,
-            index,
-            Message::default(),
-        );
+        world.receive_from_peer(MessageType::MsgAppendResponse, term, index, Message::default());
     }
     assert!(
         (CAMPAIGN_BACKLOG_MAX..2 * CAMPAIGN_BACKLOG_MAX).contains(&world.group.withheld_bytes())

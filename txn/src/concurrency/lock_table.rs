@@ -282,7 +282,12 @@ impl LockTable {
     }
 
     /// Returns the holders that conflict with the requested lock.
-    pub fn conflicting_holders(&self, key: &[u8], txn_id: &[u8], strength: LockStrength) -> Vec<Holder> {
+    pub fn conflicting_holders(
+        &self,
+        key: &[u8],
+        txn_id: &[u8],
+        strength: LockStrength,
+    ) -> Vec<Holder> {
         self.with(key, |state| {
             state.keys.get(key).map_or(Vec::new(), |key| key.conflicting_holders(txn_id, strength))
         })

@@ -124,6 +124,8 @@ impl Waits {
             let same = |entry: &&mut Entry| {
                 entry.key == wait.key && entry.holders.iter().any(|h| h.id == wait.holder.id)
             };
+            // Waiters repeat their reports, which extends a known edge. A local edge needs no
+            // expiry, because it ends with its request.
             if let Some(entry) = known.waits.iter_mut().find(same) {
                 if let Source::Reported(current) = &mut entry.source {
                     *current = until.max(*current);
@@ -131,9 +133,11 @@ impl Waits {
                 return;
             }
         }
+        // Searches skip expired reports, so these are removed only when the room is needed.
         if state.reports >= MAX_REPORTS {
             state.forget_old_reports(now);
         }
+        // Dropping a report only delays detection, because the waiter repeats it.
         if state.reports >= MAX_REPORTS {
             return;
         }
@@ -166,6 +170,7 @@ impl Waits {
             let Some(waiter) = state.waiters.get_mut(&id).filter(|_| seen.insert(id)) else {
                 continue;
             };
+            // This node's lock table knows the holders only for local waits.
             for entry in waiter.waits.iter_mut().filter(|e| matches!(e.source, Source::Here(_))) {
                 for holder in holders(&waiter.txn.id, &entry.key) {
                     if entry.holders.iter().all(|known| known.id != holder.id) {
@@ -183,10 +188,13 @@ impl Waits {
         let Some(cycle) = state.cycle(txn_id, now) else { return Search::NoCycle };
         // A cycle of only intra-session edges is stale.
         let waits = cycle.iter().filter(|link| !link.within_session);
+        // Every node that finds this cycle chooses the same victim, so only one transaction
+        // restarts.
         let Some(last) = waits.max_by_key(|link| order(&link.waiter)) else {
             return Search::NoCycle;
         };
         let detail = describe(&cycle);
+        // Remove the victim's edge now, so that a second search finds no cycle (W2).
         let Some(entry) = state.take(&last.waiter.id, last.number) else {
             return Search::NoCycle;
         };
@@ -196,6 +204,7 @@ impl Waits {
                 let _ = sender.send(detail);
                 Search::Broken
             }
+            // The report may be stale. Only the node where the victim waits can confirm it (W3).
             Source::Reported(_) => Search::Elsewhere(BreakWait {
                 waiter: last.waiter.id.clone(),
                 holder: last.holder.clone(),
@@ -209,6 +218,7 @@ impl Waits {
     pub fn break_wait(&self, wait: &BreakWait) {
         let mut state = self.state();
         let Some(waiter) = state.waiters.get(&wait.waiter) else { return };
+        // If the victim now waits for another key or holder, the cycle is already gone (W3).
         let found = waiter.waits.iter().find(|entry| {
             matches!(entry.source, Source::Here(_))
                 && entry.key == wait.key
@@ -292,9 +302,12 @@ impl State {
             for entry in waiter.waits.iter().filter(|entry| entry.is_current(now)) {
                 for holder in &entry.holders {
                     steps += 1;
+                    // The search holds the graph's lock, which every new wait on this node needs.
                     if steps > MAX_STEPS {
                         return None;
                     }
+                    // Keep the first path, which is the shortest. This also ends the search in
+                    // cycles that do not pass through `start`.
                     if reached.contains_key(&holder.id) {
                         continue;
                     }

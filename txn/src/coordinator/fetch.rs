@@ -31,7 +31,8 @@ impl Txn {
             }
         }
         if !keys.is_empty() {
-            let keys: Vec<Bytes> = keys.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
+            let keys: Vec<Bytes> =
+                keys.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
             let values = self.get_many(&keys).await?;
             for (key, value) in keys.iter().zip(values) {
                 value.iter().for_each(|value| rows.push(key, value));

@@ -115,6 +115,8 @@ impl Txn {
         self.locks.track_local(&mut self.state.reads);
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
+        // The refresh covered only reads that the commit depends on. Repeating the statement cannot
+        // repair them, so a failure ends the transaction.
         self.survives = false;
         self.settle(moved)?;
         self.state.begin_statement(&self.sender.env);
@@ -139,15 +141,18 @@ impl Txn {
         if let Some(undone) = self.buffer.rollback_to(savepoint)? {
             self.state.ignore(undone);
         }
+        // The locks stay, so the next attempt cannot lose the same rows again (V3).
         self.locks.numbers.keep_since(savepoint);
         self.repeats += 1;
         (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
+        // Nothing depends on the failed attempt's reads any more.
         self.firm = self.firm_before.clone();
         self.state.reads = self.firm.clone();
         self.locks.track_local(&mut self.state.reads);
         // Keep the uncertainty interval and observed timestamps (V4).
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
+        // As in `begin_statement`, only firm reads were refreshed.
         self.survives = false;
         self.settle(moved)
     }
@@ -183,8 +188,12 @@ impl Txn {
         // Skipped rows do not count as read.
         let skips = lock.is_some_and(|(lock, _)| lock.policy == WaitPolicy::Skip);
         let is_replicated = lock.is_some_and(|(_, is_replicated)| is_replicated);
+        // READ COMMITTED ignores rows inserted into a span that it has locked (V3).
         let by_rows = skips || (level == Isolation::ReadCommitted && lock.is_some());
+        // An unreplicated lock can be lost, so the commit must validate its row (V1, V2).
+        // SERIALIZABLE validates all reads anyway.
         let is_firm = level != Isolation::Serializable && lock.is_some() && !is_replicated;
+        // The loss of such a lock needs the stricter refresh (V5).
         let keeps =
             lock.is_some_and(|(lock, _)| lock.strength == LockStrength::KeyShare) && !is_replicated;
         if by_rows || is_firm || keeps {
@@ -193,6 +202,7 @@ impl Txn {
                     self.locks.kept.insert(key.clone());
                 }
                 let next = successor(&key);
+                // At READ COMMITTED, a replicated lock replaces the refresh of its row (V2).
                 if by_rows && !(is_replicated && level == Isolation::ReadCommitted) {
                     self.state.reads.insert(key.clone(), next.clone());
                 }
@@ -229,6 +239,7 @@ impl Txn {
     /// needs a new timestamp.
     pub(super) fn refusal(&mut self, error: &BatchError) -> TxnError {
         let is_of_statement = matches!(error.kind(), ErrorKind::RetryAt | ErrorKind::RefreshFailed);
+        // During the commit, there is no statement left to repeat.
         self.survives =
             is_of_statement && self.isolation == Isolation::ReadCommitted && !self.commit.has_begun;
         TxnError::from_server(error)
@@ -247,6 +258,7 @@ impl Txn {
             let advanced = self.end_uncertainty().await;
             self.settle(advanced)?;
         }
+        // Importers must see what the exporter sees, so its snapshot may no longer advance.
         if self.isolation != Isolation::ReadCommitted {
             self.state.share(self.read_ts());
         }
@@ -261,6 +273,7 @@ impl Txn {
         if self.has_read() || !self.buffer.is_empty() || self.heartbeater.is_some() {
             return Err(TxnError::Invalid("a snapshot was imported after the first read".into()));
         }
+        // The exporter's clock may be ahead. Reading in the future would push writers there.
         self.sender.env.clock.reach(ts).await;
         self.runs = Some(self.sender.running.enter(ts));
         self.state.share(ts);

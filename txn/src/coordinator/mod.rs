@@ -291,6 +291,8 @@ impl Txn {
         let horizon = self.catch_up_horizon(now).await;
         let moved = self.refresh_reads(now.max(horizon.unwrap_or(now)), deadline).await;
         self.settle(moved)?;
+        // A transaction at the horizon already sees every acknowledged commit. Any other needs a
+        // new uncertainty interval for those that other clocks put ahead of `now`.
         if horizon.is_none() {
             self.state.renew_uncertainty(&self.sender.env, now);
         }
@@ -303,6 +305,7 @@ impl Txn {
     #[kv::boxed]
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
+        // Other transactions rely on reading the same snapshot.
         if self.state.is_shared {
             return Ok(false);
         }
@@ -359,6 +362,8 @@ impl Txn {
     pub fn get_unlocked(&mut self, key: &Bytes) -> Result<Option<Option<Bytes>>, TxnError> {
         self.ensure_writes()?;
         self.ready(key)?;
+        // Only SERIALIZABLE validates a read without a lock at commit. The fast path does not see
+        // buffered writes.
         if self.isolation != Isolation::Serializable || self.buffer.get(key).is_some() {
             return Ok(None);
         }
@@ -623,6 +628,8 @@ impl Txn {
                 }
                 Ok(ts)
             }
+            // The commit may have succeeded, so its intents must not be removed. Other transactions
+            // resolve them by the record.
             Err(TxnError::Ambiguous) => {
                 self.report_failure(&TxnError::Ambiguous);
                 self.end_as(Phase::Ended);
@@ -686,6 +693,7 @@ impl Txn {
 
     fn ensure_open(&mut self) -> Result<(), TxnError> {
         match &self.phase {
+            // The commit was dropped after staging, so recovery may still commit it.
             Phase::Open if self.commit.has_begun && self.commit.staged.is_some() => {
                 return Err(TxnError::Ambiguous);
             }
@@ -753,12 +761,14 @@ impl Txn {
     fn abandon(&mut self) {
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
+        // Without heartbeats, nothing was locked or written (G5), or cleanup has begun.
         if self.heartbeater.take().is_none() {
             return;
         }
         let keys = self.held_keys(self.flushed).into_iter().collect();
         let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
-        let outcome = match self.commit.staged.is_some() || matches!(self.phase, Phase::Committing) {
+        let outcome = match self.commit.staged.is_some() || matches!(self.phase, Phase::Committing)
+        {
             true => Outcome::InDoubt,
             false => Outcome::Aborted,
         };

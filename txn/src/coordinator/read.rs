@@ -283,7 +283,9 @@ impl Txn {
     /// Records keys as locked before sending, since a request may lock them and lose its response.
     fn may_lock(&mut self, lock: Option<RowLock>, keys: &[Bytes]) -> Result<(), TxnError> {
         let (Some(_), Some(first)) = (lock, keys.first()) else { return Ok(()) };
-        if self.locks.keys.len() >= self.sender.config.max_locks && !self.locks.keys.contains_key(first) {
+        if self.locks.keys.len() >= self.sender.config.max_locks
+            && !self.locks.keys.contains_key(first)
+        {
             return Err(TxnError::TooLarge);
         }
         self.hold(first);

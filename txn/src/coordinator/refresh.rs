@@ -63,8 +63,12 @@ impl Txn {
         let bound = FanOutDeadline { each, end: self.deadline.unwrap_or(Duration::MAX) };
         let left_out = usize::from(self.sender.env.mutation(Mutant::FirstReadNotMoved));
         let reads = self.state.reads.iter().skip(left_out).collect();
-        let kept =
-            self.locks.kept.iter().map(|key| Span { start: key.clone(), end: successor(key) }).collect();
+        let kept = self
+            .locks
+            .kept
+            .iter()
+            .map(|key| Span { start: key.clone(), end: successor(key) })
+            .collect();
         let sent = future::try_join(
             self.sender.fan_out(reads, bound, |spans| batch(spans, false)),
             self.sender.fan_out(kept, bound, |keys| batch(keys, true)),

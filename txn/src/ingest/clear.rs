@@ -22,6 +22,7 @@ pub(crate) async fn clear_span(sender: &Sender, span: Range<Bytes>) -> Result<Ti
     while start < span.end {
         let deadline = sender.deadline_in(sender.config.op_timeout);
         let range = sender.lookup(&start, deadline).await.map_err(TxnError::from_send)?;
+        // A range tombstone needs a one-phase commit, and so a single range.
         let part = start.clone()..range.end.min(span.end.clone());
         match Box::pin(delete(sender, part, failures < ATTEMPTS)).await {
             Ok((next, ts)) => {
@@ -36,6 +37,8 @@ pub(crate) async fn clear_span(sender: &Sender, span: Range<Bytes>) -> Result<Ti
             Err(error) => return Err(error),
         }
     }
+    // A leaseholder's clock may be ahead. The caller's next read or load must be above the
+    // deletions.
     sender.env.clock.reach(max_ts).await;
     Ok(max_ts)
 }

@@ -32,6 +32,8 @@ pub(super) async fn deliver(
     let mut fence = fixed_fence.unwrap_or(stamp);
     while let Some(run) = pending.pop() {
         let range = sender.lookup(&run.start, deadline).await.map_err(TxnError::from_send)?;
+        // A request goes to one range. Both parts keep the stamp, so either recognises what an
+        // earlier delivery of the whole run wrote.
         if range.end < run.end {
             let skipped = usize::from(env.mutation(Mutant::RunCutAtRangeEnd));
             pending.extend(divide(&run, |key| key < &range.end[..])?.skip(skipped));
@@ -41,6 +43,7 @@ pub(super) async fn deliver(
         let ingest = Ingest { run: run.clone(), stamp: stamp.raw(), accept_equal };
         let batch = Arc::new(batch(&sender, &id, fence, ingest));
         let failure = match sender.send(range, batch, true, deadline).await {
+            // Resending is safe even after an unknown outcome (I3 of `command::ingest`).
             Err(SendError::Moved | SendError::Unknown) => TxnError::Unavailable,
             Err(error) => return Err(TxnError::from_send(error).into()),
             Ok(mut answer) => match answer.response.error {
@@ -53,6 +56,7 @@ pub(super) async fn deliver(
                     let max_ts = Timestamp::from_raw(answer.response.write_ts);
                     let checksum = Checksum(result.checksum);
                     totals.merge(Ingested { count: run.count, bytes: run.bytes, checksum, max_ts });
+                    // The limit is for a run that makes no progress.
                     deadline = sender.deadline_in(time_limit);
                     continue;
                 }
@@ -64,6 +68,9 @@ pub(super) async fn deliver(
                 }
                 Some(error) if error.kind() == ErrorKind::Waiting => TxnError::LockTimeout,
                 Some(error) if error.kind() == ErrorKind::RetryAt => {
+                    // Garbage collection has passed the fence. A caller's fence must hold, because
+                    // it stops a replaced runner. The run's own only stops late deliveries, so a
+                    // new attempt can take a new one.
                     if fixed_fence.is_some() {
                         return Err(TxnError::TooOld.into());
                     }

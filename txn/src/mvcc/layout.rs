@@ -66,6 +66,7 @@ pub(crate) fn first_changed(
     let mut changed = None;
     let mut check = |key: &[u8], stored: &[u8]| -> Result<ControlFlow<()>, EngineError> {
         let ts = VersionRef::of(stored)?.ts;
+        // A newest version above the interval may hide an older one within it.
         if ts > after && (ts <= at_most || has_older(snapshot, key, at_most, after)?) {
             changed = Some(Bytes::copy_from_slice(key));
             return Ok(ControlFlow::Break(()));
@@ -122,6 +123,8 @@ pub(crate) fn newest_ts_of_span(
     let range_tombstones = RangeTombstones::over(snapshot, start, end)?;
     let mut newest = range_tombstones.tombstones().map(|at| at.ts).max().unwrap_or_default();
     let (mut left, mut resume) = (most, None);
+    // Versions that a range tombstone has deleted are older than it, so they cannot raise the
+    // result.
     for (from, to) in range_tombstones.rest_of((start, end), newest) {
         if left == 0 {
             break;

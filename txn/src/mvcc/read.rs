@@ -214,6 +214,8 @@ impl DeadRun {
     /// Ends the run. If `to` is given, the span is known to be empty up to it.
     fn end(&mut self, to: Option<&Bytes>, least: usize, found: &mut Vec<DeadSpan>) {
         let from = self.from.take().filter(|_| self.keys > 0);
+        // Even a short run is worth reporting if it extends a known span, as at the head of a
+        // queue.
         let is_worth_it = self.keys >= least || self.goes_on;
         if let Some(from) = from.filter(|_| is_worth_it) {
             let (start, end) = match self.order {
@@ -243,6 +245,7 @@ impl Reader<'_> {
     /// Reads a key, returning its value separately from conflicts and uncertainty.
     pub fn value(&self, key: &Bytes) -> Result<(Option<Bytes>, Outcome), EngineError> {
         let mut outcome = Outcome::default();
+        // A write earlier in this batch is not in the snapshot yet, and replaces the stored intent.
         let intent = match self.overlay.get(key) {
             Some(intent) => Some(intent.clone()),
             None if self.has_intents => intent::get(self.snapshot, key)?,
@@ -262,6 +265,7 @@ impl Reader<'_> {
         wanted: &[&[u8]],
     ) -> Result<Option<Rows>, EngineError> {
         let mut outcome = Outcome::default();
+        // The batched lookup sees only versions, so possible intents need a full read of each key.
         if self.has_intents || !self.overlay.is_empty() {
             for key in wanted {
                 let (value, one) = self.value(&Bytes::copy_from_slice(key))?;
@@ -304,6 +308,7 @@ impl Reader<'_> {
         limit: usize,
         max_bytes: Option<usize>,
     ) -> Result<Outcome, EngineError> {
+        // A point lookup can use the row cache and bloom filters, which a scan cannot.
         if layout::is_key(start, end) {
             return self.get(&Bytes::copy_from_slice(start));
         }
@@ -312,9 +317,12 @@ impl Reader<'_> {
         // The unread remainder of the span.
         let (mut from, mut to) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         let mut buffer = ScanBuffer::default();
+        // Start with no more versions than the limit needs. The size doubles while deleted keys
+        // keep the result short.
         let mut size = limit.clamp(1, BATCH_SIZE);
         let mut last = None;
         let reverse = order == Order::Descending;
+        // Skip the parts that are known to hold no visible version.
         let mut rest = without(range_tombstones.rest_of((start, end), self.read_ts), self.dead);
         if reverse {
             rest.reverse();
@@ -333,6 +341,7 @@ impl Reader<'_> {
             let mut is_whole = true;
             self.snapshot.visit(Space::Data, (&start, &end), reverse, &mut |key, stored| {
                 let newest = VersionRef::of(stored)?;
+                // The key has no visible version. If it has an intent, `part` still finds that.
                 if !range_tombstones.is_empty()
                     && self.is_erased(newest.ts, range_tombstones.of(key))
                 {
@@ -342,6 +351,8 @@ impl Reader<'_> {
                     );
                     return Ok(ControlFlow::Continue(()));
                 }
+                // A deletion above the read timestamp still leaves this reader an older version to
+                // see.
                 match newest.value.is_none() && newest.ts <= self.read_ts {
                     true => run.add(key, newest.ts),
                     false => run.end(None, self.dead_min, &mut dead),
@@ -379,17 +390,21 @@ impl Reader<'_> {
                 is_whole = !is_over;
                 Ok(if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
             })?;
+            // A scan that stopped early knows nothing beyond its last key.
             let far = if reverse { &start } else { &end };
             run.end(Some(far).filter(|_| is_whole), self.dead_min, &mut dead);
         }
+        // Intents may lie beyond the last version, even if the buffer is empty (I5).
         if merges && last.is_none() && from < to {
             let versions = (&buffer, &range_tombstones);
             let found = self.part(&(from, to), order, versions, limit, &mut outcome)?;
             (last, has_intents) = (found.0, has_intents || found.1);
         }
+        // A dead span must contain no intent (D1 of `concurrency::dead_spans`).
         if !has_intents {
             outcome.dead = dead;
         }
+        // No resume key is needed if the last key read was the last possible one.
         if let Some(last) = last {
             outcome.resume = match order {
                 Order::Ascending => Some(keys::successor(&last)).filter(|next| next < end),
@@ -441,6 +456,8 @@ impl Reader<'_> {
     ) -> Result<(), EngineError> {
         let is_last = range_tombstones.is_empty()
             || range_tombstones.of(key).first().is_none_or(|erased| erased.ts < newest.ts);
+        // In the common case nothing is newer than the read, so nothing is uncertain and the
+        // history is not needed.
         if newest.ts <= self.read_ts && is_last {
             if let Some(value) = newest.value {
                 outcome.push(key, value);
@@ -511,11 +528,13 @@ impl Reader<'_> {
         if let Some(intent) = intent {
             outcome.has_later_writes = true;
             if intent.txn.id == *self.txn_id {
+                // If all own writes are rolled back or too new, the committed versions show (I3).
                 if let Some((sequence, value)) = intent.visible_at(self.sequence, self.ignored) {
                     outcome.own_sequence = sequence;
                     return Ok(value);
                 }
             } else if let Some(finished) = self.finished_owner(&intent) {
+                // A committed intent is the newest version (I4). An aborted one is ignored.
                 if let Some(version) = finished.version_of(&intent) {
                     if version.ts <= self.read_ts {
                         return Ok(version.value);
@@ -529,6 +548,7 @@ impl Reader<'_> {
         }
         let Some(newest) = newest else { return Ok(None) };
         let tombstones = range_tombstones.of(key);
+        // A range tombstone above the newest version is the last write to this key.
         let (last, is_live) = match tombstones.first() {
             Some(erased) if newest.ts < erased.ts => (*erased, false),
             _ => (newest.times(), newest.value.is_some()),
@@ -538,6 +558,7 @@ impl Reader<'_> {
         }
         outcome.has_later_writes = true;
         let mut uncertain = self.is_uncertain(last).then_some(last.ts);
+        // The row will be visible once the reader has advanced, so the caller locks it now.
         if self.locking && is_live {
             outcome.newer.push(key.clone());
         }
@@ -547,6 +568,7 @@ impl Reader<'_> {
             false => self.read_ts.max(self.uncertainty.global_limit),
         };
         let visible = layout::find(self.snapshot, key, newest, tombstones, from, |version| {
+            // Versions come newest first, so the first uncertain one is the highest (I1).
             if version.ts > self.read_ts
                 && uncertain.is_none()
                 && self.is_uncertain(version.times())

@@ -158,8 +158,12 @@ impl ServerState {
             let newest = self.latch_in_time(&self.latches, &span).await?;
             let eval = self.begin_removal(id, whole)?;
             let (view, mut batch) = (&eval.snapshot, WriteBatch::default());
-            let next =
-                self.report_damage(clear_prefix(view, &mut batch, (&start, &part.end), gc_threshold))?;
+            let next = self.report_damage(clear_prefix(
+                view,
+                &mut batch,
+                (&start, &part.end),
+                gc_threshold,
+            ))?;
             if next == start {
                 break;
             }
@@ -202,8 +206,12 @@ impl ServerState {
                 let eval = self.begin_removal(id, (first, &end))?;
                 let mut batch = WriteBatch::default();
                 for key in &keys {
-                    is_clean &=
-                        self.report_damage(remove_dead(&eval.snapshot, &mut batch, key, gc_threshold))?;
+                    is_clean &= self.report_damage(remove_dead(
+                        &eval.snapshot,
+                        &mut batch,
+                        key,
+                        gc_threshold,
+                    ))?;
                 }
                 bytes -= batch.growth().data;
                 self.remove(eval, batch, vec![guard]).await?;

@@ -59,6 +59,7 @@ pub(super) async fn serve(
             let reader = ChunkReader { server, range, request, txn, lookup };
             process(server, &reader, &program, scan).await?
         }
+        // The gateway falls back to an ordinary scan, which needs no program.
         None => Processed { pieces: Vec::new(), is_declined: true },
     };
     Ok(vec![Response { processed: Some(Box::new(processed)), ..Response::default() }])
@@ -90,6 +91,8 @@ async fn process(
                         server.env.throttle().await;
                     }
                     unassigned.extend(reader.step((&next, end), chunks_left).await?);
+                    // The reader has declined. Return the pieces so far, and leave the rest to an
+                    // ordinary scan.
                     is_blocked = unassigned.is_empty();
                     next = unassigned.back().map_or(end, |last| &last.end).clone();
                     chunks_left =
@@ -109,12 +112,14 @@ async fn process(
                 break;
             }
             let work = compute(server.clone(), program.clone(), group, is_long);
+            // A sole group has nothing to run beside, so it saves the spawn.
             let is_alone = tasks.is_empty() && unassigned.is_empty() && chunks_left == 0;
             tasks.push_back(match is_alone {
                 true => work.boxed(),
                 false => spawn_owned(&server.env, "scan-task", work).map(|it| it.ok()?).boxed(),
             });
         }
+        // Await the tasks in order, because the pieces must be in key order without gaps.
         let Some(task) = tasks.pop_front() else {
             return Ok(Processed { is_declined: is_blocked, ..result });
         };
@@ -122,6 +127,8 @@ async fn process(
             return Ok(Processed { is_declined: true, ..result });
         };
         bytes += piece.end.len() + piece.output.bytes();
+        // The gateway requests this piece again. If it is too large by itself, that would never
+        // end.
         if bytes > MAX_BYTES {
             return Ok(Processed { is_declined: result.pieces.is_empty(), ..result });
         }

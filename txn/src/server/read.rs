@@ -89,7 +89,8 @@ impl Evaluation<'_> {
         {
             return Ok(true);
         }
-        let conflicting_holders = || self.server.locks.conflicting_holders(key, &txn.id, mode.strength);
+        let conflicting_holders =
+            || self.server.locks.conflicting_holders(key, &txn.id, mode.strength);
         // Skip the key only once its holders are known to be live. A dead transaction's lock would
         // otherwise hide the row from SKIP LOCKED indefinitely.
         if mode.policy == WaitPolicy::Skip

@@ -252,7 +252,9 @@ impl ServerState {
                 let wakeup = pin!(next_wakeup(&mut blocked.wake, verdict));
                 match future::select(wakeup, round).await {
                     Either::Left((WakeReason::Woken, _)) => return Ok(()),
-                    Either::Left((WakeReason::Victim(detail), _)) => return Err(victim_error(detail)),
+                    Either::Left((WakeReason::Victim(detail), _)) => {
+                        return Err(victim_error(detail));
+                    }
                     Either::Right((learned, _)) => {
                         for (id, record) in learned {
                             attempt.learn(self, &id, Some(record));

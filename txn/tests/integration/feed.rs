@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::clock::Timestamp;
 use kv::env::Rng;
 use kv::mutant::Mutant;
-use kv::clock::Timestamp;
-use txn::feed::{Change, FeedOptions, History};
 use txn::db::{Config, Db, TxnOptions};
+use txn::feed::{Change, FeedOptions, History};
 use txn_testing::{LocalCluster, TestRng};
 
 type State = BTreeMap<Bytes, Bytes>;

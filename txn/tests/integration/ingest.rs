@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use kv::api::Ranges;
+use kv::clock::Timestamp;
 use kv::engine::Engine;
 use kv::keys::Space;
 use kv::range::descriptor::RangeDescriptor;
 use kv::range::size::SizeScan;
-use bytes::Bytes;
-use kv::clock::Timestamp;
-use txn::ingest::{Existing, IngestError, IngestOptions, Ingested};
 use txn::db::{Config, Db, TxnError, TxnOptions};
+use txn::ingest::{Existing, IngestError, IngestOptions, Ingested};
 use txn_testing::{LocalCluster, ProposalFault};
 
 fn open(splits: &[&str]) -> (Arc<LocalCluster>, Db) {

@@ -83,6 +83,8 @@ pub(super) fn replay_all(
             let applied = (state.applied.term, state.applied.index);
             let leader = logs.iter().filter(|log| log.last > applied).max_by_key(|log| log.last);
             let is_complete = can_elect(store, state, leader, &logs)?;
+            // With a quorum, the most up-to-date log would win an election and commit all of its
+            // entries. Without one, only a commit index proves that an entry was committed (S3).
             let source = match is_complete {
                 true => leader.map(|log| (log, log.last.1)),
                 false => {
@@ -91,6 +93,7 @@ pub(super) fn replay_all(
                 }
             };
             if let Some((source, last)) = source.filter(|_| !mutation(Mutant::SalvageSkipsLog)) {
+                // A replayed split creates a range whose own log may have more.
                 pending.extend(apply(store, range, &*source.log, last)?);
                 replayed += last.saturating_sub(applied.1);
             }
@@ -114,10 +117,12 @@ fn can_elect(
     if !is_quorum(&state.descriptor, logs) {
         return Ok(false);
     }
+    // No log goes beyond the applied state, so it already has every committed entry.
     let Some(leader) = leader else { return Ok(true) };
     if !leader.continues(state) {
         return Ok(false);
     }
+    // Apply to a copy, to find each configuration and merge without changing the store.
     let (range, mut state) = (state.descriptor.id(), state.clone());
     while state.applied.index < leader.last.1 {
         let next = state.applied.index + 1;
@@ -135,6 +140,7 @@ fn can_elect(
 }
 
 fn is_quorum(range: &RangeDescriptor, logs: &[RangeLog]) -> bool {
+    // An outdated copy or a removed replica may lack entries that it acknowledged.
     let present: Vec<u64> = logs
         .iter()
         .filter(|log| !log.is_outdated && !is_removed(range, log.store, log.group.replica_floor))

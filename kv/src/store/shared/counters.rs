@@ -1,7 +1,7 @@
 //! Counts a store's work for `store::stats`. No protocol reads these values.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Keys in a sample.

@@ -8,12 +8,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use kv_sim::rng::Seeded;
 use bytes::Bytes;
 use kv::engine::fjall::{FjallEngine, FjallOptions};
 use kv::engine::{BulkOp, Engine, EngineBatch, EngineSnapshot, RunBuilder};
 use kv::env::Rng;
 use kv::keys::{self, Space};
+use kv_sim::rng::Seeded;
 
 type Model = BTreeMap<Bytes, Bytes>;
 

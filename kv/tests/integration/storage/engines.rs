@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kv_sim::rng::Seeded;
 use bytes::Bytes;
 use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch, EngineOp, EngineSnapshot, MAX_KEY_LEN};
@@ -13,6 +12,7 @@ use kv::env::Rng;
 use kv::keys::{Space, engine_key};
 use kv_sim::disk::SimDisk;
 use kv_sim::engine::SimEngine;
+use kv_sim::rng::Seeded;
 
 use crate::common::now;
 

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, RwLock, mpsc};
 
-use kv_sim::rng::Seeded;
 use bytes::{Buf, Bytes};
 use kv::engine::fjall::{FjallEngine, FjallOptions};
 use kv::engine::{Engine, EngineBatch, EngineSnapshot};
 use kv::env::Rng;
 use kv::keys::{Space, engine_key};
+use kv_sim::rng::Seeded;
 
 use crate::common::now;
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kv_sim::rng::Seeded;
 use kv::env::Rng;
 use kv::ids::RangeId;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::log::{GroupState, GroupWrite, INITIAL_INDEX, INITIAL_TERM, LogBatch, LogError, RaftLog};
 use kv_sim::disk::SimDisk;
 use kv_sim::log::SimLog;
+use kv_sim::rng::Seeded;
 use raft::eraftpb::{Entry, HardState};
 
 use crate::common::now;

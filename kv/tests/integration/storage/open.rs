@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_sim::rng::Seeded;
 use futures::future::BoxFuture;
 use kv::clock::Clock;
 use kv::clock::TimeSource;
@@ -18,6 +17,7 @@ use kv::store::{OpenError, Store, StoreConfig};
 use kv_sim::disk::SimDisk;
 use kv_sim::engine::SimEngine;
 use kv_sim::log::SimLog;
+use kv_sim::rng::Seeded;
 use raft::eraftpb::HardState;
 
 use crate::common::now;

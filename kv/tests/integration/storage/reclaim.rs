@@ -10,11 +10,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_sim::rng::Seeded;
 use bytes::Bytes;
 use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch, EngineSnapshot};
 use kv::env::Rng;
+use kv_sim::rng::Seeded;
 
 type Model = BTreeMap<Bytes, Bytes>;
 

@@ -1,12 +1,12 @@
 //! Decoding of damaged log records.
 
-use kv::log::codec::{decode_hard_state, decode_numbers, encode_hard_state, encode_numbers};
 use bytes::Bytes;
 use kv::ids::RangeId;
+use kv::log::codec::{decode_hard_state, decode_numbers, encode_hard_state, encode_numbers};
 use kv::log::{GroupWrite, LogBatch};
+use kv_sim::damage::damaged;
 use kv_sim::log::record::{decode_batch, encode_batch};
 use raft::eraftpb::{Entry, HardState};
-use kv_sim::damage::damaged;
 
 #[test]
 fn damaged_records_decode_without_panic() {

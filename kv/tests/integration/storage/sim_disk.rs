@@ -28,11 +28,7 @@ fn synced_bytes_survive_and_the_rest_decays_by_pages() {
         holes += usize::from(hole.is_some_and(|at| bytes[at..].contains(&9)));
         let again = disk.read_all("f").unwrap();
         disk.crash(&Seeded::new(seed + 1));
-        assert_eq!(
-            disk.read_all("f").unwrap(),
-            again,
-            "what survived one crash survives the next"
-        );
+        assert_eq!(disk.read_all("f").unwrap(), again, "what survived one crash survives the next");
     }
     assert!(shorter > 150 && holes > 50, "{shorter} {holes}");
 }

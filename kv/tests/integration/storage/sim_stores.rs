@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_sim::rng::Seeded;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -15,6 +14,7 @@ use kv::log::{GroupWrite, LogBatch, RaftLog};
 use kv_sim::disk::{DiskOp, SimDisk, SyncLatency};
 use kv_sim::engine::SimEngine;
 use kv_sim::log::SimLog;
+use kv_sim::rng::Seeded;
 use raft::eraftpb::{Entry, HardState};
 
 use crate::common::now;

@@ -6,11 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kv_sim::rng::Seeded;
 use kv::env::Rng;
 use kv::ids::RangeId;
 use kv::log::raft_engine::{RaftEngineLog, RaftEngineOptions};
 use kv::log::{GroupWrite, LogBatch, LogError, RaftLog};
+use kv_sim::rng::Seeded;
 use raft::eraftpb::{Entry, HardState};
 
 use crate::common::now;

@@ -22,9 +22,6 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use goldenscript::Command as Line;
-use raft::eraftpb::MessageType;
-use tokio::sync::{mpsc, oneshot};
-use kv::store::internals::{Applier, Work, ClosedTsSender, Core, Effects, Input, FailStopEngine, Proposal, ProposalResult, Waiter, SnapshotRequest, OutgoingSnapshot, Stage, notify_synced, Write};
 use kv::api::{
     Access, Eval, LeaseTransferState, ProposeError, RangeEvent, RangeObserver, Ranges, ReadSummary,
     WriteBatch,
@@ -42,11 +39,17 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::range::members::ReplicaTarget;
 use kv::range::state::RangeState;
 use kv::rpc::{Descriptors, RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
+use kv::store::internals::{
+    Applier, ClosedTsSender, Core, Effects, FailStopEngine, Input, OutgoingSnapshot, Proposal,
+    ProposalResult, SnapshotRequest, Stage, Waiter, Work, Write, notify_synced,
+};
+use kv::store::{Store, StoreConfig, StoreHandle};
 use kv_sim::disk::SimDisk;
 use kv_sim::engine::SimEngine;
 use kv_sim::log::SimLog;
 use kv_sim::rng::Seeded;
-use kv::store::{Store, StoreConfig, StoreHandle};
+use raft::eraftpb::MessageType;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::common::{assert_finds, each_file};
 

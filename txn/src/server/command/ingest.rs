@@ -26,6 +26,7 @@ use crate::server::plan::{Plan, check_ts};
 impl Command for Ingest {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         check_ts(self.stamp)?;
+        // The run chooses the batch's timestamp, and a duplicate discards all of its writes (I2).
         if !batch.is_last || !plan.end.is_empty() {
             return Err("ingestion combined with other requests".into());
         }
@@ -46,6 +47,8 @@ impl Command for Ingest {
         let mut result = IngestResult::default();
         match compare(self, evaluation) {
             Ok(Some(run)) => {
+                // No commit follows that could refresh anything, so the run must go above every
+                // read that has found these keys absent (I1).
                 let read = match server.env.mutation(Mutant::RunBelowReads) {
                     true => Timestamp::ZERO,
                     false => server.reads.max_of_span(&run.start, &run.end, evaluation.write_ts).0,
@@ -54,13 +57,17 @@ impl Command for Ingest {
                 (evaluation.write_ts, evaluation.batch_ts) = (ts, ts);
                 put_run(&mut evaluation.batch, run, Times::new(ts, stamp));
             }
+            // Every pair is already there (I3).
             Ok(None) => {}
             Err(Refusal::Duplicate(key)) => {
+                // Discard the history entries that `compare` has added so far (I2).
                 evaluation.batch = WriteBatch::default();
                 result.duplicate = Some(key);
             }
             Err(Refusal::Stop(stop)) => return Err(stop),
         }
+        // Cover the whole request, including pairs that an earlier delivery wrote, because the
+        // gateway counts each run once.
         let mut checksum = Checksum::default();
         self.run.try_for_each(|key, value| {
             checksum.add(key, value);
@@ -83,6 +90,7 @@ fn admit(stamp: Timestamp, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
         let message = format!("could not write rows: the disk of {} is nearly full", shortage.node);
         return Err(refuse(ErrorKind::DiskFull, message));
     }
+    // A deletion above the fence may have been collected, and `compare` would miss it (I4).
     if evaluation.read_ts <= evaluation.eval.gc_threshold {
         return Err(refuse(ErrorKind::RetryAt, "the run is older than the GC threshold".into()));
     }
@@ -95,6 +103,7 @@ fn check_unlocked(run: &Run, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
     if let Some(key) = locks.first_refused(span, id, mode.strength, evaluation.place) {
         return Err(Stop::Conflict(Conflict::Locked(key, mode)));
     }
+    // The lock table knows only the intents that some request has met.
     let first = intent::scan(&evaluation.eval.snapshot, span.0, span.1, Order::Ascending).next();
     let Some(first) = first else { return Ok(()) };
     let found = vec![first?];
@@ -119,6 +128,7 @@ impl From<EngineError> for Refusal {
 fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Run>, Refusal> {
     let (eval, server, fence) = (evaluation.eval, evaluation.server, evaluation.read_ts);
     let mut stored = StoredKeys::under(&eval.snapshot, &ingest.run)?;
+    // A load into an empty span needs no comparison.
     if stored.is_unwritten_since(fence) || server.env.mutation(Mutant::RunOverwritesKeys) {
         return Ok(Some(ingest.run.clone()));
     }
@@ -126,6 +136,8 @@ fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Ru
     ingest.run.try_for_each(|key, value| {
         let (newest, erased_at) = stored.get(key)?;
         if let Some(live) = newest.as_ref().filter(|it| it.value.is_some() && it.ts > erased_at) {
+            // Only this run's own deliveries carry its stamp. An equal pair from elsewhere is a
+            // duplicate, unless the caller accepts those (I3).
             let is_retry = live.local_ts.raw() == ingest.stamp
                 && !server.env.mutation(Mutant::RunRetryUnrecognised);
             if live.value.as_deref() != Some(value) || !(is_retry || ingest.accept_equal) {
@@ -134,10 +146,12 @@ fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Ru
             evaluation.write_ts = evaluation.write_ts.max(live.ts);
             return Ok(());
         }
+        // The key may have been written by an earlier delivery and deleted since (I4).
         if erased_at >= fence || newest.as_ref().is_some_and(|newest| newest.ts >= fence) {
             let message = "a key was deleted during the load";
             return Err(Refusal::Stop(error(ErrorKind::Aborted, Timestamp::ZERO, message)));
         }
+        // The run overwrites the newest version, which historical reads still need.
         if let Some(newest) = &newest {
             supersede(&mut evaluation.batch, key, newest);
             evaluation.fits().map_err(Refusal::Stop)?;

@@ -39,6 +39,7 @@ impl Command for Scan {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let txn = evaluation.txn()?;
+        // Earlier scans of the batch have filled the response. The gateway sends this one again.
         if evaluation.answer_bytes >= MAX_ANSWER_BYTES && !self.reverse {
             return Ok(Response { resume: self.span.start.clone(), ..Response::default() });
         }
@@ -60,6 +61,8 @@ impl Command for Scan {
         evaluation.no_conflicts(&mut outcome, mode.or(look))?;
         if let Some(wanted) = mode.or(look) {
             let found = outcome.rows.iter().map(|(key, _)| Bytes::copy_from_slice(key));
+            // Also lock the rows that the scan will see after its refresh, so that they cannot
+            // change again meanwhile.
             let keys: Vec<Bytes> = found.chain(outcome.newer.iter().cloned()).collect();
             let mut skipped = BTreeSet::new();
             for key in keys {
@@ -85,6 +88,8 @@ impl Command for Scan {
             let read = |(key, _): (&[u8], _)| (Bytes::copy_from_slice(key), keys::successor(key));
             evaluation.reads.extend(outcome.rows.iter().map(read));
         } else {
+            // Only the scanned part enters the timestamp cache, so a limited scan pushes no writer
+            // beyond it.
             let (mut from, mut to) = (start.clone(), end.clone());
             if let Some(resume) = &outcome.resume {
                 match order {

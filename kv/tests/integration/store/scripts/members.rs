@@ -8,9 +8,9 @@ use kv::range::bootstrap::{StoreIdent, join};
 use kv::range::command::CommandKind;
 use kv::range::descriptor::RangeDescriptor;
 use kv::range::members::{NextStep, ReplicaTarget};
+use kv::store::StoreHandle;
 use kv_sim::disk::SimDisk;
 use kv_sim::engine::SimEngine;
-use kv::store::StoreHandle;
 
 use super::{Answer, World};
 

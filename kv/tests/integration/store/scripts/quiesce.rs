@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use futures::FutureExt;
-use kv::store::internals::{ask};
 use kv::ids::RangeId;
 use kv::log::RaftLog;
+use kv::store::internals::ask;
 
 use super::{Answer, World};
 
