@@ -117,7 +117,7 @@ impl CreateAggregate {
                         let (name, default, ty) = (String::new(), None, type_of(cursor, value)?);
                         parameters.push(ParameterSpec {
                             name,
-                            way: ParameterModeSpec::In,
+                            mode: ParameterModeSpec::In,
                             ty,
                             default,
                         });
