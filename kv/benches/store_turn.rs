@@ -8,17 +8,13 @@
 #![expect(clippy::disallowed_methods, reason = "it has a runtime of its own")]
 #![allow(missing_docs, reason = "criterion's macros")]
 
-#[path = "../tests/storage/common.rs"]
-#[expect(dead_code, reason = "tests need more of it")]
-mod common;
-
 use std::hint::black_box;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::{Seeded, now};
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use kv::api::{Access, LeaseTransferState, RangeEvent, RangeObserver, Ranges, WriteBatch};
 use kv::clock::{Clock, TimeSource, Timestamp};
@@ -34,6 +30,7 @@ use kv::store::{Store, StoreConfig, StoreHandle};
 use kv_sim::disk::SimDisk;
 use kv_sim::engine::SimEngine;
 use kv_sim::log::SimLog;
+use kv_sim::rng::Seeded;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
@@ -88,7 +85,7 @@ async fn store(idle: u64) -> StoreHandle {
     let disk = SimDisk::new();
     let engine = SimEngine::open(disk.clone()).unwrap();
     let ident = StoreIdent::first(1, NodeId(1));
-    now(Box::pin(bootstrap(&engine, &ident, &[NodeId(1)]))).unwrap();
+    bootstrap(&engine, &ident, &[NodeId(1)]).now_or_never().expect("no latency").unwrap();
     let mut batch = EngineBatch::default();
     for n in 0..idle {
         // Beyond the keys of the cluster's own ranges.

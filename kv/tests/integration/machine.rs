@@ -7,7 +7,7 @@ use bytes::Bytes;
 use goldenscript::Command as Line;
 use kv::clock::Timestamp;
 use kv::engine::{Engine, EngineBatch, EngineOp};
-use kv::ids::{NodeId, RangeId};
+use kv::ids::NodeId;
 use kv::keys::{self, Space};
 use kv::mutant::Mutant;
 use kv::range::batch::WriteBatch;

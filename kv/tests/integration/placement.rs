@@ -12,8 +12,10 @@ use kv::ids::{NodeId, RangeId, ReplicaId};
 use kv::placement::*;
 use kv::range::descriptor::{Replica, ReplicaKind};
 use kv::range::members::ReplicaTarget;
-use kv_sim::placement::World;
+use kv_sim::placement::{World, phases};
 use kv_sim::rng::Seeded;
+
+use crate::common::each_file;
 
 type Answer<T> = Result<T, Box<dyn Error>>;
 
@@ -54,16 +56,21 @@ fn some_ranges(world: &mut World, ids: &str) -> Answer<Vec<RangeId>> {
     Ok(ids.map(RangeId).filter(|id| world.ranges.contains_key(id)).collect())
 }
 
-impl goldenscript::Runner for World {
+/// Runs a script on a world.
+#[derive(Default)]
+struct Script(World);
+
+impl goldenscript::Runner for Script {
     type Command = Line;
 
     fn run(&mut self, line: &Line, _: &goldenscript::Context) -> Answer<String> {
+        let Script(world) = self;
         let mut args = line.consume_args();
         let mut out = String::new();
         match &line.name[..] {
             "policy" => {
                 if let Some(moves) = args.take_key("moves") {
-                    self.policy.moves_max = moves.parse()?;
+                    world.policy.moves_max = moves.parse()?;
                 }
             }
             // Set the nodes' status and optional locality.
@@ -76,7 +83,7 @@ impl goldenscript::Runner for World {
                         "leaving" => (true, false),
                         _ => (false, false),
                     };
-                    self.host(NodeId(node.parse()?), is_up, stays, locality.clone());
+                    world.host(NodeId(node.parse()?), is_up, stays, locality.clone());
                 }
             }
             // Arguments: a range ID or interval, then the replicas.
@@ -88,12 +95,12 @@ impl goldenscript::Runner for World {
                     replicas.push(member(replicas.len() as u64 + 1, text)?);
                 }
                 for id in first.parse()?..=last.parse()? {
-                    self.range(RangeId(id), replicas.clone());
+                    world.range(RangeId(id), replicas.clone());
                 }
             }
             // Example: `terms 1-5 replicas=5 constraints="+region=eu:2" leases="+zone=a +zone=b"`.
             "terms" => {
-                let ids = some_ranges(self, args.next_pos().unwrap_or_default())?;
+                let ids = some_ranges(world, args.next_pos().unwrap_or_default())?;
                 let mut terms = ResolvedZoneConfig::default();
                 if let Some(replicas) = args.take_key("replicas") {
                     terms.replicas = replicas.parse()?;
@@ -103,12 +110,12 @@ impl goldenscript::Runner for World {
                 terms.lease_preferences = demands(args.take_key("leases").unwrap_or_default())?;
                 let terms = Arc::new(terms);
                 for id in ids {
-                    self.ranges.get_mut(&id).ok_or("no such range")?.terms = terms.clone();
+                    world.ranges.get_mut(&id).ok_or("no such range")?.terms = terms.clone();
                 }
             }
             // Example: `stats 1-5 holder=2 mib=64 requests=900 foreign=800`.
             "figures" => {
-                let ids = some_ranges(self, args.next_pos().unwrap_or_default())?;
+                let ids = some_ranges(world, args.next_pos().unwrap_or_default())?;
                 let mut number = |key| args.take_key(key).map(str::parse::<u64>).transpose();
                 let stats = RangeStats {
                     holder: number("holder")?.map(NodeId),
@@ -117,7 +124,7 @@ impl goldenscript::Runner for World {
                     foreign: number("foreign")?.unwrap_or(0),
                 };
                 for id in ids {
-                    self.ranges.get_mut(&id).ok_or("no such range")?.stats = stats;
+                    world.ranges.get_mut(&id).ok_or("no such range")?.stats = stats;
                 }
             }
             // A range moves to these nodes already.
@@ -128,12 +135,12 @@ impl goldenscript::Runner for World {
                     places.push(ReplicaTarget::first_of(NodeId(node.parse()?)));
                 }
                 match places.is_empty() {
-                    true => drop(self.moving.remove(&range)),
-                    false => drop(self.moving.insert(range, places)),
+                    true => drop(world.moving.remove(&range)),
+                    false => drop(world.moving.insert(range, places)),
                 }
             }
             "plan" => {
-                for planned in self.plan() {
+                for planned in world.plan() {
                     let places = places_text(&planned.places, " ");
                     writeln!(out, "{} to {places}: {:?}", planned.range, planned.why)?;
                 }
@@ -142,9 +149,9 @@ impl goldenscript::Runner for World {
                 }
             }
             "settle" => {
-                let settled = self.settle();
+                let settled = world.settle();
                 writeln!(out, "{} replicas made in {} rounds", settled.replicas, settled.rounds)?;
-                for (node, (replicas, bytes)) in self.loads() {
+                for (node, (replicas, bytes)) in world.loads() {
                     write!(out, "{node}: {replicas}")?;
                     match bytes >> 20 {
                         0 => writeln!(out)?,
@@ -154,7 +161,7 @@ impl goldenscript::Runner for World {
             }
             // Where ranges are.
             "where" => {
-                for (range, known) in &self.ranges {
+                for (range, known) in &world.ranges {
                     let members = known.range.replicas.iter();
                     let mut places: Vec<ReplicaTarget> = members.map(ReplicaTarget::of).collect();
                     places.sort_unstable();
@@ -164,7 +171,7 @@ impl goldenscript::Runner for World {
                 }
             }
             "leases" => {
-                for LeaseMove { range, to, why } in self.plan_leases() {
+                for LeaseMove { range, to, why } in world.plan_leases() {
                     writeln!(out, "{to} is to serve {range}: {why:?}")?;
                 }
                 if out.is_empty() {
@@ -172,8 +179,8 @@ impl goldenscript::Runner for World {
                 }
             }
             "settle-leases" => {
-                writeln!(out, "{} leases moved", self.settle_leases())?;
-                for (node, (leases, requests)) in self.served() {
+                writeln!(out, "{} leases moved", world.settle_leases())?;
+                for (node, (leases, requests)) in world.served() {
                     writeln!(out, "{node}: {leases} leases, {requests} requests a second")?;
                 }
             }
@@ -187,7 +194,7 @@ impl goldenscript::Runner for World {
 #[test]
 fn scripts() {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/placement");
-    crate::common::each_file(dir, |path| goldenscript::run(&mut World::default(), path));
+    each_file(dir, |path| goldenscript::run(&mut Script::default(), path));
 }
 
 /// Nodes in three zones join, fail, leave and return while ranges move. No step loses a quorum
@@ -268,7 +275,7 @@ fn placement_converges_after_random_membership_changes() {
 /// A small version of `cargo bench -p kv --bench placement`.
 #[test]
 fn a_cluster_that_grows_and_shrinks_moves_little_more_than_it_must() {
-    for phase in kv_sim::placement::phases((30, 500), &|_| true, &mut World::plan) {
+    for phase in phases((30, 500), &|_| true, &mut World::plan) {
         let (moved, least) = (phase.settled.bytes, phase.unavoidable);
         assert!(moved * 2 <= least * 3, "{}: {moved} bytes moved, {least} had to", phase.name);
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::api::SendError;
 use txn::api::TxnStatus;
-use txn::db::{Config, Db, TxnError, TxnOptions};
+use txn::db::{Config, Db, RetryCause, TxnError, TxnOptions};
 
 use super::fake::{Fate, World, ends_with};
 
@@ -85,7 +85,11 @@ async fn limit_errors_are_distinct_from_conflicts() {
     assert_eq!(txn.scan_for_update(b("a"), b("z"), 9).await, Err(TxnError::TooLarge));
     assert_eq!(TxnError::TooLarge.sqlstate(), "54000");
     assert_eq!(TxnError::Ambiguous.sqlstate(), "40003");
-    assert_eq!(TxnError::retry("").sqlstate(), "40001");
+    assert_eq!(retry_error().sqlstate(), "40001");
+}
+
+fn retry_error() -> TxnError {
+    TxnError::Retry { reason: "for the test".into(), cause: Box::new(RetryCause::Other) }
 }
 
 async fn increment(db: &Db) -> Result<(), TxnError> {
@@ -128,7 +132,7 @@ async fn run_limits_retries_and_never_retries_unknown_outcomes() {
     let never: Result<(), TxnError> = db
         .run(TxnOptions::default(), |_| {
             runs += 1;
-            Box::pin(async { Err(TxnError::retry("never")) })
+            Box::pin(async { Err(retry_error()) })
         })
         .await;
     assert!(never.expect_err("gave up").is_retry());
