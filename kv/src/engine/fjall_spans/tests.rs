@@ -123,7 +123,9 @@ impl Workload<'_> {
                 for part in hot.parts(span.clone()) {
                     visited += match part {
                         Part::Key(_) => 1,
-                        Part::Span(span) => rows.range(span).map(|(_, writes)| writes).sum::<usize>(),
+                        Part::Span(span) => {
+                            rows.range(span).map(|(_, writes)| writes).sum::<usize>()
+                        }
                     };
                 }
                 rows.range(span).try_for_each(|(key, _)| visit(key, &value).map(drop))

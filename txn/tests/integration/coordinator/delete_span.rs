@@ -123,3 +123,29 @@ async fn transactions_read_the_results_of_earlier_commits() {
     }
     assert!(erased > 300, "{erased} deletions of spans");
 }
+
+/// Deletions of one span queue at two of its keys, which are then released together. If a queue
+/// position counted only at its own key, each deletion would keep moving behind the others.
+#[tokio::test(start_paused = true)]
+async fn span_deletions_queued_at_different_keys_all_commit() {
+    for queued in [[1, 1], [1, 2], [2, 1], [2, 2], [3, 3]] {
+        let cluster = LocalCluster::new();
+        let db = Db::new(cluster.env.clone(), cluster.clone(), txn::db::Config::default());
+        let (mut holder, mut deletions) = (db.begin(TxnOptions::default()), Vec::new());
+        // A deletion queues at the lowest locked key, so the higher one is locked first.
+        for (key, count) in ["d", "c"].into_iter().zip(queued) {
+            holder.get_for_update(b(key)).await.unwrap();
+            for _ in 0..count {
+                let mut txn = db.begin(TxnOptions::default());
+                txn.delete_spans([(b("b"), b("z"))]).unwrap();
+                deletions.push(tokio::spawn(async move { txn.commit().await }));
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!(cluster.count(Space::Erased), 0, "they wait for the holder");
+        holder.rollback();
+        for deletion in deletions {
+            assert_eq!(deletion.await.unwrap().map(drop), Ok(()), "{queued:?}");
+        }
+    }
+}
