@@ -134,6 +134,8 @@ fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {
 
 #[cfg(test)]
 mod tests {
+    use sql_catalog::descriptor::ColumnId;
+
     use super::*;
 
     #[test]
