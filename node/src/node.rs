@@ -275,8 +275,8 @@ impl Node {
     }
 
     /// Returns the reason why the node is not ready for clients, if any.
-    pub fn trouble(&self) -> Option<String> {
-        self.store.trouble()
+    pub fn unavailable_reason(&self) -> Option<String> {
+        self.store.unavailable_reason()
     }
 
     /// Returns the node's environment.

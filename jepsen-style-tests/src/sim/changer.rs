@@ -153,7 +153,7 @@ async fn succeed(
                     {
                         return;
                     }
-                    Err(trouble) => last = Some(trouble),
+                    Err(error) => last = Some(error),
                 }
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -190,7 +190,7 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
             {
                 (deadline, cancelled) = (Instant::now() + GATE, cancelled + 1);
             }
-            Ok(Err(trouble)) => last = Some(trouble),
+            Ok(Err(error)) => last = Some(error),
             Err(_) => last = Some(AttemptError::Fail("timeout".into())),
         }
     }

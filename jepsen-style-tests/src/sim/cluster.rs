@@ -352,7 +352,7 @@ impl Cluster {
     /// Simulates power loss: aborts the node's tasks and drops unsynced writes.
     pub async fn crash(&self, id: NodeId) {
         let Some((life, disk)) = self.take_incarnation(id) else { return };
-        self.note_trouble(id, &life);
+        self.record_failures(id, &life);
         life.scope.crash();
         self.network.crash(id);
         let scope = life.scope.clone();
@@ -434,7 +434,7 @@ impl Cluster {
     }
 
     /// Looks for panics and failed stores.
-    fn note_trouble(&self, id: NodeId, life: &Incarnation) {
+    fn record_failures(&self, id: NodeId, life: &Incarnation) {
         let installed = life.node.store().snapshots_installed();
         self.snapshots.set(self.snapshots.get() + installed);
         let mut faults = self.faults.borrow_mut();
@@ -451,7 +451,7 @@ impl Cluster {
     pub async fn stop(&self) {
         for id in ALL {
             if let Some((life, _)) = self.take_incarnation(id) {
-                self.note_trouble(id, &life);
+                self.record_failures(id, &life);
                 life.scope.crash();
                 self.network.crash(id);
                 let scope = life.scope.clone();

@@ -186,7 +186,7 @@ impl Library {
                 Ok(Ok(left)) => {
                     return self.judge_tasks(&left.rows.into_iter().flatten().flatten().collect());
                 }
-                Ok(Err(trouble)) => last = Some(trouble),
+                Ok(Err(error)) => last = Some(error),
                 Err(_) => last = Some(AttemptError::Fail("timeout".into())),
             }
             link.leave_block().await;

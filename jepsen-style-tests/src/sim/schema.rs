@@ -62,7 +62,7 @@ pub async fn load(
     let reply = loop {
         match link.run(&text, &[]).await {
             Ok(reply) => break reply,
-            Err(trouble) if !link.is_usable() => return Err(format!("{text}: {trouble:?}")),
+            Err(error) if !link.is_usable() => return Err(format!("{text}: {error:?}")),
             Err(_) => {}
         }
     };

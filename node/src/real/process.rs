@@ -287,7 +287,7 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         let node = self.node.node();
         loop {
             let report = self.monitor.report();
-            let not_ready = node.trouble().or(report.not_ready);
+            let not_ready = node.unavailable_reason().or(report.not_ready);
             let period = if not_ready.is_some() { NOT_READY_POLL } else { READY_POLL };
             if let Some(health) = health {
                 health.set(match (not_ready, report.under_replicated) {

@@ -175,7 +175,7 @@ async fn a_clock_that_is_ahead_for_a_while_changes_nothing() {
                 assert_eq!(found, Some(Bytes::from("meanwhile")), "{node} {ahead_ms}");
             }
         }
-        assert_eq!(cluster.nodes[&node].node().trouble(), None);
+        assert_eq!(cluster.nodes[&node].node().unavailable_reason(), None);
     }
     for node in NODES {
         assert_eq!(cluster.nodes[&node].node().store().failure(), None);

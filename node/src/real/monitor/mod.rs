@@ -152,7 +152,7 @@ impl Monitor {
     }
 
     fn not_ready(&self) -> Option<String> {
-        self.node.trouble().or(self.report().not_ready)
+        self.node.unavailable_reason().or(self.report().not_ready)
     }
 
     fn certificates(&self) -> Vec<Expiry> {
