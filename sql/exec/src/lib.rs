@@ -73,7 +73,7 @@ mod point_read;
 mod tests;
 
 use sql_plan::{Node, Plan};
-use sql_rows::Row;
+use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::stack::GrowStack;

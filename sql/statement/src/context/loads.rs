@@ -104,7 +104,7 @@ impl Loader {
             && insert.rules.demands.is_empty()
             && insert.rules.policies.is_empty()
             && !cx.calls.is_nested()
-            && !plan.ctes.iter().any(super::writes_itself)
+            && !plan.ctes.iter().any(super::plan_writes::writes_itself)
             && plan.ctes.iter().chain([&plan.root]).all(|node| node.effects() <= Effects::Sequence);
         let is_ready = table.primary().is_some()
             && table.building.is_empty()

@@ -132,7 +132,7 @@ impl Listening {
         let text = "terminating connection because it has missed notifications";
         let detail =
             "The session fell too far behind, or its node was partitioned from the cluster.";
-        Some(SqlError::new(SqlState::ADMIN_SHUTDOWN_DELIVERY_TIMEOUT, text).detail(detail))
+        Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(detail))
     }
 
     /// Waits for the session's own notifications to arrive.
