@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog::descriptor::Header;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use txn::{Env, Timestamp};

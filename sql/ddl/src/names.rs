@@ -10,7 +10,7 @@ use sql_statement::context::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
-use crate::errors::{no_schema, taken};
+use crate::errors::no_schema;
 
 /// Longest name, in bytes.
 pub(crate) const MAX_NAME: usize = 63;

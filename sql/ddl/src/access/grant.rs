@@ -1,8 +1,9 @@
 //! GRANT, REVOKE, and ALTER DEFAULT PRIVILEGES.
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{EVERYBODY, Privileges, Rights, Securable};
 use sql_catalog::descriptor::roles::{DefaultRights, Roles};
-use sql_catalog::descriptor::{ColumnId, FIRST_USER_OID, TableId};
+use sql_catalog::descriptor::{ColumnId, TableId};
 use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_parse::{

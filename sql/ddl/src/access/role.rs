@@ -1,5 +1,6 @@
 //! CREATE ROLE, ALTER ROLE, DROP ROLE.
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights};
 use sql_catalog::descriptor::roles::{
     DATABASE_OWNER, Membership, ROLES, Role, RoleOptions, Roles, predefined_name,
@@ -166,7 +167,7 @@ impl Run for DropRole {
             if *name == cx.session.identity.session_name(cx.session.settings.present()) {
                 return in_use("session user cannot be dropped");
             }
-            if role < sql_catalog::descriptor::FIRST_USER_OID {
+            if role < FIRST_USER_OID {
                 let text = format!(
                     "cannot drop role {name} because it is required by the database system"
                 );

@@ -243,7 +243,7 @@ impl Build {
         to: Timestamp,
     ) -> SqlResult<Option<Vec<Bytes>>> {
         let (engine, span) = (cx.session.engine, row::prefix_span(&self.log));
-        let span = sql_rows::row::after(&span.start)..span.end;
+        let span = row::after(&span.start)..span.end;
         let mut feed = engine.db.subscribe(span, self.snapshot.read_ts(), FeedOptions::default());
         let (mut keys, mut bytes) = (BTreeSet::new(), 0);
         while feed.resolved() < to {

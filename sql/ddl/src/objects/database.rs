@@ -324,7 +324,7 @@ async fn wait_until_unused(
 /// extends to the end of the keyspace.
 async fn confine_first_zone(txn: &mut Txn) -> SqlResult<()> {
     let span = row::prefix_span(&row::database_prefix(DatabaseId::FIRST));
-    let rules = txn.zone_configs(span.start.clone()..sql_rows::row::after(&span.start)).await;
+    let rules = txn.zone_configs(span.start.clone()..row::after(&span.start)).await;
     let too_wide = |(known, _): &(std::ops::Range<bytes::Bytes>, _)| {
         known.start == span.start && known.end > span.end
     };

@@ -1,5 +1,6 @@
 //! CREATE TABLE (LIKE …).
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::family::Family;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, relations_in};
@@ -89,7 +90,7 @@ pub(super) async fn with_likes<'l>(
             let source = source.ok_or_else(|| undefined(&like.source))?;
             // Privileges on columns are not enough.
             if let Some(bound) = &cx.current_role.bound
-                && source.id.0 >= sql_catalog::descriptor::FIRST_USER_OID
+                && source.id.0 >= FIRST_USER_OID
                 && !bound.privileges(&source.rights.own, source.securable()).has(Privileges::SELECT)
             {
                 return Err(denied_for(&source));

@@ -1,11 +1,10 @@
 //! CREATE, ALTER and DROP of triggers. A trigger is a part of its table's descriptor (T1 and T2 of
 //! `sql_catalog::descriptor::trigger`).
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::trigger::{Enabled, Event, Events, Timing, TriggerDescriptor};
-use sql_catalog::descriptor::{
-    ColumnId, Descriptor, FIRST_USER_OID, ObjectKind, TableDescriptor, TableId,
-};
+use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{Callable, ParamType};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTrigger, CreateTrigger, DropTrigger, RoutineKind, RoutineName, Triggers};
