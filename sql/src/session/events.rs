@@ -1,5 +1,7 @@
 //! Records a session's committed DDL, role and privilege statements in the event log.
 
+use std::sync::Arc;
+
 use sql_auth::redact;
 use sql_monitoring::events::{CAPACITY, EventLog, abbreviated};
 use sql_parse::{Control, Ddl, Parsed, Statement};
@@ -25,7 +27,7 @@ impl PendingEvents {
     /// Queues a statement that has succeeded.
     pub(super) fn end_statement(
         &mut self,
-        log: &EventLog,
+        log: &Arc<EventLog>,
         client: &Client,
         state: &State,
         parsed: &Parsed,
@@ -61,7 +63,12 @@ impl PendingEvents {
     }
 
     /// Records or discards the transaction's statements.
-    pub(super) fn end_transaction(&mut self, log: &EventLog, client: &Client, is_committed: bool) {
+    pub(super) fn end_transaction(
+        &mut self,
+        log: &Arc<EventLog>,
+        client: &Client,
+        is_committed: bool,
+    ) {
         for event in std::mem::take(&mut self.0).into_iter().filter(|_| is_committed) {
             log.record(event.kind, client.login.name(), &event.text);
         }
