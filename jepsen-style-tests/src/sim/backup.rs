@@ -116,7 +116,7 @@ async fn read_entries(db: Db, database: DatabaseId, at: Option<Timestamp>) -> Re
     let (mut txn, mut entries) = (db.begin(TxnOptions::default()), Entries::new());
     at.map(|at| txn.look_back(at)).transpose()?;
     for table in descriptors_of(&mut txn, database).await? {
-        for index in &table.indexes {
+        for index in table.indexes() {
             let span = row::index_span(table.place(), index.id);
             let prefix = span.start.len();
             let rows = txn.scan(span.start, span.end, 100_000).await?;
