@@ -245,7 +245,7 @@ pub(super) fn choose_tentatively(node: Node, facts: &Facts<'_>) -> Node {
 }
 
 /// Sets the index and spans but keeps the whole filter, so that the choice can be made again.
-pub(super) fn tentative(mut scan: node::Scan, facts: &Facts<'_>) -> Node {
+fn tentative(mut scan: node::Scan, facts: &Facts<'_>) -> Node {
     if let Some(path) = best(&scan, &conditions(&scan), facts) {
         (scan.index, scan.spans) = (path.index, path.found.spans);
         scan.implies_predicate = None;

@@ -94,7 +94,7 @@ fn replace(expr: &mut Expr, by: &mut dyn FnMut(&Expr) -> Option<Expr>) {
 fn is_looked_up(subquery: &Expr, rows: &Node, facts: &Facts<'_>) -> bool {
     let Expr::Subquery { plan, .. } = subquery else { return false };
     let count = || super::estimate::profile(rows, SlotSet::ALL, facts).cost.rows;
-    super::lookup::is_narrow(rows)
+    super::few_rows::is_narrow(rows)
         && count() <= MAX_LOOKUPS
         && has_lookup(&mut super::narrowed(plan, Vec::new(), facts))
 }

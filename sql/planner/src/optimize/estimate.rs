@@ -140,7 +140,8 @@ fn combine(
         }
         Node::Values(values) => generated(values.rows.len() as f64),
         Node::VirtualScan(scan) if scan.object_keys().next().is_some() => generated(1.0),
-        Node::VirtualScan(_) => generated(DEFAULT_ROWS),
+        // Without a key, the scan may have to load every descriptor.
+        Node::VirtualScan(_) => Cost { startup: cost::FULL_SCAN, ..generated(DEFAULT_ROWS) },
         Node::TableFunction(node) => {
             generated(node.calls.iter().map(call_rows).fold(1.0, f64::max))
         }

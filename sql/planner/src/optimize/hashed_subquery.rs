@@ -20,7 +20,7 @@ use super::facts::{Comparison, Facts, conjuncts_of};
 use super::pushdown::{of_one_type, push, substitute};
 use super::subquery::{free, refers_out, rows_only};
 use super::with::is_free;
-use super::{access_path, computed, lookup};
+use super::{access_path, computed, few_rows};
 
 /// A test of whether a subquery has a row with certain values.
 struct Membership<'e> {
@@ -80,7 +80,7 @@ fn has_one_row(node: &Node, facts: &Facts<'_>) -> bool {
         _ => return false,
     };
     let parts = parts.iter().filter(|part| !part.has_subquery()).cloned().collect();
-    lookup::few(&super::narrowed(input, parts, facts)).is_some_and(|rows| rows <= 1)
+    few_rows::few(&super::narrowed(input, parts, facts)).is_some_and(|rows| rows <= 1)
 }
 
 fn rewrite(expr: &mut Expr, runs_once: &dyn Fn() -> bool, facts: &Facts<'_>) {

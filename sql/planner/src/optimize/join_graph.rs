@@ -3,17 +3,25 @@
 //! The right side of a left, semi or anti join is a dependent relation. Such a join treats each left
 //! row on its own, so it may be applied to any input that has the relations which its condition
 //! reads. Joins within that right side form a graph of their own.
+//!
+//! A relation that is not [reorderable](is_reorderable) is *pinned*, which constrains the search:
+//!
+//! - G1. A hash join with a pinned relation streams the side that was written first.
+//! - G2. A pinned relation is looked up only if it is one table, so a subquery with effects runs once.
+//! - G3. A join with a volatile condition is a graph of its own, in which both sides are pinned.
 
 use std::ops::Range;
 
-use sql_plan::{Expr, JoinKind, Node, node};
+use sql_plan::{Expr, IndexSpan, JoinKind, Node, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Form, SqlType};
 
-use super::cost::Cost;
+use super::cost::{self, Cost};
 use super::demand::{Demand, SlotSet};
 use super::estimate::profile;
 use super::facts::{Facts, conjuncts};
+use super::few_rows::few;
+use super::properties::{MAX_JOINS, has_movable_exprs, is_reorderable};
 use super::selectivity::{self, JoinSelectivity, column_of};
 use super::statistics::Column;
 use super::unmapped;
@@ -99,12 +107,21 @@ pub(super) struct Graph {
     pub(super) output: Vec<usize>,
     /// The types of the graph's row.
     pub(super) types: Vec<SqlType>,
+    /// The pinned relations.
+    pub(super) pinned: Set,
+    /// The relations that lock rows.
+    pub(super) locking: Set,
+    /// The number of joins that may still be flattened. Deeper ones form graphs of their own.
+    room: usize,
 }
 
 /// True for a join that can be flattened, or a filter over one. A key whose type has no equality
 /// function of its own, such as an array, can only be hashed, so its join stays as it is.
 pub(super) fn is_root(node: &Node, facts: &Facts<'_>) -> bool {
-    let node = if let Node::Filter(filter) = node { &*filter.input } else { node };
+    let node = match node {
+        Node::Filter(filter) if has_movable_exprs(node) => &*filter.input,
+        node => node,
+    };
     matches!(node, Node::Join(join) if join.kind != JoinKind::Full
         && join.equal.iter().all(|(key, _)| facts.equality(key.ty()).is_some()))
 }
@@ -119,6 +136,19 @@ fn selected_slots(project: &node::Project) -> Option<Vec<usize>> {
     project.exprs.iter().map(slot).collect()
 }
 
+/// Returns the surcharge for reading a locking relation whole, which locks rows without a partner.
+/// The target of MERGE and a locking subquery are dependent, and are often meant to be read whole.
+fn locking_surcharge(relation: &Relation) -> f64 {
+    let is_open = |span: &IndexSpan| span.equalities() == 0 && span.bounds.len() < 2;
+    match &relation.node {
+        node if few(node).is_some() => 0.0,
+        Node::Scan(scan) if relation.kind == JoinKind::Inner && scan.spans.iter().all(is_open) => {
+            cost::OPEN_LOCKING_SCAN
+        }
+        _ => cost::LOCKING_SCAN,
+    }
+}
+
 fn renumbered(mut expr: Expr, slots: &[usize]) -> Expr {
     expr.map_slots(&mut |slot, ty| unmapped::slot(slots.get(slot).copied(), ty));
     expr
@@ -127,23 +157,29 @@ fn renumbered(mut expr: Expr, slots: &[usize]) -> Expr {
 impl Graph {
     /// Flattens a tree of which the slots `needed` are read, and plans its relations.
     pub(super) fn new(root: Node, needed: SlotSet, planner: Planner, facts: &Facts<'_>) -> Graph {
-        let mut graph = Graph::default();
+        let mut graph = Graph { room: MAX_JOINS, ..Graph::default() };
         graph.output = graph.flatten(root, JoinKind::Inner, facts);
         graph.add_implied_equalities();
         let output = graph.output.iter().enumerate().filter(|(at, _)| needed.contains(*at));
         let mut read: Vec<usize> = output.map(|(_, slot)| *slot).collect();
         read.extend(graph.predicates.iter().flat_map(|predicate| predicate.expr.slots()));
         let mut columns = Vec::with_capacity(graph.types.len());
-        for relation in &mut graph.relations {
+        for (at, relation) in graph.relations.iter_mut().enumerate() {
             for slot in read.iter().filter(|slot| relation.slots.contains(slot)) {
                 relation.needed.insert(slot - relation.slots.start);
             }
             let source = super::take(&mut relation.node);
+            graph.pinned |= Set::from(!is_reorderable(&source, facts)) << at;
+            let locks = source.contains(&|it| matches!(it, Node::Scan(it) if it.lock.is_some()));
             relation.source = facts.spend(source.size()).then(|| source.clone());
             relation.node = planner(source, Demand::all_rows(relation.needed), facts);
             let found = profile(&relation.node, relation.needed, facts);
             relation.cost = found.cost;
             columns.extend(found.columns);
+            if locks {
+                graph.locking |= 1 << at;
+                relation.cost.startup += locking_surcharge(relation);
+            }
         }
         let mut predicates = std::mem::take(&mut graph.predicates);
         for predicate in &mut predicates {
@@ -158,7 +194,17 @@ impl Graph {
 
     /// Adds a subtree, and returns the graph's slot for each of its slots.
     fn flatten(&mut self, node: Node, kind: JoinKind, facts: &Facts<'_>) -> Vec<usize> {
-        let expands = kind == JoinKind::Inner && is_root(&node, facts);
+        let mut expands = kind == JoinKind::Inner && self.room > 0 && is_root(&node, facts);
+        if expands && matches!(node, Node::Join(_)) {
+            if has_movable_exprs(&node) {
+                self.room -= 1;
+            } else if self.room == MAX_JOINS {
+                // Its condition must see exactly the pairs of its own inputs (G3).
+                (self.room, self.pinned) = (0, Set::MAX);
+            } else {
+                expands = false;
+            }
+        }
         grow_stack(|| match node {
             Node::Join(join) if expands => self.flatten_join(join, facts),
             Node::Filter(node::Filter { input, predicate }) if expands => {

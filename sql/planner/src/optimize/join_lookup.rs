@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use sql_plan::search::SearchExprs;
-use sql_plan::{Expr, Node};
+use sql_plan::{Expr, Node, node};
 use sql_values::stack::grow_stack;
 
 use super::cost::Cost;
@@ -42,10 +42,28 @@ impl Lookups {
         facts: &Facts<'_>,
     ) -> Option<Rc<Lookup>> {
         let target = &graph.relations[relation];
+        // G2 of `join_graph`.
+        if graph.pinned & (1 << relation) != 0 && !target.source.as_ref().is_some_and(is_table) {
+            return None;
+        }
         let useful = on.iter().filter(|at| may_use_index(target, &graph.predicates[**at]));
         let entry = self.known.entry((relation, useful.copied().collect()));
         entry.or_insert_with_key(|(_, on)| plan(graph, target, on, self.planner, facts)).clone()
     }
+}
+
+/// True iff it reads one table, or its partitions.
+fn is_table(node: &Node) -> bool {
+    grow_stack(|| match node {
+        Node::Scan(_) | Node::VirtualScan(_) => true,
+        Node::Limit(limit) => limit.is_barrier() && is_table(&limit.input),
+        Node::Append(append) => append.choice.is_some() && append.inputs.iter().all(is_table),
+        // The projection from a partition's layout to its parent's.
+        Node::Project(node::Project { input, .. }) => {
+            matches!(**input, Node::Scan(_) | Node::Append(_) | Node::Project(_)) && is_table(input)
+        }
+        _ => false,
+    })
 }
 
 fn may_use_index(relation: &Relation, predicate: &Predicate) -> bool {
@@ -57,7 +75,7 @@ fn may_use_index(relation: &Relation, predicate: &Predicate) -> bool {
         _ => true,
     };
     let mut own = predicate.expr.slots().into_iter().filter(|slot| relation.slots.contains(slot));
-    own.any(is_indexed) && !predicate.expr.waits()
+    own.any(is_indexed) && !predicate.expr.waits() && !predicate.expr.is_volatile()
 }
 
 fn plan(
@@ -92,17 +110,22 @@ fn plan(
     Some(Rc::new(Lookup { node, cost, predicates: on.to_vec(), is_batched }))
 }
 
-/// True if the spans or the search of a scan depend on the outer row at this level.
+/// True if the spans, the search or the object key of a scan depend on the outer row at this level.
 fn seeks_by_outer_row(node: &Node, outer: usize) -> bool {
-    let mut found = false;
-    if let Node::Scan(scan) = node {
-        let mut exprs: Vec<&Expr> = scan.spans.iter().flat_map(|span| span.exprs()).collect();
-        scan.search.visit_exprs(&mut |expr| exprs.push(expr));
-        for expr in exprs {
-            expr.look(&mut |part, depth| {
-                found |= matches!(part, Expr::Outer { level, .. } if *level == outer + depth);
-            });
+    let mut keys: Vec<&Expr> = Vec::new();
+    match node {
+        Node::Scan(scan) => {
+            keys.extend(scan.spans.iter().flat_map(|span| span.exprs()));
+            scan.search.visit_exprs(&mut |expr| keys.push(expr));
         }
+        Node::VirtualScan(scan) => keys.extend(scan.object_keys()),
+        _ => {}
+    }
+    let mut found = false;
+    for key in keys {
+        key.look(&mut |part, depth| {
+            found |= matches!(part, Expr::Outer { level, .. } if *level == outer + depth);
+        });
     }
     node.inputs(&mut |input, more| {
         found = found || grow_stack(|| seeks_by_outer_row(input, outer + more));

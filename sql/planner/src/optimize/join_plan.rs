@@ -14,13 +14,15 @@ use super::join_graph::{Graph, Planner};
 use super::join_lookup::Lookups;
 use super::join_search::{Candidate, Method, Search};
 use super::limit::needs_reversal;
+use super::properties::reads_queue;
 use super::subquery::{beside, refers_out};
 use super::unmapped;
 
 /// Plans a tree of joins. The result has the same rows and slots.
 pub(super) fn best(root: Node, demand: Demand<'_>, planner: Planner, facts: &Facts<'_>) -> Node {
+    let is_claim = demand.rows.is_some() && reads_queue(&root, facts);
     let mut graph = Graph::new(root, demand.slots, planner, facts);
-    let chosen = choose(&mut graph, demand, planner, facts);
+    let chosen = choose(&mut graph, demand, is_claim, planner, facts);
     let Built { node, slots } = build(&mut graph, &chosen, facts);
     let node = filtered(node, graph.constants);
     if slots == graph.output {
@@ -31,9 +33,11 @@ pub(super) fn best(root: Node, demand: Demand<'_>, planner: Planner, facts: &Fac
     Node::Project(node::Project { input: Box::new(node), exprs: exprs.collect() })
 }
 
+/// With `is_claim`, the first relation is a queue from which SKIP LOCKED takes the first rows.
 fn choose(
     graph: &mut Graph,
     demand: Demand<'_>,
+    is_claim: bool,
     planner: Planner,
     facts: &Facts<'_>,
 ) -> Rc<Candidate> {
@@ -41,20 +45,26 @@ fn choose(
     let mut search = Search { graph, facts, lookups, fraction: 1.0, driver: None };
     let whole = search.best();
     let fraction = cost::fraction(demand.rows, whole.cost.rows);
-    if fraction >= 1.0 {
+    // Stopping early changes which rows a pinned relation locks or evaluates. Only a claim asks
+    // for that.
+    if !is_claim && (fraction >= 1.0 || graph.pinned != 0) {
         return whole;
     }
     search.fraction = fraction;
-    if demand.order.is_empty() {
+    if demand.order.is_empty() && !is_claim {
         let early = search.best();
         return if early.cost.up_to(fraction) < whole.cost.up_to(fraction) { early } else { whole };
     }
     let Some((at, node, cost)) = driver(graph, demand.order, fraction, planner, facts) else {
         return whole;
     };
+    if is_claim && (at != 0 || matches!(node, Node::Sort(_))) {
+        return whole;
+    }
     search.driver = Some((at, cost));
     let early = search.best();
-    if early.cost.up_to(fraction) >= whole.cost.sorted(demand.rows).total() {
+    // A claim must not slow down as the backlog grows, however small that is now.
+    if !is_claim && early.cost.up_to(fraction) >= whole.cost.sorted(demand.rows).total() {
         return whole;
     }
     graph.relations[at].node = node;
@@ -62,6 +72,7 @@ fn choose(
 }
 
 /// Plans the relation that has all keys of an order so that it yields its rows in that order.
+/// Without keys, plans the first relation.
 fn driver(
     graph: &Graph,
     order: &[SortKey],
@@ -73,7 +84,7 @@ fn driver(
         Expr::Slot(slot, _) => graph.output.get(slot).copied(),
         _ => None,
     };
-    let at = graph.relation_of(slot_of(order.first()?)?);
+    let at = order.first().map_or(Some(0), |key| Some(graph.relation_of(slot_of(key)?)))?;
     let relation = Some(&graph.relations[at]).filter(|one| one.kind == JoinKind::Inner)?;
     let own = |key: &SortKey| {
         let slot = slot_of(key).filter(|slot| relation.slots.contains(slot))?;
@@ -84,7 +95,7 @@ fn driver(
     let rows = Some(relation.cost.rows * fraction);
     let mut node =
         planner(source.clone(), Demand { order: &keys, rows, slots: relation.needed }, facts);
-    if needs_reversal(&node, &keys, facts).is_none() {
+    if !keys.is_empty() && needs_reversal(&node, &keys, facts).is_none() {
         node = Node::Sort(node::Sort { input: Box::new(node), keys, limit: None });
     }
     let cost = profile(&node, relation.needed, facts).cost;

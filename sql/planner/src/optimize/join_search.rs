@@ -8,6 +8,7 @@ use sql_plan::node::JoinMethod;
 
 use super::cost::{self, Cost};
 use super::facts::Facts;
+use super::few_rows::is_narrow;
 use super::join_graph::{Edge, Graph, Set, is_subset};
 use super::join_lookup::{Lookup, Lookups};
 
@@ -165,11 +166,24 @@ impl Search<'_> {
         };
         let has_keys =
             edge.on.iter().any(|at| graph.predicates[*at].key(left.set, right.set).is_some());
-        add(Method::Hash(JoinMethod::BuildRight), left.cost.hash_join(right.cost, has_keys, rows));
-        if kind != JoinKind::Inner && has_keys && !self.has_driver(left.set) {
+        let is_pinned = graph.pinned & (left.set | right.set) != 0;
+        let is_commuted = kind == JoinKind::Inner
+            && !self.has_driver(left.set)
+            && right.set.trailing_zeros() < left.set.trailing_zeros();
+        // G1 of `join_graph`. The caller also tries the opposite order.
+        if !(is_pinned && is_commuted) {
+            let cost = left.cost.hash_join(right.cost, has_keys, rows);
+            add(Method::Hash(JoinMethod::BuildRight), cost);
+        }
+        if kind != JoinKind::Inner && has_keys && !is_pinned && !self.has_driver(left.set) {
             add(Method::Hash(JoinMethod::BuildLeft), left.cost.build_left_join(right.cost, rows));
         }
-        if let Some(lookup) = self.lookup(right.set, &edge) {
+        // A subquery with SKIP LOCKED or NOWAIT must run before the left side waits for its row.
+        let runs_first = kind == JoinKind::Semi
+            && graph.locking & left.set != 0
+            && graph.locking & right.set != 0
+            && is_narrow(&graph.relations[right.set.trailing_zeros() as usize].node);
+        if !runs_first && let Some(lookup) = self.lookup(right.set, &edge) {
             // The lookup's own estimate assumes that every unique key exists. A semi or anti join
             // stops early only if the join's estimate also expects many matches.
             let matches = matching.rows(JoinKind::Inner, 1.0, right.cost.rows);

@@ -140,7 +140,7 @@ fn trace(node: &mut Node, policy: WaitPolicy) -> Vec<Traced<'_>> {
 fn trace_here(node: &mut Node, policy: WaitPolicy) -> Vec<Traced<'_>> {
     // Lock point lookups in the scan, so that a wait needs no restart.
     let waits = policy == WaitPolicy::Block;
-    if waits && matches!(node, Node::Scan(_)) && super::lookup::few(node).is_some() {
+    if waits && matches!(node, Node::Scan(_)) && super::few_rows::few(node).is_some() {
         return Vec::new();
     }
     match node {

@@ -17,17 +17,16 @@ mod early_limit;
 mod effects;
 mod estimate;
 mod facts;
+mod few_rows;
 mod hashed_subquery;
 mod index_intersection;
 mod join_graph;
 mod join_lookup;
-mod join_order;
 mod join_plan;
 mod join_search;
 mod late_locking;
 mod limit;
 mod lock_sources;
-mod lookup;
 mod memoize;
 mod merge_join;
 mod merge_projections;
@@ -40,7 +39,6 @@ mod postpone_effects;
 mod properties;
 mod prune;
 mod pushdown;
-mod queue_join;
 mod sampling;
 mod scan_cost;
 mod search;
@@ -112,18 +110,14 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let has_barriers = node.contains(&|node| matches!(node, Node::Limit(it) if it.is_barrier()));
     let node = if has_barriers { barrier::remove_unneeded(node, facts) } else { node };
     let node = effects::calls_last(node);
-    let is_join = |node: &Node| matches!(node, Node::Join(_));
-    let has_joins = node.contains(&is_join);
-    let node = if has_joins { join_order::inner_joins(node, facts) } else { node };
     let node = min_max::first_and_last(node, facts);
     let node = computed::read_columns(node, facts);
     let node = late_locking::locks(node, facts);
-    let node = if has_joins { lookup::join_by_index(node, facts) } else { node };
     let mut node = physical::choose(node, facts);
     computed::restore_calls(&mut node, facts);
     let node = lock_sources::lift(if has_barriers { barrier::remove_all(node) } else { node });
     let mut node = limit::bound(postpone_effects::last(node), facts);
-    if node.contains(&is_join) {
+    if node.contains(&|node| matches!(node, Node::Join(_))) {
         merge_join::choose(&mut node, facts);
     }
     let node = merge_projections::projections(one_time::filters(node));

@@ -9,8 +9,8 @@ use super::demand::{Demand, SlotSet, rows_read};
 use super::estimate::profile;
 use super::facts::Facts;
 use super::limit::{needs_reversal, through};
-use super::properties::is_reorderable;
-use super::{access_path, cost, early_limit, join_graph, join_plan, queue_join, selectivity, take};
+use super::properties::{is_reorderable, reads_queue};
+use super::{access_path, cost, early_limit, join_graph, join_plan, selectivity, take};
 
 /// Makes the final choices. Scans lose the conditions that their spans enforce, so a plan passes
 /// through here only once.
@@ -28,16 +28,9 @@ fn plan(node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
             Some(node) => plan(node, Demand::all_rows(demand.slots), facts),
             None => plan_limit(limit, demand.slots, facts),
         },
-        node if join_graph::is_root(&node, facts) && is_reorderable(&node, facts) => {
-            join_plan::best(node, demand, plan, facts)
-        }
+        node if join_graph::is_root(&node, facts) => join_plan::best(node, demand, plan, facts),
         node @ Node::Join(_) if is_reorderable(&node, facts) => {
             build_smaller_side(plan_inputs(node, demand, facts), facts)
-        }
-        node @ Node::Join(_) if queue_join::applies(&node, demand, facts) => {
-            let slots = demand.slots.below(&node);
-            let Node::Join(join) = node else { return node };
-            queue_join::stream(join, demand, slots, plan, facts)
         }
         node => match plan_inputs(node, demand, facts) {
             Node::Apply(apply) => join_plan::batched(apply, facts),
@@ -56,7 +49,11 @@ fn plan_inputs(mut node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
         Node::Apply(apply) if demand.rows.is_some() && is_reorderable(&node, facts) => {
             super::limit::reads_only(&apply.input, demand.order).then(|| demand.order.to_vec())
         }
-        Node::Apply(_) if queue_join::applies(&node, demand, facts) => Some(demand.order.to_vec()),
+        Node::Join(node::Join { left: input, .. }) | Node::Apply(node::Apply { input, .. })
+            if demand.rows.is_some() && reads_queue(&node, facts) =>
+        {
+            super::limit::reads_only(input, demand.order).then(|| demand.order.to_vec())
+        }
         _ => None,
     };
     let [slots, others] = demand.slots.below(&node);

@@ -8,12 +8,12 @@ use sql_values::stack::grow_stack;
 use super::constraint::{ColumnConstraint, KeyColumn};
 use super::facts::{Facts, conjuncts_of};
 
-/// The most joins in a plan whose joins are ordered by cost. A set of inputs is a 64-bit mask.
-const MAX_JOINS: usize = 63;
+/// The most joins in a join graph, whose sets of relations are 64-bit masks.
+pub(super) const MAX_JOINS: usize = 63;
 
-/// True if the plan's joins may be ordered and implemented by cost. They may not if the plan locks
-/// rows or is volatile, since the choice would be visible, or if it reads system tables, whose cost
-/// lies in loading descriptors.
+/// True if the plan may be run in any way that yields its rows. It may not if it locks rows or is
+/// volatile, since the choice would be visible, or if it reads system tables, whose sizes are
+/// guesses. A plan with more than `MAX_JOINS` joins is not examined.
 pub(super) fn is_reorderable(node: &Node, facts: &Facts<'_>) -> bool {
     let mut joins = 0;
     check(node, &mut joins, facts)
@@ -36,6 +36,13 @@ fn check(node: &Node, joins: &mut usize, facts: &Facts<'_>) -> bool {
         node.exprs(&mut |expr| allowed = allowed && !expr.is_volatile());
         allowed && node.subplans().into_iter().all(|plan| is_reorderable(plan, facts))
     })
+}
+
+/// True if the node's own expressions may be evaluated for other rows, or in another order.
+pub(super) fn has_movable_exprs(node: &Node) -> bool {
+    let mut is_steady = true;
+    node.exprs(&mut |expr| is_steady = is_steady && !expr.is_volatile());
+    is_steady && node.subplans().into_iter().all(super::with::is_free)
 }
 
 /// True if the node streams the rows of a SKIP LOCKED scan, and has no other locks or effects.
