@@ -24,6 +24,8 @@ pub enum Resolution {
     Oid(u32, String),
     /// The string constant is this array of OIDs, whose elements have the named `reg` type.
     Oids(String, String),
+    /// The string constant stands for this parenthesized expression.
+    Expression(String),
     /// The type or collation has this qualifier.
     Object(String),
     /// The function has this qualifier and this name.
@@ -217,6 +219,7 @@ pub fn with_resolutions(
             read.source_map.of_span(tokens[at].span).and_then(|at| resolutions.get(&at));
         let (new, last) = match (resolution, label) {
             (Some(Resolution::Constant(value)), None) => (literal(value), at),
+            (Some(Resolution::Expression(new)), None) => (new.clone(), at),
             (Some(Resolution::Oid(oid, ty)), None) => {
                 let has_cast = is(at + 1, Token::DoubleColon)
                     && name_of(tokens.get(at + 2)).as_ref() == Some(ty);

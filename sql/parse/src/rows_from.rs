@@ -15,6 +15,91 @@ fn is_rows_from(token: &TokenWithSpan) -> bool {
         Token::Word(Word { value, quote_style: None, .. }) if value == ROWS_FROM)
 }
 
+/// True if the tokens begin with a call whose arguments have a syntax of their own.
+fn is_special_call(tokens: &[TokenWithSpan]) -> bool {
+    use Keyword::*;
+    let [TokenWithSpan { token: Token::Word(name), .. }, open, args @ ..] = tokens else {
+        return false;
+    };
+    let words: &[Keyword] = match name.keyword {
+        _ if open.token != Token::LParen => return false,
+        CAST => return true,
+        TRIM => &[FROM, BOTH, LEADING, TRAILING],
+        SUBSTRING => &[FROM, FOR],
+        EXTRACT => &[FROM],
+        POSITION => &[IN],
+        OVERLAY => &[PLACING],
+        _ => return false,
+    };
+    let mut depth = 0usize;
+    for token in args {
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen if depth == 0 => break,
+            Token::RParen => depth -= 1,
+            _ if depth == 0 && words.iter().any(|word| is(Some(token), *word)) => return true,
+            _ => {}
+        }
+    }
+    false
+}
+
+/// The state within one pair of parentheses or brackets.
+#[derive(Default)]
+struct Nesting {
+    is_statement: bool,
+    is_in_from: bool,
+    /// The closing parenthesis also ends a ROWS FROM that was added.
+    is_wrapped: bool,
+}
+
+/// Rewrites a FROM item such as `cast(a AS int)` as `ROWS FROM (cast(a AS int))`, which means the
+/// same. sqlparser reads such a call only as an expression.
+pub(super) fn wrap_special_calls(tokens: &mut Vec<TokenWithSpan>) {
+    use Keyword::*;
+    const AFTER_FROM: [Keyword; 10] =
+        [WHERE, GROUP, HAVING, WINDOW, ORDER, LIMIT, RETURNING, UNION, INTERSECT, EXCEPT];
+    if !(0..tokens.len()).any(|at| is_special_call(&tokens[at..])) {
+        return;
+    }
+    let written = std::mem::take(tokens);
+    let (mut outer, mut here) = (Vec::new(), Nesting::default());
+    let (mut begins_item, mut wraps) = (false, false);
+    for (at, token) in written.iter().enumerate() {
+        let added = |new| TokenWithSpan::new(new, token.span);
+        let before = written[..at].last();
+        let is_label = is(before, AS) || before.is_some_and(|it| it.token == Token::Period);
+        let is_any = |words: &[Keyword]| words.iter().any(|word| is(Some(token), *word));
+        if std::mem::take(&mut begins_item) && is_special_call(&written[at..]) {
+            tokens.extend([Token::make_word(ROWS_FROM, None), Token::LParen].map(added));
+            wraps = true;
+        }
+        tokens.push(token.clone());
+        match token.token {
+            Token::LParen | Token::LBracket => {
+                let inner =
+                    Nesting { is_wrapped: std::mem::take(&mut wraps), ..Nesting::default() };
+                outer.push(std::mem::replace(&mut here, inner));
+            }
+            Token::RParen | Token::RBracket => {
+                tokens.extend(here.is_wrapped.then(|| added(Token::RParen)));
+                here = outer.pop().unwrap_or_default();
+            }
+            Token::Comma => begins_item = here.is_in_from,
+            _ if is_any(&[SELECT, UPDATE, DELETE, MERGE]) => {
+                (here.is_statement, here.is_in_from) = (true, false);
+            }
+            _ if is_label => {}
+            _ if is_any(&[FROM]) && here.is_statement && !is(before, DISTINCT) => {
+                (here.is_in_from, begins_item) = (true, true);
+            }
+            _ if is_any(&[JOIN, LATERAL]) => begins_item = true,
+            _ if is_any(&AFTER_FROM) => here.is_in_from = false,
+            _ => {}
+        }
+    }
+}
+
 /// Extracts each call's `AS (a int, b text)` and passes it to `note` as an aliased table, with the
 /// call's location.
 pub(super) fn columns(

@@ -155,6 +155,7 @@ impl<'a> Text<'a> {
         rewrite::collation_for(tokens);
         rewrite::empty_lists(tokens);
         parts::cast_stars(tokens);
+        rows_from::wrap_special_calls(tokens);
         rows_from::columns(tokens, |call, table| {
             let source = Source {
                 text: self.text,

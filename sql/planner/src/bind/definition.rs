@@ -4,6 +4,7 @@
 //! the session or on the current names of objects. The decisions are then written into the text.
 
 mod joins;
+mod row_constant;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -272,6 +273,12 @@ impl Binder<'_> {
                 });
             }
             if ty.holds_names() {
+                // A stored constant has the fields of the type as it was, which may be changing.
+                if matches!(reading, ConstantMode::Session(_))
+                    && let Some(row) = row_constant::bound(&self.resolver, text, ty)
+                {
+                    return Ok(Some(Resolution::Expression(row)));
+                }
                 return Ok(self.resolver.resolve_names(text, ty));
             }
             let ty = if matches!(ty, SqlType::Interval(_)) { ty } else { ty.base() };

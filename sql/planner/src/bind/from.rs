@@ -22,7 +22,7 @@ use super::scope::{Item, Scope};
 use super::udf::Callee;
 use super::view::relation_columns;
 use super::with::CteReference;
-use super::{Binder, call};
+use super::{Binder, Functions, call};
 
 impl Binder<'_> {
     /// Binds FROM. A missing clause yields one empty row.
@@ -185,7 +185,7 @@ impl Binder<'_> {
                 let arrays = array_exprs.iter();
                 let calls = arrays.map(|array| {
                     let array = FunctionArg::Unnamed(FunctionArgExpr::Expr(array.clone()));
-                    (callee.clone(), vec![array], position)
+                    RowSource::Call((callee.clone(), vec![array], position))
                 });
                 self.function_source(
                     calls.collect(),
@@ -365,24 +365,37 @@ impl Binder<'_> {
             // Multi-argument `unnest` zips one call per array.
             "unnest" if args.len() > 1 && name.schema.is_none() => {
                 let name = Callee::built_in("unnest");
-                let arrays = args.into_iter().map(|array| (name.clone(), vec![array], position));
+                let arrays = args
+                    .into_iter()
+                    .map(|array| RowSource::Call((name.clone(), vec![array], position)));
                 arrays.collect()
+            }
+            "trim"
+                if name.schema.is_none() && !self.resolver.catalog.has_routines(None, "trim") =>
+            {
+                self.origin.record_newer_write();
+                vec![RowSource::Call((Callee::built_in("btrim"), args, position))]
             }
             _ if is_rows_from => {
                 let mut calls = Vec::with_capacity(args.len());
                 for arg in &args {
-                    let FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Function(call))) =
-                        arg
-                    else {
-                        let text = "ROWS FROM requires function calls";
-                        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+                    let expr = match arg {
+                        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) if is_call(expr) => expr,
+                        _ => {
+                            let text = "ROWS FROM requires function calls";
+                            let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
+                            return Err(error.at_if(position));
+                        }
                     };
-                    let ast::FunctionArguments::List(list) = &call.args else {
-                        return Err(SqlError::unsupported("this function in ROWS FROM"));
+                    let Some((call, (name, args, position))) = self.ordinary_call(expr)? else {
+                        // Earlier releases cannot bind it.
+                        self.origin.record_newer_write();
+                        declared.push(None);
+                        calls.push(RowSource::Value(Box::new(expr.clone())));
+                        continue;
                     };
                     let source_map = self.origin.source_map.clone();
                     let columns = self.declared_columns(source_map.row_columns(&call.name))?;
-                    let (name, args, position) = self.written_call(&call.name, &list.args)?;
                     let is_several =
                         name.name == "unnest" && args.len() > 1 && name.schema.is_none();
                     let name = if is_several { Callee::built_in("unnest") } else { name };
@@ -392,14 +405,26 @@ impl Binder<'_> {
                     };
                     for args in parts {
                         declared.push(columns.clone());
-                        calls.push((name.clone(), args, position));
+                        calls.push(RowSource::Call((name.clone(), args, position)));
                     }
                 }
                 calls
             }
-            _ => vec![(name, args, position)],
+            _ => vec![RowSource::Call((name, args, position))],
         };
         self.function_source(calls, declared, ordinality, alias, left, position)
+    }
+
+    /// Returns the parts of a call in ROWS FROM, unless it has a syntax of its own.
+    fn ordinary_call<'e>(
+        &mut self,
+        expr: &'e ast::Expr,
+    ) -> SqlResult<Option<(&'e ast::Function, CallSyntax)>> {
+        let ast::Expr::Function(call) = expr else { return Ok(None) };
+        let ast::FunctionArguments::List(list) = &call.args else { return Ok(None) };
+        let (name, args, position) = self.written_call(&call.name, &list.args)?;
+        let is_json = self.json_syntax_of(&name, &args, position).is_some();
+        Ok((!is_json).then_some((call, (name, args, position))))
     }
 
     /// Extracts a call's name, arguments and source position.
@@ -413,7 +438,7 @@ impl Binder<'_> {
     /// Binds zipped function calls. `declared` holds each call's ROWS FROM column definition list.
     fn function_source(
         &mut self,
-        calls: Vec<CallSyntax>,
+        calls: Vec<RowSource>,
         declared: Vec<Option<Vec<(String, SqlType)>>>,
         ordinality: bool,
         alias: Option<&ast::TableAlias>,
@@ -422,7 +447,7 @@ impl Binder<'_> {
     ) -> SqlResult<Source> {
         let level = Level::new(left.cloned().unwrap_or_default(), Clause::Function);
         let is_only = calls.len() == 1;
-        let first = calls.first().map(|(name, ..)| name.name.clone()).unwrap_or_default();
+        let first = calls.first().map(RowSource::name).unwrap_or_default();
         let written = match is_only {
             true => alias.map(|alias| self.declared_columns(&alias.columns)).transpose()?.flatten(),
             false => None,
@@ -431,24 +456,29 @@ impl Binder<'_> {
         let bound = self.laterally(level, |binder| {
             let mut bound = Vec::with_capacity(calls.len());
             let mut start = 0;
-            for (at, (name, args, position)) in calls.iter().enumerate() {
-                // A subquery among the arguments calls no procedure.
-                let is_call = std::mem::take(&mut binder.mode.is_call);
-                let args = binder.arguments_of(name, args, *position)?;
-                binder.mode.is_call = is_call;
-                let own = declared.get(at).cloned().flatten().or_else(|| written.clone());
+            for (at, call) in calls.iter().enumerate() {
                 let mut row = SqlType::Unknown;
-                let function = binder.table_function(name, args, own, &mut row, *position)?;
+                let (function, args, columns) = match call {
+                    RowSource::Call((name, args, position)) => {
+                        // A subquery among the arguments calls no procedure.
+                        let is_call = std::mem::take(&mut binder.mode.is_call);
+                        let args = binder.arguments_of(name, args, *position)?;
+                        binder.mode.is_call = is_call;
+                        let own = declared.get(at).cloned().flatten().or_else(|| written.clone());
+                        binder.table_function(name, args, own, &mut row, *position)?
+                    }
+                    RowSource::Value(expr) => {
+                        let value = binder.expr(expr)?;
+                        let value = binder.settle(value, position)?;
+                        let columns = vec![(call.name(), value.ty())];
+                        (None, vec![value], columns)
+                    }
+                };
                 rows.push((row, start));
-                start += function.2.len();
-                bound.push((name, function));
+                start += columns.len();
+                bound.push((call.name(), function, args, columns));
             }
-            Ok(bound
-                .into_iter()
-                .map(|(callee, (function, args, columns))| {
-                    (callee.name.clone(), function, args, columns)
-                })
-                .collect::<Vec<_>>())
+            Ok(bound)
         })?;
         // Functions are implicitly LATERAL, but need an Apply only if they read a preceding item.
         let mut args = bound.iter().flat_map(|(_, _, args, _)| args);
@@ -456,6 +486,7 @@ impl Binder<'_> {
         let is_scalar = matches!(bound.as_slice(), [(_, function, args, columns)]
             if !ordinality && columns.len() == 1 && !returns_rows(*function, args));
         let (mut columns, mut set_calls, mut row) = (Vec::new(), Vec::new(), Vec::new());
+        let mut scalars = Vec::new();
         for (name, function, mut args, mut of_function) in bound {
             for arg in &mut args {
                 // The arguments were bound over the preceding row, which is now an outer row.
@@ -476,10 +507,10 @@ impl Binder<'_> {
                 // A scalar function yields one row.
                 None if is_only => row = args,
                 None => {
-                    let Some(Expr::Call { function, args, .. }) = args.pop() else {
-                        return Err(SqlError::unsupported("this expression in ROWS FROM"));
-                    };
-                    set_calls.push(SetCall { function, args, slots });
+                    for (slot, value) in (columns.len() - slots..).zip(args) {
+                        set_calls.push(one_row(self.resolver.functions)?);
+                        scalars.push((slot, value));
+                    }
                 }
             }
         }
@@ -497,7 +528,10 @@ impl Binder<'_> {
             row.extend(ordinality.then_some(Expr::Const(Datum::Int8(1), SqlType::Int8)));
             Node::Values(node::Values { rows: vec![row], types })
         } else {
-            self.function_rows(node::TableFunction { calls: set_calls, types, ordinality })?
+            self.function_rows(
+                node::TableFunction { calls: set_calls, types, ordinality },
+                scalars,
+            )?
         };
         let mut scope = Scope::default();
         let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
@@ -516,7 +550,12 @@ impl Binder<'_> {
     }
 
     /// Builds the function scan, with domain checks on columns parsed from documents.
-    fn function_rows(&mut self, functions: node::TableFunction) -> SqlResult<Node> {
+    /// Each of `scalars` takes the place of the [`one_row`] in its slot.
+    fn function_rows(
+        &mut self,
+        mut functions: node::TableFunction,
+        scalars: Vec<(usize, Expr)>,
+    ) -> SqlResult<Node> {
         let is_read = |call: &SetCall| std::iter::repeat_n(reads_rows(call.function), call.slots);
         let mut are_read = functions.calls.iter().flat_map(is_read);
         let mut exprs = Vec::with_capacity(functions.types.len());
@@ -528,6 +567,12 @@ impl Binder<'_> {
                 value
             });
         }
+        for (slot, value) in scalars {
+            functions.types[slot] = SqlType::Int4;
+            let (ty, marker) = (value.ty(), Box::new(Expr::Slot(slot, SqlType::Int4)));
+            let branches = vec![(Expr::IsNull(marker), Expr::Const(Datum::Null, ty))];
+            exprs[slot] = Expr::Case { branches, otherwise: Some(Box::new(value)), ty };
+        }
         let node = Node::TableFunction(functions);
         Ok(match exprs.iter().all(|expr| matches!(expr, Expr::Slot(..))) {
             true => node,
@@ -538,6 +583,47 @@ impl Binder<'_> {
 
 /// A call's name, arguments and source position.
 type CallSyntax = (Callee, Vec<FunctionArg>, Option<u32>);
+
+/// One of the functions that a FROM item zips.
+enum RowSource {
+    Call(CallSyntax),
+    /// A form such as CAST or JSON_VALUE, which yields one row.
+    Value(Box<ast::Expr>),
+}
+
+impl RowSource {
+    fn name(&self) -> String {
+        match self {
+            RowSource::Call((callee, ..)) => callee.name.clone(),
+            RowSource::Value(expr) => super::output::column_name(expr),
+        }
+    }
+}
+
+/// True for the expressions that PostgreSQL's grammar counts as function calls.
+fn is_call(expr: &ast::Expr) -> bool {
+    use ast::Expr as E;
+    matches!(
+        expr,
+        E::Function(_)
+            | E::Cast { kind: ast::CastKind::Cast, .. }
+            | E::Trim { .. }
+            | E::Substring { .. }
+            | E::Extract { .. }
+            | E::Position { .. }
+            | E::Overlay { .. }
+            | E::Ceil { .. }
+            | E::Floor { .. }
+    )
+}
+
+/// Returns a call that yields one integer, which marks the row in which a scalar has its value.
+fn one_row(functions: &'static Functions) -> SqlResult<SetCall> {
+    let mut series = functions.functions("generate_series").iter().copied();
+    let function = series.find(|it| it.args == [ParamType::Exact(SqlType::Int4); 2]);
+    let function = function.ok_or_else(|| SqlError::internal("generate_series is missing"))?;
+    Ok(SetCall { function, args: vec![Expr::Const(Datum::Int4(1), SqlType::Int4); 2], slots: 1 })
+}
 
 impl Binder<'_> {
     /// Binds a column definition list, if present.
@@ -558,7 +644,7 @@ impl Binder<'_> {
 fn returns_rows(function: Option<&Function>, args: &[Expr]) -> bool {
     let is_row = |arg: &Expr| arg.ty().element().unwrap_or(arg.ty()).form() == Form::Record;
     match function.map(|function| function.result) {
-        None => !matches!(args, [Expr::Call { .. }]),
+        None => args.len() != 1,
         Some(ParamType::Exact(ty)) => ty.form() == Form::Record,
         Some(_) => args.iter().any(is_row),
     }

@@ -388,7 +388,7 @@ impl<'a> Binder<'a> {
         self.mode.is_call = query.kind == QueryKind::Call;
         let (root, columns) = self
             .with_hidden_columns(|binder| match &*query.ast {
-                ast::Statement::Query(query) => binder.query(query, None),
+                ast::Statement::Query(query) => binder.query_or_write(query, None),
                 ast::Statement::Insert(insert) => binder.bind_insert(insert),
                 ast::Statement::Update(update) => binder.bind_update(update),
                 ast::Statement::Delete(delete) => binder.bind_delete(delete),

@@ -82,6 +82,6 @@ pub(crate) fn spelled_out(text: &str, environment: &Environment<'_>) -> SqlResul
     let query = sql_parse::parse_written_query(text)?;
     let ast::Statement::Query(ast) = &*query.ast else { return Ok(text.to_owned()) };
     let mut binder = Binder::new(environment, query.source_map.clone());
-    binder.with_hidden_columns(|binder| binder.query(ast, None))?;
+    binder.with_hidden_columns(|binder| binder.query_or_write(ast, None))?;
     Ok(sql_parse::edited(text, &binder.origin.spelled))
 }

@@ -20,6 +20,21 @@ impl Binder<'_> {
         query: &ast::Query,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
+        // sqlparser accepts a write wherever a query may begin with WITH.
+        if super::with::writes(query) {
+            let text = "a subquery must not be INSERT, UPDATE, DELETE or MERGE";
+            let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
+            return Err(error.at_if(self.origin.source_map.of_query(query)));
+        }
+        self.query_or_write(query, wanted)
+    }
+
+    /// Like `query`, for a whole statement or a WITH query, which may also write.
+    pub(super) fn query_or_write(
+        &mut self,
+        query: &ast::Query,
+        wanted: Option<&[SqlType]>,
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         self.budget.queries += 1;
         let result = self.deeper(|binder| {
             binder.with_ctes(query.with.as_ref(), &mut |binder| binder.body(query, wanted))
@@ -69,7 +84,7 @@ impl Binder<'_> {
                     && tail.offset.is_none()
                     && tail.locks.is_empty() =>
             {
-                self.query(inner, wanted)
+                self.query_or_write(inner, wanted)
             }
             SetExpr::Insert(ast::Statement::Insert(insert)) => self.bind_insert(insert),
             SetExpr::Update(ast::Statement::Update(update)) => self.bind_update(update),

@@ -53,7 +53,7 @@ pub(crate) struct CteReference {
     pub(crate) hidden: usize,
 }
 
-fn writes(query: &ast::Query) -> bool {
+pub(super) fn writes(query: &ast::Query) -> bool {
     use ast::SetExpr as S;
     match &*query.body {
         S::Insert(_) | S::Update(_) | S::Delete(_) | S::Merge(_) => true,
@@ -157,7 +157,7 @@ impl Binder<'_> {
         if recursion != sql_parse::Recursion::default() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive"));
         }
-        let (node, mut columns) = self.query(&cte.query, None)?;
+        let (node, mut columns) = self.query_or_write(&cte.query, None)?;
         let place = self.origin.source_map.of_ident(&cte.alias.name);
         rename(&mut columns, cte, &name).map_err(|error| error.at_if(place))?;
         Ok((node, columns))

@@ -4,6 +4,7 @@ use sql_parse::name;
 use sql_parse::sql_json::Call;
 use sql_plan::{Expr, Node, node};
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{Datum, SqlType};
 use sqlparser::ast;
 
 use super::rename;
@@ -28,22 +29,23 @@ impl Binder<'_> {
         left: Option<&Scope>,
     ) -> SqlResult<Source> {
         let Written { name, ref call, ordinality, position } = *written;
-        if ordinality {
-            return Err(SqlError::unsupported("WITH ORDINALITY after an SQL/JSON function"));
-        }
         let level = Level::new(left.cloned().unwrap_or_default(), Clause::Function);
         let is_scalar = name != "json_table";
+        if ordinality && !is_scalar {
+            return Err(SqlError::unsupported("WITH ORDINALITY after JSON_TABLE"));
+        }
         let (node, columns, lateral) = if is_scalar {
             let value =
                 self.laterally(level, |binder| binder.bind_json_scalar(name, call, position))?;
             let column = alias.map_or_else(|| name.to_owned(), |alias| name::fold(&alias.name));
-            let (ty, mut row) = (value.ty(), vec![value]);
+            let (mut columns, mut row) = (vec![(column, value.ty())], vec![value]);
             let lateral = lift(&mut row);
-            (
-                Node::Values(node::Values { rows: vec![row], types: vec![ty] }),
-                vec![(column, ty)],
-                lateral,
-            )
+            if ordinality {
+                row.push(Expr::Const(Datum::Int8(1), SqlType::Int8));
+                columns.push(("ordinality".to_owned(), SqlType::Int8));
+            }
+            let types = row.iter().map(Expr::ty).collect();
+            (Node::Values(node::Values { rows: vec![row], types }), columns, lateral)
         } else {
             let (mut rows, columns) =
                 self.laterally(level, |binder| binder.bind_json_table(call, position))?;
@@ -59,6 +61,7 @@ impl Binder<'_> {
         };
         let mut scope = Scope::default();
         let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
+        let is_scalar = is_scalar && !ordinality;
         scope.add(Item { is_scalar, ..Item::derived(name.to_owned()) }, columns);
         rename(&mut scope, alias)?;
         Ok(Source { node, scope, lateral })
