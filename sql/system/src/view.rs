@@ -15,14 +15,14 @@ use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::text_search;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
-use sql_catalog::descriptor::view::ViewDescriptor;
+
 use sql_catalog::descriptor::{
     Descriptor, Header, ObjectDefinition, RelationKind, TableDescriptor, TableId, collation_name,
 };
 use sql_catalog::statistics::{StatisticsStamp, TableStatistics};
 use sql_catalog::{CatalogView, system};
 use sql_functions as func;
-use sql_parse::{CurrentNames, Name};
+
 use sql_planner::bind::Environment;
 use sql_schema::comments::Comment;
 use sql_schema::store::{Missing, QualifiedName, TxnCatalog};
@@ -265,32 +265,6 @@ impl<'a> StatementCatalog<'a> {
 }
 
 impl StatementCatalog<'_> {
-    /// Returns the current names of a table in a view's query, or `None` if it was dropped.
-    fn called(&self, view: &ViewDescriptor, name: &Name) -> Option<CurrentNames> {
-        let known = view.named(name.schema.as_deref(), &name.name)?;
-        let table = self.referenced_table(known).ok()??;
-        let visible = table.columns.iter().filter(|column| !column.hidden);
-        // A column added after the view was created must not take part in a NATURAL JOIN.
-        let may_join_by_name =
-            view.query.split_whitespace().any(|word| word.eq_ignore_ascii_case("natural"));
-        let columns = visible.map(|column| {
-            let before = known.columns.iter().find(|(id, _)| *id == column.id);
-            let before = match before {
-                Some((_, name)) => name.clone(),
-                None if may_join_by_name => format!("added_{}_{}", table.id.0, column.id.0),
-                None => column.name.clone(),
-            };
-            (before, &column.name)
-        });
-        let is_renamed = columns.clone().any(|(before, now)| before != *now);
-        let columns = columns.filter(|_| is_renamed).map(|(before, _)| quoted_identifier(&before));
-        Some(CurrentNames {
-            alias: (table.name != name.name).then(|| quoted_identifier(&name.name)),
-            name: self.relation_called(&table),
-            columns: columns.collect(),
-        })
-    }
-
     /// Returns a relation's name, schema-qualified if necessary.
     fn relation_called(&self, table: &Header) -> String {
         let own = quoted_identifier(&table.name);
@@ -346,39 +320,6 @@ impl StatementCatalog<'_> {
             true => quoted_identifier(name),
             false => [&found.schema, name].map(quoted_identifier).join("."),
         })
-    }
-
-    /// Prints a policy's condition, or shows it as written if the printer cannot reproduce it.
-    fn printed_policy(&self, condition: &ViewDescriptor, pretty: bool) -> Option<String> {
-        let printed = sql_planner::bind::deparse_policy(condition, pretty, &self.for_printing());
-        printed.ok().or_else(|| {
-            let table = &mut |name: &Name| self.called(condition, name);
-            let query = sql_parse::display_query(&condition.query, table).ok()?;
-            let condition = query.split_once(" WHERE ")?.1.trim_end_matches(';');
-            Some(format!("({})", sql_parse::without_parentheses(condition)))
-        })
-    }
-
-    /// Wraps a query whose output names are not those of the view, as after RENAME COLUMN.
-    fn with_view_columns(&self, view: &TableDescriptor, shown: String) -> String {
-        let query = shown.trim_end_matches(';');
-        let names = view.columns.iter().filter(|column| !column.hidden).map(|column| &column.name);
-        let described = sql_parse::parse_written_query(query)
-            .and_then(|query| sql_planner::describe(&query, &self.for_printing()));
-        match described {
-            Ok(described)
-                if described.columns.iter().map(|column| &column.name).ne(names.clone()) =>
-            {
-                let names: Vec<_> = names.map(|name| quoted_identifier(name)).collect();
-                let outputs: Vec<_> = names.iter().map(|name| format!("q.{name}")).collect();
-                format!(
-                    " SELECT {}\n   FROM ({query}\n) q({});",
-                    outputs.join(",\n    "),
-                    names.join(", ")
-                )
-            }
-            _ => shown,
-        }
     }
 }
 
@@ -677,22 +618,11 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn display_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
         let Some(definition) = view.view() else { return Ok(None) };
-        let binds = |text: &str| {
-            sql_parse::parse_written_query(text.trim_end_matches(';'))
-                .is_ok_and(|query| sql_planner::describe(&query, &self.for_printing()).is_ok())
-        };
+        // The stored text is all there is to show of a query that does not bind. That is also the
+        // state while the session has yet to load the objects that it uses.
         let printed = sql_planner::deparse_view(view, pretty, &self.for_printing());
-        let printed = printed.ok().map(|printed| self.with_names(&printed));
-        if printed.as_deref().is_some_and(binds) {
-            return Ok(printed);
-        }
-        // A dump must restore, so a query that the printer cannot reproduce is shown as written.
-        let table = &mut |name: &Name| self.called(definition, name);
-        let shown = self.with_names(&sql_parse::display_query(&definition.query, table)?);
-        Ok(Some(match printed {
-            Some(printed) if !binds(&shown) => printed,
-            _ => self.with_view_columns(view, shown),
-        }))
+        let text = printed.unwrap_or_else(|_| format!(" {};", definition.query.trim()));
+        Ok(Some(self.with_names(&text)))
     }
 
     fn time_zone(&self) -> &str {
@@ -717,7 +647,10 @@ impl CatalogView for StatementCatalog<'_> {
         if let Some(condition) =
             owner.relation().and_then(|table| table.row_security.condition_of(text))
         {
-            return Some(self.with_names(&self.printed_policy(condition, pretty)?));
+            let printed =
+                sql_planner::bind::deparse_policy(condition, pretty, &self.for_printing());
+            // Never NULL, which would read as a policy without a condition.
+            return Some(self.with_names(printed.as_ref().unwrap_or(&condition.query)));
         }
         let shown = sql_planner::deparse_expression(owner, text, pretty, &self.for_printing());
         Some(self.with_names(&shown.ok()?))

@@ -1,34 +1,6 @@
-//! Tests of printing and editing stored queries.
+//! Tests of editing SQL text.
 
-use sql_parse::{CurrentNames, Edits, Name, display_query, edited, without_parentheses};
-
-fn shown(text: &str) -> String {
-    let table = |name: &Name| {
-        let columns = if name.name == "c" { vec!["x".to_owned()] } else { Vec::new() };
-        let alias = (name.name == "old").then(|| "old".to_owned());
-        Some(CurrentNames {
-            name: format!("s.{}", name.name.replace("old", "new")),
-            alias,
-            columns,
-        })
-    };
-    display_query(text, &mut { table }).unwrap()
-}
-
-#[test]
-fn queries_are_shown_with_current_names() {
-    assert_eq!(
-        shown("select a.x, 'ü'::mood from a where a.x > 1 and a.y is distinct from 2 order by 1"),
-        " SELECT a.x,\n    'ü'::mood\n   FROM s.a\n  WHERE (a.x > 1 and a.y is distinct from 2)\n  ORDER BY 1;"
-    );
-    assert_eq!(shown("select 1 from old, b z"), " SELECT 1\n   FROM s.new old, s.b z;");
-    assert_eq!(shown("select x from c"), " SELECT x\n   FROM s.c c(x);");
-    assert_eq!(shown("select x from c d"), " SELECT x\n   FROM s.c d(x);");
-    assert_eq!(
-        shown("with a as (select 1) select * from a, b"),
-        " with a as (select 1) select * from a, s.b;"
-    );
-}
+use sql_parse::{Edits, edited, without_parentheses};
 
 #[test]
 fn enclosing_parentheses_are_removed() {

@@ -841,7 +841,7 @@ fn star_without_aggregate(name: &str, position: Option<u32>) -> SqlError {
 }
 
 /// True iff a word is the name of one of Unicode's normal forms.
-fn is_form(word: &ast::Ident) -> bool {
+pub(super) fn is_form(word: &ast::Ident) -> bool {
     let is = |form: &&str| word.quote_style.is_none() && word.value.eq_ignore_ascii_case(form);
     ["NFC", "NFD", "NFKC", "NFKD"].iter().any(is)
 }

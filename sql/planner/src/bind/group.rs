@@ -225,8 +225,14 @@ impl Binder<'_> {
             let text = format!("grouping operations are not allowed in {clause}");
             return Err(SqlError::new(SqlState::GROUPING_ERROR, text).at_if(position));
         }
-        level.groupings.push(args);
-        let mut slot = Expr::Slot(GROUPINGS + level.groupings.len() - 1, SqlType::Int4);
+        // Equal calls share a slot, so that ORDER BY finds its key in the list of a SELECT DISTINCT.
+        let is_same =
+            |known: &Vec<(Expr, _)>| known.iter().map(|it| &it.0).eq(args.iter().map(|it| &it.0));
+        let at = level.groupings.iter().position(is_same).unwrap_or(level.groupings.len());
+        if at == level.groupings.len() {
+            level.groupings.push(args);
+        }
+        let mut slot = Expr::Slot(GROUPINGS + at, SqlType::Int4);
         slot.lift(out);
         Ok(slot)
     }

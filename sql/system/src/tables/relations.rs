@@ -3,25 +3,31 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::family::{KeyPart, KeySource};
-use sql_catalog::descriptor::method::IndexMethod;
+use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Deferral, Descriptor, Identity, IndexDescriptor, Persistence,
     RelationKind, TableDescriptor,
 };
-use sql_catalog::function::EvalContext;
+use sql_catalog::function::{EvalContext, ParamType};
 use sql_catalog::partition::bound_text;
 use sql_catalog::system::{ZONE_LABEL, check_oid, default_oid, is_view, row_type};
-use sql_functions::{index_options, io, shown_index_definition};
+use sql_functions::{index_options, io, registry, shown_index_definition};
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, MAX_NAME, SqlType, TypeId, UserType, cut_bytes};
+use sql_values::types::{Datum, Form, MAX_NAME, SqlType, TypeId, UserType, cut_bytes};
 
 use super::operator_classes::class_of;
 use super::{Builder, SystemTables, letter, lookup, oids, text};
 
 /// PostgreSQL's page size, the unit of `relpages`.
 const PAGE_BYTES: u64 = 8_192;
+
+/// The OIDs of the polymorphic types.
+const ANY_ARRAY: u32 = 2_277;
+const ANY_ENUM: u32 = 3_500;
+const ANY_RANGE: u32 = 3_831;
+const ANY_MULTIRANGE: u32 = 4_537;
 
 /// The types of a table's rows, and of arrays of them.
 pub(super) fn row_types(rows: &mut Builder<'_>, table: &TableDescriptor) {
@@ -475,6 +481,9 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
         // The constraint and its index are one thing here, and share their oid.
         let mut values = common(index.oid, &index.name, kind, index.deferral);
         values.push(("conindid", Datum::Oid(index.oid)));
+        if index.is_exclusion() {
+            values.push(("conexclop", exclusion_operators(table, index)));
+        }
         values.push(("connoinherit", Datum::Bool(!table.is_partitioned())));
         let mut above = parents.iter().flat_map(|parent| &parent.indexes);
         let is_below_plain_index =
@@ -512,6 +521,9 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
         values.push(("confrelid", Datum::Oid(key.target.0)));
         values.push(("conkey", column_numbers(&key.columns)));
         values.push(("confkey", column_numbers(&key.target_columns)));
+        if !key.set_columns.is_empty() {
+            values.push(("confdelsetcols", column_numbers(&key.set_columns)));
+        }
         rows.add(&values);
     }
     for trigger in &table.triggers {
@@ -519,6 +531,31 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
             rows.add(&common(trigger.oid, &trigger.name, 't', deferral));
         }
     }
+}
+
+/// Returns the OIDs of an exclusion constraint's operators.
+fn exclusion_operators(table: &TableDescriptor, index: &IndexDescriptor) -> Datum {
+    let oid = |((id, _), operator): (&(ColumnId, bool), &ExclusionOperator)| {
+        let ty = table.columns[table.position(*id)?].ty.underlying().base();
+        // The operand type of a column whose own type has no such operator.
+        let shared = match ty.form() {
+            Form::Range => ANY_RANGE,
+            Form::Multirange => ANY_MULTIRANGE,
+            Form::Enum => ANY_ENUM,
+            Form::Array => ANY_ARRAY,
+            Form::Record => SqlType::Record.oid(),
+            _ if ty == SqlType::Cidr => SqlType::Inet.oid(),
+            _ => SqlType::Text.oid(),
+        };
+        let all = registry().operators(operator.name());
+        let over = |operand: u32| {
+            let takes = |param: ParamType| param.oid() == operand;
+            all.iter().find(|it| it.left.is_some_and(takes) && takes(it.right)).map(|it| it.oid)
+        };
+        over(ty.oid()).or_else(|| over(shared))
+    };
+    let oids = index.key.iter().zip(&index.exclusion).map(oid);
+    Datum::Array(oids.map(|oid| Datum::Oid(oid.unwrap_or_default())).collect())
 }
 
 /// Adds a domain's checks.

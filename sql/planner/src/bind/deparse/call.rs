@@ -15,9 +15,10 @@ use sqlparser::ast::{
 };
 
 use super::{Enclosing, Fragment, Printer, Shape, unknown};
-use crate::bind::call::function_name;
+use crate::bind::call::{function_name, is_form};
 use crate::bind::candidates::{CallArguments, origin};
 use crate::bind::overloads::{Signature, is_hidden};
+use crate::bind::resolve::catalog_operator;
 use crate::bind::udf::Callee;
 
 impl Printer<'_, '_> {
@@ -89,27 +90,28 @@ impl Printer<'_, '_> {
         }
         let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
         let first = if is_distinct { "DISTINCT " } else { "" };
-        let piece = self.listed(&call.name, &list.args, (first, &order), sorted)?;
+        let piece = self.listed(&call.name, &list.args, (first, &order), sorted, Some(call))?;
         Ok(Fragment { text: piece.text + &behind, ..piece })
     }
 
-    /// A function with its arguments.
+    /// Prints a function in FROM with its arguments.
     pub(super) fn call_of(
         &mut self,
         name: &ast::ObjectName,
         args: &[FunctionArg],
     ) -> SqlResult<Fragment> {
-        self.listed(name, args, ("", ""), Vec::new())
+        self.listed(name, args, ("", ""), Vec::new(), None)
     }
 
     /// Prints a call with text before and after its arguments. `sorted` holds the WITHIN GROUP
-    /// keys.
+    /// keys. `whole` is `None` for a function in FROM.
     fn listed(
         &mut self,
         name: &ast::ObjectName,
         args: &[FunctionArg],
         (first, last): (&str, &str),
         sorted: Vec<Fragment>,
+        whole: Option<&ast::Function>,
     ) -> SqlResult<Fragment> {
         let callee = function_name(name, self.binder.resolver.catalog.database())?;
         if self.binder.json_syntax_of(&callee, args, None).is_some() {
@@ -123,8 +125,17 @@ impl Printer<'_, '_> {
         let is_count = callee.name == "count" && callee.schema.is_none() && args.is_empty();
         let args = if is_count { star.as_slice() } else { args };
         let (mut pieces, mut is_variadic) = (Vec::with_capacity(args.len()), false);
+        // True if each argument is an expression that the function's parameter in its place takes.
+        let (mut is_positional, mut has_star) = (true, false);
         for arg in args {
             match arg {
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Identifier(form)))
+                    if callee.name == "normalize" && pieces.len() == 1 && is_form(form) =>
+                {
+                    is_positional = false;
+                    let form = form.value.to_uppercase();
+                    pieces.push(Fragment::new(form, SqlType::Text, Shape::Plain));
+                }
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => pieces.push(self.expr(expr)?),
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
                     let (function, _, ty) =
@@ -132,11 +143,10 @@ impl Printer<'_, '_> {
                     let text = format!("{}(*)", self.function_name(&callee, function)?);
                     return Ok(Fragment::new(text, ty, Shape::Call));
                 }
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))
-                    if callee.name != "row" =>
-                {
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
+                    has_star = true;
                     let table = name::object(table, &self.binder.origin.source_map)?;
-                    let ty = self.binder.column(&table.name, table.position)?.ty();
+                    let ty = self.binder.starred(&table.name, table.position)?.ty();
                     let current = self.row_name(&table.name).filter(|_| !self.is_bare);
                     let text = format!(
                         "{}.*",
@@ -148,8 +158,16 @@ impl Printer<'_, '_> {
                     is_variadic = true;
                     pieces.push(self.expr(expr)?);
                 }
-                other => return Err(unknown(other)),
+                named => {
+                    is_positional = false;
+                    let (label, expr) = named_argument(named).ok_or_else(|| unknown(named))?;
+                    let piece = self.expr(expr)?;
+                    pieces.push(Fragment { text: format!("{label} => {}", piece.text), ..piece });
+                }
             }
+        }
+        if !is_positional {
+            return self.unresolved(name, pieces, (first, last), whole, false);
         }
         if !callee.is_elsewhere() {
             let word = callee.name.to_uppercase();
@@ -171,6 +189,10 @@ impl Printer<'_, '_> {
                 "grouping" => {
                     return Ok(Fragment::new(spelled(&word, &pieces), SqlType::Int4, Shape::Plain));
                 }
+                // A star stands for any number of fields.
+                "row" if has_star => {
+                    return Ok(Fragment { fields: Vec::new(), ..self.row(pieces)? });
+                }
                 "row" => return self.row(pieces),
                 "pg_typeof" if pieces.len() == 1 => {
                     let text = spelled(&callee.name, &pieces);
@@ -184,7 +206,39 @@ impl Printer<'_, '_> {
             }
         }
         let around = (first, last);
-        self.called(&callee, pieces, sorted, is_variadic, around)
+        self.called(&callee, pieces.clone(), sorted, is_variadic, around).or_else(|_| {
+            if is_variadic && let Some(last) = pieces.last_mut() {
+                last.text.insert_str(0, "VARIADIC ");
+            }
+            self.unresolved(name, pieces, around, whole, !is_variadic)
+        })
+    }
+
+    /// Prints a call that the argument types alone do not resolve, such as one with named or omitted
+    /// arguments. The stored name identifies the function, and the bound call supplies the types.
+    fn unresolved(
+        &mut self,
+        name: &ast::ObjectName,
+        mut pieces: Vec<Fragment>,
+        (first, last): (&str, &str),
+        whole: Option<&ast::Function>,
+        is_positional: bool,
+    ) -> SqlResult<Fragment> {
+        let bound = whole.map(|call| self.binder.call(call)).transpose()?;
+        if let Some(Expr::Call { function, args, .. }) = &bound
+            && is_positional
+            && !function.variadic
+            && name::parts(name)?.last().is_some_and(|name| name == function.name)
+        {
+            for ((piece, arg), param) in pieces.iter_mut().zip(args).zip(function.args) {
+                if piece.is_open() && matches!(param, ParamType::Exact(_)) {
+                    *piece = self.fitted(piece.clone(), arg)?;
+                }
+            }
+        }
+        let texts: Vec<&str> = pieces.iter().map(|piece| piece.text.as_str()).collect();
+        let text = format!("{name}({first}{}{last})", texts.join(", "));
+        Ok(Fragment::new(text, bound.map_or(SqlType::Record, |bound| bound.ty()), Shape::Call))
     }
 
     /// A built-in function with arguments that are printed already.
@@ -225,8 +279,13 @@ impl Printer<'_, '_> {
                 };
             }
         }
+        // With DISTINCT, each sort key must be one of the arguments, so those show no implicit cast.
+        let uncast = if first.is_empty() || last.is_empty() { Vec::new() } else { args.clone() };
         let (function, ty, mut args) = self.fitting(callee, args, is_variadic)?;
         args.truncate(count);
+        for (arg, uncast) in args.iter_mut().zip(uncast).filter(|(_, uncast)| !uncast.is_open()) {
+            arg.text = uncast.text;
+        }
         if let Some(text) = super::xml::spelled(function, &args).filter(|_| !is_variadic) {
             return Ok(Fragment::new(text, ty, Shape::Plain));
         }
@@ -251,7 +310,7 @@ impl Printer<'_, '_> {
     }
 
     /// Resolves a call. Returns the function, its result type and the coerced arguments.
-    fn fitting(
+    pub(super) fn fitting(
         &mut self,
         callee: &Callee,
         args: Vec<Fragment>,
@@ -297,7 +356,7 @@ impl Printer<'_, '_> {
     }
 
     /// Returns a function's name, qualified if this session requires it.
-    fn function_name(&self, callee: &Callee, function: &Function) -> SqlResult<String> {
+    pub(super) fn function_name(&self, callee: &Callee, function: &Function) -> SqlResult<String> {
         let name = quoted_identifier(&callee.name);
         let group = match function.body {
             Body::UserFunction(written) => written.group,
@@ -366,11 +425,10 @@ impl Printer<'_, '_> {
             WindowFrameBound::Preceding(Some(offset)) => (offset, "PRECEDING"),
             WindowFrameBound::Following(Some(offset)) => (offset, "FOLLOWING"),
         };
-        let offset = self.expr(offset)?;
-        match offset.is_open() {
-            true => Err(unknown("an untyped frame offset")),
-            false => Ok(format!("{} {word}", offset.text)),
-        }
+        // The parser takes every string here for an interval, but a number may count rows.
+        let string = syntax::frame_offset(offset);
+        let is_number = string.to_string().trim_matches('\'').trim().parse::<f64>().is_ok();
+        Ok(format!("{} {word}", self.expr(if is_number { string } else { offset })?.text))
     }
 
     /// Prints an expression with special syntax.
@@ -401,8 +459,8 @@ impl Printer<'_, '_> {
                 Ok(plain(format!("POSITION(({}) IN ({}))", needle.text, hay.text), ty))
             }
             E::Substring { expr: text, substring_from, substring_for, special, shorthand } => {
-                let Some(from) = substring_from else { return Err(unknown(expr)) };
-                let mut args = vec![&**text, &**from];
+                let one = ast::Expr::value(ast::Value::Number("1".into(), false));
+                let mut args = vec![&**text, substring_from.as_deref().unwrap_or(&one)];
                 args.extend(substring_for.as_deref());
                 let (ty, args) = self.parts_of("substring", &args)?;
                 let words = if *special { ["(", ", ", ", "] } else { ["(", " FROM ", " FOR "] };
@@ -414,14 +472,16 @@ impl Printer<'_, '_> {
                 let args = args.iter().zip(words).map(|(arg, word)| format!("{word}{}", arg.text));
                 Ok(plain(format!("{name}{})", args.collect::<String>()), ty))
             }
-            E::Trim { trim_where, trim_what, expr: text, trim_characters: None } => {
+            E::Trim { trim_where, trim_what, expr: text, trim_characters } => {
                 let (name, word) = match trim_where {
                     Some(ast::TrimWhereField::Leading) => ("ltrim", "LEADING"),
                     Some(ast::TrimWhereField::Trailing) => ("rtrim", "TRAILING"),
                     _ => ("btrim", "BOTH"),
                 };
                 let mut args = vec![&**text];
-                args.extend(trim_what.as_deref());
+                args.extend(
+                    trim_what.as_deref().into_iter().chain(trim_characters.iter().flatten()),
+                );
                 let (ty, args) = self.parts_of(name, &args)?;
                 let what = args.get(1).map_or(String::new(), |what| format!(" {}", what.text));
                 let text = args.first().map_or("", |text| text.text.as_str());
@@ -443,21 +503,37 @@ impl Printer<'_, '_> {
                 self.invoked(name, vec![number])
             }
             E::Collate { expr: value, .. } => {
-                let ty = self.binder.expr(expr)?.ty();
-                let named = ty.collation().ok_or_else(|| unknown(expr))?;
-                let name = self.binder.resolver.catalog.collation_called(&named.def)?;
                 let value = self.expr(value)?;
                 let value = self.settled(value)?;
+                self.collated(expr, value)
+            }
+            E::IsNormalized { expr: value, form, negated } => {
+                let value = self.expr(value)?;
+                let value = self.settled(value)?;
+                let not = if *negated { "NOT " } else { "" };
+                let form = form.map_or(String::new(), |form| format!("{form} "));
                 let value = self.within(&value, Enclosing::Other);
-                let text = format!("{value} COLLATE {name}");
-                Ok(Fragment::new(self.enclosed(text), ty, Shape::Test))
+                Ok(plain(format!("({value} IS {not}{form}NORMALIZED)"), SqlType::Bool))
             }
             _ if let Some((operand, words)) = sql_parse::sql_json::postfix(expr) => {
                 self.postfix(expr, operand, &words)
             }
+            E::Prefixed { prefix, value } => {
+                let value = self.expr(value)?;
+                self.operation(catalog_operator(&prefix.value), vec![value])
+            }
             E::CompoundFieldAccess { root, access_chain } => self.part(expr, root, access_chain),
             other => Err(unknown(other)),
         }
+    }
+
+    /// Prints `whole`, a COLLATE expression whose operand is `value`.
+    pub(super) fn collated(&mut self, whole: &ast::Expr, value: Fragment) -> SqlResult<Fragment> {
+        let ty = self.binder.expr(whole)?.ty();
+        let named = ty.collation().ok_or_else(|| unknown(whole))?;
+        let name = self.binder.resolver.catalog.collation_called(&named.def)?;
+        let text = format!("{} COLLATE {name}", self.within(&value, Enclosing::Other));
+        Ok(Fragment::new(self.enclosed(text), ty, Shape::Test))
     }
 
     fn parts_of(&mut self, name: &str, args: &[&ast::Expr]) -> SqlResult<(SqlType, Vec<Fragment>)> {
@@ -491,7 +567,10 @@ impl Printer<'_, '_> {
             false => self.expr(root)?,
         };
         let has_keys = matches!(root.ty, SqlType::Jsonb | SqlType::Hstore);
-        let (mut text, mut shape) = (root.text, root.shape);
+        // Adjacent subscripts would be read as those of one multidimensional array.
+        let is_element =
+            root.text.ends_with(']') && matches!(chain, [AccessExpr::Subscript(_), ..]);
+        let (mut text, mut shape) = (root.text, if is_element { Shape::Plain } else { root.shape });
         for step in chain {
             match step {
                 AccessExpr::Dot(ast::Expr::Identifier(field)) => {
@@ -510,7 +589,7 @@ impl Printer<'_, '_> {
                         let piece = self.expr(place)?;
                         match has_keys || !piece.is_open() {
                             true => Ok(self.settled(piece)?.text),
-                            false => Err(unknown(whole)),
+                            false => self.converted(piece, SqlType::Int4).map(|piece| piece.text),
                         }
                     };
                     let place = match place {
@@ -528,6 +607,22 @@ impl Printer<'_, '_> {
             shape = Shape::Field;
         }
         Ok(Fragment::new(text, ty, shape))
+    }
+}
+
+/// Returns the text before `=>` and the value of a named argument.
+fn named_argument(argument: &FunctionArg) -> Option<(String, &ast::Expr)> {
+    if let Some((name, array)) = syntax::named_variadic_argument(argument) {
+        return Some((format!("VARIADIC {}", quoted_identifier(&name)), array));
+    }
+    match argument {
+        FunctionArg::Named { name, arg: FunctionArgExpr::Expr(value), .. }
+        | FunctionArg::ExprNamed {
+            name: ast::Expr::Identifier(name),
+            arg: FunctionArgExpr::Expr(value),
+            ..
+        } => Some((quoted_identifier(&name::fold(name)), value)),
+        _ => None,
     }
 }
 

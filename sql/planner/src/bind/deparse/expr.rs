@@ -14,10 +14,11 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
-use super::{Enclosing, Fragment, ITEM, Printer, Shape, unknown};
+use super::{Enclosing, Fragment, ITEM, Printer, Shape, bare, unknown};
 use crate::bind::resolve::operator_name;
 use crate::bind::scope::{Entry, Scope};
 use crate::bind::system_column::is_system_column;
+use crate::bind::udf::Callee;
 
 /// Returns a column's FROM item index and current name.
 fn column_text(scope: &Scope, entry: &Entry) -> Option<(usize, String)> {
@@ -82,16 +83,6 @@ impl Printer<'_, '_> {
         None
     }
 
-    /// Returns whether a column that the query calls `name` has been renamed.
-    pub(super) fn is_renamed(&self, name: &str) -> bool {
-        let Some(level) = self.binder.levels.last() else { return false };
-        let mut entries = level.scope.entries.iter();
-        entries.any(|entry| {
-            quoted_identifier(&entry.name) == name
-                && column_text(&level.scope, entry).is_some_and(|(_, now)| now != entry.name)
-        })
-    }
-
     /// Returns whether the query calls a column of this FROM item by another name than its table.
     pub(super) fn has_renamed_column(&self, item: usize) -> bool {
         let Some(level) = self.binder.levels.last() else { return false };
@@ -122,7 +113,19 @@ impl Printer<'_, '_> {
         let Some((level, entry)) = self.find(parts) else {
             // A whole-row reference or a keyword.
             let ty = self.binder.expr(expr)?.ty();
-            let [name] = parts else { return Err(unknown(expr)) };
+            let [name] = parts else {
+                let [.., table, name] = parts else { return Err(unknown(expr)) };
+                let (table, _) = self.row_name(table).ok_or_else(|| unknown(expr))?;
+                return Ok(match is_system_column(name) || name == "tableoid" {
+                    true if self.is_bare => Fragment::new(name.clone(), ty, Shape::Column),
+                    true => Fragment::new(format!("{table}.{name}"), ty, Shape::Column),
+                    // `table.function` calls the function with the row.
+                    false => {
+                        let name = self.computed_name(expr, name)?;
+                        Fragment::new(format!("{name}({table}.*)"), ty, Shape::Call)
+                    }
+                });
+            };
             return match self.row_name(name) {
                 Some(_) if self.is_bare => Err(unknown(expr)),
                 Some((name, _)) => Ok(Fragment::new(format!("{name}.*"), ty, Shape::Column)),
@@ -152,6 +155,14 @@ impl Printer<'_, '_> {
             _ => quoted_identifier(&entry.name),
         };
         Ok(Fragment::new(text, entry.expr.ty(), Shape::Column))
+    }
+
+    /// Returns the name of the function that `table.name` calls.
+    fn computed_name(&mut self, expr: &ast::Expr, name: &str) -> SqlResult<String> {
+        match self.binder.expr(expr)? {
+            Expr::Call { function, .. } => self.function_name(&Callee::bare(name), function),
+            _ => Ok(quoted_identifier(name)),
+        }
     }
 
     /// Resolves an untyped constant to text.
@@ -331,12 +342,6 @@ impl Printer<'_, '_> {
                 let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
                 Ok(Fragment::new(format!("{name}.*"), self.binder.expr(expr)?.ty(), Shape::Column))
             }
-            E::QualifiedWildcard(table, _) if !self.is_bare => {
-                let ty = self.binder.expr(expr)?.ty();
-                let table = name::object(table, &self.binder.origin.source_map)?;
-                let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
-                Ok(Fragment::new(format!("{name}.*"), ty, Shape::Column))
-            }
             E::Value(_) | E::TypedString(_) | E::Interval(_) => self.literal(expr),
             E::BinaryOp { left, op: op @ BinaryOperator::And, right } => {
                 self.joined_by("AND", left, op, right)
@@ -344,10 +349,7 @@ impl Printer<'_, '_> {
             E::BinaryOp { left, op: op @ BinaryOperator::Or, right } => {
                 self.joined_by("OR", left, op, right)
             }
-            E::BinaryOp { left, op, right } => {
-                let sides = vec![self.expr(left)?, self.expr(right)?];
-                self.operation(&operator_name(op), sides)
-            }
+            E::BinaryOp { left, op, right } => self.binary(left, &operator_name(op), right),
             E::UnaryOp { op, expr: operand } => self.unary(expr, op, operand),
             E::IsNull(e) | E::IsNotNull(e) => {
                 let piece = self.expr(e)?;
@@ -431,6 +433,49 @@ impl Printer<'_, '_> {
         })
     }
 
+    fn binary(&mut self, left: &ast::Expr, name: &str, right: &ast::Expr) -> SqlResult<Fragment> {
+        let mut first = self.expr(left)?;
+        if let (ast::Expr::Subquery(query), false) = (bare(right), first.fields.is_empty()) {
+            return self.against(&first, name, query);
+        }
+        let mut second = self.expr(right)?;
+        if name.eq_ignore_ascii_case("overlaps") {
+            let fields = first.fields.into_iter().chain(second.fields).collect();
+            let (_, ty, fields) = self.fitting(&Callee::built_in("overlaps"), fields, false)?;
+            let [a, b, c, d] = fields.as_slice() else { return Err(unknown(name)) };
+            let text = format!("(({}, {}) OVERLAPS ({}, {}))", a.text, b.text, c.text, d.text);
+            return Ok(Fragment::new(text, ty, Shape::Call));
+        }
+        if name != "||" {
+            second = self.as_collated_array(right, second, first.ty)?;
+            first = self.as_collated_array(left, first, second.ty)?;
+        }
+        self.operation(name, vec![first, second])
+    }
+
+    /// Prints `'…' COLLATE c` again as an array if the other operand makes it one.
+    fn as_collated_array(
+        &mut self,
+        written: &ast::Expr,
+        piece: Fragment,
+        wanted: SqlType,
+    ) -> SqlResult<Fragment> {
+        match bare(written) {
+            whole @ ast::Expr::Collate { expr, .. }
+                if matches!(**expr, ast::Expr::Value(_)) && wanted.element().is_some() =>
+            {
+                let value = self.expr(expr)?;
+                let value = self.converted(value, wanted.base())?;
+                Ok(Fragment {
+                    stand: value.stand.clone(),
+                    ty: value.ty,
+                    ..self.collated(whole, value)?
+                })
+            }
+            _ => Ok(piece),
+        }
+    }
+
     fn literal(&mut self, expr: &ast::Expr) -> SqlResult<Fragment> {
         let bound = self.binder.expr(expr)?;
         match &bound {
@@ -498,7 +543,11 @@ impl Printer<'_, '_> {
     pub(super) fn row(&mut self, parts: Vec<Fragment>) -> SqlResult<Fragment> {
         let mut texts = Vec::with_capacity(parts.len());
         for part in &parts {
-            texts.push(self.settled(part.clone())?.text);
+            // Without a cast, the constructor would expand a whole row into its columns.
+            texts.push(match part.shape == Shape::Column && part.text.ends_with(".*") {
+                true => format!("{}::{}", part.text, self.type_name(part.ty)?),
+                false => self.settled(part.clone())?.text,
+            });
         }
         let text = format!("ROW({})", texts.join(", "));
         Ok(Fragment { fields: parts, ..Fragment::new(text, SqlType::Record, Shape::Plain) })
@@ -605,10 +654,7 @@ impl Printer<'_, '_> {
         word: &str,
     ) -> SqlResult<Fragment> {
         let name = operator_name(op);
-        let mut right = right;
-        while let ast::Expr::Nested(inner) = right {
-            right = inner;
-        }
+        let right = bare(right);
         let value = self.expr(value)?;
         if let ast::Expr::Subquery(query) = right {
             let word = match (name.as_str(), word) {
@@ -617,10 +663,11 @@ impl Printer<'_, '_> {
             };
             return self.against(&value, &word, query);
         }
-        let mut array = self.expr(right)?;
+        let array = self.expr(right)?;
+        let wanted = if value.is_open() { SqlType::Text } else { value.ty.base() };
+        let mut array = self.as_collated_array(right, array, wanted.array().unwrap_or(wanted))?;
         if array.is_open() {
-            let ty = if value.is_open() { SqlType::Text } else { value.ty.base() };
-            let ty = ty.array().ok_or_else(|| unknown("this array"))?;
+            let ty = wanted.array().ok_or_else(|| unknown("this array"))?;
             let stand = self.binder.common(array.stand.clone(), ty, "ANY", None)?;
             array = self.fitted(array, &stand)?;
         }
@@ -686,28 +733,48 @@ impl Printer<'_, '_> {
         Ok(Fragment::new(text, ty, Shape::Plain))
     }
 
+    /// Prints an ARRAY constructor under a cast to `ty`.
+    fn typed_array(
+        &mut self,
+        array: &ast::Array,
+        element: SqlType,
+        ty: SqlType,
+    ) -> SqlResult<Fragment> {
+        if array.elem.is_empty() {
+            let text = format!("ARRAY[]::{}", self.type_name(ty)?);
+            return Ok(Fragment::new(text, ty, Shape::Plain));
+        }
+        let mut items = Vec::with_capacity(array.elem.len());
+        for item in &array.elem {
+            items.push(match item {
+                ast::Expr::Array(inner) => {
+                    sql_values::stack::grow_stack(|| self.typed_array(inner, element, ty))?
+                }
+                _ => self.expr(item)?,
+            });
+        }
+        // Array elements add a dimension.
+        let is_nested = items.iter().any(|item| matches!(item.ty.underlying(), SqlType::Array(_)));
+        let part = if is_nested { ty } else { element };
+        let items = items.into_iter().map(|item| self.converted(item, part));
+        let items = items.collect::<SqlResult<_>>()?;
+        self.array(items)
+    }
+
     fn written_cast(
         &mut self,
         whole: &ast::Expr,
         input: &ast::Expr,
         ty: &ast::DataType,
     ) -> SqlResult<Fragment> {
-        let ty = self.binder.type_of(ty)?;
-        let mut inner = input;
-        while let ast::Expr::Nested(deeper) = inner {
-            inner = deeper;
-        }
+        let ty = match self.binder.type_of(ty) {
+            Ok(ty) => ty,
+            // A cast to `anyarray` keeps its operand's type.
+            Err(_) => self.binder.expr(whole)?.ty(),
+        };
+        let inner = bare(input);
         if let (ast::Expr::Array(array), Some(element)) = (inner, ty.element()) {
-            if array.elem.is_empty() {
-                let text = format!("ARRAY[]::{}", self.type_name(ty)?);
-                return Ok(Fragment::new(text, ty, Shape::Plain));
-            }
-            let mut elements = Vec::with_capacity(array.elem.len());
-            for item in &array.elem {
-                let item = self.expr(item)?;
-                elements.push(self.converted(item, element)?);
-            }
-            return self.array(elements);
+            return self.typed_array(array, element, ty);
         }
         let piece = self.expr(input)?;
         if let Some(row) = self.typed_row(&piece, ty)? {

@@ -1,12 +1,17 @@
 //! Deparses FROM: tables under their current names, subqueries, functions and joins.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
 use sql_catalog::descriptor::TableDescriptor;
 use sql_parse::{name, syntax};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins};
+use sqlparser::ast::{
+    self, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableSampleKind, TableWithJoins,
+};
 
-use super::{CLAUSE, ITEM, JOIN, LINE, Printer, unknown};
+use super::{CLAUSE, ITEM, JOIN, LINE, Printer, identifiers, unknown};
 use crate::bind::join::common_names;
 use crate::bind::level::{Clause, Level};
 use crate::bind::scope::Scope;
@@ -61,18 +66,15 @@ impl Printer<'_, '_> {
                         Ok(quoted_identifier(&name))
                     };
                     let names = names.iter().map(column).collect::<SqlResult<Vec<_>>>()?;
-                    if names.iter().any(|name| self.is_renamed(name)) {
-                        return Err(unknown("JOIN USING with a renamed column"));
-                    }
                     text.push_str(&format!(" USING ({})", names.join(", ")));
                     if alias.is_some() {
                         text.push_str(&format!(" AS {}", quoted_identifier(&self.next_name())));
                     }
                 }
-                JoinConstraint::Natural => {
-                    let names = self.in_common(tables, at)?;
-                    text.push_str(&format!(" USING ({})", names.join(", ")));
-                }
+                JoinConstraint::Natural => match self.in_common(tables, at)?.as_slice() {
+                    [] => text.push_str(" ON TRUE"),
+                    names => text.push_str(&format!(" USING ({})", identifiers(names))),
+                },
             }
             text = self.enclosed(text);
         }
@@ -87,35 +89,14 @@ impl Printer<'_, '_> {
         };
         let (_, left) = self.binder.from(&[part(&tables.relation, &tables.joins[..at])])?;
         let (_, right) = self.binder.from(&[part(&tables.joins[at].relation, &[])])?;
-        let names = common_names(&left, &right);
-        match names.is_empty() {
-            true => Err(unknown("a NATURAL JOIN without common columns")),
-            false => Ok(names.iter().map(|name| quoted_identifier(name)).collect()),
-        }
+        Ok(common_names(&left, &right))
     }
 
     fn factor(&mut self, factor: &TableFactor) -> SqlResult<String> {
         match factor {
-            TableFactor::Table { name, alias, args: None, sample: None, .. } => {
-                let only = if self.binder.origin.source_map.is_only(name) { "ONLY " } else { "" };
-                let relation = name::object(name, &self.binder.origin.source_map)?;
-                let is_with = relation.schema.is_none()
-                    && self.binder.subplans.withs.iter().any(|with| with.name == relation.name);
-                let (text, own) = match is_with {
-                    true => (quoted_identifier(&relation.name), relation.name.clone()),
-                    false => {
-                        let table = self.binder.table(&relation)?;
-                        (self.relation(&table)?, table.name.clone())
-                    }
-                };
-                // Columns are printed under their own names, which column aliases would hide.
-                let alias = alias.as_ref().filter(|_| !self.has_renamed_column(self.next));
-                let name = self.next_name();
-                Ok(match alias {
-                    None if name == own => format!("{only}{text}"),
-                    None => format!("{only}{text} {}", quoted_identifier(&name)),
-                    Some(alias) => format!("{only}{text}{}", shown_alias(&name, alias)),
-                })
+            TableFactor::Table { name, alias, args: None, sample, .. } => {
+                let table = self.table(name, alias.as_ref())?;
+                Ok(table + &self.sample(sample.as_ref())?)
             }
             TableFactor::Derived { lateral, subquery, alias, sample: None } => {
                 let name = self.next_name();
@@ -160,7 +141,9 @@ impl Printer<'_, '_> {
             TableFactor::NestedJoin { table_with_joins, alias: Some(alias) } => {
                 let name = self.next_name();
                 // The alias hides the join's tables.
-                let scope = self.tables(std::slice::from_ref(&**table_with_joins))?;
+                let mut scope = self.tables(std::slice::from_ref(&**table_with_joins))?;
+                let names: Vec<_> = scope.entries.iter().map(|it| it.name.clone()).collect();
+                keep_column_names(&mut scope, &names);
                 let next = std::mem::take(&mut self.next);
                 let level = Level::new(scope, Clause::From);
                 let joined = self.at(level, |printer| printer.joined(table_with_joins));
@@ -174,6 +157,54 @@ impl Printer<'_, '_> {
         }
     }
 
+    /// Prints a table, a WITH query or a function without parentheses, such as CURRENT_USER.
+    fn table(&mut self, name: &ast::ObjectName, alias: Option<&TableAlias>) -> SqlResult<String> {
+        let only = if self.binder.origin.source_map.is_only(name) { "ONLY " } else { "" };
+        let written = name::object(name, &self.binder.origin.source_map)?;
+        let (place, shown) = (self.next, self.next_name());
+        let item = self.binder.levels.last().and_then(|level| level.scope.items.get(place));
+        let item = item.cloned().ok_or_else(|| unknown(name))?;
+        let Some(printed) = &item.table else {
+            if item.is_scalar {
+                let (function, columns) = (written.name.to_uppercase(), self.columns_of(place));
+                return Ok(format!("{function} {}({columns})", quoted_identifier(&shown)));
+            }
+            return Ok(
+                quoted_identifier(&written.name) + &table_alias(&written.name, &shown, alias)
+            );
+        };
+        let table = self.binder.table(&written)?;
+        let text = format!("{only}{}", self.relation(&table)?);
+        let names = |table: &TableDescriptor| -> Vec<String> {
+            let visible = table.columns.iter().filter(|column| !column.hidden);
+            visible.map(|column| column.name.clone()).collect()
+        };
+        let kept = names(printed);
+        if kept != names(&table) {
+            return Ok(format!("{text} {}({})", quoted_identifier(&shown), identifiers(&kept)));
+        }
+        // Columns are printed under their own names, which column aliases would hide.
+        let alias = alias.filter(|_| !self.has_renamed_column(place));
+        Ok(text + &table_alias(&table.name, &shown, alias))
+    }
+
+    fn sample(&mut self, sample: Option<&TableSampleKind>) -> SqlResult<String> {
+        let Some(
+            TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample),
+        ) = sample
+        else {
+            return Ok(String::new());
+        };
+        let (Some(method), Some(quantity)) = (sample.name, &sample.quantity) else {
+            return Err(unknown("this TABLESAMPLE"));
+        };
+        let level = Level::new(Scope::default(), Clause::From);
+        let percent = self.at(level, |printer| printer.expr(&quantity.value))?.text;
+        let seed = sample.seed.as_ref().map(|seed| format!(" REPEATABLE ({})", seed.value));
+        let method = method.to_string().to_ascii_lowercase();
+        Ok(format!(" TABLESAMPLE {method} ({percent}){}", seed.unwrap_or_default()))
+    }
+
     /// Prints a function in FROM with its alias and all column names.
     fn rows_of(
         &mut self,
@@ -182,22 +213,53 @@ impl Printer<'_, '_> {
         ordinality: bool,
         alias: Option<&TableAlias>,
     ) -> SqlResult<String> {
-        if syntax::is_rows_from(name) {
-            return Err(unknown("ROWS FROM"));
-        }
-        if alias.is_some_and(|alias| alias.columns.iter().any(|c| c.data_type.is_some())) {
-            return Err(unknown("the columns of a function's rows"));
-        }
-        let (item, shown) = (self.next, self.next_name());
-        let call = self.call_of(name, args)?;
-        let columns = |scope: &Scope| -> Vec<String> {
-            let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
-            own.map(|entry| quoted_identifier(&entry.name)).collect()
+        let (place, shown) = (self.next, self.next_name());
+        let call = match syntax::is_rows_from(name) {
+            true => self.rows_from(args)?,
+            false => self.call_of(name, args)?.text,
         };
-        let level = self.binder.levels.last();
-        let columns = columns(&level.ok_or_else(|| unknown("rows without a query"))?.scope);
+        let typed = self.typed_columns(alias.map_or(&[][..], |alias| &alias.columns))?;
+        let columns = typed.unwrap_or_else(|| self.columns_of(place));
         let word = if ordinality { " WITH ORDINALITY" } else { "" };
-        Ok(format!("{}{word} {}({})", call.text, quoted_identifier(&shown), columns.join(", ")))
+        Ok(format!("{call}{word} {}({columns})", quoted_identifier(&shown)))
+    }
+
+    fn rows_from(&mut self, args: &[ast::FunctionArg]) -> SqlResult<String> {
+        let source_map = self.binder.origin.source_map.clone();
+        let mut calls = Vec::with_capacity(args.len());
+        for arg in args {
+            let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(ast::Expr::Function(
+                ast::Function { name, args: ast::FunctionArguments::List(list), .. },
+            ))) = arg
+            else {
+                return Err(unknown(arg));
+            };
+            let call = self.call_of(name, &list.args)?.text;
+            calls.push(match self.typed_columns(source_map.row_columns(name))? {
+                Some(columns) => format!("{call} AS ({columns})"),
+                None => call,
+            });
+        }
+        Ok(format!("ROWS FROM({})", calls.join(", ")))
+    }
+
+    /// Prints a column definition list. Returns `None` for a list without types.
+    fn typed_columns(&mut self, columns: &[ast::TableAliasColumnDef]) -> SqlResult<Option<String>> {
+        let mut printed = Vec::with_capacity(columns.len());
+        for column in columns {
+            let Some(ty) = &column.data_type else { return Ok(None) };
+            let ty = self.binder.type_of(ty)?;
+            let name = quoted_identifier(&name::fold(&column.name));
+            printed.push(format!("{name} {}", self.type_name(ty)?));
+        }
+        Ok((!printed.is_empty()).then(|| printed.join(", ")))
+    }
+
+    /// Prints the column names of a FROM item.
+    fn columns_of(&self, place: usize) -> String {
+        let entries = self.binder.levels.last().into_iter().flat_map(|level| &level.scope.entries);
+        let own = entries.filter(|entry| entry.table == Some(place));
+        identifiers(&own.map(|entry| entry.name.clone()).collect::<Vec<_>>())
     }
 
     /// Returns the printed name of the next FROM item.
@@ -212,10 +274,58 @@ impl Printer<'_, '_> {
     pub(super) fn relation(&self, table: &TableDescriptor) -> SqlResult<String> {
         let found = self.binder.resolver.catalog.table(None, &table.name)?;
         let name = quoted_identifier(&table.name);
-        Ok(match found.is_some_and(|found| found.id == table.id) {
+        let is_hidden = self.binder.subplans.withs.iter().any(|with| with.name == table.name);
+        Ok(match !is_hidden && found.is_some_and(|found| found.id == table.id) {
             true => name,
             false => format!("{}.{name}", quoted_identifier(&table.schema)),
         })
+    }
+}
+
+/// Makes tables keep the column names that the query uses, if a column that was renamed or added
+/// since would change the meaning of the names in `fixed`. Joins refer to columns by such names.
+///
+/// The item gets a copy of its table with the names to print, and `Printer::table` lists them as
+/// column aliases.
+pub(super) fn keep_column_names(scope: &mut Scope, fixed: &[String]) {
+    if fixed.is_empty() {
+        return;
+    }
+    let Scope { items, entries, .. } = scope;
+    for (place, item) in items.iter_mut().enumerate() {
+        let Some(table) = &mut item.table else { continue };
+        let own = entries.iter().filter(|entry| entry.table == Some(place));
+        let written: BTreeMap<_, _> =
+            own.filter_map(|entry| Some((entry.source?.1, &entry.name))).collect();
+        let mut visible = table.columns.iter().filter(|column| !column.hidden);
+        let is_affected = visible.any(|column| match written.get(&column.id) {
+            Some(name) if **name == column.name => false,
+            name => fixed.contains(&column.name) || name.is_some_and(|name| fixed.contains(name)),
+        });
+        if !is_affected {
+            continue;
+        }
+        let mut taken: BTreeSet<String> = entries.iter().map(|entry| entry.name.clone()).collect();
+        for column in Arc::make_mut(table).columns.iter_mut().filter(|column| !column.hidden) {
+            if let Some(name) = written.get(&column.id) {
+                column.name.clone_from(name);
+                continue;
+            }
+            let (own, mut number) = (column.name.clone(), 0);
+            while !taken.insert(column.name.clone()) {
+                number += 1;
+                column.name = format!("{own}_{number}");
+            }
+        }
+    }
+}
+
+/// Prints the alias of a table that is called `own`, if it has or needs one.
+fn table_alias(own: &str, shown: &str, alias: Option<&TableAlias>) -> String {
+    match alias {
+        None if shown == own => String::new(),
+        None => format!(" {}", quoted_identifier(shown)),
+        Some(alias) => shown_alias(shown, alias),
     }
 }
 

@@ -6,12 +6,13 @@
 //! `pretty` is set.
 //!
 //! - V1. The output has the same meaning when parsed again, in Meridian or PostgreSQL.
-//! - V2. Unsupported syntax fails with 0A000, and the caller shows the original text.
+//! - V2. Every query that binds and only reads can be printed. Other syntax fails with 0A000.
 
 mod call;
 mod expr;
 mod from;
 mod json;
+mod list;
 mod query;
 mod xml;
 
@@ -24,6 +25,7 @@ use sql_parse::VALUE;
 use sql_parse::source_map::SourceMap;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use sqlparser::ast;
 
@@ -32,8 +34,9 @@ use super::policy::{condition_as_view, parts_of};
 use super::scope::{Item, Scope};
 use super::{Binder, Environment, table};
 
-/// A line break placeholder. `laid_out` replaces it and trims the preceding blanks.
-const LINE: char = '\u{1}';
+/// A line break placeholder, which SQL text cannot contain. `laid_out` replaces it and trims the
+/// preceding blanks.
+const LINE: char = '\0';
 
 /// Indentation for a clause, a join and a list item.
 const CLAUSE: isize = 8;
@@ -145,6 +148,19 @@ struct Printer<'b, 'a> {
 
 fn unknown(what: impl std::fmt::Display) -> SqlError {
     SqlError::unsupported(format!("to print {what}"))
+}
+
+/// Strips enclosing parentheses.
+fn bare(mut expr: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
+}
+
+/// Prints a list of column names.
+fn identifiers(names: &[String]) -> String {
+    names.iter().map(|name| quoted_identifier(name)).collect::<Vec<_>>().join(", ")
 }
 
 impl Fragment {
@@ -328,16 +344,13 @@ pub(crate) fn deparse_view(
     let ast::Statement::Query(ast) = &*query.ast else {
         return Err(SqlError::internal("view definition is not a query"));
     };
-    if definition.query.contains(LINE) {
-        return Err(unknown("this text"));
-    }
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
     binder.origin.source_map = query.source_map.clone();
     binder.origin.view = Some(Arc::new(view.clone()));
     let names: Vec<String> =
         view.columns.iter().filter(|column| !column.hidden).map(|c| c.name.clone()).collect();
-    let mut printer = Printer::new(&mut binder, pretty);
-    let text = printer.query(ast, Some(&names))?;
+    let text = binder
+        .with_hidden_columns(|binder| Printer::new(binder, pretty).query(ast, Some(&names)))?;
     Ok(laid_out(&text) + ";")
 }
 
@@ -347,16 +360,15 @@ pub fn deparse_policy(
     pretty: bool,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
-    if condition.query.contains(LINE) {
-        return Err(unknown("this text"));
-    }
     let query = sql_parse::parse_query(&condition.query)?;
     let (from, expr) = parts_of(&query)?;
     let mut binder = Binder::new(environment, query.source_map.clone());
     binder.origin.view = Some(condition_as_view(condition, None));
-    let mut printer = Printer { is_policy: true, ..Printer::new(&mut binder, pretty) };
-    let level = Level::new(printer.tables(from)?, Clause::Where);
-    Ok(laid_out(&printer.at(level, |printer| printer.expr(expr))?.text))
+    binder.with_hidden_columns(|binder| {
+        let mut printer = Printer { is_policy: true, ..Printer::new(binder, pretty) };
+        let level = Level::new(printer.tables(from)?, Clause::Where);
+        Ok(laid_out(&printer.at(level, |printer| printer.expr(expr))?.text))
+    })
 }
 
 /// Prints an expression over a table's columns, or over a domain's value.
@@ -386,9 +398,6 @@ fn print_expression(
     format: Option<TextFormat>,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
-    if text.contains(LINE) {
-        return Err(unknown("this text"));
-    }
     let expression = sql_parse::parse_expression(text)?;
     let mut scope = Scope::default();
     let mut triggers = owner.relation().into_iter().flat_map(|table| &table.triggers);

@@ -1,22 +1,29 @@
 //! Deparses WITH, SELECT, set operations and their trailing clauses.
 
-use sql_parse::{name, syntax};
+use sql_parse::syntax::RowLockMode;
+use sql_parse::{Recursion, name, syntax};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, Distinct, GroupByExpr, OrderByKind, SetExpr, SetOperator};
 
-use super::{CLAUSE, Fragment, ITEM, Printer, Shape, own_name, unknown};
+use super::from::keep_column_names;
+use super::list::output_expression;
+use super::{CLAUSE, Fragment, ITEM, Printer, Shape, identifiers, own_name, unknown};
 use crate::bind::level::{Clause, Level};
-use crate::bind::output;
+
 use crate::bind::scope::Scope;
 use crate::bind::with::pop_with;
 
 /// The clauses after a query's body.
+#[derive(Default)]
 struct Tail<'q> {
     order: &'q [ast::OrderByExpr],
     limit: Option<&'q ast::Expr>,
     offset: Option<&'q ast::Expr>,
     ties: bool,
+    /// FETCH has no count, which means one row.
+    fetches_one: bool,
+    locks: &'q [ast::LockClause],
 }
 
 fn tail(query: &ast::Query) -> SqlResult<Tail<'_>> {
@@ -28,13 +35,26 @@ fn tail(query: &ast::Query) -> SqlResult<Tail<'_>> {
     let syntax::RowLimits { count: limit, offset } =
         syntax::row_limits(query).map_err(|_| unknown("this LIMIT"))?;
     let ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
-    if query.fetch.is_some() && limit.is_none() {
-        return Err(unknown("FETCH without a number"));
-    }
-    if !query.locks.is_empty() {
-        return Err(unknown("row locks"));
-    }
-    Ok(Tail { order, limit, offset, ties })
+    let fetches_one = query.fetch.is_some() && limit.is_none();
+    Ok(Tail { order, limit, offset, ties, fetches_one, locks: &query.locks })
+}
+
+/// True if a query has no clauses besides its body.
+fn is_plain(query: &ast::Query) -> bool {
+    query.with.is_none() && query.order_by.is_none() && !has_limits(query)
+}
+
+fn has_limits(query: &ast::Query) -> bool {
+    query.limit_clause.is_some() || query.fetch.is_some() || !query.locks.is_empty()
+}
+
+/// True if the clauses of a query and of its parenthesized body need no parentheses between them.
+fn can_merge(outer: &ast::Query, inner: &ast::Query) -> bool {
+    is_plain(outer)
+        || outer.order_by.is_none()
+            && !matches!(*inner.body, SetExpr::Query(_))
+            && (outer.with.is_none() || inner.with.is_none())
+            && !(has_limits(outer) && has_limits(inner))
 }
 
 impl Printer<'_, '_> {
@@ -89,7 +109,10 @@ impl Printer<'_, '_> {
 
     /// Binds FROM and reserves a unique name for each item.
     pub(super) fn tables(&mut self, from: &[ast::TableWithJoins]) -> SqlResult<Scope> {
-        let (_, scope) = self.binder.from(from)?;
+        let (_, mut scope) = self.binder.from(from)?;
+        let merged = scope.entries.iter().filter(|entry| entry.qualified);
+        let merged: Vec<String> = merged.map(|entry| entry.name.clone()).collect();
+        keep_column_names(&mut scope, &merged);
         let mut names: Vec<String> = Vec::with_capacity(scope.items.len());
         for item in &scope.items {
             let own = match own_name(item) {
@@ -122,7 +145,7 @@ impl Printer<'_, '_> {
     ) -> SqlResult<()> {
         match &*query.body {
             SetExpr::Select(select) => self.select(select, scope, tail, names, text),
-            SetExpr::Query(inner) => {
+            SetExpr::Query(inner) if can_merge(query, inner) => {
                 text.push_str(&self.query(inner, names)?);
                 self.tail(tail, text, &mut |_, key| Err(unknown(key)))
             }
@@ -130,13 +153,13 @@ impl Printer<'_, '_> {
                 let (_, columns) = self.binder.bind_set_expr(body, None)?;
                 self.result_types = columns.iter().map(|column| column.ty).collect();
                 self.combined(body, names, text)?;
-                let names = first_names(body)?;
+
                 self.tail(tail, text, &mut |_, key| {
                     // Print sort keys as ordinals.
                     let at = match key {
                         ast::Expr::Identifier(ident) => {
                             let name = name::fold(ident);
-                            names.iter().position(|known| *known == name).map(|at| at + 1)
+                            columns.iter().position(|column| column.name == name).map(|at| at + 1)
                         }
                         ast::Expr::Value(value) => value.value.to_string().parse().ok(),
                         _ => None,
@@ -153,9 +176,6 @@ impl Printer<'_, '_> {
         text.push(' ');
         text.push_str(if with.recursive { "WITH RECURSIVE " } else { "WITH " });
         for (at, cte) in with.cte_tables.iter().enumerate() {
-            if self.binder.origin.source_map.recursion(cte) != sql_parse::Recursion::default() {
-                return Err(unknown("SEARCH and CYCLE"));
-            }
             if at > 0 {
                 text.push_str(", ");
             }
@@ -172,18 +192,24 @@ impl Printer<'_, '_> {
             });
             text.push_str(&self.line("", 0, 0, 0));
             let visible = std::mem::replace(&mut self.visible, true);
+            // Without RECURSIVE, this name and the later ones mean whatever they mean outside.
+            let withs = &mut self.binder.subplans.withs;
+            let hidden = if with.recursive { 0 } else { with.cte_tables.len() - at };
+            let mut hidden = withs.split_off(withs.len().saturating_sub(hidden));
             let query = self.query(&cte.query, None);
+            self.binder.subplans.withs.append(&mut hidden);
             self.visible = visible;
             text.push_str(&query?);
             text.push_str(&self.line("", 0, 0, 0));
             text.push(')');
+            text.push_str(&recursion(self.binder.origin.source_map.recursion(cte)));
         }
         self.indent -= CLAUSE;
         text.push_str(&self.line("", 0, 0, 0));
         Ok(())
     }
 
-    /// ORDER BY, OFFSET and LIMIT.
+    /// Prints ORDER BY, OFFSET, LIMIT and the locking clauses.
     fn tail(
         &mut self,
         tail: &Tail<'_>,
@@ -195,26 +221,51 @@ impl Printer<'_, '_> {
             let order = self.order(tail.order, key)?;
             text.push_str(&order);
         }
-        for (word, value) in [(" OFFSET ", tail.offset), (" LIMIT ", tail.limit)] {
-            let Some(value) = value else { continue };
-            let word = if tail.ties && word == " LIMIT " { " FETCH FIRST " } else { word };
-            text.push_str(&self.line(word, -CLAUSE, CLAUSE, 0));
-            let value = self.bound(value)?;
-            text.push_str(&value);
-            if word == " FETCH FIRST " {
-                text.push_str(" ROWS WITH TIES");
-            }
+        if let Some(offset) = tail.offset {
+            text.push_str(&self.line(" OFFSET ", -CLAUSE, CLAUSE, 0));
+            text.push_str(&self.bound(offset)?);
         }
+        if tail.limit.is_some() || tail.fetches_one {
+            let word = if tail.ties { " FETCH FIRST " } else { " LIMIT " };
+            text.push_str(&self.line(word, -CLAUSE, CLAUSE, 0));
+            let count = tail.limit.map_or(Ok("1".to_owned()), |limit| self.bound(limit))?;
+            let is_simple = count.bytes().all(|byte| byte.is_ascii_digit());
+            text.push_str(&match count.as_str() {
+                "NULL" if !tail.ties => "ALL".to_owned(),
+                _ if !tail.ties => count,
+                _ if is_simple => format!("{count} ROWS WITH TIES"),
+                _ => format!("({count}) ROWS WITH TIES"),
+            });
+        }
+        tail.locks.iter().try_for_each(|lock| self.lock(lock, text))
+    }
+
+    fn lock(&mut self, lock: &ast::LockClause, text: &mut String) -> SqlResult<()> {
+        let source_map = self.binder.origin.source_map.clone();
+        let word = match syntax::lock_mode(lock, &source_map) {
+            RowLockMode::Update => " FOR UPDATE",
+            RowLockMode::NoKeyUpdate => " FOR NO KEY UPDATE",
+            RowLockMode::Share => " FOR SHARE",
+            RowLockMode::KeyShare => " FOR KEY SHARE",
+        };
+        text.push_str(&self.line(word, -CLAUSE, CLAUSE, 0));
+        if let Some(table) = syntax::locked_table(lock, &source_map) {
+            let table = name::object(table, &source_map)?;
+            let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(lock))?;
+            text.push_str(&format!(" OF {name}"));
+        }
+        text.extend(lock.nonblock.map(|policy| format!(" {policy}")));
         Ok(())
     }
 
     /// Prints a LIMIT or OFFSET value.
     fn bound(&mut self, value: &ast::Expr) -> SqlResult<String> {
+        if matches!(value, ast::Expr::Identifier(word) if word.quote_style.is_none() && name::fold(word) == "all")
+        {
+            return Ok("NULL".to_owned());
+        }
         let level = Level::new(Scope::default(), Clause::Limit);
-        self.at(level, |printer| printer.expr(value)).map(|piece| match piece.text.as_str() {
-            "NULL" => "ALL".to_owned(),
-            _ => piece.text,
-        })
+        Ok(self.at(level, |printer| printer.expr(value))?.text)
     }
 
     /// Prints with `level` in scope.
@@ -309,8 +360,9 @@ impl Printer<'_, '_> {
     ) -> SqlResult<()> {
         self.indent += CLAUSE;
         text.push_str(" SELECT");
+        let items = &*self.without_stars(&select.projection)?;
         let key = &mut |printer: &mut Self, expr: &ast::Expr| {
-            let piece = printer.expr(output_expression(select, expr, false))?;
+            let piece = printer.expr(output_expression(items, expr))?;
             Ok(printer.key(&piece))
         };
         match &select.distinct {
@@ -322,7 +374,7 @@ impl Printer<'_, '_> {
                 text.push_str(&format!(" DISTINCT ON ({})", keys.join(", ")));
             }
         }
-        self.targets(select, names, text)?;
+        self.targets(items, names, text)?;
         self.from(&select.from, text)?;
         if let Some(condition) = &select.selection {
             text.push_str(&self.line(" WHERE ", -CLAUSE, CLAUSE, 1));
@@ -335,9 +387,8 @@ impl Printer<'_, '_> {
                     text.push_str(&self.line(" GROUP BY ", -CLAUSE, CLAUSE, 1));
                     let syntax::GroupBy { is_distinct, items: by } = syntax::group_by(by);
                     text.push_str(if is_distinct { "DISTINCT " } else { "" });
-                    let by = by.iter().map(|expr| self.group(select, expr));
-                    let by = by.collect::<SqlResult<Vec<_>>>()?;
-                    text.push_str(&by.join(", "));
+                    let keys = self.group(items, by)?;
+                    text.push_str(&if keys.is_empty() { "()".to_owned() } else { keys.join(", ") });
                 }
             }
             _ => return Err(unknown("this GROUP BY")),
@@ -362,86 +413,6 @@ impl Printer<'_, '_> {
         self.tail(tail, text, key)
     }
 
-    fn targets(
-        &mut self,
-        select: &ast::Select,
-        names: Option<&[String]>,
-        text: &mut String,
-    ) -> SqlResult<()> {
-        for (at, item) in select.projection.iter().enumerate() {
-            let (expr, alias) = match item {
-                ast::SelectItem::UnnamedExpr(expr) => (expr, None),
-                ast::SelectItem::ExprWithAlias { expr, alias } => (expr, Some(name::alias(alias)?)),
-                other => return Err(unknown(other)),
-            };
-            let piece = self.expr(expr)?;
-            let piece = match self.result_types.get(at).copied() {
-                Some(ty) if piece.is_open() => self.converted(piece, ty)?,
-                _ => self.settled(piece)?,
-            };
-            let name = names.and_then(|names| names.get(at)).cloned();
-            let name = name.or(alias).unwrap_or_else(|| output::column_name(expr));
-            let own = self.column_of(expr);
-            text.push_str(if at == 0 { " " } else { ", " });
-            if at > 0 && !piece.text.starts_with(super::LINE) {
-                text.push_str(&self.line("", -CLAUSE, CLAUSE, ITEM));
-            }
-            text.push_str(&piece.text);
-            if let ast::Expr::Identifier(ident) = expr
-                && piece.text.ends_with(".*")
-                && let Some((_, Some(table))) = self.row_name(&name::fold(ident))
-            {
-                text.push_str(&format!("::{}", self.relation(&table)?));
-            }
-            let known = own.as_deref().or((!self.visible).then_some("?column?"));
-            if known != Some(name.as_str()) {
-                text.push_str(&format!(" AS {}", quoted_identifier(&name)));
-            }
-        }
-        Ok(())
-    }
-
-    /// A part of GROUP BY.
-    fn group(&mut self, select: &ast::Select, expr: &ast::Expr) -> SqlResult<String> {
-        use ast::Expr as E;
-        let (word, items) = match expr {
-            E::Rollup(items) => ("ROLLUP", items),
-            E::Cube(items) => ("CUBE", items),
-            E::GroupingSets(items) => ("GROUPING SETS ", items),
-            E::Nested(inner) => return self.group(select, inner),
-            E::Tuple(_) => return Err(unknown("a row in GROUP BY")),
-            expr => {
-                // In GROUP BY, an input column takes precedence over an output of the same name.
-                let is_input = match (expr, self.binder.levels.last()) {
-                    (E::Identifier(ident), Some(level)) => {
-                        let name = name::fold(ident);
-                        level
-                            .scope
-                            .entries
-                            .iter()
-                            .any(|entry| entry.name == name && !entry.qualified)
-                    }
-                    _ => false,
-                };
-                let piece =
-                    self.expr(if is_input { expr } else { output_expression(select, expr, true) })?;
-                return Ok(self.key(&piece));
-            }
-        };
-        let mut printed = Vec::with_capacity(items.len());
-        for item in items {
-            let keys = item.iter().map(|expr| self.group(select, expr));
-            let keys = keys.collect::<SqlResult<Vec<_>>>()?;
-            let is_nested =
-                matches!(item.as_slice(), [E::Rollup(_) | E::Cube(_) | E::GroupingSets(_)]);
-            printed.push(match keys.as_slice() {
-                [only] if word != "GROUPING SETS " || is_nested => only.clone(),
-                keys => format!("({})", keys.join(", ")),
-            });
-        }
-        Ok(format!("{word}({})", printed.join(", ")))
-    }
-
     /// Prints a set operation or one of its operands.
     fn combined(
         &mut self,
@@ -454,20 +425,15 @@ impl Printer<'_, '_> {
                 (left, op, set_quantifier, right)
             }
             SetExpr::Select(select) => {
-                let none = Tail { order: &[], limit: None, offset: None, ties: false };
                 let indent = self.indent;
                 let scope = self.tables(&select.from)?;
-                let printed = self.select(select, scope, &none, names, text);
+                let printed = self.select(select, scope, &Tail::default(), names, text);
                 self.seen.pop();
                 self.indent = indent;
                 return printed;
             }
             SetExpr::Query(query) => {
-                let is_plain = query.with.is_none()
-                    && query.order_by.is_none()
-                    && query.limit_clause.is_none()
-                    && query.fetch.is_none();
-                if is_plain {
+                if is_plain(query) {
                     return self.combined(&query.body, names, text);
                 }
                 let query = self.operand_query(query, names)?;
@@ -476,8 +442,14 @@ impl Printer<'_, '_> {
             }
             SetExpr::Values(values) => {
                 let values = self.values(values)?;
-                text.push(' ');
-                text.push_str(&values);
+                let mut renamed = names.into_iter().flatten().zip(1..);
+                if self.visible
+                    && renamed.any(|(name, n): (_, usize)| *name != format!("column{n}"))
+                {
+                    text.push_str(&self.named_values(&values, names.unwrap_or_default()));
+                } else {
+                    text.push_str(&format!(" {values}"));
+                }
                 return Ok(());
             }
             other => return Err(unknown(other)),
@@ -486,8 +458,7 @@ impl Printer<'_, '_> {
         let of = |side: &SetExpr| -> Option<(SetOperator, bool)> {
             let mut side = side;
             while let SetExpr::Query(query) = side {
-                if query.order_by.is_some() || query.limit_clause.is_some() || query.with.is_some()
-                {
+                if !is_plain(query) {
                     return None;
                 }
                 side = &query.body;
@@ -535,6 +506,19 @@ impl Printer<'_, '_> {
         Ok(())
     }
 
+    /// Wraps a VALUES list in a SELECT that names its columns.
+    fn named_values(&mut self, values: &str, names: &[String]) -> String {
+        let mut text = " SELECT ".to_owned();
+        for (at, name) in names.iter().enumerate() {
+            if at > 0 {
+                text.push(',');
+                text.push_str(&self.line("", 0, 0, ITEM));
+            }
+            text.push_str(&format!("\"*VALUES*\".column{} AS {}", at + 1, quoted_identifier(name)));
+        }
+        format!("{text}{}({values}) \"*VALUES*\"", self.line(" FROM ", 0, 0, 2))
+    }
+
     /// VALUES.
     pub(super) fn values(&mut self, values: &ast::Values) -> SqlResult<String> {
         let width = values.rows.first().map_or(0, |row| row.content.len());
@@ -567,58 +551,19 @@ impl Printer<'_, '_> {
     }
 }
 
-/// Resolves an output name or ordinal to its select list expression.
-fn output_expression<'s>(
-    select: &'s ast::Select,
-    key: &'s ast::Expr,
-    is_group: bool,
-) -> &'s ast::Expr {
-    let expr_of = |item: &'s ast::SelectItem| match item {
-        ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
-            Some(expr)
-        }
-        _ => None,
-    };
-    let found = match key {
-        ast::Expr::Identifier(ident) => {
-            let wanted = name::fold(ident);
-            select.projection.iter().find_map(|item| match item {
-                ast::SelectItem::ExprWithAlias { expr, alias } => {
-                    (name::alias(alias).ok()? == wanted).then_some(expr)
-                }
-                ast::SelectItem::UnnamedExpr(expr) if !is_group => {
-                    (output::column_name(expr) == wanted).then_some(expr)
-                }
-                _ => None,
-            })
-        }
-        ast::Expr::Value(value) => {
-            let number = value.value.to_string().parse::<usize>().ok();
-            let at = number.and_then(|number| number.checked_sub(1));
-            at.and_then(|at| select.projection.get(at)).and_then(expr_of)
-        }
-        _ => None,
-    };
-    found.unwrap_or(key)
-}
-
-/// Returns the column names of a set operation's first operand.
-fn first_names(body: &SetExpr) -> SqlResult<Vec<String>> {
-    match body {
-        SetExpr::SetOperation { left, .. } => first_names(left),
-        SetExpr::Query(query) => first_names(&query.body),
-        SetExpr::Select(select) => {
-            let name = |item: &ast::SelectItem| match item {
-                ast::SelectItem::UnnamedExpr(expr) => Ok(output::column_name(expr)),
-                ast::SelectItem::ExprWithAlias { alias, .. } => name::alias(alias),
-                other => Err(unknown(other)),
-            };
-            select.projection.iter().map(name).collect()
-        }
-        SetExpr::Values(values) => {
-            let width = values.rows.first().map_or(0, |row| row.content.len());
-            Ok((1..=width).map(|number| format!("column{number}")).collect())
-        }
-        other => Err(unknown(other)),
+/// Prints the SEARCH and CYCLE clauses of a WITH query.
+fn recursion(Recursion { search, cycle }: Recursion) -> String {
+    let mut text = String::new();
+    if let Some(search) = search {
+        let order = if search.depth_first { "DEPTH" } else { "BREADTH" };
+        let (by, sequence) = (identifiers(&search.columns), quoted_identifier(&search.sequence));
+        text.push_str(&format!(" SEARCH {order} FIRST BY {by} SET {sequence}"));
     }
+    if let Some(cycle) = cycle {
+        let [mark, path] = [&cycle.mark, &cycle.path].map(|name| quoted_identifier(name));
+        let values = cycle.values.map(|(to, default)| format!(" TO {to} DEFAULT {default}"));
+        let (columns, values) = (identifiers(&cycle.columns), values.unwrap_or_default());
+        text.push_str(&format!(" CYCLE {columns} SET {mark}{values} USING {path}"));
+    }
+    text
 }
