@@ -142,6 +142,11 @@ impl QueueGuard {
         self.strength
     }
 
+    /// Returns a locking request's position, which counts at every key (I8).
+    fn position(&self) -> Option<(u64, u64)> {
+        self.strength.map(|_| self.number)
+    }
+
     /// Returns the ticket number with which a resent request regains this position.
     pub fn number(&self) -> u64 {
         self.number.0
@@ -181,7 +186,7 @@ impl LockTable {
         strength: LockStrength,
         place: Option<&QueueGuard>,
     ) -> bool {
-        let own = place.filter(|place| place.strength.is_some()).map(|place| place.number);
+        let own = place.and_then(QueueGuard::position);
         self.with(key, |state| state.keys.get(key).is_none_or(|k| k.admits(txn_id, strength, own)))
     }
 
@@ -193,12 +198,9 @@ impl LockTable {
         strength: LockStrength,
         place: Option<&QueueGuard>,
     ) -> Option<Bytes> {
-        let own = place.filter(|place| place.strength.is_some());
+        let own = place.and_then(QueueGuard::position);
         let first = self.shards(start, end).filter_map(|state| {
-            let is_refused = |(key, k): &(&Bytes, &KeyState)| {
-                let own = own.filter(|place| place.key == **key).map(|place| place.number);
-                !k.admits(txn_id, strength, own)
-            };
+            let is_refused = |(_, k): &(&Bytes, &KeyState)| !k.admits(txn_id, strength, own);
             let mut keys = state.keys.range::<Bytes, _>(start..end);
             keys.find(is_refused).map(|(key, _)| key.clone())
         });

@@ -16,8 +16,8 @@
 //! - S3. A requested lock is released if the request is cancelled.
 //!
 //! A session waits for one lock at a time, but that lock's holder may be waiting for the session's
-//! transaction. After a long wait, [`report_wait`] therefore links the session and its transaction in the
-//! wait-for graph.
+//! transaction. After a long wait, [`report_wait`] therefore links the session and its transaction
+//! in the wait-for graph.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
