@@ -16,7 +16,7 @@ use sql_catalog::function::EvalContext;
 use sql_rows::row::encode_key_datum;
 use sql_values::error::SqlResult;
 use sql_values::types::pattern::comparable;
-use sql_values::types::{Datum, Form, Numeric, SqlType, TypeId};
+use sql_values::types::{Datum, Form, Numeric, SqlType, TypeId, sort_key};
 
 use crate::batch::arrow_bug;
 use crate::batch::column::{self, Decimals, Layout};
@@ -136,7 +136,8 @@ fn put_value(out: &mut Vec<u8>, ty: SqlType, value: &Datum) -> SqlResult<()> {
         Datum::Text(_) if column::layout(ty) == Layout::Utf8 => scalar(ty, value)?,
         Datum::Enum(value) => scalar(SqlType::Bytea, &bytes(value.place()))?,
         Datum::Packed(of, packed) if *of != TypeId::Jsonb => {
-            scalar(SqlType::Bytea, &bytes(packed))?
+            let key = sort_key(*of, packed);
+            scalar(SqlType::Bytea, &bytes(key.as_deref().unwrap_or(&packed[..])))?
         }
         Datum::Array(items) => {
             out.push(tag(Form::Array));

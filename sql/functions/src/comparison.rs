@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use sql_catalog::function::Kernel::{Equal, Greater, GreaterEqual, Less, LessEqual, NotEqual};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::pattern::dissimilar_type;
 use sql_values::types::{Comparison, Datum, Named, SqlType, TypeId, datetime};
 
 use super::signature::*;
@@ -33,26 +34,61 @@ struct Fields;
 
 impl Order for Fields {
     fn order(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Ordering> {
-        let [Datum::Record(left), Datum::Record(right)] = args else {
-            return Plain::order(ctx, args);
-        };
-        let mismatch = |text: String| Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
-        for (at, (a, b)) in left.iter().zip(right.iter()).enumerate() {
-            if std::mem::discriminant(a) != std::mem::discriminant(b)
-                && !(a.is_null() || b.is_null())
-                && let (one, other) = (a.natural_type(), b.natural_type())
-                && one.category() != other.category()
-            {
-                let (one, other, number) = (one.name(), other.name(), at + 1);
-                return mismatch(format!(
-                    "cannot compare dissimilar column types {one} and {other} at record column {number}"
-                ));
-            }
-            if a.compare(b).is_ne() {
-                break;
-            }
+        if let [left, right] = args
+            && left.record_depth() > 0
+        {
+            check_fields(left, right)?;
         }
         Plain::order(ctx, args)
+    }
+}
+
+/// Returns the names of two fields' types if they are known to differ.
+fn dissimilar(a: &Datum, b: &Datum) -> Option<(String, String)> {
+    if let (Some(one), Some(other)) = (dissimilar_type(a), dissimilar_type(b)) {
+        return Some((one.to_owned(), other.to_owned()));
+    }
+    if std::mem::discriminant(a) == std::mem::discriminant(b) || a.is_null() || b.is_null() {
+        return None;
+    }
+    let (one, other) = (a.natural_type(), b.natural_type());
+    // An OID may be held as an integer, and an enum value in its stored form.
+    let is_loose = [a, b].iter().any(|value| matches!(value, Datum::Oid(_) | Datum::Enum(_)));
+    (!is_loose || one.category() != other.category()).then(|| (one.name(), other.name()))
+}
+
+/// Returns whether two values are equal. Fails with 42804 if records in them differ in their types
+/// before they differ in a value.
+fn check_fields(left: &Datum, right: &Datum) -> SqlResult<bool> {
+    let mismatch = |text: String| Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+    match (left, right) {
+        (Datum::Record(left), Datum::Record(right)) => {
+            for (at, (a, b)) in left.iter().zip(right.iter()).enumerate() {
+                if let Some((one, other)) = dissimilar(a, b) {
+                    let number = at + 1;
+                    return mismatch(format!(
+                        "cannot compare dissimilar column types {one} and {other} at record column {number}"
+                    ));
+                }
+                if !check_fields(a, b)? {
+                    return Ok(false);
+                }
+            }
+            if left.len() != right.len() {
+                let text = "cannot compare record types with different numbers of columns";
+                return mismatch(text.to_owned());
+            }
+            Ok(true)
+        }
+        (Datum::Array(left), Datum::Array(right)) => {
+            for (a, b) in left.iter().zip(right.iter()) {
+                if !check_fields(a, b)? {
+                    return Ok(false);
+                }
+            }
+            Ok(left.len() == right.len())
+        }
+        _ => Ok(left.compare(right).is_eq()),
     }
 }
 
@@ -226,11 +262,11 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(356, "btoidcmp", &[OID, OID], INT4, cmp::<Plain>),
     scalar(359, "btnamecmp", &[NAME, NAME], INT4, cmp::<Plain>),
     scalar(360, "bttextcmp", &[TEXT, TEXT], INT4, cmp::<Plain>),
-    scalar(390, "array_ne", &[ANY_ARRAY, ANY_ARRAY], BOOL, ne::<Plain>),
-    scalar(391, "array_lt", &[ANY_ARRAY, ANY_ARRAY], BOOL, lt::<Plain>),
-    scalar(392, "array_gt", &[ANY_ARRAY, ANY_ARRAY], BOOL, gt::<Plain>),
-    scalar(393, "array_le", &[ANY_ARRAY, ANY_ARRAY], BOOL, le::<Plain>),
-    scalar(396, "array_ge", &[ANY_ARRAY, ANY_ARRAY], BOOL, ge::<Plain>),
+    scalar(390, "array_ne", &[ANY_ARRAY, ANY_ARRAY], BOOL, ne::<Fields>),
+    scalar(391, "array_lt", &[ANY_ARRAY, ANY_ARRAY], BOOL, lt::<Fields>),
+    scalar(392, "array_gt", &[ANY_ARRAY, ANY_ARRAY], BOOL, gt::<Fields>),
+    scalar(393, "array_le", &[ANY_ARRAY, ANY_ARRAY], BOOL, le::<Fields>),
+    scalar(396, "array_ge", &[ANY_ARRAY, ANY_ARRAY], BOOL, ge::<Fields>),
     scalar(467, "int8eq", &[INT8, INT8], BOOL, eq::<Plain>).kernel(Equal),
     scalar(468, "int8ne", &[INT8, INT8], BOOL, ne::<Plain>).kernel(NotEqual),
     scalar(469, "int8lt", &[INT8, INT8], BOOL, lt::<Plain>).kernel(Less),
@@ -260,7 +296,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(741, "text_le", &[TEXT, TEXT], BOOL, le::<Plain>).kernel(LessEqual),
     scalar(742, "text_gt", &[TEXT, TEXT], BOOL, gt::<Plain>).kernel(Greater),
     scalar(743, "text_ge", &[TEXT, TEXT], BOOL, ge::<Plain>).kernel(GreaterEqual),
-    scalar(744, "array_eq", &[ANY_ARRAY, ANY_ARRAY], BOOL, eq::<Plain>),
+    scalar(744, "array_eq", &[ANY_ARRAY, ANY_ARRAY], BOOL, eq::<Fields>),
     scalar(842, "btint8cmp", &[INT8, INT8], INT4, cmp::<Plain>),
     scalar(852, "int48eq", &[INT4, INT8], BOOL, eq::<Plain>),
     scalar(853, "int48ne", &[INT4, INT8], BOOL, ne::<Plain>),

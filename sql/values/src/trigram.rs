@@ -18,19 +18,23 @@ const CRC_TABLE: [u32; 256] = {
     table
 };
 
+/// PostgreSQL's legacy CRC-32, which applies the reflected table to unreflected input.
+pub(crate) fn legacy_crc(bytes: impl Iterator<Item = u8>) -> u32 {
+    !bytes.fold(u32::MAX, |sum, byte| CRC_TABLE[usize::from((sum >> 24) as u8 ^ byte)] ^ (sum << 8))
+}
+
 #[inline]
 fn pack([a, b]: [char; 2], c: char) -> u32 {
     if (a as u32 | b as u32 | c as u32) < 0x80 {
         return (a as u32) << 16 | (b as u32) << 8 | c as u32;
     }
     // `show_trgm` exposes the checksum, so this is PostgreSQL's nonstandard variant of CRC-32.
-    let mut sum = u32::MAX;
-    for character in [a, b, c] {
-        for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-            sum = CRC_TABLE[usize::from((sum >> 24) as u8 ^ byte)] ^ (sum << 8);
-        }
-    }
-    (!sum).swap_bytes() >> 8
+    let bytes = [a, b, c].into_iter().flat_map(|character| {
+        let mut buffer = [0; 4];
+        let len = character.encode_utf8(&mut buffer).len();
+        buffer.into_iter().take(len)
+    });
+    legacy_crc(bytes).swap_bytes() >> 8
 }
 
 /// Visits a text's trigrams in order. The flag marks the last trigram of each word.

@@ -142,6 +142,15 @@ impl WireExpr {
             }
             _ => return None,
         };
+        // A node of an earlier release would compare text search values by their bytes.
+        let scalar = |part: &Expr| part.ty().element().unwrap_or(part.ty());
+        if let [left, right, ..] = args[..]
+            && matches!(scalar(left), SqlType::TsVector | SqlType::TsQuery)
+            && scalar(left) == scalar(right)
+            && (matches!(kind, Kind::Extreme) || expr.ty() != left.ty())
+        {
+            return None;
+        }
         let args = args.into_iter().map(|arg| Self::at_depth(arg, evaluator, depth + 1));
         let args = args.collect::<Option<_>>()?;
         Some(WireExpr { kind: kind.into(), ty, number, value: Bytes::new(), args })

@@ -21,6 +21,7 @@ impl KeyMatch {
         use Form as F;
         match (key.form(), value.form()) {
             (F::Record, _) => None,
+            _ if !key.has_canonical_keys() => None,
             (F::Date | F::Timestamp, F::TimestampTz) => Some(KeyMatch::Lossy),
             (F::Int2 | F::Int4 | F::Int8, F::Int2 | F::Int4 | F::Int8 | F::Numeric)
             | (F::Int2 | F::Int4, F::Float8)

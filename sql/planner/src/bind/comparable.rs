@@ -56,6 +56,28 @@ fn common_pattern(levels: &Levels, exprs: &[Expr]) -> Datum {
     exprs.iter().map(|expr| comparison_pattern(levels, expr)).fold(Datum::Null, of_both)
 }
 
+/// Returns the patterns that mark the first field in which the types of two rows differ. The
+/// comparison itself checks nested rows, by their values.
+pub(super) fn dissimilar_fields(levels: &Levels, left: &Expr, right: &Expr) -> Option<[Datum; 2]> {
+    let sides = [row_fields(levels, left)?, row_fields(levels, right)?];
+    let compared = |ty: SqlType| {
+        let scalar = ty.element().unwrap_or(ty).underlying();
+        let is_known =
+            !matches!(scalar, SqlType::Unknown | SqlType::Record | SqlType::Composite(_));
+        is_known.then(|| (scalar.oid(), ty.element().is_some()))
+    };
+    let first = sides[0]
+        .iter()
+        .zip(&sides[1])
+        .position(|((_, a), (_, b))| compared(*a).zip(compared(*b)).is_some_and(|(a, b)| a != b))?;
+    Some(sides.map(|fields| {
+        of_fields(fields.iter().enumerate().map(|(at, (_, ty))| match at == first {
+            true => Datum::text(ty.base().name()),
+            false => Datum::Null,
+        }))
+    }))
+}
+
 /// Looks up an internal helper function.
 pub(super) fn internal_function(
     resolver: &Resolver<'_>,
@@ -98,7 +120,22 @@ impl Binder<'_> {
         // Record image operators compare the stored values.
         let compares = function.result == ParamType::Exact(SqlType::Bool)
             && !function.name.starts_with("record_image");
-        if takes_parts && compares { self.normalize_values(exprs) } else { Ok(exprs) }
+        if !takes_parts || !compares {
+            return Ok(exprs);
+        }
+        let marks = match &exprs[..] {
+            [left, right] => dissimilar_fields(&self.levels, left, right),
+            _ => None,
+        };
+        let exprs = self.normalize_values(exprs)?;
+        let Some(marks) = marks else { return Ok(exprs) };
+        let function = internal_function(&self.resolver, "comparable_form")?;
+        let marked = |(expr, mark): (Expr, Datum)| Expr::Call {
+            function,
+            args: vec![expr, constant(mark)],
+            ty: SqlType::Record,
+        };
+        Ok(exprs.into_iter().zip(marks).map(marked).collect())
     }
 
     /// Adapts the arguments of a function that searches an array.

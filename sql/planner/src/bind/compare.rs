@@ -152,12 +152,18 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let is_null = |expr: &Expr| matches!(expr, Expr::Const(Datum::Null, SqlType::Unknown));
+        // Only two row constructors coerce their fields.
+        let is_written = |expr: &Expr| matches!(expr, Expr::Row(_, None));
+        let is_by_field = is_written(&left.0) && is_written(&right.0)
+            || super::comparable::dissimilar_fields(&self.levels, &left.0, &right.0).is_none();
         let distinct = match (left, right) {
             // Against NULL it is IS NOT NULL, whatever the type.
             ((expr, _), (null, _)) | ((null, _), (expr, _)) if is_null(&null) => {
                 Expr::Not(Box::new(Expr::IsNull(Box::new(expr))))
             }
-            ((Expr::Row(left, _), l), (Expr::Row(right, _), r)) if left.len() == right.len() => {
+            ((Expr::Row(left, _), l), (Expr::Row(right, _), r))
+                if is_by_field && left.len() == right.len() =>
+            {
                 let mut parts = Vec::new();
                 for (a, b) in left.into_iter().zip(right) {
                     parts.push(self.bind_distinct_from((a, l), (b, r), false, position)?);

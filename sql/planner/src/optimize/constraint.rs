@@ -126,6 +126,10 @@ impl KeyColumn {
         value: SqlType,
         facts: &Facts<'_>,
     ) -> Option<KeyMatch> {
+        // Earlier releases also placed rows in partitions by the order of the keys.
+        if (how != Comparison::Equal || self.is_partition_key) && !self.ty.has_ordered_keys() {
+            return None;
+        }
         let is_key = match (self.ty.text_order(), side) {
             (Some(order), Expr::Call { function, args, .. }) if function.name == KEY => {
                 !self.is_partition_key

@@ -185,6 +185,7 @@ pub(super) fn direction(
         let is_alike = table
             .position(*column)
             .is_some_and(|at| table.columns[at].ty.orders_like(key.expr.ty()));
+        let is_alike = is_alike && key.expr.ty().has_ordered_keys();
         if next != column || !is_alike || !(without_nulls || key.nulls_first == key.descending) {
             return None;
         }

@@ -71,6 +71,9 @@ pub(super) fn is_unique(node: &Node, slots: &[usize], facts: &Facts<'_>) -> bool
         Node::Scan(scan) => {
             let is_given = |(id, _): &(ColumnId, bool)| {
                 let slot = scan.columns.iter().position(|known| known == id);
+                let column = scan.table.position(*id).map(|at| &scan.table.columns[at]);
+                let slot =
+                    slot.filter(|_| column.is_none_or(|column| column.ty.has_canonical_keys()));
                 slot.is_some_and(|slot| slots.contains(&slot) || has_one_value(scan, slot, facts))
             };
             scan.table.indexes.iter().any(|index| index.unique && index.key.iter().all(is_given))

@@ -8,6 +8,7 @@ use std::hash::{Hash, Hasher};
 use super::datetime::interval_span;
 use super::json::Json;
 use super::pattern::comparable;
+use super::sort_key::sort_key;
 use super::{Datum, Form, Numeric, SqlType, TypeId};
 
 impl SqlType {
@@ -108,7 +109,15 @@ impl Datum {
             (Datum::Packed(TypeId::Jsonb, a), Datum::Packed(TypeId::Jsonb, b)) => {
                 Json::of(a).compare(Json::of(b))
             }
-            (Datum::Packed(a_type, a), Datum::Packed(b_type, b)) => (a_type, a).cmp(&(b_type, b)),
+            (Datum::Packed(a_type, a), Datum::Packed(b_type, b)) => {
+                match (a_type, a).cmp(&(b_type, b)) {
+                    Ordering::Equal => Ordering::Equal,
+                    order => match (sort_key(*a_type, a), sort_key(*b_type, b)) {
+                        (Some(a), Some(b)) if a_type == b_type => a.cmp(&b),
+                        _ => order,
+                    },
+                }
+            }
             (Datum::Enum(a), Datum::Enum(b)) => a.place().cmp(b.place()),
             (Datum::Array(a), Datum::Array(b)) => {
                 compare_all(a, b).then_with(|| a.compare_shapes(b))
@@ -219,6 +228,7 @@ impl Datum {
             }
             Datum::Uuid(v) => v.hash(state),
             Datum::Packed(TypeId::Jsonb, v) => Json::of(v).hash_value(state),
+            Datum::Packed(TypeId::TsQuery, v) => sort_key(TypeId::TsQuery, v).hash(state),
             Datum::Packed(ty, v) => (ty, v).hash(state),
             Datum::Enum(value) => value.place().hash(state),
             Datum::Array(values) => hash_all(values, state),

@@ -3,9 +3,23 @@
 //! A string's pattern is an array of a padding flag and a collation ([`IcuOrder::text`], or NULL
 //! for byte order). A record's pattern is a record of patterns. An array uses its element's
 //! pattern. A value that compares correctly without a pattern uses NULL.
+//!
+//! A field whose type differs from that of the other operand's field has its type's name as its
+//! pattern. The comparison fails if it reaches that field ([`dissimilar_type`]).
 
-use super::{Datum, Form, IcuOrder, SqlType};
+use std::sync::Arc;
+
+use super::{Datum, Form, IcuOrder, Names, Record, SqlType};
 use crate::error::SqlResult;
+
+/// Starts the name of the field that wraps a dissimilar value. No column name has this character.
+const DISSIMILAR: char = '\0';
+
+/// Returns the name of a field's type, if [`comparable`] has marked the field as dissimilar.
+pub fn dissimilar_type(field: &Datum) -> Option<&str> {
+    let Datum::Record(wrapper) = field else { return None };
+    wrapper.names()?.first()?.strip_prefix(DISSIMILAR)
+}
 
 /// Returns the pattern of a type's values.
 pub fn pattern_of(ty: SqlType) -> Datum {
@@ -34,6 +48,10 @@ pub fn of_fields(fields: impl Iterator<Item = Datum>) -> Datum {
 pub fn comparable(value: &Datum, pattern: &Datum) -> SqlResult<Datum> {
     Ok(match (value, pattern) {
         (_, Datum::Null) => value.clone(),
+        (_, Datum::Text(ty)) => {
+            let names: Names = Arc::new([Arc::<str>::from(format!("{DISSIMILAR}{ty}"))]);
+            Datum::Record(Arc::new(Record::named(vec![value.clone()], Some(names))))
+        }
         (Datum::Array(values), _) => Datum::Array(values.map(|value| comparable(value, pattern))?),
         (Datum::Record(fields), Datum::Record(patterns)) if fields.len() == patterns.len() => {
             let fields = fields.iter().zip(patterns.iter());

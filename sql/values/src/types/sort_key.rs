@@ -1,0 +1,120 @@
+//! The order of `hstore`, `tsvector` and `tsquery`, which is not that of their stored bytes.
+//!
+//! Index keys hold the stored bytes, as they do in the stores of earlier releases. An index on such
+//! a type therefore provides no order and no ranges, and one on `tsquery` no equality either.
+
+use bytes::BufMut;
+
+use super::tsquery::{Connective, Node, TsQuery};
+use super::tsvector::{Lexeme, TsVector};
+use super::{SqlType, TypeId, hstore};
+use crate::stack::grow_stack;
+use crate::trigram::legacy_crc;
+
+/// Returns bytes that compare as the value does, or `None` if its own bytes do.
+pub fn sort_key(id: TypeId, bytes: &[u8]) -> Option<Vec<u8>> {
+    match id {
+        TypeId::Hstore => Some(of_hstore(bytes)),
+        TypeId::TsVector => Some(of_tsvector(TsVector::of(bytes))),
+        TypeId::TsQuery => Some(of_tsquery(TsQuery::of(bytes))),
+        _ => None,
+    }
+}
+
+/// Orders by all keys and values as one string, then by the number of pairs and their lengths.
+fn of_hstore(bytes: &[u8]) -> Vec<u8> {
+    let texts = || hstore::pairs(bytes).flat_map(|(key, value)| [Some(key), value]);
+    let mut key = Vec::with_capacity(2 * bytes.len());
+    texts().flatten().for_each(|text| key.put_slice(text.as_bytes()));
+    key.put_u8(0);
+    key.put_u32(texts().count() as u32);
+    for text in texts() {
+        key.put_u32(text.map_or(0, str::len) as u32);
+        // NULL sorts after the empty string.
+        key.put_u8(text.is_none().into());
+    }
+    key
+}
+
+/// Orders by the size that the value has in PostgreSQL, then by its lexemes. More and later
+/// positions and greater weights sort first.
+fn of_tsvector(vector: TsVector<'_>) -> Vec<u8> {
+    let add = |size: usize, lexeme: Lexeme<'_>| match lexeme.positions().len() {
+        0 => size + lexeme.word.len(),
+        count => (size + lexeme.word.len()).next_multiple_of(2) + 2 + 2 * count,
+    };
+    let count = vector.lexemes().len();
+    let mut key = Vec::new();
+    key.put_u32((4 * count + vector.lexemes().fold(0, add)) as u32);
+    key.put_u32(count as u32);
+    for lexeme in vector.lexemes() {
+        let count = lexeme.positions().len();
+        key.put_u8((count == 0).into());
+        key.put_slice(lexeme.word);
+        key.put_u8(0);
+        key.put_u16(!(count as u16));
+        for position in lexeme.positions() {
+            key.put_u16(!((position.number() as u16) << 2 | u16::from(position.weight())));
+        }
+    }
+    key
+}
+
+/// Orders by size, then by structure. Weights and prefix marks do not count.
+fn of_tsquery(query: TsQuery<'_>) -> Vec<u8> {
+    let mut key = Vec::new();
+    key.put_u32(query.nodes().count() as u32);
+    key.put_u32(query.terms().map(|term| term.word.len() + 1).sum::<usize>() as u32);
+    grow_stack(|| put_node(query, &mut key));
+    key
+}
+
+fn put_node(query: TsQuery<'_>, key: &mut Vec<u8>) {
+    match query.node() {
+        Node::Empty => {}
+        Node::Binary(connective, left, right) => {
+            key.put_u8(match connective {
+                Connective::Phrase(_) => 0,
+                Connective::Or => 1,
+                Connective::And => 2,
+            });
+            put_node(right, key);
+            put_node(left, key);
+            if let Connective::Phrase(distance) = connective {
+                key.put_u16(!distance);
+            }
+        }
+        Node::Not(operand) => {
+            key.put_u8(3);
+            put_node(operand, key);
+        }
+        Node::Term(term) => {
+            key.put_u8(4);
+            // The checksum is signed, and the greater one sorts first.
+            key.put_u32(legacy_crc(term.word.iter().copied()) ^ (u32::MAX >> 1));
+            key.put_slice(term.word);
+            key.put_u8(0);
+        }
+    }
+}
+
+impl SqlType {
+    /// True if index keys sort as the values do.
+    pub fn has_ordered_keys(self) -> bool {
+        !self.has_part(&[TypeId::Hstore, TypeId::TsVector, TypeId::TsQuery])
+    }
+
+    /// True if equal values have equal index keys.
+    pub fn has_canonical_keys(self) -> bool {
+        !self.has_part(&[TypeId::TsQuery])
+    }
+
+    fn has_part(self, ids: &[TypeId]) -> bool {
+        match self.underlying() {
+            SqlType::Array(element) => element.scalar().has_part(ids),
+            SqlType::Composite(ty) => ty.get().fields.iter().any(|field| field.ty.has_part(ids)),
+            SqlType::Range(ty) | SqlType::Multirange(ty) => ty.get().subtype.has_part(ids),
+            ty => TypeId::of(ty).is_some_and(|id| ids.contains(&id)),
+        }
+    }
+}
