@@ -3,6 +3,7 @@
 #![expect(clippy::print_stdout, reason = "the task list is this program's output")]
 
 mod applications;
+mod bench;
 mod external;
 mod lint;
 mod package;
@@ -28,6 +29,7 @@ fn main() -> ExitCode {
     let outcome = match name {
         "package" => build_packages(task, &args[1..]),
         "applications" => run_applications(task, &args[1..]).map_err(|error| error.to_string()),
+        "bench" => run_benchmarks(task, &args[1..]).map_err(|error| error.to_string()),
         "suites" => {
             suites::run(&args[1..], || Ok(run(task, &[])?)).map_err(|error| error.to_string())
         }
@@ -76,6 +78,15 @@ fn run_applications(task: &Task, args: &[String]) -> external::process::Result<(
         run(task, &[])?;
     }
     applications::run(&options)
+}
+
+/// Builds the binary with the task's commands, unless one was given, and runs benchmarks.
+fn run_benchmarks(task: &Task, args: &[String]) -> external::process::Result<()> {
+    let options = bench::Options::parse(args)?;
+    if options.binary.is_none() && std::env::var_os("MERIDIAN").is_none() {
+        run(task, &[])?;
+    }
+    bench::run(&options)
 }
 
 /// Runs the task's commands in order and stops at the first failure.

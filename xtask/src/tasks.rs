@@ -39,7 +39,7 @@ macro_rules! harness {
 const CHECKS: &[Task] = &[
     task("lint", "rustfmt, shellcheck, lint-scripts, lint-console and clippy", &[
         "cargo fmt --all --check",
-        "shellcheck -x cli/benches/bulk.sh cli/benches/workloads.sh cli/packaging/debian/p* cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
+        "shellcheck -x cli/packaging/debian/p* cli/clients/migrations.sh",
         // This also installs the console's tools.
         "cargo xtask lint-scripts",
         LINT_CONSOLE,
@@ -99,7 +99,6 @@ const LONG_TESTS: &[Task] = &[
     ]),
     task("soak", "15 minutes of inserts with bounds on resources", &["cargo bench --locked -p meridian --bench soak"]),
     task("drop-space", "Disk space comes back within two minutes of the GC age", &["cargo bench --locked -p meridian --bench space"]),
-    task("block-format", "Size and decoding cost by block size and compression", &["cargo bench --locked -p kv --bench block_format"]),
     task("growth", "Add, lose and remove nodes under load", &[BUILD, "jepsen-style-tests/growth.sh"]),
     task("upgrade", "Rolling upgrade, rollback and finalization under load", &[BUILD, "jepsen-style-tests/upgrade.sh"]),
     task("online-schema", "Schema changes under load", &[BUILD, "jepsen-style-tests/online_schema.sh"]),
@@ -109,21 +108,9 @@ const LONG_TESTS: &[Task] = &[
 
 #[rustfmt::skip]
 const BENCHMARKS: &[Task] = &[
-    task("pgbench", "pgbench, compared with PostgreSQL", &[BUILD, "cli/benches/side_by_side.sh"]),
-    task("sysbench", "Stock sysbench, compared with PostgreSQL", &[BUILD, "cli/benches/sysbench.sh"]),
-    task("workloads", "Built-in workloads, compared with PostgreSQL: [NAME:SCALE...]", &[BUILD, "cli/benches/workloads.sh"]),
-    task("bulk", "Loads, index builds and backups, compared with PostgreSQL: [ROWS] [load]", &[BUILD, "cli/benches/bulk.sh"]),
-    task("queries", "Query shapes, compared with PostgreSQL", &[BUILD, "cli/benches/shapes_side_by_side.sh"]),
-    task("admission", "Point reads beside scans and jobs, overload, and the cost of monitoring", &[
-        "cargo test --release --locked -p meridian --test processes admission_benchmark -- --ignored --nocapture",
-    ]),
-    task("search", "Inverted and vector indexes, compared with PostgreSQL and pgvector", &[
-        "cargo test --release --locked -p meridian --test processes search_benchmark -- --ignored --nocapture",
-    ]),
+    task("bench", "SQL benchmarks, compared with PostgreSQL or another binary: [CASE...] [--help]", &[BUILD]),
     task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
-    task("many-tables", "Catalog queries with 10,000 tables", &[BUILD, "cli/benches/many_tables.sh"]),
     task("space", "Disk space after deletes", &[BUILD, "cli/benches/space.sh"]),
-    task("two-clusters", "Two builds, or plaintext and TLS: [tls:]A [tls:]B", &["cli/benches/two_clusters.sh"]),
     task("build-times", "Clean and incremental builds: CLONE [FILE...]", &["cli/benches/build_times.sh"]),
 ];
 

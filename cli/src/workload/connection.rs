@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use anyhow::Context;
 
-use super::options::Target;
+use super::options::{Kind, Target};
 use crate::client::{self, Client, Config, Event, Failure, Parameter};
 
 /// The approximate size of one message of COPY data.
@@ -50,22 +50,38 @@ pub(super) fn is_retryable(error: &anyhow::Error) -> bool {
 pub(super) struct Server {
     /// Its name in reports, which must not show a URL's password.
     pub label: &'static str,
-    url: Option<String>,
+    /// One for each node. An empty URL selects the defaults.
+    urls: Vec<String>,
     settings: String,
 }
 
 impl Server {
     /// Returns the target, followed by the server to compare it with, if any.
     pub(super) fn list(target: &Target, settings: &str) -> Vec<Server> {
-        let settings = format!("SET search_path = {};{settings}", target.workload.schema());
-        let server = |label, url| Server { label, url, settings: settings.clone() };
-        let peer = target.compare.clone().map(|url| server("peer", Some(url)));
-        std::iter::once(server("target", target.url.clone())).chain(peer).collect()
+        let extensions = match target.workload {
+            Kind::Search | Kind::Vector => ", public",
+            _ => "",
+        };
+        let settings =
+            format!("SET search_path = {}{extensions};{settings}", target.workload.schema());
+        let server = |label, url: String, gateways: &[String]| Server {
+            label,
+            urls: [&[url][..], gateways].concat(),
+            settings: settings.clone(),
+        };
+        let peer = target.compare.clone().map(|url| server("peer", url, &target.compare_gateway));
+        let url = target.url.clone().unwrap_or_default();
+        std::iter::once(server("target", url, &target.gateway)).chain(peer).collect()
     }
 
     pub(super) async fn connect(&self) -> anyhow::Result<Connection> {
-        let mut config =
-            Config::new(self.url.as_deref().unwrap_or_default(), |name| std::env::var(name).ok())?;
+        self.connect_client(0).await
+    }
+
+    /// Connects to the node that serves the client with this number.
+    pub(super) async fn connect_client(&self, number: u32) -> anyhow::Result<Connection> {
+        let url = &self.urls[number as usize % self.urls.len()];
+        let mut config = Config::new(url, |name| std::env::var(name).ok())?;
         config.may_prompt = false;
         let client = Box::pin(client::connect(config)).await.context(self.label)?;
         let mut connection = Connection { client, prepared: BTreeMap::new() };
@@ -94,6 +110,33 @@ impl Connection {
     pub(super) async fn query(&mut self, text: &str) -> anyhow::Result<Rows> {
         let mut rows = Rows::new();
         self.client.query(text, collect(&mut rows), || Ok(None)).await.map_err(error)?;
+        Ok(rows)
+    }
+
+    /// As [`Connection::query`]. COPY TO STDOUT fills `copied`, and COPY FROM STDIN empties it.
+    pub(super) async fn query_with_copy(
+        &mut self,
+        text: &str,
+        copied: &mut Vec<u8>,
+    ) -> anyhow::Result<Rows> {
+        let (mut rows, mut output) = (Rows::new(), Vec::new());
+        let on_event = |event| {
+            match event {
+                Event::Row(row) => rows.push(row),
+                Event::Copy(data) => output.extend_from_slice(&data),
+                _ => {}
+            }
+            Ok(())
+        };
+        let mut sent = 0;
+        let next_chunk = || {
+            let chunk = &copied[sent..copied.len().min(sent + CHUNK_BYTES)];
+            sent += chunk.len();
+            Ok((!chunk.is_empty()).then(|| chunk.to_vec()))
+        };
+        self.client.query(text, on_event, next_chunk).await.map_err(error)?;
+        copied.drain(..sent);
+        copied.append(&mut output);
         Ok(rows)
     }
 

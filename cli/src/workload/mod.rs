@@ -3,15 +3,20 @@
 //! Each workload keeps its tables in a schema of its own. Transaction mixes run in `throughput`,
 //! and query suites in `suite`.
 
+mod bulk;
 mod connection;
 mod kv;
+mod oltp;
 mod options;
 mod query;
 mod random;
+mod search;
+mod split;
 mod suite;
 mod throughput;
 mod tpcc;
 mod tpch;
+mod vector;
 mod ycsb;
 
 use std::io::Write;
@@ -54,9 +59,25 @@ async fn load(server: &Server, init: &Init) -> anyhow::Result<()> {
         Kind::Tpch => tpch::load(&mut db, scale).await?,
         Kind::Orm => db.script(&query::sized(include_str!("orm_schema.sql"), scale)).await?,
         Kind::Large => db.script(&query::sized(include_str!("large_schema.sql"), scale)).await?,
+        Kind::Oltp => db.script(&query::sized(include_str!("oltp_schema.sql"), scale)).await?,
+        Kind::Shapes => db.script(&query::sized(include_str!("shapes_schema.sql"), scale)).await?,
+        Kind::Bulk => db.script(&query::sized(bulk::SCHEMA, scale)).await?,
+        Kind::Search => search::load(&mut db, scale).await?,
+        Kind::Vector => vector::load(&mut db, scale).await?,
+        Kind::Catalog => {
+            let columns = "id serial PRIMARY KEY, name text NOT NULL UNIQUE, at timestamptz";
+            for number in 0..options::scaled(10_000, scale) {
+                db.query(&format!("CREATE TABLE t{number} ({columns})")).await?;
+            }
+        }
     }
+    let splits =
+        init.split > 1 && db.value::<String>("SELECT version()", &[]).await?.contains("Meridian");
     let tables = "SELECT quote_ident(tablename) FROM pg_tables WHERE schemaname = $1";
     for table in db.execute(tables, &[&schema]).await?.into_iter().flatten().flatten() {
+        if splits {
+            split::table(&mut db, &table, init.split).await?;
+        }
         db.query(&format!("VACUUM ANALYZE {table}")).await?;
     }
     // Written last, so that `run` refuses a partial load.
@@ -79,11 +100,20 @@ async fn measure(run: &Run) -> anyhow::Result<()> {
     let scale = scales[0];
     ensure!(scales.iter().all(|other| *other == scale), "the servers' scales differ: {scales:?}");
     let queries = match run.target.workload {
-        Kind::Kv | Kind::Ycsb | Kind::Tpcc => None,
+        Kind::Kv | Kind::Ycsb | Kind::Tpcc | Kind::Oltp | Kind::Vector => None,
         Kind::Tpch => Some(tpch::queries(scale)),
         Kind::Orm => Some(query::parse(include_str!("orm_queries.sql"), scale)),
         Kind::Large => Some(query::parse(include_str!("large_queries.sql"), scale)),
+        Kind::Shapes => Some(query::parse(include_str!("shapes_queries.sql"), scale)),
+        Kind::Catalog => Some(query::parse(include_str!("catalog_queries.sql"), scale)),
+        Kind::Bulk => Some(bulk::queries(scale)),
+        Kind::Search => Some(search::queries(scale, run.seed)),
     };
+    ensure!(
+        run.churn.is_none() || run.target.workload == Kind::Oltp,
+        "--churn needs the workload oltp"
+    );
+    ensure!(run.beside.is_none() || queries.is_none(), "--beside does not apply to a query suite");
     let (text, mut json, failures) = match queries {
         Some(queries) => {
             let report = suite::run(&servers, queries, run).await?;

@@ -30,6 +30,18 @@ pub(super) enum Kind {
     Orm,
     /// Sorts, groups and joins of a whole table; a million rows at scale 1.
     Large,
+    /// One kind of short statement or transaction; 100,000 accounts at scale 1.
+    Oltp,
+    /// Index ends, subqueries and joins; 20,000 rows per table at scale 1.
+    Shapes,
+    /// Loads, index builds, updates and deletes; a million rows at scale 1.
+    Bulk,
+    /// Searches through inverted indexes; 100,000 documents at scale 1.
+    Search,
+    /// Nearest-neighbour searches; 100,000 vectors at scale 1.
+    Vector,
+    /// Catalog queries and DDL; 10,000 tables at scale 1.
+    Catalog,
 }
 
 impl Kind {
@@ -52,6 +64,12 @@ pub(super) struct Target {
     /// A second server, which receives the same work in alternation.
     #[arg(long, value_name = "URL")]
     pub compare: Option<String>,
+    /// Another node of the first server. Clients are spread over all nodes. Repeatable.
+    #[arg(long, value_name = "URL")]
+    pub gateway: Vec<String>,
+    /// Another node of the second server. Repeatable.
+    #[arg(long, value_name = "URL", requires = "compare")]
+    pub compare_gateway: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -64,16 +82,19 @@ pub(super) struct Init {
     /// Drop the workload's schema first.
     #[arg(long)]
     pub drop: bool,
+    /// On Meridian, split each table of at least 1,000 rows into this many ranges.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..=100_000))]
+    pub split: u64,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Run {
     #[command(flatten)]
     pub target: Target,
-    /// Concurrent connections (kv, ycsb, tpcc).
+    /// Concurrent connections (kv, ycsb, tpcc, oltp, vector).
     #[arg(long, default_value_t = 8, value_parser = value_parser!(u32).range(1..=10_000))]
     pub clients: u32,
-    /// Seconds of load on each server (kv, ycsb, tpcc).
+    /// Seconds of load on each server (kv, ycsb, tpcc, oltp, vector).
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u32).range(1..))]
     pub seconds: u32,
     /// Percentage of operations that read (kv).
@@ -82,10 +103,23 @@ pub(super) struct Run {
     /// The mix of operations (ycsb).
     #[arg(long, default_value = "a")]
     pub mix: Mix,
-    /// Runs of each query after its first (tpch, orm, large). [default: 20 for orm, otherwise 3]
+    /// The statement or transaction (oltp).
+    #[arg(long, default_value = "point-read")]
+    pub operation: Operation,
+    /// Update this percentage of the accounts each second, in the background (oltp).
+    #[arg(long, value_name = "PERCENT", value_parser = percent)]
+    pub churn: Option<f64>,
+    /// Repeat this in the background on the first server only (kv, ycsb, tpcc, oltp, vector).
+    #[arg(long, value_name = "SQL")]
+    pub beside: Option<String>,
+    /// Connections that repeat the statement of --beside.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=10_000))]
+    pub beside_clients: u32,
+    /// Runs of each query after its first (query suites).
+    /// [default: 20 for orm and catalog, 49 for search, 0 for bulk, otherwise 3]
     #[arg(long, value_parser = value_parser!(u32).range(..=1_000_000))]
     pub repeat: Option<u32>,
-    /// Run only these queries (tpch, orm, large).
+    /// Run only these queries (query suites).
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub queries: Vec<String>,
     /// Cancel statements that run longer than this.
@@ -127,6 +161,41 @@ pub(super) enum Mix {
     E,
     /// 50% reads, 50% read-modify-write transactions.
     F,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Operation {
+    /// SELECT 1.
+    Constant,
+    /// One row by its primary key.
+    PointRead,
+    /// 100 consecutive rows.
+    Range,
+    /// A page of 20 rows through a secondary index.
+    Keyset,
+    /// A join of three tables by key.
+    Join,
+    /// An update of one row.
+    Update,
+    /// A transaction like TPC-B's.
+    Tpcb,
+    /// A PL/pgSQL loop of 1,000 turns.
+    Loop,
+    /// A PL/pgSQL function of three statements.
+    Function,
+    /// A transaction like sysbench's oltp_read_only.
+    ReadOnly,
+    /// A transaction like sysbench's oltp_read_write.
+    ReadWrite,
+    /// An aggregate over a whole table.
+    Scan,
+    /// A sort of a whole table.
+    Sort,
+}
+
+fn percent(text: &str) -> Result<f64, &'static str> {
+    let percent = text.parse().ok().filter(|percent| (0.001..=100.0).contains(percent));
+    percent.ok_or("expected a number from 0.001 to 100")
 }
 
 fn scale(text: &str) -> Result<f64, &'static str> {

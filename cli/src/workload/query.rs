@@ -4,16 +4,26 @@ use fastrand::Rng;
 
 use super::options::scaled;
 
+/// Marks the one statement of a script that is timed. The others prepare and check it.
+pub(super) const TIMED: &str = "/* timed */ ";
+
 /// A named query.
 pub(super) struct Query {
     pub name: String,
-    pub template: String,
+    /// Successive runs take these in turn.
+    pub templates: Vec<String>,
 }
 
 impl Query {
-    /// Returns the text with random literals.
-    pub(super) fn instance(&self, rng: &mut Rng) -> String {
-        substitute(&self.template, '?', |max| rng.u64(1..=max))
+    pub(super) fn new(name: impl Into<String>, template: impl Into<String>) -> Query {
+        Query { name: name.into(), templates: vec![template.into()] }
+    }
+
+    /// Returns the text of a run, with random literals.
+    pub(super) fn instance(&self, run: u32, rng: &mut Rng) -> String {
+        substitute(&self.templates[run as usize % self.templates.len()], '?', |max| {
+            rng.u64(1..=max)
+        })
     }
 }
 
@@ -26,7 +36,7 @@ pub(super) fn sized(script: &str, scale: f64) -> String {
 pub(super) fn parse(script: &str, scale: f64) -> Vec<Query> {
     let script = sized(script, scale);
     let named = script.split("-- ").filter_map(|part| part.split_once('\n'));
-    named.map(|(name, text)| Query { name: name.into(), template: text.trim().into() }).collect()
+    named.map(|(name, text)| Query::new(name, text.trim())).collect()
 }
 
 fn substitute(text: &str, mark: char, mut value: impl FnMut(u64) -> u64) -> String {

@@ -1,7 +1,7 @@
 //! Times queries one at a time, and compares two servers' answers row by row.
 
 use std::fmt;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use fastrand::Rng;
@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::connection::{Connection, Rows, Server};
 use super::options::{Kind, Run};
-use super::query::Query;
+use super::query::{Query, TIMED};
+use super::search;
 
 /// One query's times on one server, in milliseconds.
 struct Timing {
@@ -44,7 +45,12 @@ pub(super) async fn run(
         ensure!(names.contains(&&**name), "no query \"{name}\": choose from {}", names.join(", "));
     }
     queries.retain(|query| run.queries.is_empty() || run.queries.contains(&query.name));
-    let repeat = run.repeat.unwrap_or(if run.target.workload == Kind::Orm { 20 } else { 3 });
+    let repeat = run.repeat.unwrap_or(match run.target.workload {
+        Kind::Orm | Kind::Catalog => 20,
+        Kind::Search => search::VARIANTS - 1,
+        Kind::Bulk => 0,
+        _ => 3,
+    });
     let (mut connections, mut results) = (Vec::new(), Vec::new());
     for server in servers {
         connections.push((server.label, server.connect().await?));
@@ -64,18 +70,34 @@ async fn time(
     mut rng: Rng,
 ) -> anyhow::Result<Vec<Timing>> {
     let mut runs = vec![Vec::new(); connections.len()];
-    for _ in 0..=repeat {
-        let (text, mut answers) = (query.instance(&mut rng), Vec::new());
+    for run in 0..=repeat {
+        let (text, mut answers) = (query.instance(run, &mut rng), Vec::new());
         for ((label, db), runs) in connections.iter_mut().zip(&mut runs) {
-            let start = Instant::now();
-            answers.push(db.query(&text).await.context(*label)?);
-            runs.push(start.elapsed().as_secs_f64() * 1e3);
+            let (rows, elapsed) = run_once(db, &text).await.context(*label)?;
+            answers.push(rows);
+            runs.push(elapsed.as_secs_f64() * 1e3);
         }
         if let [target, peer] = &answers[..] {
             compare(target, peer)?;
         }
     }
     Ok(runs.into_iter().map(Timing::new).collect())
+}
+
+/// Returns the rows of all statements, and the time of the marked one, or else of the whole text.
+async fn run_once(db: &mut Connection, text: &str) -> anyhow::Result<(Rows, Duration)> {
+    let is_script = text.contains(TIMED);
+    let statements = if is_script { text.split(";\n").collect() } else { vec![text] };
+    let (mut rows, mut copied, mut elapsed) = (Rows::new(), Vec::new(), Duration::ZERO);
+    for statement in statements {
+        let start = Instant::now();
+        let answer = db.query_with_copy(statement, &mut copied).await?;
+        if !is_script || statement.starts_with(TIMED) {
+            elapsed = start.elapsed();
+        }
+        rows.extend(answer);
+    }
+    Ok((rows, elapsed))
 }
 
 fn compare(target: &Rows, peer: &Rows) -> anyhow::Result<()> {

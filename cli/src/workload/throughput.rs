@@ -13,18 +13,35 @@ use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
 use super::connection::{Connection, Server, is_retryable};
-use super::options::{Kind, Run};
+use super::options::{Kind, Operation, Run};
 use super::ycsb::Ycsb;
-use super::{kv, tpcc};
+use super::{kv, oltp, tpcc, vector};
 
 /// The servers alternate, and progress is printed, after this many seconds.
 const ROUND_SECONDS: u32 = 2;
 const QUANTILES: [f64; 4] = [0.5, 0.95, 0.99, 1.0];
 
 enum Driver {
-    Kv { scale: f64, read_percent: u32 },
+    Kv {
+        scale: f64,
+        read_percent: u32,
+    },
     Ycsb(Ycsb),
-    Tpcc { scale: f64 },
+    Tpcc {
+        scale: f64,
+    },
+    Oltp {
+        scale: f64,
+        operation: Operation,
+    },
+    Vector,
+    /// Background updates, ten times a second.
+    Churn {
+        scale: f64,
+        percent: f64,
+    },
+    /// Background statements, without pauses.
+    Beside(String),
 }
 
 /// Operation counts and latencies.
@@ -34,6 +51,9 @@ struct Tally {
     latencies: BTreeMap<&'static str, Histogram<u64>>,
     retries: u64,
     elapsed: Duration,
+    /// Completed operations of background clients.
+    background: u64,
+    recall: Option<f64>,
 }
 
 impl Tally {
@@ -46,13 +66,18 @@ impl Tally {
     fn merge(&mut self, other: Tally) {
         self.retries += other.retries;
         self.elapsed += other.elapsed;
+        self.background += other.background;
         for (operation, latencies) in other.latencies {
             *self.histogram(operation) += latencies;
         }
     }
 
+    fn count(&self) -> u64 {
+        self.latencies.values().map(Histogram::len).sum()
+    }
+
     fn rate(&self) -> f64 {
-        self.latencies.values().map(Histogram::len).sum::<u64>() as f64 / self.elapsed.as_secs_f64()
+        self.count() as f64 / self.elapsed.as_secs_f64()
     }
 }
 
@@ -76,6 +101,22 @@ impl Worker {
             }
             Driver::Ycsb(ycsb) => ycsb.operation(db, rng).await,
             Driver::Tpcc { scale } => tpcc::operation(db, rng, *scale).await,
+            Driver::Oltp { scale, operation } => {
+                oltp::run(db, rng, *scale, *operation).await.map(|()| "operation")
+            }
+            Driver::Vector => vector::search(db, rng).await.map(|()| "search"),
+            Driver::Churn { scale, percent } => {
+                let next = tokio::time::sleep(Duration::from_millis(100));
+                oltp::churn(db, rng, *scale, *percent).await?;
+                next.await;
+                Ok("churn")
+            }
+            Driver::Beside(script) => {
+                for statement in script.split(";\n") {
+                    db.query(statement).await?;
+                }
+                Ok("beside")
+            }
         }
     }
 
@@ -103,15 +144,22 @@ async fn connect(server: &Server, scale: f64, run: &Run) -> anyhow::Result<Vec<W
     let driver = Arc::new(match run.target.workload {
         Kind::Ycsb => Driver::Ycsb(Ycsb::new(&mut server.connect().await?, scale, run.mix).await?),
         Kind::Tpcc => Driver::Tpcc { scale },
+        Kind::Oltp => Driver::Oltp { scale, operation: run.operation },
+        Kind::Vector => Driver::Vector,
         _ => Driver::Kv { scale, read_percent: run.read_percent },
     });
     let (mut workers, mut rng) = (Vec::new(), Rng::with_seed(run.seed));
-    for _ in 0..run.clients {
-        workers.push(Worker {
-            driver: driver.clone(),
-            db: server.connect().await?,
-            rng: rng.fork(),
-        });
+    for number in 0..run.clients {
+        let db = server.connect_client(number).await?;
+        workers.push(Worker { driver: driver.clone(), db, rng: rng.fork() });
+    }
+    let mut background = Vec::from_iter(run.churn.map(|percent| Driver::Churn { scale, percent }));
+    if let Some(script) = run.beside.as_ref().filter(|_| server.label == "target") {
+        background.extend((0..run.beside_clients).map(|_| Driver::Beside(script.clone())));
+    }
+    for driver in background {
+        let db = server.connect().await?;
+        workers.push(Worker { driver: Arc::new(driver), db, rng: rng.fork() });
     }
     Ok(workers)
 }
@@ -122,10 +170,16 @@ async fn round(workers: &mut Vec<Worker>, length: Duration) -> anyhow::Result<Ta
         workers.drain(..).map(|worker| worker.run_until(start + length)).collect();
     while let Some(outcome) = tasks.join_next().await {
         let (worker, tally) = outcome??;
+        // A background statement may outlast the round, which must not lower the rate.
+        if matches!(*worker.driver, Driver::Churn { .. } | Driver::Beside(_)) {
+            total.background += tally.count();
+        } else {
+            total.merge(tally);
+            total.elapsed = start.elapsed();
+        }
         workers.push(worker);
-        total.merge(tally);
     }
-    Ok(Tally { elapsed: start.elapsed(), ..total })
+    Ok(total)
 }
 
 /// Runs the mix on each server in turns, and then the workload's consistency checks.
@@ -152,6 +206,12 @@ pub(super) async fn run(servers: &[Server], scale: f64, run: &Run) -> anyhow::Re
         for (label, workers, _) in &mut sides {
             tpcc::check(&mut workers[0].db).await.context(*label)?;
             eprintln!("{label}: the consistency checks passed");
+        }
+    }
+    if run.target.workload == Kind::Vector {
+        for (label, workers, total) in &mut sides {
+            let recall = vector::recall(&mut workers[0].db, Rng::with_seed(run.seed)).await;
+            total.recall = Some(recall.context(*label)?);
         }
     }
     Ok(Report(sides.into_iter().map(|(label, _, total)| (label, total)).collect()))
@@ -182,6 +242,12 @@ impl Report {
                 "retries": tally.retries,
                 "operations": operations.collect::<Map<_, _>>(),
             });
+            if tally.background > 0 {
+                report[*label]["background_operations"] = tally.background.into();
+            }
+            if let Some(recall) = tally.recall {
+                report[*label]["recall"] = recall.into();
+            }
         }
         report
     }
@@ -198,6 +264,12 @@ impl fmt::Display for Report {
             for (name, latencies) in &tally.latencies {
                 let figures = percentiles_ms(latencies).map(|ms| format!("{ms:>10.2}")).concat();
                 writeln!(out, "  {name:<18}{:>10}{figures}", latencies.len())?;
+            }
+            if tally.background > 0 {
+                writeln!(out, "  {:<18}{:>10}", "background", tally.background)?;
+            }
+            if let Some(recall) = tally.recall {
+                writeln!(out, "  {:<18}{recall:>10.3}", "recall")?;
             }
         }
         self.ratio().map_or(Ok(()), |ratio| writeln!(out, "rate of target / peer: {ratio:.2}"))

@@ -57,7 +57,7 @@ pub(super) fn queries(scale: f64) -> Vec<Query> {
             text = text.replace(&format!(":{}", index + 1), value);
         }
         let text = text.replace(":fraction", &format!("{:.10}", 0.0001 / scale));
-        Query { name: format!("q{number}"), template: text.replace("day (3)", "day") + suffix }
+        Query::new(format!("q{number}"), text.replace("day (3)", "day") + suffix)
     });
     queries.collect()
 }

@@ -8,7 +8,6 @@
 )]
 
 mod activity;
-mod admission_benchmark;
 mod audit;
 mod authentication;
 mod backup;
@@ -50,7 +49,6 @@ mod restore_times;
 mod restores;
 mod revocation;
 mod row_addresses;
-mod search_benchmark;
 mod secure;
 mod session_protocol;
 mod shapes;

@@ -58,3 +58,24 @@ fn a_comparison_fails_when_answers_differ() {
     let failure = workload(&node, &format!("run {orm} --queries count-by-index")).unwrap_err();
     assert!(failure.contains("answers differ in row 1"), "{failure}");
 }
+
+#[test]
+fn oltp_runs_on_split_tables_and_counts_background_work_apart() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start_alone(directory.path(), &free());
+    workload(&node, "init oltp --scale 0.01 --split 4").unwrap();
+    assert_eq!(node.sql("SHOW RANGES FROM TABLE workload_oltp.accounts").lines().count(), 4);
+    let tpcb = report(&node, "oltp --operation tpcb --seconds 1 --clients 2 --churn 1");
+    assert!(tpcb["target"]["background_operations"].as_u64().unwrap() > 0);
+    let count = &tpcb["target"]["operations"]["operation"]["count"];
+    assert_eq!(node.sql("SELECT count(*) FROM workload_oltp.history"), format!("{count}\n"));
+}
+
+#[test]
+fn a_bulk_load_receives_the_rows_that_its_preparation_exported() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start_alone(directory.path(), &free());
+    workload(&node, "init bulk --scale 0.01").unwrap();
+    workload(&node, "run bulk --queries copy-among").unwrap();
+    assert_eq!(node.sql("SELECT count(*) FROM workload_bulk.t"), "10000\n");
+}

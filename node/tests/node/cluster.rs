@@ -1,7 +1,5 @@
 //! Three real nodes in one process, each with its own directory, clock and sockets.
 
-#![allow(dead_code, reason = "no user needs all of it")]
-
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;

@@ -42,6 +42,11 @@ impl Service {
         Ok(Service { child, name, log: log.to_owned(), stop_signal: "KILL", deadline: DEADLINE })
     }
 
+    /// Reads one of the program's files under `/proc`.
+    pub(crate) fn proc_file(&self, name: &str) -> Result<String> {
+        Ok(fs::read_to_string(format!("/proc/{}/{name}", self.child.id()))?)
+    }
+
     /// Waits until `is_ready` returns true. Fails if the program exits first.
     pub(crate) fn wait_until(&mut self, mut is_ready: impl FnMut() -> bool) -> Result<()> {
         let began = Instant::now();

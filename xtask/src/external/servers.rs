@@ -84,6 +84,8 @@ pub(crate) fn random_secret() -> Result<String> {
 pub(crate) struct Server {
     /// The superuser's login.
     pub(crate) root: Login,
+    /// The SQL ports of the nodes after the first.
+    other_ports: Vec<u16>,
     processes: Vec<Service>,
     data: PathBuf,
 }
@@ -93,21 +95,40 @@ impl Server {
         let data = directory.join("data");
         fs::create_dir_all(directory)?;
         fs::create_dir(&data)?;
-        Ok(Server { root: Login::root(database)?, processes: Vec::new(), data })
+        Ok(Server {
+            root: Login::root(database)?,
+            other_ports: Vec::new(),
+            processes: Vec::new(),
+            data,
+        })
     }
 
     /// Starts one Meridian node without TLS or authentication.
     pub(crate) fn meridian_single(directory: &Path) -> Result<Server> {
+        Server::single_of(&default_binary(), directory)
+    }
+
+    /// As [`Server::meridian_single`], with a chosen binary.
+    pub(crate) fn single_of(binary: &Path, directory: &Path) -> Result<Server> {
         let mut server = Server::new(directory, "defaultdb")?;
-        let mut node = server.meridian();
+        let mut node = server.meridian(binary);
         node.args(["start-single-node", "--insecure", "--store", "store"]);
-        node.args(["--sql-addr", &address(server.root.port)]);
+        node.args(["--sql-addr", &address(server.root.port), "--rpc-addr", &address(free_port()?)]);
         server.processes.push(Service::start(&mut node, &directory.join("server.log"))?);
         server.ready()
     }
 
     /// Starts three Meridian processes with TLS and passwords.
     pub(crate) fn meridian_cluster(directory: &Path) -> Result<Server> {
+        Server::cluster_of(&default_binary(), directory, true)
+    }
+
+    /// Starts three processes of a chosen binary.
+    pub(crate) fn cluster_of(binary: &Path, directory: &Path, has_tls: bool) -> Result<Server> {
+        let (security, password): (&[&str], &[&str]) = match has_tls {
+            true => (&["--token-file", "token"], &["--root-password-file", "password"]),
+            false => (&["--insecure"], &[]),
+        };
         let mut server = Server::new(directory, "defaultdb")?;
         for (name, secret) in [("token", &random_secret()?), ("password", &server.root.password)] {
             let path = server.data.join(name);
@@ -116,19 +137,23 @@ impl Server {
                 "{secret}"
             )?;
         }
-        let sql = [server.root.port, free_port()?, free_port()?].map(address);
+        let sql = [server.root.port, free_port()?, free_port()?];
+        server.other_ports = sql[1..].to_vec();
         let rpc = [free_port()?, free_port()?, free_port()?];
         for index in 0..3 {
-            let (mut node, name) = (server.meridian(), format!("node{}", index + 1));
+            let (mut node, name) = (server.meridian(binary), format!("node{}", index + 1));
             node.args(["start", "--store", &name, "--join", &rpc.map(address).join(",")]);
-            node.args(["--sql-addr", &sql[index], "--rpc-addr", &address(rpc[index])]);
-            node.args(["--token-file", "token", "--root-password-file", "password"]);
+            node.args(["--sql-addr", &address(sql[index]), "--rpc-addr", &address(rpc[index])]);
+            node.args(security).args(password);
             let mut node = Service::start(&mut node, &directory.join(name).with_extension("log"))?;
             node.wait_for_port(rpc[index])?;
             server.processes.push(node);
         }
-        let init = ["init", "--token-file", "token", "--rpc-addr", &address(rpc[0])];
-        run(server.meridian().args(init), &directory.join("init.log"))?;
+        let init = ["init", "--rpc-addr", &address(rpc[0])];
+        run(server.meridian(binary).args(init).args(security), &directory.join("init.log"))?;
+        if !has_tls {
+            return server.ready();
+        }
         // Programs that run as another user cannot read the store.
         let (stored, ca) = (server.data.join("node1/certs/ca.crt"), directory.join("ca.crt"));
         server.processes[0].wait_until(|| stored.exists())?;
@@ -155,12 +180,38 @@ impl Server {
         server.ready()
     }
 
-    /// Creates a command for the binary in `MERIDIAN`, or else the release build.
-    fn meridian(&self) -> Command {
-        let mut command = isolated(match std::env::var_os("MERIDIAN") {
-            Some(binary) => crate::workspace_root().join(binary),
-            None => install::target_dir().join("release/meridian"),
-        });
+    fn logins(&self) -> Vec<Login> {
+        let ports = std::iter::once(&self.root.port).chain(&self.other_ports);
+        ports.map(|&port| Login { port, ..self.root.clone() }).collect()
+    }
+
+    /// Returns the superuser's URL for each node.
+    pub(crate) fn urls(&self) -> Vec<String> {
+        self.logins().iter().map(|it| format!("{}?sslmode={}", it.url(), it.ssl_mode())).collect()
+    }
+
+    /// Returns the CPU time of the processes, without that of their children.
+    pub(crate) fn cpu_seconds(&self) -> Result<f64> {
+        let mut ticks = 0.0;
+        for process in &self.processes {
+            let stat = process.proc_file("stat")?;
+            // User and system time follow the name, which may contain spaces.
+            for field in stat.rsplit(')').take(1).flat_map(str::split_whitespace).skip(11).take(2) {
+                ticks += field.parse::<f64>()?;
+            }
+        }
+        Ok(ticks / 100.0)
+    }
+
+    /// Returns the peak resident memory of the first process.
+    pub(crate) fn peak_kib(&self) -> Result<u64> {
+        let status = self.processes[0].proc_file("status")?;
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+        Ok(peak.ok_or("no VmHWM in the process's status")?.trim().parse()?)
+    }
+
+    fn meridian(&self, binary: &Path) -> Command {
+        let mut command = isolated(binary);
         command.current_dir(&self.data);
         command
     }
@@ -169,8 +220,19 @@ impl Server {
         // Without psql, the wait would only end at its deadline.
         let version = Command::new("psql").arg("--version").output();
         version.map_err(|error| format!("cannot start psql: {error}"))?;
-        self.processes[0].wait_until(|| self.root.sql("SELECT 1").is_ok())?;
+        let logins = self.logins();
+        for (process, login) in self.processes.iter_mut().zip(logins) {
+            process.wait_until(|| login.sql("SELECT 1").is_ok())?;
+        }
         Ok(self)
+    }
+}
+
+/// Returns the binary in `MERIDIAN`, or else the release build.
+pub(crate) fn default_binary() -> PathBuf {
+    match std::env::var_os("MERIDIAN") {
+        Some(binary) => crate::workspace_root().join(binary),
+        None => install::target_dir().join("release/meridian"),
     }
 }
 

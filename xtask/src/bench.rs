@@ -1,0 +1,201 @@
+//! `cargo xtask bench`: starts Meridian and a peer, and compares them with `meridian workload`.
+
+#![expect(clippy::disallowed_methods, reason = "a benchmark uses real files and time")]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use crate::external::process::Result;
+use crate::external::servers::{Server, default_binary};
+
+const USAGE: &str = "usage: cargo xtask bench [CASE...] [--binary FILE] [--peer FILE] \
+    [--client FILE] [--nodes 1|3] [--tls] [--isolation LEVEL] [--split RANGES] [--seconds N] \
+    [--scale FACTOR]";
+
+/// A name, a workload and its scale, the numbers of clients, and more flags of `workload run`,
+/// separated by `|`. A case with `--beside` compares the target with itself.
+type Case = (&'static str, &'static str, f64, &'static [u32], &'static str);
+
+#[rustfmt::skip]
+const CASES: &[Case] = &[
+    ("constant", "oltp", 1.0, &[1], "--operation=constant"),
+    ("point-read", "oltp", 1.0, &[1, 8], "--operation=point-read"),
+    ("range", "oltp", 1.0, &[1], "--operation=range"),
+    ("keyset", "oltp", 1.0, &[1], "--operation=keyset"),
+    ("join", "oltp", 1.0, &[1], "--operation=join"),
+    ("loop", "oltp", 1.0, &[1], "--operation=loop"),
+    ("read-only", "oltp", 1.0, &[1, 8], "--operation=read-only"),
+    ("function", "oltp", 1.0, &[1], "--operation=function"),
+    ("update", "oltp", 1.0, &[1, 16, 64], "--operation=update"),
+    ("tpcb", "oltp", 1.0, &[1, 8, 16], "--operation=tpcb"),
+    ("read-write", "oltp", 1.0, &[1, 8], "--operation=read-write"),
+    ("overload", "oltp", 1.0, &[4, 40, 90], "--operation=sort"),
+    ("beside-scans", "oltp", 10.0, &[8], "--beside-clients=6|--beside=SELECT count(*), sum(k) FROM records WHERE c > '8'"),
+    ("beside-sorts", "oltp", 10.0, &[8], "--beside-clients=2|--beside=SELECT id FROM records ORDER BY c OFFSET 100000000"),
+    ("beside-backup", "oltp", 10.0, &[8], "--beside=BACKUP TABLE records INTO 'DIRECTORY/backup'"),
+    ("beside-index", "oltp", 10.0, &[8], "--beside=CREATE INDEX built ON records (c);\nDROP INDEX built"),
+    ("scan-churn", "oltp", 10.0, &[1], "--operation=scan|--churn=1"),
+    ("tpcc", "tpcc", 1.0, &[1, 8], ""),
+    ("tpch", "tpch", 0.1, &[1], ""),
+    ("orm", "orm", 1.0, &[1], ""),
+    ("large", "large", 1.0, &[1], ""),
+    ("shapes", "shapes", 1.0, &[1], ""),
+    ("search", "search", 1.0, &[1], ""),
+    ("vector", "vector", 1.0, &[1], ""),
+    ("bulk", "bulk", 1.0, &[1], ""),
+    ("catalog", "catalog", 1.0, &[1], ""),
+];
+
+/// The command line.
+pub(crate) struct Options {
+    cases: Vec<&'static Case>,
+    /// The target, unless it is the default binary.
+    pub(crate) binary: Option<PathBuf>,
+    /// Another Meridian binary, in place of PostgreSQL.
+    peer: Option<PathBuf>,
+    /// The binary that runs `meridian workload`, unless it is the target.
+    client: Option<PathBuf>,
+    is_cluster: bool,
+    has_tls: bool,
+    isolation: String,
+    split: u32,
+    seconds: u32,
+    scale: f64,
+}
+
+impl Options {
+    pub(crate) fn parse(args: &[String]) -> Result<Options> {
+        let mut options = Options {
+            cases: Vec::new(),
+            binary: None,
+            peer: None,
+            client: None,
+            is_cluster: false,
+            has_tls: false,
+            isolation: "read-committed".into(),
+            split: 1,
+            seconds: 10,
+            scale: 1.0,
+        };
+        let mut args = args.iter();
+        while let Some(arg) = args.next() {
+            let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));
+            let path = |text: &String| fs::canonicalize(text).map_err(|e| format!("{text}: {e}"));
+            match arg.as_str() {
+                "--binary" => options.binary = Some(path(value()?)?),
+                "--peer" => options.peer = Some(path(value()?)?),
+                "--client" => options.client = Some(path(value()?)?),
+                "--nodes" => match value()?.as_str() {
+                    count @ ("1" | "3") => options.is_cluster = count == "3",
+                    _ => return Err("--nodes takes 1 or 3".into()),
+                },
+                "--tls" => options.has_tls = true,
+                "--isolation" => options.isolation = value()?.clone(),
+                "--split" => options.split = value()?.parse()?,
+                "--seconds" => options.seconds = value()?.parse()?,
+                "--scale" => options.scale = value()?.parse()?,
+                name => match CASES.iter().find(|case| case.0 == name) {
+                    Some(case) => options.cases.push(case),
+                    None => {
+                        let names: Vec<_> = CASES.iter().map(|case| case.0).collect();
+                        return Err(format!("{USAGE}\ncases: {}", names.join(" ")).into());
+                    }
+                },
+            }
+        }
+        if options.has_tls && !options.is_cluster {
+            return Err("--tls needs --nodes 3".into());
+        }
+        if options.cases.is_empty() {
+            options.cases = CASES.iter().collect();
+        }
+        Ok(options)
+    }
+}
+
+/// Runs the cases. Consecutive cases with the same data share their servers.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let directory = std::env::temp_dir().join(format!("meridian-bench-{}", std::process::id()));
+    let mut failed = 0;
+    for (index, cases) in options.cases.chunk_by(|a, b| (a.1, a.2) == (b.1, b.2)).enumerate() {
+        if let Err(error) = run_group(options, cases, &directory.join(index.to_string())) {
+            failed += 1;
+            println!("FAILED: {error}");
+        }
+    }
+    match failed {
+        0 => Ok(fs::remove_dir_all(directory)?),
+        _ => Err(format!("the servers' logs are in {}", directory.display()).into()),
+    }
+}
+
+fn run_group(options: &Options, cases: &[&Case], directory: &Path) -> Result<()> {
+    let start = |binary: &Path, name: &str, has_tls| match options.is_cluster {
+        true => Server::cluster_of(binary, &directory.join(name), has_tls),
+        false => Server::single_of(binary, &directory.join(name)),
+    };
+    let binary = options.binary.clone().unwrap_or_else(default_binary);
+    let target = start(&binary, "target", options.has_tls)?;
+    let peer = match &options.peer {
+        Some(peer) => start(peer, "peer", false)?,
+        None => Server::postgres(&directory.join("peer"))?,
+    };
+    for (label, server) in [("target", &target), ("peer", &peer)] {
+        println!("{label}: {}", server.root.sql("SELECT version()")?);
+    }
+    let (name, scale) = (cases[0].1, (cases[0].2 * options.scale).max(0.01));
+    let workload = |action: &str, peer: &Server, flags: &[String]| -> Result<String> {
+        let mut command = target.root.command(options.client.as_ref().unwrap_or(&binary));
+        command.args(["workload", action, name]).args(flags).stderr(Stdio::inherit());
+        for (server, first, other) in
+            [(&target, "--url", "--gateway"), (peer, "--compare", "--compare-gateway")]
+        {
+            for (index, url) in server.urls().iter().enumerate() {
+                command.args([if index == 0 { first } else { other }, url]);
+            }
+        }
+        let output = command.output()?;
+        let report = String::from_utf8(output.stdout)?;
+        print!("{report}");
+        if output.status.success() { Ok(report) } else { Err(format!("{action} {name}").into()) }
+    };
+    workload("init", &peer, &[format!("--scale={scale}"), format!("--split={}", options.split)])?;
+    for (case, _, _, clients, flags) in cases {
+        let peer = if flags.contains("--beside") { &target } else { &peer };
+        let flags = flags.replace("DIRECTORY", &directory.to_string_lossy());
+        for clients in *clients {
+            let Options { isolation, seconds, .. } = options;
+            let all =
+                format!("--isolation={isolation}|--seconds={seconds}|--clients={clients}|{flags}");
+            let all: Vec<_> = all.split_terminator('|').map(String::from).collect();
+            wait_until_idle(&target, peer)?;
+            println!("\n== {case}: scale {scale}, {clients} clients, {isolation}");
+            let before = target.cpu_seconds()?;
+            let report = workload("run", peer, &all)?;
+            let cpu = target.cpu_seconds()? - before;
+            let rate = report.strip_prefix("target: ").and_then(|rest| rest.split(' ').next());
+            // Other statements and the final checks would count as the operations' cost.
+            if let Some(rate) = rate.filter(|_| name == "oltp" && !report.contains("background")) {
+                let operations = rate.parse::<f64>()? * f64::from(*seconds);
+                println!("CPU of target: {:.0} µs per operation", cpu * 1e6 / operations);
+            }
+        }
+    }
+    println!("peak memory of target: {} MiB\n", target.peak_kib()? >> 10);
+    Ok(())
+}
+
+/// Waits up to 20 s for the servers to finish the cleanup after earlier writes.
+fn wait_until_idle(target: &Server, peer: &Server) -> Result<()> {
+    let cpu = || -> Result<f64> { Ok(target.cpu_seconds()? + peer.cpu_seconds()?) };
+    for _ in 0..40 {
+        let before = cpu()?;
+        std::thread::sleep(Duration::from_millis(500));
+        if cpu()? - before <= 0.06 {
+            break;
+        }
+    }
+    Ok(())
+}
