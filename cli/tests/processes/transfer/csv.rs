@@ -96,6 +96,33 @@ fn an_existing_table_settles_empty_files_and_group_names() {
 }
 
 #[test]
+fn a_first_row_of_column_numbers_is_never_loaded_silently() {
+    let fixture = Fixture::new();
+    let warning = "line 1 is loaded as data";
+    for (number, (columns, file, flags, rows, warns)) in [
+        ("a int", "0\n7\n4\n", "", "(0) (4) (7)", true),
+        ("a int", "0\n", "", "(0)", true),
+        ("a text", "0\nx\ny\n", "", "(0) (x) (y)", true),
+        ("a int, b int", "0,1\n", "", "(0,1)", true),
+        ("", "0\n7\n4\n", "", "(0) (4) (7)", true),
+        ("a int", "0\n7\n4\n", "--header-rows 0", "(0) (4) (7)", false),
+        ("a int", "0\n7\n4\n", "--header-rows 1 --columns a", "(4) (7)", false),
+        ("a int", "1\n7\n4\n", "", "(1) (4) (7)", false),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let table = format!("t{number}");
+        if !columns.is_empty() {
+            fixture.node.sql(&format!("CREATE TABLE {table} ({columns})"));
+        }
+        let notes = fixture.notes(&table, file.as_bytes(), flags);
+        assert_eq!(notes.contains(warning), warns, "{file}\n{notes}");
+        assert_eq!(fixture.rows(&table).lines().collect::<Vec<_>>().join(" "), rows, "{file}");
+    }
+}
+
+#[test]
 fn what_a_column_would_lose_is_refused_or_counted() {
     let fixture = Fixture::new();
     fixture.node.sql("CREATE TABLE t (d date, ts timestamp(3), h time, n numeric(9,2))");
