@@ -265,6 +265,7 @@ impl Rewriter {
             hidden: _,
             generated,
             is_virtual: _,
+            not_null_name: _,
             identity: _,
             inherited: _,
         } = column;

@@ -14,7 +14,6 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 use txn::Mutant;
 use txn::db::Txn;
-use txn::version::Gate;
 
 use crate::errors::{listed, notice, warning};
 use crate::rewrite::Rewriter;
@@ -29,8 +28,6 @@ pub(crate) struct ScheduleMerge<'a> {
     /// The roles of the source and of the cluster.
     roles: [Roles; 2],
     resumes: bool,
-    /// A node of the previous release, which starts every TTL schedule, may adopt the job.
-    may_resume_anyway: bool,
     placed: PlacedSchedules,
 }
 
@@ -52,15 +49,7 @@ impl<'a> ScheduleMerge<'a> {
         roles: [Roles; 2],
     ) -> Self {
         let resumes = plan.resumes_schedules || txn.mutation(Mutant::RestoreResumesSchedules);
-        let may_resume_anyway = !txn.version().is_active(Gate::BackupSettings);
-        ScheduleMerge {
-            image,
-            plan,
-            roles,
-            resumes,
-            may_resume_anyway,
-            placed: PlacedSchedules::default(),
-        }
+        ScheduleMerge { image, plan, roles, resumes, placed: PlacedSchedules::default() }
     }
 
     /// Adds the schedules of a whole database. A copy has none, because any role that may copy a
@@ -147,13 +136,7 @@ impl<'a> ScheduleMerge<'a> {
             let text =
                 format!("row-level TTL is paused for tables in database {database}: {names}");
             let hint = "Find their schedules with SHOW SCHEDULES, and use RESUME SCHEDULE.";
-            let message = match self.may_resume_anyway {
-                true => warning(text).detail(
-                    "The upgrade is not finalized. TTL starts at once if a node of the previous release finishes the job.",
-                ),
-                false => notice(text),
-            };
-            self.placed.notices.push(message.hint(hint));
+            self.placed.notices.push(notice(text).hint(hint));
         }
         Ok(())
     }

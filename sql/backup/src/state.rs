@@ -11,6 +11,7 @@ use sql_schema::{codec, keys};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnOptions};
+use txn::version::Gate;
 use txn::{Timestamp, garbage};
 
 use crate::encryption::Cipher;
@@ -19,6 +20,13 @@ use crate::repository::Repository;
 
 /// How long a job without checkpoints, such as a paused one, holds back garbage collection.
 const PROTECTION: Duration = Duration::from_secs(24 * 3_600);
+
+/// Precedes the stored location of a restore or copy that starts before cluster version 3.
+///
+/// The previous release would start row-level TTL, and keep old OIDs in array constants. Its nodes
+/// adopt a running job only if they can open the job's location, and they cannot parse this one.
+/// They can still pause, cancel and revert the job, which an unknown kind of task would prevent.
+const UPGRADED_ONLY: &str = "upgraded:";
 
 const PLAN: u8 = b'p';
 const ACCESS: u8 = b's';
@@ -180,7 +188,12 @@ impl<'e> JobState<'e> {
         let mut txn = engine.db.begin(TxnOptions::default());
         let found = txn.get_many(&[key(PLAN, job.id), key(ACCESS, job.id)]).await.or_sql()?;
         let [Some(plan), Some(access)] = &found[..] else { return Err(replaced()) };
-        Ok(JobState::new(engine, job, codec::decode(plan)?, codec::decode(access)?))
+        let (mut plan, mut access): (Plan, Access) = (codec::decode(plan)?, codec::decode(access)?);
+        if let Some(location) = access.location.strip_prefix(UPGRADED_ONLY) {
+            access.location = location.to_owned();
+            plan.header.take_if(|header| header.id.is_empty());
+        }
+        Ok(JobState::new(engine, job, plan, access))
     }
 
     pub(crate) fn header(&self) -> SqlResult<&Header> {
@@ -192,8 +205,14 @@ impl<'e> JobState<'e> {
     }
 
     pub(crate) fn put_plan(&self, txn: &mut Txn) -> SqlResult<()> {
-        txn.put(key(PLAN, self.job.id), codec::encode(&self.plan)).or_sql()?;
-        txn.put(key(ACCESS, self.job.id), codec::encode(&self.access)).or_sql()
+        let (mut plan, mut access) = (self.plan.clone(), self.access.clone());
+        if plan.restore.is_some() && !txn.version().is_active(Gate::BackupSettings) {
+            access.location.insert_str(0, UPGRADED_ONLY);
+            // The previous release ignores the location of a job without a header, such as a copy.
+            plan.header.get_or_insert_default();
+        }
+        txn.put(key(PLAN, self.job.id), codec::encode(&plan)).or_sql()?;
+        txn.put(key(ACCESS, self.job.id), codec::encode(&access)).or_sql()
     }
 
     /// Writes the job's record, and renews its protection from garbage collection.

@@ -315,11 +315,24 @@ pub fn not_null_oid(owner: TableId, column: ColumnId) -> u32 {
     (owner.0 << COLUMN_BITS) | (u32::from(column.0) % (1 << COLUMN_BITS))
 }
 
-/// The name of a NOT NULL constraint. None is stored, so it is the default that PostgreSQL 18 would
-/// choose now. `column` is empty for a domain.
+/// The name of a NOT NULL constraint: the stored one, or else the default that PostgreSQL 18 would
+/// choose now. The column is empty for a domain.
 pub fn not_null_name(owner: &Descriptor, column: &str) -> String {
+    let is_taken = |name: &str| {
+        owner.relation().is_some_and(|table| table.constraint_names().any(|it| it == name))
+    };
+    let required = || owner.columns().iter().filter(|it| it.not_null && !it.hidden);
+    let holder = |name: &str| required().find(|it| it.not_null_name.as_deref() == Some(name));
+    // PostgreSQL 15 ignores these names, so scripts may repeat one. It then goes to the first column.
+    if let Some(name) =
+        required().find(|it| it.name == column).and_then(|it| it.not_null_name.as_deref())
+        && !is_taken(name)
+        && holder(name).is_some_and(|it| it.name == column)
+    {
+        return name.to_owned();
+    }
     let (mut name, mut number) = (generated_name(&owner.name, column, "not_null"), 0);
-    while owner.relation().is_some_and(|table| table.constraint_names().any(|it| it == name)) {
+    while is_taken(&name) || holder(&name).is_some() {
         number += 1;
         name = generated_name(&owner.name, column, &format!("not_null{number}"));
     }

@@ -309,6 +309,9 @@ struct Column {
     /// Since version 22.
     #[prost(bool, tag = "310")]
     is_virtual: bool,
+    /// Since version 22.
+    #[prost(string, optional, tag = "411")]
+    not_null_name: Option<String>,
     /// Since version 5: the column's enum type or enum element type.
     #[prost(message, optional, tag = "20")]
     enumeration: Option<Enumeration>,
@@ -477,6 +480,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         },
         generated: column.generated.clone(),
         is_virtual: column.is_virtual,
+        not_null_name: column.not_null_name.clone(),
         enumeration: enum_of(column.ty).map(encode_enum),
         made: made_of(column.ty),
         collation: collation_of(column.ty),
@@ -774,6 +778,7 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
             },
             generated: column.generated,
             is_virtual: column.is_virtual,
+            not_null_name: column.not_null_name,
             inherited: column.inherited,
         })
     });

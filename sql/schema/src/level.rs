@@ -16,7 +16,7 @@
 
 use std::collections::BTreeSet;
 
-use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
 use sql_catalog::descriptor::{Descriptor, Header, RelationKind, TableDescriptor};
 use sql_values::types::{SqlType, UserType};
 
@@ -163,17 +163,23 @@ pub fn keeps_interfaces(old: &[RoutineDescriptor], new: &[RoutineDescriptor]) ->
         // Each call looks up the body and the settings.
         let RoutineDescriptor { language, form, is_bound, .. } = *new;
         let (text, settings) = (new.text.clone(), new.settings.clone());
-        RoutineDescriptor { language, form, is_bound, text, settings, ..old.clone() } == *new
+        // A call does not write unless its plan expects that. Whether a PL/pgSQL function may write
+        // follows from its volatility, so the call then behaves as it did before the change.
+        let is_procedural = [old.language, language] == [Language::Procedural; 2];
+        let writes = if is_procedural { new.writes } else { old.writes };
+        let next = RoutineDescriptor { volatility: new.volatility, writes, ..old.clone() };
+        RoutineDescriptor { language, form, is_bound, text, settings, ..next } == *new
     };
     old.len() <= new.len() && old.iter().zip(new).all(is_kept)
 }
 
 /// Whether a change at level `Writes` may add a partition or an inheritance child.
 ///
-/// A new partition narrows the constraint of a default partition. A first inheritance child would
-/// oblige the readers of all tables to look for one (`store::children`).
+/// A new partition narrows the constraint of a default partition, whose writers therefore count as
+/// writers of the parent. A first inheritance child would oblige the readers of all tables to look
+/// for one (`store::children`).
 pub fn may_gain_children(table: &TableDescriptor) -> bool {
-    table.has_family() && table.family.default_partition().is_none()
+    table.has_family()
 }
 
 /// Returns the number of partitions or inheritance children.

@@ -10,7 +10,7 @@ use txn::db::{Config, Db};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use txn_testing::{CrashableScope, LocalCluster};
 
-use super::backups::{TABLE, attach, enter, first, kinds, mark_time, new_cluster};
+use super::backups::{TABLE, attach, enter, first, kinds, mark_time, new_cluster, stored};
 use super::jobs::{comes_to, youngest};
 use super::schema::pause;
 use super::transcript::Transcript;
@@ -56,7 +56,7 @@ async fn a_job_closes_one_chain_and_starts_the_next_wherever_its_node_crashes() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restore_promises_to_pause_ttl_only_after_the_upgrade() {
+async fn a_restore_pauses_ttl_during_and_after_the_upgrade() {
     let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
     let version = NodeVersion::new(VersionRange::BUILD);
     version.activate(ClusterVersion(2));
@@ -64,12 +64,42 @@ async fn a_restore_promises_to_pause_ttl_only_after_the_upgrade() {
         session(&node(&cluster, Env { version: version.clone(), ..cluster.env.clone() }, &store));
     ok(&mut root, "create table t (a int primary key) with (ttl_expire_after = '1 day')").await;
     ok(&mut root, "backup table t into '/b'").await;
-    for (name, state) in [("during", "01000"), ("afterwards", "00000")] {
+    for name in ["during", "afterwards"] {
         let mut output = Transcript::default();
         let restore = format!("restore from '/b' with new_table_name = {name}");
         root.simple_query(&restore, &mut output).await.unwrap();
         let about_ttl = output.notices.iter().find(|it| it.message.contains("TTL is paused"));
-        assert_eq!(about_ttl.map(|it| it.state.0), Some(state));
+        assert_eq!(about_ttl.map(|it| it.state.0), Some("00000"));
+        version.activate(ClusterVersion::NEWEST);
+    }
+}
+
+/// The previous release adopts a job only if it can parse the stored location.
+#[tokio::test(start_paused = true)]
+async fn a_restore_during_the_upgrade_is_left_to_upgraded_nodes() {
+    let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
+    let version = NodeVersion::new(VersionRange::BUILD);
+    version.activate(ClusterVersion(2));
+    let env = Env { version: version.clone(), ..cluster.env.clone() };
+    let survivor = node(&cluster, env.clone(), &store);
+    resume_jobs(&survivor);
+    let mut root = session(&survivor);
+    ok(&mut root, TABLE).await;
+    ok(&mut root, "backup table t into '/b'").await;
+    ok(&mut root, "create database original").await;
+    ok(&mut root, "create database copied template original").await;
+    store.state().latency_ms = 500;
+    for (name, is_reserved) in [("during", true), ("afterwards", false)] {
+        let life = Arc::new(CrashableScope::default());
+        let mortal = node(&cluster, Env { tasks: life.clone(), ..env.clone() }, &store);
+        let restore = format!("restore from '/b' with new_table_name = {name}, detached");
+        ok(&mut session(&mortal), &restore).await;
+        life.crash();
+        let records = stored(&survivor, &sql_schema::keys::backup_state(b's', &[])).await;
+        assert_eq!(records.len(), 1);
+        assert_eq!(records[0].windows(11).any(|it| it == b"upgraded:/b"), is_reserved);
+        comes_to(&mut root, "succeeded").await;
+        assert_eq!(first(&mut root, &format!("select count(*) from {name}")).await, "150");
         version.activate(ClusterVersion::NEWEST);
     }
 }

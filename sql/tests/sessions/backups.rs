@@ -52,7 +52,7 @@ pub(super) async fn kinds(session: &mut Session, text: &str) -> Vec<String> {
     lines.iter().filter_map(|line| Some(line.split(',').nth(1)?.to_owned())).collect()
 }
 
-async fn stored(engine: &SqlEngine, prefix: &[u8]) -> Vec<Bytes> {
+pub(super) async fn stored(engine: &SqlEngine, prefix: &[u8]) -> Vec<Bytes> {
     let span = sql::row::prefix_span(prefix);
     let mut txn = engine.db.begin(TxnOptions::default());
     let rows = txn.scan(span.start, span.end, 10_000).await.expect("scans");

@@ -95,3 +95,41 @@ async fn membership_options_that_would_be_ignored_are_refused() {
     ok(&mut client, "GRANT staff TO ann WITH ADMIN TRUE; SET ROLE ann").await;
     assert_eq!(state(&mut client, "GRANT staff TO bob GRANTED BY staff").await, "0A000");
 }
+
+#[tokio::test(start_paused = true)]
+async fn names_of_not_null_constraints_are_kept_after_the_upgrade() {
+    let (node, version) = super::lock_levels::unfinalized(&LocalCluster::new());
+    let mut client = session(&node);
+    let names = |table: &str| {
+        format!(
+            "SELECT string_agg(conname, ' ' ORDER BY conkey[1]) FROM pg_constraint
+            WHERE contype = 'n' AND conrelid = '{table}'::regclass"
+        )
+    };
+    ok(&mut client, "CREATE TABLE early (a int CONSTRAINT lost NOT NULL)").await;
+    version.activate(txn::version::ClusterVersion::NEWEST);
+    ok(&mut client, "SET postgres_version = 18").await;
+    assert_eq!(ok(&mut client, &names("early")).await[0], "early_a_not_null");
+
+    let create =
+        "CREATE TABLE t (a int CONSTRAINT one NOT NULL, b int, c int, CONSTRAINT two NOT NULL b);
+        INSERT INTO t SELECT g, g, nullif(g, 7) FROM generate_series(1, 300) g";
+    ok(&mut client, create).await;
+    // Jobs validate these two.
+    assert_eq!(state(&mut client, "ALTER TABLE t ADD CONSTRAINT failed NOT NULL c").await, "23502");
+    ok(&mut client, "UPDATE t SET c = 0").await;
+    ok(&mut client, "ALTER TABLE t ADD CONSTRAINT three NOT NULL c").await;
+    ok(&mut client, "ALTER TABLE t ADD d int CONSTRAINT four NOT NULL DEFAULT 1").await;
+    ok(&mut client, "ALTER TABLE t RENAME a TO z; CREATE TABLE heir () INHERITS (t); CREATE TABLE copied (LIKE t)").await;
+    for table in ["t", "heir", "copied"] {
+        assert_eq!(ok(&mut client, &names(table)).await[0], "one two three four", "{table}");
+    }
+    ok(&mut client, "ALTER TABLE t DROP CONSTRAINT one, DROP CONSTRAINT IF EXISTS two").await;
+    ok(&mut client, "ALTER TABLE t ALTER b SET NOT NULL").await;
+    assert_eq!(ok(&mut client, &names("t")).await[0], "t_b_not_null three four");
+
+    // PostgreSQL 15 accepts a repeated name.
+    ok(&mut client, "CREATE TABLE u (a int CONSTRAINT nn NOT NULL, b int CONSTRAINT nn NOT NULL)")
+        .await;
+    assert_eq!(ok(&mut client, &names("u")).await[0], "nn u_b_not_null");
+}

@@ -29,9 +29,8 @@ async fn the_next_statement_calls_a_replaced_function() {
         let overload = "create function f(int) returns int language sql as 'select 7'";
         assert_eq!(outcome(changer, overload, LONG).await, "00000");
         assert_eq!(ok(user, "select f(1)").await[0], "7", "{level}");
-        // Plans depend on the volatility.
-        let volatile = "create or replace function f() returns int language sql as 'select 3'";
-        assert_eq!(outcome(changer, volatile, LONG).await, "waits");
+        // Plans depend on whether a function is strict.
+        assert_eq!(outcome(changer, "alter function f() strict", LONG).await, "waits");
         ok(user, "commit").await;
     }
 }
@@ -156,7 +155,13 @@ async fn a_row_type_does_not_carry_a_value_past_a_new_domain_constraint() {
 }
 
 /// A parent `t` with one row, and a statement that gives it a child with a second one.
-const FAMILIES: [(&str, &str); 2] = [
+const FAMILIES: [(&str, &str); 3] = [
+    (
+        "create table t (id int primary key) partition by list (id);
+        create table a partition of t default; insert into t values (1)",
+        "create table b (id int primary key); insert into b values (2);
+        alter table t attach partition b for values in (2)",
+    ),
     (
         "create table t (id int primary key) partition by list (id);
         create table a partition of t for values in (1); insert into t values (1)",
@@ -305,5 +310,50 @@ async fn an_ingested_expression_index_keeps_readers_from_the_old_rows() {
         ok(builder, &build).await;
         let expected = if before.is_empty() { "00000" } else { "waits" };
         assert_eq!(outcome(reader, "select from t", LONG).await, expected, "{build}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_default_partition_takes_no_row_of_a_new_partition() {
+    let setup = "create table t (id int, n int) partition by list (id);
+        create table a partition of t for values in (1);
+        create table rest partition of t default partition by list (n);
+        create table leaf partition of rest for values in (0); create table b (id int, n int)";
+    let attach = "alter table t attach partition b for values in (2)";
+    for level in LEVELS {
+        for target in ["rest", "leaf"] {
+            let [changer, user] = &mut *pair(setup).await;
+            let (begin, insert) = (
+                format!("begin isolation level {level}"),
+                format!("insert into {target} values (2, 0)"),
+            );
+            ok(user, &format!("{begin}; {insert}")).await;
+            assert_eq!(outcome(changer, attach, LONG).await, "waits", "{level}");
+            ok(user, &format!("rollback; {begin}; select from t; insert into a values (1, 0)"))
+                .await;
+            assert_eq!(outcome(changer, attach, 5_000).await, "00000", "{level}");
+            let expected = if level == "read committed" { "23514" } else { "40001" };
+            assert_eq!(state(user, &format!("{insert}; commit")).await, expected, "{level}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_volatility_applies_from_the_next_statement() {
+    let setup = "create table log (n int); create function f(n int) returns int stable
+        language plpgsql as 'begin if n > 0 then insert into log values (n); end if; return n; end'";
+    for level in LEVELS {
+        let [changer, user] = &mut *pair(setup).await;
+        ok(user, &format!("begin isolation level {level}; select f(0)")).await;
+        ok(user, "declare early cursor for select f(1)").await;
+        assert_eq!(outcome(changer, "alter function f volatile", LONG).await, "00000");
+        assert_eq!(ok(user, "select f(2)").await[0], "2", "{level}");
+        // The cursor's plan expects no write.
+        assert_eq!(state(user, "savepoint s; fetch early").await, "0A000", "{level}");
+        ok(user, "rollback to s").await;
+        assert_eq!(outcome(changer, "alter function f stable", LONG).await, "00000");
+        assert_eq!(state(user, "savepoint s; select f(3)").await, "0A000", "{level}");
+        ok(user, "rollback to s; commit").await;
+        assert_eq!(ok(changer, "select sum(n) from log").await[0], "2", "{level}");
     }
 }

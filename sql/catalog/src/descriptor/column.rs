@@ -15,6 +15,8 @@ pub struct ColumnDescriptor {
     pub ty: SqlType,
     /// Declared NOT NULL.
     pub not_null: bool,
+    /// The name that a statement gave the NOT NULL constraint.
+    pub not_null_name: Option<String>,
     /// The default's expression as bound SQL; none means NULL.
     pub default: Option<String>,
     /// The value for rows written before the column was added. `None` means NULL.
@@ -91,9 +93,9 @@ impl ColumnDescriptor {
             hidden: false,
             generated: None,
             is_virtual: false,
+            not_null_name: None,
             identity: None,
             inherited: false,
         }
     }
 }
-

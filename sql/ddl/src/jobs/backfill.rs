@@ -27,7 +27,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::layout::{MARK, Transition};
-use sql_catalog::descriptor::{ColumnId, Descriptor, IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{
+    ColumnDescriptor, ColumnId, Descriptor, IndexDescriptor, TableDescriptor,
+};
 use sql_exec::store;
 use sql_plan::{Expr, Node, node};
 use sql_rows::{OrSql, Row, row};
@@ -356,6 +358,9 @@ async fn undo_statement(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<(
         (_, Some(Constraint::Check(at))) => {
             let mut table = (*old).clone();
             table.checks.remove(at);
+            let is_pending =
+                |it: &&mut ColumnDescriptor| !it.not_null && not_null_of(job) == Some(&*it.name);
+            table.columns.iter_mut().filter(is_pending).for_each(|it| it.not_null_name = None);
             Catalog::of(cx).update(&old, table)
         }
         (_, Some(Constraint::ForeignKey(at))) => {

@@ -569,7 +569,16 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         }
         return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
     };
+    // Callers need not wait for another volatility or other settings.
+    let is_compatible = !group.is_unbound
+        && matches!(&alter.action, AlterRoutineAction::Options(it) if it.strict.is_none() && it.others.is_empty());
+    let wanted = if is_compatible { Level::Privileges } else { Level::Structure };
+    let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
+    if cx.open.catalog.change_level() == Level::Privileges {
+        cx.open.catalog.do_without_lease(&mut cx.open.txn, group.id);
+    }
     let old = rights::begin_change_of_routine(cx, group.id, oid).await?;
+    cx.open.catalog.set_change_level(outer);
     let mut table = old.clone();
     let Some(at) = table.routines().iter().position(|routine| routine.oid == oid) else {
         return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
@@ -584,6 +593,9 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         }
         AlterRoutineAction::Options(options) => {
             set_options(cx, &mut table.routines_mut()[at], options).await?;
+            if !keeps_interfaces(old.routines(), table.routines()) {
+                cx.follow_object_change(old.id).await?;
+            }
             return Catalog::of(cx).update(&old, table);
         }
         AlterRoutineAction::Rename(name) => (old.schema.clone(), name.clone()),

@@ -354,6 +354,7 @@ async fn create_plain_table(
         generated: Vec::new(),
         computed: None,
         is_virtual: false,
+        not_null_name: None,
     };
     let create = CreateTable {
         name: name.clone(),

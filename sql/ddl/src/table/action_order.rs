@@ -48,7 +48,7 @@ pub(super) fn steps<'a>(
                 drops.push(action)
             }
             AlterAction::SetDefault { column, default: None }
-            | AlterAction::SetNotNull { column, not_null: false }
+            | AlterAction::SetNotNull { column, not_null: false, .. }
             | AlterAction::DropIdentity { column, .. }
             | AlterAction::DropExpression { column, .. }
                 if !added.contains(&column) =>

@@ -298,8 +298,9 @@ impl Alter for StatementContext<'_> {
                 Catalog::of(self).update(&old, table.clone())?;
                 change::check_expressions(self, &table).await
             }
-            AlterAction::SetNotNull { column: name, not_null } => {
-                set_not_null(self, &old, name, *not_null).await
+            AlterAction::SetNotNull { column, not_null, name } => {
+                let name = super::not_null_names::storable(&self.open.txn, name.as_deref());
+                set_not_null(self, &old, column, *not_null, name).await
             }
         }
     }
@@ -318,7 +319,9 @@ impl Alter for StatementContext<'_> {
         let mut table = (**old).clone();
         // Nullable until the rows have their values.
         check_spec(&table, spec)?;
-        add_column(&mut table, &ColumnSpec { not_null: false, ..spec.clone() })?;
+        let not_null_name =
+            super::not_null_names::storable(&self.open.txn, spec.not_null_name.as_deref());
+        add_column(&mut table, &ColumnSpec { not_null: false, not_null_name, ..spec.clone() })?;
         let id = ColumnId(old.next_column);
         let prepared =
             change::dry_run(self.open, old.id).and_then(|notes| notes.prepared(id)).cloned();
@@ -597,6 +600,7 @@ async fn set_not_null(
     old: &Table,
     name: &str,
     not_null: bool,
+    constraint: Option<String>,
 ) -> SqlResult<()> {
     let id = column(old, name)?.id;
     if !not_null {
@@ -611,19 +615,26 @@ async fn set_not_null(
     }
     if not_null && !column(old, name)?.not_null {
         if online::needs_job(cx, old).await? {
-            return defer_not_null(cx, old, name).await;
+            return defer_not_null(cx, old, name, constraint).await;
         }
         rows::check_no_nulls(cx, old, name).await?;
     }
     let mut table = (**old).clone();
     if let Some(at) = table.position(id) {
-        table.columns[at].not_null = not_null;
+        let column = &mut table.columns[at];
+        column.not_null = not_null;
+        column.not_null_name = column.not_null_name.take().or(constraint).filter(|_| not_null);
     }
     Catalog::of(cx).update(old, table)
 }
 
 /// Runs SET NOT NULL on a large table. A check enforces it until a job has validated the rows.
-async fn defer_not_null(cx: &mut StatementContext<'_>, old: &Table, name: &str) -> SqlResult<()> {
+async fn defer_not_null(
+    cx: &mut StatementContext<'_>,
+    old: &Table,
+    name: &str,
+    constraint: Option<String>,
+) -> SqlResult<()> {
     let check = CheckDescriptor {
         name: names::free_name(&mut Catalog::of(cx), old, &[name], "not_null", &[]).await?,
         // IS NOT NULL would test each field of a composite value.
@@ -637,6 +648,9 @@ async fn defer_not_null(cx: &mut StatementContext<'_>, old: &Table, name: &str) 
     let task = Task::Check(NamedCheck { name: check.name.clone(), expr, not_null });
     online::create_job(cx, old, name, task, true).await?;
     let mut table = (**old).clone();
+    if let Some(at) = table.position(check.columns[0]) {
+        table.columns[at].not_null_name = constraint;
+    }
     table.checks.push(check);
     Catalog::of(cx).update(old, table)
 }

@@ -66,18 +66,22 @@ pub(crate) async fn create_table(
         sources.push(parent);
     }
     let Inherited { parents, mut columns, mut constraints, only, checks, notices } = inherited;
-    for name in &create.not_null {
+    for (name, constraint) in &create.not_null {
         let Some(column) = columns.iter_mut().find(|column| column.name == *name) else {
             let text = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
             return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, text));
         };
         column.not_null = true;
+        column.not_null_name = constraint.clone().or(column.not_null_name.take());
     }
     sources.extend(parents.iter().cloned());
     definition::mark_copies(&sources, &mut columns, &mut constraints);
     ttl::add_column(&table.options, &mut columns, partition.is_some())?;
     for column in &columns {
-        let column = &lookup::typed(cx, column).await?;
+        let mut column = lookup::typed(cx, column).await?;
+        column.not_null_name =
+            super::not_null_names::storable(&cx.open.txn, column.not_null_name.as_deref());
+        let column = &column;
         check_spec(&table, column)?;
         add_column(&mut table, column)?;
     }
@@ -165,6 +169,7 @@ pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlR
         default: spec.default.clone(),
         generated: spec.computed.clone(),
         is_virtual: spec.is_virtual,
+        not_null_name: spec.not_null_name.clone(),
         ..ColumnDescriptor::new(ColumnId(table.next_column), &spec.name, spec.ty)
     });
     table.next_column += 1;

@@ -83,6 +83,7 @@ fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
         named: None,
         collation: None,
         not_null: column.not_null,
+        not_null_name: column.not_null_name.clone(),
         null: false,
         default: column.default.clone().filter(|_| column.identity.is_none()),
         generated: Vec::new(),
@@ -258,6 +259,7 @@ pub(super) async fn with_parents(
         *known = ColumnSpec {
             is_virtual: own.is_virtual || known.is_virtual,
             not_null: own.not_null || known.not_null,
+            not_null_name: own.not_null_name.or(known.not_null_name.take()),
             default: own.default.or(known.default.take()),
             computed: own.computed.or(known.computed.take()),
             generated: own.generated,
@@ -447,7 +449,7 @@ pub(super) async fn check_family(
         {
             format!("inherited constraint \"{from}\" must be renamed in child tables too")
         }
-        AlterAction::SetNotNull { column: name, not_null: false } if family.is_partition => {
+        AlterAction::SetNotNull { column: name, not_null: false, .. } if family.is_partition => {
             let is_demanded = |parent: &Table| {
                 visible(parent).any(|column| column.name == *name && column.not_null)
             };
@@ -608,7 +610,8 @@ async fn change_below(
             ..
         }) => {
             for column in columns {
-                let action = AlterAction::SetNotNull { column: column.clone(), not_null: true };
+                let action =
+                    AlterAction::SetNotNull { column: column.clone(), not_null: true, name: None };
                 let now = cx.begin_change(child).await?;
                 cx.alter(now, &action, notices).await?;
             }

@@ -150,6 +150,7 @@ async fn column_like(
         named: None,
         collation: None,
         not_null: column.not_null,
+        not_null_name: column.not_null_name.clone(),
         null: false,
         default,
         generated,

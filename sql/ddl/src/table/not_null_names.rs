@@ -1,4 +1,4 @@
-//! DROP CONSTRAINT for the NOT NULL constraints that `pg_constraint` lists under version 18.
+//! The names of the NOT NULL constraints that `pg_constraint` lists under version 18.
 
 use crate::change::Table;
 use sql_catalog::system::{PostgresVersion, not_null_name};
@@ -6,8 +6,15 @@ use sql_parse::{AlterAction, AlterTable};
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
+use txn::db::Txn;
+use txn::version::Gate;
 
-/// Replaces each such action by DROP NOT NULL.
+/// Returns the name to store. Until the upgrade is finalized it is ignored, as in the previous release.
+pub(super) fn storable(txn: &Txn, name: Option<&str>) -> Option<String> {
+    name.filter(|_| txn.version().is_active(Gate::NewerSql)).map(str::to_owned)
+}
+
+/// Replaces each DROP CONSTRAINT of such a constraint by DROP NOT NULL.
 pub(super) fn resolve(
     settings: &Settings,
     table: &Table,
@@ -25,12 +32,13 @@ pub(super) fn resolve(
             continue;
         };
         // A repeated migration may mean a check that had this name while the constraint was made.
-        if *if_exists {
+        if *if_exists && column.not_null_name.as_ref() != Some(name) {
             let error = SqlError::unsupported("IF EXISTS with the name of a NOT NULL constraint");
             let column = quoted_identifier(&column.name);
             return Err(error.hint(format!("Use ALTER COLUMN {column} DROP NOT NULL to drop it.")));
         }
-        *action = AlterAction::SetNotNull { column: column.name.clone(), not_null: false };
+        *action =
+            AlterAction::SetNotNull { column: column.name.clone(), not_null: false, name: None };
     }
     Ok(alter)
 }

@@ -355,6 +355,7 @@ pub(super) async fn columns_of_partition(
             SqlError::new(SqlState::UNDEFINED_COLUMN, text)
         })?;
         column.not_null |= own.not_null;
+        column.not_null_name = own.not_null_name.clone().or(column.not_null_name.take());
         if own.default.is_some() {
             column.default.clone_from(&own.default);
         }

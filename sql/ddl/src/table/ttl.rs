@@ -44,6 +44,7 @@ fn expiration_column(interval: &str) -> ColumnSpec {
         generated: Vec::new(),
         computed: None,
         is_virtual: false,
+        not_null_name: None,
     }
 }
 

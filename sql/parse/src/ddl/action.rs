@@ -90,6 +90,8 @@ pub enum AlterAction {
         column: String,
         /// True for SET, false for DROP.
         not_null: bool,
+        /// The name in ADD CONSTRAINT … NOT NULL.
+        name: Option<String>,
     },
     /// ALTER COLUMN … TYPE.
     SetType {
@@ -297,9 +299,11 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     }
     cursor.index = start;
     if cursor.eat("add")
-        && let Some(column) = table_element::not_null(cursor)?
+        && let Some((column, name)) = table_element::not_null(cursor)?
     {
-        return cursor.finish().map(|()| Some(AlterAction::SetNotNull { column, not_null: true }));
+        return cursor
+            .finish()
+            .map(|()| Some(AlterAction::SetNotNull { column, not_null: true, name }));
     }
     cursor.index = start;
     if let Some(action) = of_partition(cursor)? {

@@ -213,10 +213,10 @@ fn alter_action(
                     AlterAction::SetDefault { column, default: None }
                 }
                 AlterColumnOperation::SetNotNull => {
-                    AlterAction::SetNotNull { column, not_null: true }
+                    AlterAction::SetNotNull { column, not_null: true, name: None }
                 }
                 AlterColumnOperation::DropNotNull => {
-                    AlterAction::SetNotNull { column, not_null: false }
+                    AlterAction::SetNotNull { column, not_null: false, name: None }
                 }
                 AlterColumnOperation::SetDataType { data_type, using, .. } => {
                     let (ty, named) = types::resolve_or_name(data_type, source_map)?;

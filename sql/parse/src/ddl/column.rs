@@ -33,6 +33,8 @@ pub struct ColumnSpec {
     pub collation: Option<Name>,
     /// NOT NULL, explicit or implied by an inline PRIMARY KEY.
     pub not_null: bool,
+    /// The name of the NOT NULL constraint, if given.
+    pub not_null_name: Option<String>,
     /// An explicit NULL, which matters only if it conflicts with NOT NULL.
     pub null: bool,
     /// The DEFAULT expression as SQL text.
@@ -192,6 +194,7 @@ pub(super) fn column_spec(
         generated: serial.iter().map(|_| Generated::Serial).collect(),
         computed: None,
         is_virtual: false,
+        not_null_name: None,
     };
     for option in &column.options {
         let constraint = option.name.as_ref().map(fold);
@@ -203,6 +206,7 @@ pub(super) fn column_spec(
             }
             ColumnOption::NotNull => {
                 spec.not_null = true;
+                spec.not_null_name = spec.not_null_name.take().or(constraint);
                 continue;
             }
             ColumnOption::Default(expr) => {

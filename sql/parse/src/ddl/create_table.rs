@@ -35,8 +35,8 @@ pub struct CreateTable {
     pub partition_of: Option<PartitionOf>,
     /// INHERITS.
     pub inherits: Vec<Name>,
-    /// The columns of NOT NULL table constraints, which may be inherited.
-    pub not_null: Vec<String>,
+    /// The NOT NULL table constraints. Their columns may be inherited.
+    pub not_null: Vec<NotNull>,
     /// Storage parameters.
     pub options: Vec<(String, String)>,
 }
@@ -118,8 +118,8 @@ fn of(
     })
 }
 
-/// Removes the NOT NULL table constraints, and returns their columns.
-fn without_not_null(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Vec<String>)> {
+/// Removes the NOT NULL table constraints, and returns them.
+fn without_not_null(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Vec<NotNull>)> {
     let mut rest = Cursor { ..*cursor };
     let (mut kept, mut columns): (Vec<TokenWithSpan>, _) = (Vec::new(), Vec::new());
     let mut depth = 0usize;
@@ -181,3 +181,6 @@ fn without_own_clauses(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Pa
     }
     Ok((kept, parameters))
 }
+
+/// The column of a NOT NULL table constraint, and the constraint's name if given.
+type NotNull = (String, Option<String>);

@@ -27,20 +27,21 @@ pub(super) fn compression(cursor: &mut Cursor<'_>) -> SqlResult<()> {
 }
 
 /// Parses the table constraint `[CONSTRAINT name] NOT NULL column`, if it is next, and returns the
-/// column. As for a column constraint, the name is not kept.
-pub(super) fn not_null(cursor: &mut Cursor<'_>) -> SqlResult<Option<String>> {
+/// column and the name.
+pub(super) fn not_null(cursor: &mut Cursor<'_>) -> SqlResult<Option<(String, Option<String>)>> {
     let skip = if cursor.is("constraint") { 2 } else { 0 };
     if !cursor.is_at(skip, "not") || !cursor.is_at(skip + 1, "null") {
         return Ok(None);
     }
-    cursor.index += skip + 2;
+    let name = if cursor.eat("constraint") { Some(cursor.ident()?) } else { None };
+    cursor.index += 2;
     let column = cursor.ident()?;
     for clause in ["not valid", "no inherit"] {
         if cursor.eat(clause) {
             return Err(SqlError::unsupported(format!("NOT NULL ... {}", clause.to_uppercase())));
         }
     }
-    Ok(Some(column))
+    Ok(Some((column, name)))
 }
 
 /// Removes the clauses of CREATE TABLE and ALTER TABLE ... ADD that change nothing: ENFORCED, and

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::family::KeySource;
 use sql_catalog::descriptor::trigger::{Event, Timing, TriggerDescriptor};
-use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId};
 use sql_catalog::partition;
 use sql_parse as parse;
 use sql_plan::node::{self, Choice};
@@ -140,12 +140,13 @@ impl Binder<'_> {
         Ok(Some(Family { table: table.clone(), members }))
     }
 
-    /// Binds the partition constraint for a direct write to a partition.
+    /// Binds the partition constraint for a direct write to a partition. Also returns the
+    /// ancestors in whose default partition the table lies.
     pub(super) fn partition_condition(
         &mut self,
         table: &Arc<TableDescriptor>,
-    ) -> SqlResult<Option<Expr>> {
-        let mut conditions = Vec::new();
+    ) -> SqlResult<(Option<Expr>, Vec<TableId>)> {
+        let (mut conditions, mut default_of) = (Vec::new(), Vec::new());
         let mut child = table.clone();
         while child.family.is_partition {
             let parent = child.family.parents.first();
@@ -154,6 +155,8 @@ impl Binder<'_> {
             let parent =
                 parent.ok_or_else(|| SqlError::internal("parent of partition not found"))?;
             self.resolver.depend(&parent);
+            default_of
+                .extend((parent.family.default_partition() == Some(child.id)).then_some(parent.id));
             let bound = parent.family.bound_of(child.id);
             if let Some(text) = bound.and_then(|bound| partition::condition(&parent, bound)) {
                 let expression = parse::parse_expression(&text)?;
@@ -164,10 +167,11 @@ impl Binder<'_> {
         }
         // Check the root's constraint first.
         conditions.reverse();
-        Ok(match conditions.len() {
+        let condition = match conditions.len() {
             0 | 1 => conditions.pop(),
             _ => Some(Expr::And(conditions)),
-        })
+        };
+        Ok((condition, default_of))
     }
 
     /// A part of a partition key, over the table's columns.

@@ -36,8 +36,8 @@ impl Binder<'_> {
             None => self.bind_table_rules(table, table, writes)?,
         };
         own.fires.append(&mut self.bind_triggers(table, writes, false)?);
-        let partition = self.partition_condition(table)?;
-        Ok(WriteRules { partition, demands: target.demands(), ..own })
+        let (partition, default_of) = self.partition_condition(table)?;
+        Ok(WriteRules { partition, default_of, demands: target.demands(), ..own })
     }
 
     /// Binds a table's own generated columns, checks and row triggers. `named` is the statement's

@@ -41,7 +41,9 @@ const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion {
         byte: 22,
         gate: Gate::NewerSql,
-        is_needed: |table| table.columns().iter().any(|column| column.is_virtual),
+        is_needed: |table| {
+            table.columns().iter().any(|it| it.is_virtual || it.not_null_name.is_some())
+        },
     },
     GatedVersion {
         byte: 21,

@@ -19,12 +19,14 @@ pub(super) fn inserted(plan: &Plan) -> BTreeSet<TableId> {
 /// own plans.
 pub(super) fn written_tables(plan: &Plan) -> BTreeSet<TableId> {
     fn collect(node: &Node, found: &mut BTreeSet<TableId>) {
-        if let Node::Insert(node::Insert { table, leaves, .. })
-        | Node::Update(node::Update { table, leaves, .. })
-        | Node::Delete(node::Delete { table, leaves, .. })
-        | Node::Merge(node::Merge { table, leaves, .. }) = node
+        if let Node::Insert(node::Insert { table, leaves, rules, .. })
+        | Node::Update(node::Update { table, leaves, rules, .. })
+        | Node::Delete(node::Delete { table, leaves, rules, .. })
+        | Node::Merge(node::Merge { table, leaves, rules, .. }) = node
         {
             found.insert(table.id);
+            // ATTACH PARTITION waits only for the writers of the parent.
+            found.extend(&rules.default_of);
             found.extend(leaves.iter().flat_map(|leaves| &leaves.all).map(|leaf| leaf.table.id));
         }
         grow_stack(|| node.inputs(&mut |input, _| collect(input, found)));

@@ -345,7 +345,13 @@ impl StatementContext<'_> {
             let text = format!("function {} does not exist any more", call.function.name);
             SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
         })?;
+        let pin = self.calls.pin;
         let definer = self.enter_routine(group, routine).await?;
+        // The function may have become VOLATILE since this statement or cursor was planned.
+        if call.function.volatility != Volatility::Volatile || routine.writes && !written.writes {
+            self.calls.is_read_only = true;
+            self.calls.pin = pin;
+        }
         let mut cx = self.as_role(definer.as_ref());
         cx.arguments = Some(arguments_of(call.function.name, routine));
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
