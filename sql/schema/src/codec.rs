@@ -34,7 +34,7 @@ use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::{Datum, Held, UserType};
-use txn::db::TxnError;
+use txn::db::{Txn, TxnError};
 use txn::version::NodeVersion;
 
 use family::{Relatives, decode_family, encode_family};
@@ -383,17 +383,6 @@ pub(crate) struct NextId {
     pub(crate) id: u32,
 }
 
-/// A schema change's heartbeat. The change must commit before `until`.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct Heartbeat {
-    /// The schema change's ID.
-    #[prost(fixed64, tag = "1")]
-    pub(crate) owner: u64,
-    /// Raw timestamp.
-    #[prost(fixed64, tag = "2")]
-    pub(crate) until: u64,
-}
-
 /// Locks a table against writers that hold no schema lease.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Fence {
@@ -416,14 +405,6 @@ pub(crate) struct CommentRecord {
     pub(crate) text: String,
 }
 
-/// Keys that must be deleted.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct PendingDrop {
-    /// Raw timestamp of the deleting task's last heartbeat.
-    #[prost(fixed64, tag = "1")]
-    pub(crate) since: u64,
-}
-
 fn corrupted(what: &str) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, format!("the catalog holds {what}"))
 }
@@ -443,6 +424,14 @@ fn encode_as(version: u8, message: &impl Message) -> Bytes {
 /// Checks the version byte and decodes the message.
 pub fn decode<M: Message + Default>(bytes: &[u8]) -> SqlResult<M> {
     decode_up_to(VERSION, bytes)
+}
+
+/// Reads and decodes a record.
+pub(crate) async fn get<M: Message + Default>(
+    txn: &mut Txn,
+    key: Bytes,
+) -> Result<Option<M>, TxnError> {
+    txn.get(key).await?.map(|bytes| decode(&bytes).map_err(invalid)).transpose()
 }
 
 fn decode_up_to<M: Message + Default>(newest: u8, bytes: &[u8]) -> SqlResult<M> {

@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 use sql_catalog::descriptor::TableId;
-use txn::db::{LockWaitObserver, SessionLocks, TxnError, TxnMeta, TxnOptions};
+use txn::Timestamp;
+use txn::db::{LockWaitObserver, SessionLocks, TxnError, TxnMeta};
 use txn::version::Gate;
 
-use crate::codec::{self, invalid};
+use crate::claim::{self, Claim, Kind, Record};
 use crate::keys;
 use crate::lease::Leases;
 use crate::level::Level;
@@ -27,12 +28,8 @@ use crate::table_lock::{TableLock, TableLocks};
 
 /// Delay before the first check. Most waits end sooner, when idle nodes release their leases.
 const FIRST_CHECK: Duration = Duration::from_millis(400);
-/// Delay between checks.
-const NEXT_CHECK: Duration = Duration::from_secs(1);
 /// Delay before a victim checks again, in which records of finished waits disappear.
 const CONFIRMATION: Duration = Duration::from_millis(200);
-/// How long a record counts if it is not renewed.
-const LIFETIME: Duration = Duration::from_secs(4);
 /// Interval between the reports of a session that waits for an advisory lock.
 const REPORT_INTERVAL: Duration = Duration::from_millis(300);
 /// The most records that one check reads.
@@ -55,7 +52,7 @@ impl Holdings {
     }
 }
 
-/// The record of a wait.
+/// The record of a wait: a claim (`claim`) that each check renews.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Waiter {
     #[prost(message, required, tag = "1")]
@@ -84,6 +81,12 @@ pub(crate) struct Waiter {
     /// It waits for the leases in `drains` without owning the schema lock.
     #[prost(bool, tag = "371")]
     pub(crate) is_unlocked: bool,
+}
+
+impl Record for Waiter {
+    fn expiry(&self) -> Timestamp {
+        Timestamp::from_raw(self.until)
+    }
 }
 
 impl Waiter {
@@ -154,23 +157,13 @@ fn verdict(all: &[Waiter], own: &Waiter) -> Option<Verdict> {
     gives_way.then_some(Verdict::Abort)
 }
 
-fn with_timeout(leases: &Leases) -> TxnOptions {
-    let deadline = Some(leases.env().clock.monotonic() + LIFETIME);
-    TxnOptions { deadline, ..TxnOptions::default() }
-}
-
 /// Reads the current records, and deletes those that have expired.
 async fn waiters(leases: &Leases) -> Result<Vec<Waiter>, TxnError> {
-    let mut txn = leases.db().begin(with_timeout(leases));
-    let mut all = Vec::new();
-    for row in txn.peek_span(keys::waiters(), MAX_WAITERS).await?.to_vec() {
-        let waiter: Waiter = codec::decode(&row.value).map_err(invalid)?;
-        match waiter.until > txn.read_ts().raw() {
-            true => all.push(waiter),
-            false => txn.delete(row.key)?,
-        }
-    }
-    txn.commit().await.map(|_| all)
+    let mut txn = leases.db().begin(leases.claims.with_timeout(Kind::WAIT.lifetime));
+    let rows = txn.peek_span(keys::waiters(), MAX_WAITERS).await?.to_vec();
+    let live = claim::sweep::<Waiter>(&mut txn, rows)?;
+    txn.commit().await?;
+    Ok(live.into_iter().map(|(_, waiter)| waiter).collect())
 }
 
 /// Checks one wait for deadlocks. Dropping it deletes the wait's record.
@@ -178,7 +171,7 @@ pub(crate) struct Detector {
     leases: Arc<Leases>,
     waiter: Waiter,
     /// Set once the record may have been written.
-    id: Option<u64>,
+    claim: Option<Arc<Claim>>,
     next_check: Duration,
     is_suspect: bool,
 }
@@ -186,7 +179,7 @@ pub(crate) struct Detector {
 impl Detector {
     pub(crate) fn new(leases: &Arc<Leases>, waiter: Waiter) -> Self {
         let next_check = leases.env().clock.monotonic() + FIRST_CHECK;
-        Detector { leases: leases.clone(), waiter, id: None, next_check, is_suspect: false }
+        Detector { leases: leases.clone(), waiter, claim: None, next_check, is_suspect: false }
     }
 
     /// Runs a check if one is due. A check that fails is repeated later.
@@ -200,34 +193,33 @@ impl Detector {
             return None;
         }
         let verdict = Box::pin(self.check()).await.ok().flatten();
-        let delay = if verdict.is_some() { CONFIRMATION } else { NEXT_CHECK };
+        let delay = if verdict.is_some() { CONFIRMATION } else { Kind::WAIT.interval };
         self.next_check = self.leases.env().clock.monotonic() + delay;
         let was_suspect = std::mem::replace(&mut self.is_suspect, verdict.is_some());
         verdict.filter(|_| was_suspect)
     }
 
     async fn check(&mut self) -> Result<Option<Verdict>, TxnError> {
-        let env = self.leases.env();
-        let id = *self.id.get_or_insert_with(|| env.rng.next_u64());
-        self.waiter.until = env.clock.now().saturating_add(LIFETIME).raw();
-        let mut txn = self.leases.db().begin(with_timeout(&self.leases));
-        txn.put(keys::waiter(id), codec::encode(&self.waiter))?;
-        txn.commit().await?;
+        let (claims, waiter) = (&self.leases.claims, self.waiter.clone());
+        let claim = self.claim.get_or_insert_with(|| {
+            let owner = claims.env.rng.next_u64();
+            claims.claim(Kind::WAIT, keys::waiter(owner), owner)
+        });
+        let written = claim.write(claims.with_timeout(Kind::WAIT.lifetime), move |txn, term| {
+            let record = Waiter { until: term.until.raw(), ..waiter.clone() };
+            Box::pin(std::future::ready(term.put(txn, &record).map(Some)))
+        });
+        written.await?;
         Ok(verdict(&waiters(&self.leases).await?, &self.waiter))
     }
 }
 
 impl Drop for Detector {
     fn drop(&mut self) {
-        let Some(id) = self.id else { return };
-        let mut txn = self.leases.db().begin(with_timeout(&self.leases));
-        let delete = async move {
-            if txn.delete(keys::waiter(id)).is_ok() {
-                // If this fails, the record expires.
-                let _ = txn.commit().await;
-            }
-        };
-        self.leases.env().tasks.spawn("schema wait", Box::pin(delete));
+        let Some(claim) = &self.claim else { return };
+        claim.release(self.leases.claims.with_timeout(Kind::WAIT.lifetime), |txn, term| {
+            Box::pin(std::future::ready(txn.delete(term.key)))
+        });
     }
 }
 
@@ -288,7 +280,7 @@ impl LockWaitObserver for Holder {
                 }
             }
         };
-        self.leases.env().tasks.spawn("schema wait", Box::pin(report));
+        self.leases.env().tasks.spawn(Kind::WAIT.name, Box::pin(report));
     }
 }
 

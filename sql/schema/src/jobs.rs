@@ -11,7 +11,7 @@
 //! - J2. A job's row names at most one *runner*. Every transaction in which a runner writes locks
 //!   the row and checks that name. This fences a replaced or paused runner regardless of its clock.
 //! - J3. Progress commits atomically with the work it records.
-//! - J4. The runner's separate heartbeat only determines when another node may adopt the job.
+//! - J4. The runner's separate claim (`claim`) only determines when another node may adopt the job.
 //! - J5. Whoever waits for an advisory lock of the session that awaits a job also waits for the job.
 //!   Each runner therefore reports its waits as that session's.
 
@@ -27,14 +27,13 @@ use sql_catalog::descriptor::roles::BOOTSTRAP_NAME;
 use sql_rows::OrSql;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{cut_bytes, kept};
-use txn::Timestamp;
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnMeta, TxnOptions};
+use txn::db::{Db, Txn, TxnError, TxnMeta, TxnOptions};
 use txn::version::Gate;
 
-use crate::codec::{self, Heartbeat, invalid};
+use crate::claim::{self, Claim, Heartbeat, Kind, Record};
+use crate::codec::{self, invalid};
 use crate::keys;
 use crate::lease::Leases;
-use crate::schema_lock::{ALIVE, heartbeat};
 
 /// Maximum number of active jobs scanned. Each was started by a statement that waited for it.
 const MAX_ACTIVE: usize = 10_000;
@@ -453,9 +452,8 @@ async fn is_orphan(txn: &mut Txn, job: &Job) -> Result<bool, TxnError> {
     if !is_due || job.task.is_none() {
         return Ok(false);
     }
-    let Some(bytes) = txn.get(keys::runner(job.id)).await? else { return Ok(true) };
-    let heartbeat: Heartbeat = codec::decode(&bytes).map_err(invalid)?;
-    Ok(Timestamp::from_raw(heartbeat.until) <= txn.read_ts())
+    let heartbeat = codec::get::<Heartbeat>(txn, keys::runner(job.id)).await?;
+    Ok(heartbeat.is_none_or(|heartbeat| heartbeat.has_expired(txn.read_ts())))
 }
 
 /// The jobs that wait for a runner.
@@ -471,45 +469,40 @@ pub async fn orphans(db: &Db) -> Result<Vec<JobKey>, TxnError> {
     Ok(orphans)
 }
 
-/// Becomes a job's runner, if it waits for one.
+/// Becomes a job's runner, if it waits for one. The caller runs [`Claim::heartbeats`] beside the job.
 #[txn::boxed]
-pub async fn adopt(leases: &Leases, key: JobKey, runner: u64) -> Result<Option<Job>, TxnError> {
-    let heartbeat =
-        Heartbeat { owner: runner, until: leases.env().clock.now().saturating_add(ALIVE).raw() };
-    let adopted = leases.db().run(TxnOptions::default(), move |txn| {
+pub async fn adopt(
+    leases: &Leases,
+    key: JobKey,
+    runner: u64,
+) -> Result<Option<(Job, Arc<Claim>)>, TxnError> {
+    let claim = leases.claims.claim(Kind::JOB_RUNNER, keys::runner(key.id), runner);
+    let adopted = claim.write(TxnOptions::default(), move |txn, term| {
         Box::pin(async move {
-            let Some(bytes) = txn.get(keys::job(key.table, key.id)).await? else { return Ok(None) };
-            let mut job = decode(&bytes)?;
+            let found = codec::get::<Job>(txn, keys::job(key.table, key.id)).await?;
+            let Some(mut job) = found else { return Ok(None) };
             // An earlier attempt may have committed without an acknowledgement.
             if job.runner != Some(runner) && !is_orphan(txn, &job).await? {
-                return Ok::<_, TxnError>(None);
+                return Ok(None);
             }
             job.runner = Some(runner);
             put(txn, &job)?;
-            txn.put(keys::runner(job.id), codec::encode(&heartbeat))?;
+            term.put_heartbeat(txn)?;
             Ok(Some(job))
         })
     });
-    adopted.await
-}
-
-/// Renews a runner's heartbeat until it expires or another runner takes over.
-#[txn::boxed]
-pub async fn live(leases: &Arc<Leases>, key: JobKey, runner: u64) {
-    let deadline = CommitDeadline::new(leases.env().clock.now().saturating_add(ALIVE));
-    let life = Arc::new(());
-    heartbeat(leases.clone(), keys::runner(key.id), runner, deadline, Arc::downgrade(&life)).await;
+    let adopted = adopted.await?;
+    Ok(adopted.map(|(job, _)| (job, claim)))
 }
 
 /// Creates jobs for index builds abandoned by nodes without job support.
 #[txn::boxed]
 pub async fn inherit_builds(leases: &Leases, now: i64) -> SqlResult<()> {
     let mut txn = leases.db().begin(TxnOptions::default());
-    let (start, end) = keys::builds();
-    for row in txn.scan(start, end, MAX_ACTIVE).await.or_sql()? {
-        let heartbeat: Heartbeat = codec::decode(&row.value)?;
-        let is_over = Timestamp::from_raw(heartbeat.until) <= txn.read_ts();
-        let Some((table, index)) = keys::build_in(&row.key).filter(|_| is_over) else { continue };
+    for (key, _) in
+        claim::expired::<Heartbeat>(&mut txn, keys::builds(), MAX_ACTIVE).await.or_sql()?
+    {
+        let Some((table, index)) = keys::build_in(&key) else { continue };
         let mut job = Job {
             id: leases.ids().allocate(leases.db(), 1).await?,
             database: DatabaseId::FIRST.0,
@@ -525,7 +518,7 @@ pub async fn inherit_builds(leases: &Leases, now: i64) -> SqlResult<()> {
         // The client expects an unfinished build to leave nothing behind.
         job.cancel();
         put(&mut txn, &job).or_sql()?;
-        txn.delete(row.key).or_sql()?;
+        txn.delete(key).or_sql()?;
     }
     txn.commit().await.map(|_| ()).or_sql()
 }

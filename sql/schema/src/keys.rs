@@ -18,7 +18,7 @@
 //! | `T` + kind + name | join tokens and revoked credentials (`credentials`) |
 //! | `b` + table id + index number | index build heartbeat of a node without job support |
 //! | `x` + key prefix | pending deletion of a dropped object's keys |
-//! | `L` + 1, 2 or 3 + owner | claim, heartbeat or pending flag of staged indexes (`staging`) |
+//! | `L` + 1, 2 or 3 + owner | spans, heartbeat or pending flag of staged indexes (`staging`) |
 //! | `s` + table id | sequence state |
 //! | `o` + table id + column + sequence id | a column owns a sequence |
 //! | `u` + sequence id + table id + column | a column default uses a sequence |
@@ -524,7 +524,7 @@ pub(crate) fn prefix_of_pending_drop(key: &Bytes) -> Bytes {
 /// The rows of an owner of staged indexes.
 #[derive(Clone, Copy)]
 pub(crate) enum StagingRow {
-    Claim = 1,
+    Spans = 1,
     Heartbeat = 2,
     Pending = 3,
 }

@@ -1,7 +1,7 @@
 //! Schema leases let a node use a descriptor without reading it in every transaction.
 //!
 //! A lease guarantees that no commit in `[start, end)` uses another version of the table. The node
-//! writes it as a catalog row, in a transaction that also reads the descriptor and finds the
+//! writes it as a claim (`claim`), in a transaction that also reads the descriptor and finds the
 //! table's schema lock free.
 //!
 //! A schema change revokes leases by taking the schema lock, which each node polls several times a
@@ -40,7 +40,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
@@ -51,6 +50,7 @@ use txn::db::{Db, Txn, TxnError, TxnOptions};
 use txn::{Env, Timestamp};
 
 use crate::absent_overloads::AbsentOverloads;
+use crate::claim::{Claims, Kind, Record};
 use crate::codec::{self, invalid};
 use crate::descriptor_cache::DescriptorCache;
 use crate::ids::Ids;
@@ -61,10 +61,8 @@ use crate::level::Level;
 use crate::schema_lock_state::{HeldLock, held_lock, held_schema_locks};
 use crate::statistics::Statistics;
 
-/// Lease duration, which bounds a change's wait for a dead or partitioned node.
-const DURATION: Duration = Duration::from_secs(10);
 /// A lease in use is renewed when less is left.
-const RENEW_BELOW: Duration = Duration::from_secs(5);
+const RENEW_BELOW: Duration = Kind::SCHEMA_LEASE.renew_below();
 /// Longest that a transaction waits for a lease before it does without.
 const ACQUIRE: Duration = Duration::from_secs(1);
 /// Schema lock polling interval, roughly how long a change waits for an idle node.
@@ -91,8 +89,6 @@ struct State {
     busy: BTreeSet<TableId>,
     /// The `keep` task is running.
     is_polling: bool,
-    /// Prefixes being deleted (`pending_drops`).
-    clearing: BTreeSet<Bytes>,
     /// The latest timestamp at which a local transaction relied on a lease (L10).
     relied_until: Timestamp,
 }
@@ -111,13 +107,12 @@ impl Release {
     /// Removes the leases from the node's row, unless they have been renewed (L6, L10).
     pub(crate) async fn write(self, txn: &mut Txn) -> Result<(), TxnError> {
         let own = keys::lease(self.table, self.holder);
-        let Some(bytes) = txn.get(own.clone()).await? else { return Ok(()) };
-        let row: LeaseRecord = codec::decode(&bytes).map_err(invalid)?;
+        let Some(row) = codec::get::<LeaseRecord>(txn, own.clone()).await? else { return Ok(()) };
         let left = row.with_ends(|level, end| match Some(end) <= self.ends[level as usize] {
             true => Timestamp::ZERO,
             false => end,
         });
-        match left.blocks_until(Level::Structure) == Timestamp::ZERO {
+        match left.expiry() == Timestamp::ZERO {
             true => txn.delete(own)?,
             false => txn.put(own, codec::encode(&left))?,
         }
@@ -131,8 +126,7 @@ pub type Sweep = fn(&Arc<Leases>) -> BoxFuture<'_, ()>;
 
 /// A node's leases. One for all its sessions.
 pub struct Leases {
-    db: Db,
-    env: Env,
+    pub(crate) claims: Arc<Claims>,
     /// Identifies this incarnation's lease rows. It is random because a restarted node cannot
     /// account for its predecessor's in-flight commits.
     holder: u64,
@@ -156,8 +150,7 @@ impl Leases {
         let (ids, settled) = (Ids::default(), Notify::new());
         let absent_overloads = AbsentOverloads::new(built_ins);
         Arc::new(Leases {
-            db,
-            env,
+            claims: Claims::new(db, env),
             holder,
             ids,
             sweep,
@@ -170,7 +163,7 @@ impl Leases {
     }
 
     pub(crate) fn db(&self) -> &Db {
-        &self.db
+        &self.claims.db
     }
 
     /// Returns the node's table statistics.
@@ -184,7 +177,7 @@ impl Leases {
     }
 
     pub(crate) fn env(&self) -> &Env {
-        &self.env
+        &self.claims.env
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -218,7 +211,7 @@ impl Leases {
             }
             held.begin_use(cached, level)?
         };
-        let now = self.env.clock.now();
+        let now = self.env().clock.now();
         if now.saturating_add(RENEW_BELOW) >= lease.end {
             self.want(table);
         }
@@ -231,7 +224,7 @@ impl Leases {
     /// harmless: versions only increase, so one that is current twice was current in between.
     pub async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
         let end = self.end_of(lease);
-        let enough = self.env.clock.now().saturating_add(RENEW_BELOW / 4);
+        let enough = self.env().clock.now().saturating_add(RENEW_BELOW / 4);
         if end.is_some_and(|end| end > enough) {
             return end;
         }
@@ -265,7 +258,7 @@ impl Leases {
             }
         };
         // After a timeout the caller finds no lease and does without (L5).
-        let _ = self.env.clock.timeout(ACQUIRE, wait).await;
+        let _ = self.env().clock.timeout(ACQUIRE, wait).await;
     }
 
     /// Acquires a private lease despite a held schema lock (L8).
@@ -290,7 +283,7 @@ impl Leases {
             leases.state().busy.remove(&table.id);
             leases.settled.notify_waiters();
         };
-        self.env.tasks.spawn("schema lease", Box::pin(task));
+        self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
     }
 
     async fn take_or_renew(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
@@ -309,10 +302,9 @@ impl Leases {
         QualifiedTableId { database, id }: QualifiedTableId,
         request: Option<Request>,
     ) -> Result<Option<Taken>, TxnError> {
-        let end = self.env.clock.now().saturating_add(DURATION);
-        let own = keys::lease(id, self.holder);
-        let found = self.db.run(TxnOptions::default(), move |txn| {
-            let own = own.clone();
+        let claim =
+            self.claims.claim(Kind::SCHEMA_LEASE, keys::lease(id, self.holder), self.holder);
+        let found = claim.write(TxnOptions::default(), move |txn, term| {
             Box::pin(async move {
                 let schema_lock = held_lock(txn, id).await?;
                 let shared = schema_lock
@@ -321,7 +313,7 @@ impl Leases {
                 let is_allowed = |level: &Level| {
                     schema_lock.is_none_or(|schema_lock| !schema_lock.is_shut_for(*level))
                 };
-                let Some(level) = level.filter(is_allowed) else { return Ok::<_, TxnError>(None) };
+                let Some(level) = level.filter(is_allowed) else { return Ok(None) };
                 let Some(bytes) = txn.get(keys::descriptor(database, id)).await? else {
                     return Ok(None);
                 };
@@ -332,19 +324,18 @@ impl Leases {
                     return Ok(None);
                 }
                 // A concurrent attempt on this node may have written a later expiration. Keep it.
-                let written = match txn.get(own.clone()).await? {
-                    Some(bytes) => codec::decode::<LeaseRecord>(&bytes).map_err(invalid)?,
-                    None => LeaseRecord::default(),
-                };
+                let written: LeaseRecord =
+                    codec::get(txn, term.key.clone()).await?.unwrap_or_default();
                 let record = LeaseRecord { version: table.version, ..written }
-                    .with_ends(|at, old| if at <= level { old.max(end) } else { old });
-                txn.put(own, codec::encode(&record))?;
+                    .with_ends(|at, old| if at <= level { old.max(term.until) } else { old });
+                term.put(txn, &record)?;
                 Ok(Some((table, level, shared, txn.read_ts())))
             })
         });
-        let Some((table, level, shared, read_at)) = found.await? else { return Ok(None) };
+        let Some(((table, level, shared, read_at), _)) = found.await? else { return Ok(None) };
+        let end = claim.deadline.get();
         // The version is current from its read timestamp until `end` (L9).
-        let start = self.env.clock.reach(read_at).await;
+        let start = self.env().clock.reach(read_at).await;
         Ok(Some(Taken { table, level, start, end, shared }))
     }
 
@@ -356,19 +347,19 @@ impl Leases {
             (state.held.begin_use(taken, level), !std::mem::replace(&mut state.is_polling, true))
         };
         if begin {
-            self.env.tasks.spawn("schema lease keeper", Box::pin(self.clone().keep()));
+            self.env().tasks.spawn("schema lease keeper", Box::pin(self.clone().keep()));
         }
         lease
     }
 
     /// Releases revoked leases and renews those in use (L7), until none remain.
     async fn keep(self: Arc<Self>) {
-        let mut swept = self.env.clock.monotonic();
+        let mut swept = self.env().clock.monotonic();
         // A running sweep holds a second reference.
         let sweeping = Arc::new(());
         loop {
-            self.env.clock.pace(POLL_INTERVAL).await;
-            let now = self.env.clock.now();
+            self.env().clock.pace(POLL_INTERVAL).await;
+            let now = self.env().clock.now();
             {
                 let mut state = self.state();
                 state.held.forget(now);
@@ -382,13 +373,13 @@ impl Leases {
                 self.release_unused(id, schema_lock.level).await;
             }
             // An overloaded node may have let a lease lapse just now.
-            let since = now.saturating_sub(DURATION);
+            let since = now.saturating_sub(Kind::SCHEMA_LEASE.lifetime);
             let ending =
                 self.state().held.in_use_and_ending(since, now.saturating_add(RENEW_BELOW));
             for (table, level, epoch) in ending {
                 self.in_background(table, Some(Request { level, epoch: Some(epoch) }));
             }
-            let time = self.env.clock.monotonic();
+            let time = self.env().clock.monotonic();
             if time.saturating_sub(swept) >= SWEEP && Arc::strong_count(&sweeping) == 1 {
                 swept = time;
                 // A sweep may wait for intents, which must not delay renewals.
@@ -397,27 +388,17 @@ impl Leases {
                     (leases.sweep)(&leases).await;
                     drop(sweeping);
                 };
-                self.env.tasks.spawn("schema sweep", Box::pin(task));
+                self.env().tasks.spawn("schema sweep", Box::pin(task));
             }
         }
     }
 
-    /// Requests the deletion of `prefix`. Returns false if it is already running on this node.
-    pub(crate) fn begin_clearing(&self, prefix: &Bytes) -> bool {
-        self.state().clearing.insert(prefix.clone())
-    }
-
-    pub(crate) fn end_clearing(&self, prefix: &Bytes) {
-        self.state().clearing.remove(prefix);
-    }
-
     /// Returns whether another node, or more than `own` local transactions, lease the table.
     pub(crate) async fn has_other_users(&self, id: TableId, own: usize) -> Result<bool, TxnError> {
-        let (mut txn, (start, end)) = (self.db.begin(TxnOptions::default()), keys::leases(id));
+        let (mut txn, (start, end)) = (self.db().begin(TxnOptions::default()), keys::leases(id));
         for row in txn.scan(start, end, MAX_LEASES).await? {
             let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
-            let is_live = lease.blocks_until(Level::Structure) >= txn.read_ts();
-            if is_live && row.key != keys::lease(id, self.holder) {
+            if !lease.has_expired(txn.read_ts()) && row.key != keys::lease(id, self.holder) {
                 return Ok(true);
             }
         }
@@ -426,16 +407,14 @@ impl Leases {
 
     /// Tables whose schema lock is held.
     async fn closed(&self) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
-        let deadline = Some(self.env.clock.monotonic() + POLL_TIMEOUT);
-        let mut txn = self.db.begin(TxnOptions { deadline, ..TxnOptions::default() });
-        held_schema_locks(&mut txn).await
+        held_schema_locks(&mut self.db().begin(self.claims.with_timeout(POLL_TIMEOUT))).await
     }
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones
     /// (L6).
     pub async fn release_unused(&self, id: TableId, change: Level) {
         let Some(release) = self.withdraw(id, change) else { return };
-        let removed = self.db.run(TxnOptions::default(), move |txn| Box::pin(release.write(txn)));
+        let removed = self.db().run(TxnOptions::default(), move |txn| Box::pin(release.write(txn)));
         if removed.await.is_ok() {
             self.forget_released(release);
         }
@@ -443,7 +422,7 @@ impl Leases {
 
     /// Stops sharing the leases that block a change at this level, and returns the unused ones.
     pub(crate) fn withdraw(&self, table: TableId, change: Level) -> Option<Release> {
-        let now = self.env.clock.now();
+        let now = self.env().clock.now();
         let State { held, relied_until, .. } = &mut *self.state();
         held.withdraw(table, change);
         let ends =

@@ -8,6 +8,7 @@ use sql_catalog::descriptor::{Descriptor, Header, TableId};
 use txn::Timestamp;
 use txn::db::CommitDeadline;
 
+use crate::claim::Record;
 use crate::level::Level;
 
 /// With this many cached leases, the expired ones are removed before another is added.
@@ -25,6 +26,12 @@ pub(crate) struct LeaseRecord {
     pub(crate) writes_end: Option<u64>,
     #[prost(fixed64, optional, tag = "131")]
     pub(crate) privileges_end: Option<u64>,
+}
+
+impl Record for LeaseRecord {
+    fn expiry(&self) -> Timestamp {
+        self.blocks_until(Level::Structure)
+    }
 }
 
 impl LeaseRecord {

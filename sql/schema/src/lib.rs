@@ -3,7 +3,8 @@
 //! Versioned descriptors live in the system range (`keys`). Nodes lease one version of a table at a
 //! time (`lease`), and a transaction must commit before the leases it used expire. A schema change
 //! takes the table's schema lock (`schema_lock`), which blocks new leases, and waits for existing
-//! leases to drain. A transaction sees its own changes immediately.
+//! leases to drain. A transaction sees its own changes immediately. Leases, locks and all
+//! other state that must not outlive a dead node are claims (`claim`).
 //!
 //! # Example: an online index build
 //!
@@ -51,6 +52,8 @@ pub mod links;
 pub mod salvage;
 pub mod sequence;
 pub mod statistics;
+
+pub mod claim;
 
 mod lease_state;
 mod schema_lock_state;

@@ -1,8 +1,8 @@
 //! Background deletion of the keys of dropped tables and indexes.
 //!
 //! The dropping transaction records the key prefix in one catalog row. After the commit, its node
-//! deletes a few keys individually, and more by span. Any other node takes over if it finds the row
-//! abandoned.
+//! deletes a few keys individually, and more by span. Any other node takes over once the row, which
+//! is a claim (`claim`), has expired.
 //!
 //! - R1. The span receives no further writes: IDs are never reused, and transactions that use the
 //!   old descriptor cannot commit.
@@ -21,7 +21,8 @@ use txn::Timestamp;
 use txn::db::{Txn, TxnError, TxnOptions};
 use txn::zone_config::MAX_ZONE_CONFIGS;
 
-use crate::codec::{self, PendingDrop, invalid};
+use crate::claim::{self, Kind, Record};
+use crate::codec;
 use crate::keys;
 use crate::lease::Leases;
 
@@ -31,48 +32,48 @@ const FEW_KEYS: usize = 500;
 const FEW_BYTES: usize = 1 << 20;
 /// Exceeds the longest interval between garbage collection passes.
 const GC_MARGIN: Duration = Duration::from_secs(300);
-/// Time without a heartbeat after which another node takes over.
-const ABANDONED: Duration = Duration::from_secs(30);
 /// Maximum number of deletions that a sweep starts.
 const MAX_SWEPT: usize = 100;
 
-/// Records `prefix` for deletion, in the transaction that drops its object.
-pub(crate) fn record(leases: &Leases, txn: &mut Txn, prefix: &[u8]) -> Result<(), TxnError> {
-    txn.put(keys::pending_drops(prefix), sign(leases))
+/// The claim of whichever node deletes the keys. The deletion is idempotent, so it names no owner.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct PendingDrop {
+    /// Raw timestamp of the last renewal.
+    #[prost(fixed64, tag = "1")]
+    since: u64,
 }
 
-fn sign(leases: &Leases) -> Bytes {
-    codec::encode(&PendingDrop { since: leases.env().clock.now().raw() })
+impl Record for PendingDrop {
+    fn expiry(&self) -> Timestamp {
+        Timestamp::from_raw(self.since).saturating_add(Kind::PENDING_DROP.lifetime)
+    }
+}
+
+/// Records `prefix` for deletion, in the transaction that drops its object.
+pub(crate) fn record(leases: &Leases, txn: &mut Txn, prefix: &[u8]) -> Result<(), TxnError> {
+    let since = leases.env().clock.now().raw();
+    txn.put(keys::pending_drops(prefix), codec::encode(&PendingDrop { since }))
 }
 
 /// Deletes the keys in the background, unless this node is already doing so.
 pub(crate) fn clear(leases: &Arc<Leases>, prefix: Bytes) {
-    if !leases.begin_clearing(&prefix) {
-        return;
-    }
-    let leases = leases.clone();
-    let tasks = leases.env().tasks.clone();
-    let task = async move {
-        if let Err(error) = delete(&leases, &prefix).await {
-            tracing::debug!(%error, "failed to delete dropped table or index data");
-        }
-        leases.end_clearing(&prefix);
-    };
-    tasks.spawn("debris", Box::pin(task));
+    let key = keys::pending_drops(&prefix);
+    leases.claims.reclaim(Kind::PENDING_DROP, key, Box::pin(delete(leases.clone(), prefix)));
 }
 
-async fn delete(leases: &Leases, prefix: &Bytes) -> Result<(), TxnError> {
-    let (db, row, span) = (leases.db(), keys::pending_drops(prefix), prefix_span(prefix));
+async fn delete(leases: Arc<Leases>, prefix: Bytes) -> Result<(), TxnError> {
+    let (db, row, span) = (leases.db(), keys::pending_drops(&prefix), prefix_span(&prefix));
     let options = TxnOptions::default();
     if db.run(options, |txn| Box::pin(delete_few(txn, row.clone(), span.clone()))).await? {
         return Ok(());
     }
+    let claim = leases.claims.claim(Kind::PENDING_DROP, row.clone(), 0);
     for range in db.ranges(span.clone()).await? {
-        let heartbeat = sign(leases);
-        db.run(options, |txn| {
-            Box::pin(std::future::ready(txn.put(row.clone(), heartbeat.clone())))
-        })
-        .await?;
+        let renewed = claim.write(options, |txn, term| {
+            let since = term.until.saturating_sub(Kind::PENDING_DROP.lifetime).raw();
+            Box::pin(std::future::ready(term.put(txn, &PendingDrop { since }).map(Some)))
+        });
+        renewed.await?;
         db.clear_span(range.start.max(span.start.clone())..range.end.min(span.end.clone())).await?;
     }
     db.run(options, |txn| Box::pin(finish_or_postpone(txn, row.clone(), span.clone()))).await
@@ -108,16 +109,12 @@ async fn finish_or_postpone(txn: &mut Txn, row: Bytes, span: Range<Bytes>) -> Re
 /// Takes over abandoned deletions.
 pub(crate) async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     let mut txn = leases.db().begin(TxnOptions::default());
-    let (start, end) = keys::all_pending_drops();
-    let mut started = 0;
     // Rows that wait for a GC age (R3) must not hide the others.
-    for entry in txn.scan(start, end, MAX_SWEPT + MAX_ZONE_CONFIGS).await? {
-        let pending_drops: PendingDrop = codec::decode(&entry.value).map_err(invalid)?;
-        let since = Timestamp::from_raw(pending_drops.since);
-        if since.saturating_add(ABANDONED) < txn.read_ts() && started < MAX_SWEPT {
-            started += 1;
-            clear(leases, keys::prefix_of_pending_drop(&entry.key));
-        }
+    let (span, limit) = (keys::all_pending_drops(), MAX_SWEPT + MAX_ZONE_CONFIGS);
+    for (key, _) in
+        claim::expired::<PendingDrop>(&mut txn, span, limit).await?.iter().take(MAX_SWEPT)
+    {
+        clear(leases, keys::prefix_of_pending_drop(key));
     }
     Ok(())
 }

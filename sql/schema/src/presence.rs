@@ -1,7 +1,7 @@
 //! Presence records track which databases have sessions and make those sessions terminate.
 //!
-//! A node keeps one row per database in use, holding its sessions' commit deadline. The first
-//! database cannot be dropped and needs none.
+//! A node keeps one claim (`claim`) per database in use, which bounds its sessions' commits. The
+//! first database cannot be dropped and needs none.
 //!
 //! - P1. A transaction that writes or renews the row verifies that the database exists. One that
 //!   drops or renames a database verifies that no unexpired row exists.
@@ -23,17 +23,14 @@ use sql_catalog::descriptor::{Descriptor, ObjectDefinition};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::db::{Db, Txn, TxnError, TxnOptions};
 
-use crate::codec::{self, invalid};
+use crate::claim::{self, Claim, Kind, Record};
+use crate::codec;
 use crate::descriptor_cache::DescriptorCache;
 use crate::lease::Leases;
 use crate::{databases, keys};
 
-/// Row lifetime, which bounds how long a dead node blocks DROP DATABASE.
-const ALIVE: Duration = Duration::from_secs(10);
-/// Remaining lifetime at which the row is renewed.
-const RENEW_BELOW: Duration = Duration::from_secs(7);
 /// Interval between checks for remaining sessions, and ticks between polls of the row.
 const TICK: Duration = Duration::from_millis(100);
 const TICKS: u32 = 5;
@@ -51,12 +48,17 @@ struct Row {
     evicted: bool,
 }
 
+impl Record for Row {
+    fn expiry(&self) -> Timestamp {
+        Timestamp::from_raw(self.until)
+    }
+}
+
 /// A node's presence in a database. It lasts as long as a session or a transaction holds it.
 pub struct Presence {
     /// The database in use.
     pub database: Database,
-    key: Bytes,
-    deadline: CommitDeadline,
+    claim: Arc<Claim>,
     is_over: AtomicBool,
     /// Cache of the database's decoded descriptors.
     pub(crate) decoded: DescriptorCache,
@@ -91,15 +93,15 @@ impl Presence {
     }
 
     /// Bounds a commit by the row's expiration (P2).
-    pub(crate) fn bind(&self, txn: &mut Txn, now: Timestamp) -> SqlResult<()> {
+    pub(crate) fn bind(&self, txn: &mut Txn) -> SqlResult<()> {
         if let Some(error) = self.lost() {
             return Err(error);
         }
-        if now >= self.deadline.get() {
+        if !self.claim.is_alive() {
             let text = "could not serialize access: this node's database heartbeat expired";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
-        txn.commit_before(self.deadline.clone());
+        txn.commit_before(self.claim.deadline.clone());
         Ok(())
     }
 
@@ -134,53 +136,54 @@ impl Presences {
         {
             return Ok(known);
         }
+        let owner = self.leases.env().rng.next_u64();
         let presence = Arc::new(Presence {
-            key: keys::presence(database.id, self.leases.env().rng.next_u64()),
+            claim: self.leases.claims.claim(
+                Kind::PRESENCE,
+                keys::presence(database.id, owner),
+                owner,
+            ),
             database,
-            deadline: CommitDeadline::new(Timestamp::ZERO),
             is_over: AtomicBool::new(false),
             decoded: DescriptorCache::default(),
             roles: Mutex::default(),
         });
-        if !self.look(&presence, TxnOptions::default()).await.or_sql()? {
+        if !self.poll(&presence, TxnOptions::default()).await.or_sql()? {
             return Err(databases::unknown(&presence.database.name));
         }
         open(&self.known).insert(presence.database.id, Arc::downgrade(&presence));
-        self.leases.env().tasks.spawn("presence", Box::pin(self.clone().keep(presence.clone())));
+        self.leases
+            .env()
+            .tasks
+            .spawn(Kind::PRESENCE.name, Box::pin(self.clone().keep(presence.clone())));
         Ok(presence)
     }
 
     /// Renews the row until no session remains, terminating sessions on eviction.
     async fn keep(self: Arc<Self>, presence: Arc<Presence>) {
-        let clock = &self.leases.env().clock;
-        while !self.rest(&presence).await {
+        while !self.wait_for_poll(&presence).await {
             if presence.lost().is_some() {
                 // Repeat for sessions that had no connection yet last time.
                 self.sessions.terminate_in(presence.database.id);
                 continue;
             }
-            let deadline = Some(clock.monotonic() + POLL_TIMEOUT);
             // On failure, retry at the next poll.
-            if self.look(&presence, TxnOptions { deadline, ..TxnOptions::default() }).await
+            if self.poll(&presence, self.leases.claims.with_timeout(POLL_TIMEOUT)).await
                 == Ok(false)
             {
                 presence.is_over.store(true, Ordering::Relaxed);
                 self.sessions.terminate_in(presence.database.id);
             }
         }
-        let (key, relied_until) = (presence.key.clone(), self.leases.relied_until());
-        let removed = self.leases.db().run(TxnOptions::default(), move |txn| {
-            let key = key.clone();
+        let relied_until = self.leases.relied_until();
+        presence.claim.release(TxnOptions::default(), move |txn, term| {
             txn.commit_after(relied_until);
-            Box::pin(async move { txn.delete(key) })
+            Box::pin(std::future::ready(txn.delete(term.key)))
         });
-        if let Err(error) = removed.await {
-            tracing::debug!(%error, "failed to delete database presence record");
-        }
     }
 
     /// Waits for the next poll. If no session remains, unregisters the presence and returns true.
-    async fn rest(&self, presence: &Arc<Presence>) -> bool {
+    async fn wait_for_poll(&self, presence: &Arc<Presence>) -> bool {
         for _ in 0..TICKS {
             self.leases.env().clock.pace(TICK).await;
             let mut known = open(&self.known);
@@ -193,34 +196,30 @@ impl Presences {
     }
 
     /// Polls the row and renews it if due (P1, P4). Returns false if the sessions must terminate.
-    async fn look(&self, presence: &Arc<Presence>, options: TxnOptions) -> Result<bool, TxnError> {
-        let now = self.leases.env().clock.now();
-        let is_due = presence.deadline.get() <= now.saturating_add(RENEW_BELOW);
-        let until = now.saturating_add(ALIVE);
-        let (key, database) = (presence.key.clone(), presence.database.clone());
-        let looked = self.leases.db().run(options, move |txn| {
-            let (key, id, name) = (key.clone(), database.id, database.name.clone());
+    async fn poll(&self, presence: &Presence, options: TxnOptions) -> Result<bool, TxnError> {
+        let Presence { claim, database, .. } = presence;
+        if !claim.is_due() {
+            let key = keys::presence(database.id, claim.owner);
+            return Ok(!is_evicted(&mut self.leases.db().begin(options), key).await?);
+        }
+        let (id, name) = (database.id, database.name.clone());
+        let renewed = claim.write(options, move |txn, term| {
+            let name = name.clone();
             Box::pin(async move {
-                let row = txn.get(key.clone()).await?;
-                let row = row.map(|row| codec::decode::<Row>(&row)).transpose().map_err(invalid)?;
-                if row.is_some_and(|row| row.evicted) {
-                    return Ok::<_, TxnError>(false);
+                if is_evicted(txn, term.key.clone()).await?
+                    || databases::find(txn, &name).await?.is_none_or(|found| found.id != id)
+                {
+                    return Ok(None);
                 }
-                if is_due {
-                    if databases::find(txn, &name).await?.is_none_or(|found| found.id != id) {
-                        return Ok(false);
-                    }
-                    txn.put(key, codec::encode(&Row { until: until.raw(), evicted: false }))?;
-                }
-                Ok(true)
+                term.put(txn, &Row { until: term.until.raw(), evicted: false }).map(Some)
             })
         });
-        let stays = looked.await?;
-        if stays && is_due {
-            presence.deadline.extend(until);
-        }
-        Ok(stays)
+        Ok(renewed.await?.is_some())
     }
+}
+
+async fn is_evicted(txn: &mut Txn, key: Bytes) -> Result<bool, TxnError> {
+    Ok(codec::get::<Row>(txn, key).await?.is_some_and(|row| row.evicted))
 }
 
 /// Returns whether no node has sessions in `database` (P1). Deletes expired rows and, if `evicts`,
@@ -233,19 +232,12 @@ pub async fn is_deserted(
 ) -> Result<bool, TxnError> {
     let (start, end) = keys::presences(database);
     let rows = txn.scan(start, end, MAX_ROWS).await?;
-    let mut is_deserted = rows.len() < MAX_ROWS;
-    for entry in rows {
-        let row: Row = codec::decode(&entry.value).map_err(invalid)?;
-        if Timestamp::from_raw(row.until) < txn.read_ts() {
-            txn.delete(entry.key)?;
-            continue;
-        }
-        is_deserted = false;
-        if evicts && !row.evicted {
-            txn.put(entry.key, codec::encode(&Row { evicted: true, ..row }))?;
-        }
+    let is_complete = rows.len() < MAX_ROWS;
+    let live = claim::sweep::<Row>(txn, rows)?;
+    for (key, row) in live.iter().filter(|(_, row)| evicts && !row.evicted) {
+        txn.put(key.clone(), codec::encode(&Row { evicted: true, ..*row }))?;
     }
-    Ok(is_deserted)
+    Ok(is_complete && live.is_empty())
 }
 
 /// Runs `is_deserted` in its own transaction.

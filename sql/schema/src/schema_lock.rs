@@ -1,7 +1,7 @@
 //! Schema locks: per-table locks with which schema changes drain leases (L3 and L4 of `lease`).
 //!
 //! A held schema lock is two rows. The schema lock row names its owner, a schema change, and the
-//! heartbeat row (`Heartbeat`) holds the owner's expiration. The change deletes the
+//! heartbeat row is the owner's claim (`claim`). The change deletes the
 //! schema lock row in its own transaction. Separate transactions renew the heartbeat, which is the
 //! change's commit deadline. A schema lock is first *held* (draining), then *shut* (drained):
 //!
@@ -13,8 +13,7 @@
 //!
 //! - B1. A schema lock is held at a timestamp if its owner's heartbeat is unexpired at that
 //!   timestamp. Otherwise it is open.
-//! - B2. Only the owner renews a heartbeat, and only before it expires, so the schema lock never
-//!   lapses between heartbeats.
+//! - B2. A held schema lock never lapses between heartbeats (K4 of `claim`).
 //! - B3. Taking a schema lock writes both rows, so an expired owner can neither renew nor commit.
 //! - B4. The change commits before its latest acknowledged heartbeat expires.
 //! - B5. A schema lock written by an older build without heartbeats is shut until the time in its
@@ -33,14 +32,14 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use crate::codec::{self, Fence, Heartbeat, invalid};
+use crate::claim::{self, Claim, Kind};
+use crate::codec::{self, Fence};
 use crate::deadlock::{Detector, Holder, Verdict, Waiter};
 use crate::keys;
 use crate::lease::{Leases, MAX_LEASES, Release};
@@ -49,14 +48,6 @@ use crate::level::Level;
 use crate::schema_lock_state::{HeldLock, SchemaLock, held_lock, held_schema_locks};
 use crate::table_lock::TableLock;
 
-/// Heartbeat lifetime, which bounds how long a crashed change blocks others.
-pub(crate) const ALIVE: Duration = Duration::from_secs(10);
-/// Heartbeat interval.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
-/// Retry delay after a failed heartbeat.
-const HEARTBEAT_RETRY: Duration = Duration::from_millis(500);
-/// Timeout for one heartbeat.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Initial and maximum delay when polling a schema lock or leases.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LAST_PAUSE: Duration = Duration::from_millis(50);
@@ -271,27 +262,18 @@ async fn with_wanted(
 pub struct SchemaLockGuard {
     leases: Arc<Leases>,
     table: TableId,
-    owner: u64,
+    claim: Arc<Claim>,
     /// The level at which it is shut.
     level: Level,
-    deadline: CommitDeadline,
     /// A fence may have been written.
     is_fenced: bool,
-    /// Heartbeats continue until this is dropped.
-    life: Arc<()>,
 }
 
 impl SchemaLockGuard {
     fn new(leases: &Arc<Leases>, table: TableId, level: Level) -> Self {
-        SchemaLockGuard {
-            leases: leases.clone(),
-            table,
-            owner: leases.env().rng.next_u64(),
-            level,
-            deadline: CommitDeadline::new(Timestamp::ZERO),
-            is_fenced: false,
-            life: Arc::default(),
-        }
+        let owner = leases.env().rng.next_u64();
+        let claim = leases.claims.claim(Kind::SCHEMA_LOCK, keys::heartbeat(table), owner);
+        SchemaLockGuard { leases: leases.clone(), table, claim, level, is_fenced: false }
     }
 
     /// Takes the schema lock if it is free, without draining any lease. The caller must drop it or
@@ -356,37 +338,29 @@ impl SchemaLockGuard {
         lock_timeout: Option<Duration>,
         release: Option<Release>,
     ) -> Result<Seized, TxnError> {
-        let SchemaLockGuard { table, owner, level, .. } = *self;
-        let until = self.leases.env().clock.now().saturating_add(ALIVE);
-        let seized = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
+        let SchemaLockGuard { table, level, .. } = *self;
+        let seized = self.claim.write(TxnOptions::default(), move |txn, term| {
             Box::pin(async move {
                 txn.set_lock_timeout(lock_timeout);
                 // An earlier attempt may have committed without an acknowledgement.
-                if held_lock(txn, table).await?.is_some_and(|found| found.owner != owner) {
-                    return Ok::<_, TxnError>(Seized::No);
+                if held_lock(txn, table).await?.is_some_and(|found| found.owner != term.owner) {
+                    return Ok(None);
                 }
                 let mut is_shut = false;
                 if let Some(release) = release {
                     release.write(txn).await?;
                     is_shut = is_drained(txn, table, level).await?;
                 }
-                txn.put(keys::schema_lock(table), codec::encode(&row(owner, level, !is_shut)))?;
                 txn.put(
-                    keys::heartbeat(table),
-                    codec::encode(&Heartbeat { owner, until: until.raw() }),
+                    keys::schema_lock(table),
+                    codec::encode(&row(term.owner, level, !is_shut)),
                 )?;
-                Ok(if is_shut { Seized::Shut } else { Seized::Held })
+                term.put_heartbeat(txn)?;
+                Ok(Some(if is_shut { Seized::Shut } else { Seized::Held }))
             })
         });
-        let (seized, at) = seized.await?;
-        if seized == Seized::No {
-            return Ok(seized);
-        }
-        self.deadline.extend(until);
-        let (deadline, life) = (self.deadline.clone(), Arc::downgrade(&self.life));
-        let heartbeats =
-            heartbeat(self.leases.clone(), keys::heartbeat(table), owner, deadline, life);
-        self.leases.env().tasks.spawn("schema gate", Box::pin(heartbeats));
+        let Some((seized, at)) = seized.await? else { return Ok(Seized::No) };
+        self.claim.keep_alive();
         if let Some(release) = release {
             self.leases.forget_released(release);
             // The change next reads at the local time, which must not precede the leases' end.
@@ -401,7 +375,7 @@ impl SchemaLockGuard {
         wait.begin(Some(level));
         loop {
             self.leases.release_unused(self.table, level).await;
-            let is_shut = shut(&self.leases, self.table, self.owner, level).await.or_sql()?;
+            let is_shut = shut(&self.leases, self.table, self.claim.owner, level).await.or_sql()?;
             if is_shut.ok_or_else(lost)?
                 || self.leases.env().mutation(Mutant::SchemaChangeDoesNotWait)
             {
@@ -428,7 +402,8 @@ impl SchemaLockGuard {
     pub(crate) async fn lower(&mut self) -> SqlResult<()> {
         // If the write is cancelled, a later `raise` must not trust the old level.
         self.level = Level::Writes;
-        let is_shut = shut(&self.leases, self.table, self.owner, self.level).await.or_sql()?;
+        let is_shut =
+            shut(&self.leases, self.table, self.claim.owner, self.level).await.or_sql()?;
         if is_shut == Some(true) { Ok(()) } else { Err(lost()) }
     }
 
@@ -439,7 +414,7 @@ impl SchemaLockGuard {
 
     /// Returns false if the heartbeat expired. The change may then take the schema lock again.
     pub fn is_alive(&self) -> bool {
-        self.leases.env().clock.now() < self.deadline.get()
+        self.claim.is_alive()
     }
 
     /// Reads the schema lock in the change's transaction, ordering its later reads after every
@@ -448,28 +423,28 @@ impl SchemaLockGuard {
     pub async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
         let bytes = txn.peek(keys::schema_lock(self.table)).await;
         let schema_lock: SchemaLock = codec::decode(&bytes.or_sql()?.ok_or_else(lost)?)?;
-        if schema_lock.owner != self.owner {
+        if schema_lock.owner != self.claim.owner {
             return Err(lost());
         }
-        txn.commit_before(self.deadline.clone());
+        txn.commit_before(self.claim.deadline.clone());
         Ok(())
     }
 
     /// Returns the deadline for the change's commit (B4).
     pub(crate) fn deadline(&self) -> CommitDeadline {
-        self.deadline.clone()
+        self.claim.deadline.clone()
     }
 
     /// Releases the schema lock of a change that was rolled back, and lets the rest of its
     /// transaction commit at any time.
     pub(crate) fn abandon(self) {
-        self.deadline.extend(Timestamp::MAX);
+        self.claim.deadline.extend(Timestamp::MAX);
     }
 
     /// Writes the fence against unleased writers (B7) and waits for the local clock to pass it.
     pub async fn fence(&mut self) -> Result<(), TxnError> {
         self.is_fenced = true;
-        let (table, owner) = (self.table, self.owner);
+        let (table, owner) = (self.table, self.claim.owner);
         let fenced = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
             Box::pin(async move {
                 // Reading the schema lock orders the fence after it, as validity requires. An owner
@@ -489,15 +464,9 @@ impl SchemaLockGuard {
     }
 }
 
-/// Reads the table's fence, valid or not.
-async fn fence_of(txn: &mut Txn, table: TableId) -> Result<Option<Fence>, TxnError> {
-    let bytes = txn.get(keys::fence(table)).await?;
-    bytes.map(|bytes| codec::decode(&bytes)).transpose().map_err(invalid)
-}
-
 /// Returns whether the table has a valid fence at the read timestamp (B7).
 pub async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
-    let Some(fence) = fence_of(txn, table).await? else { return Ok(false) };
+    let Some(fence) = codec::get::<Fence>(txn, keys::fence(table)).await? else { return Ok(false) };
     Ok(held_lock(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
 }
 
@@ -508,16 +477,24 @@ pub fn release_in(txn: &mut Txn, table: TableId) -> SqlResult<()> {
 
 impl Drop for SchemaLockGuard {
     fn drop(&mut self) {
-        let (leases, table, owner) = (self.leases.clone(), self.table, self.owner);
-        let is_fenced = self.is_fenced;
-        let task = async move {
-            // Failure is harmless: the schema lock lapses when its heartbeat expires.
-            let opened = open(&leases, table, owner, is_fenced).await;
-            if let Err(error) = opened {
-                tracing::debug!(%error, table = table.0, "failed to open schema gate");
-            }
-        };
-        self.leases.env().tasks.spawn("schema gate", Box::pin(task));
+        let (table, is_fenced) = (self.table, self.is_fenced);
+        // Another change may hold the schema lock by now, so each row's owner is checked.
+        self.claim.release(TxnOptions::default(), move |txn, term| {
+            Box::pin(async move {
+                let schema_lock = codec::get::<SchemaLock>(txn, keys::schema_lock(table)).await?;
+                if schema_lock.is_some_and(|found| found.owner == term.owner) {
+                    txn.delete(keys::schema_lock(table))?;
+                }
+                let fence = Some(Fence { owner: term.owner });
+                if is_fenced && codec::get::<Fence>(txn, keys::fence(table)).await? == fence {
+                    txn.delete(keys::fence(table))?;
+                }
+                if term.own_heartbeat(txn).await?.is_some() {
+                    txn.delete(term.key)?;
+                }
+                Ok(())
+            })
+        });
     }
 }
 
@@ -536,15 +513,9 @@ fn row(owner: u64, level: Level, renewable: bool) -> SchemaLock {
 async fn is_drained(txn: &mut Txn, table: TableId, level: Level) -> Result<bool, TxnError> {
     let (start, end) = keys::leases(table);
     let rows = txn.scan(start, end, MAX_LEASES).await?;
-    let mut is_last = rows.len() < MAX_LEASES;
-    for row in rows {
-        let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
-        is_last &= lease.blocks_until(level) < txn.read_ts();
-        if lease.blocks_until(Level::Structure) < txn.read_ts() {
-            txn.delete(row.key)?;
-        }
-    }
-    Ok(is_last)
+    let is_complete = rows.len() < MAX_LEASES;
+    let live = claim::sweep::<LeaseRecord>(txn, rows)?;
+    Ok(is_complete && live.iter().all(|(_, lease)| lease.blocks_until(level) <= txn.read_ts()))
 }
 
 /// Shuts the schema lock at `level` if no affected lease remains (L3), or leaves it held at that
@@ -572,84 +543,4 @@ async fn shut(
     // The change next reads at the local time, which must not precede the leases' end.
     leases.env().clock.reach(at).await;
     Ok(is_shut)
-}
-
-/// Sends heartbeats and extends `deadline` until `life` is dropped or the heartbeat expires.
-pub(crate) async fn heartbeat(
-    leases: Arc<Leases>,
-    key: Bytes,
-    owner: u64,
-    deadline: CommitDeadline,
-    life: Weak<()>,
-) {
-    let clock = leases.env().clock.clone();
-    let mut pause = HEARTBEAT_INTERVAL;
-    while clock.now() < deadline.get() {
-        clock.sleep(pause).await;
-        if life.strong_count() == 0 {
-            return;
-        }
-        let until = clock.now().saturating_add(ALIVE);
-        match renew(&leases, &key, Heartbeat { owner, until: until.raw() }).await {
-            Ok(true) => {
-                deadline.extend(until);
-                pause = HEARTBEAT_INTERVAL;
-            }
-            Ok(false) => return,
-            Err(_) => pause = HEARTBEAT_RETRY,
-        }
-    }
-}
-
-/// Renews a heartbeat. Returns false if it has expired or has another owner (B2).
-pub(crate) async fn renew(leases: &Leases, key: &Bytes, next: Heartbeat) -> Result<bool, TxnError> {
-    let deadline = Some(leases.env().clock.monotonic() + HEARTBEAT_TIMEOUT);
-    let key = key.clone();
-    let renewed = leases.db().run(TxnOptions { deadline, ..TxnOptions::default() }, move |txn| {
-        let key = key.clone();
-        Box::pin(async move {
-            let Some(last) = txn.get(key.clone()).await? else { return Ok(false) };
-            let last: Heartbeat = codec::decode(&last).map_err(invalid)?;
-            if last.owner != next.owner {
-                return Ok::<_, TxnError>(false);
-            }
-            txn.commit_before(CommitDeadline::new(Timestamp::from_raw(last.until)));
-            txn.put(key, codec::encode(&next))?;
-            Ok(true)
-        })
-    });
-    match renewed.await {
-        Err(TxnError::DeadlineExceeded) => Ok(false),
-        renewed => renewed,
-    }
-}
-
-/// Releases the schema lock if this owner holds it.
-async fn open(
-    leases: &Leases,
-    table: TableId,
-    owner: u64,
-    is_fenced: bool,
-) -> Result<(), TxnError> {
-    let opened = leases.db().run(TxnOptions::default(), move |txn| {
-        Box::pin(async move {
-            if let Some(bytes) = txn.get(keys::schema_lock(table)).await? {
-                let schema_lock: SchemaLock = codec::decode(&bytes).map_err(invalid)?;
-                if schema_lock.owner == owner {
-                    txn.delete(keys::schema_lock(table))?;
-                }
-            }
-            if is_fenced && fence_of(txn, table).await? == Some(Fence { owner }) {
-                txn.delete(keys::fence(table))?;
-            }
-            if let Some(bytes) = txn.get(keys::heartbeat(table)).await? {
-                let heartbeat: Heartbeat = codec::decode(&bytes).map_err(invalid)?;
-                if heartbeat.owner == owner {
-                    txn.delete(keys::heartbeat(table))?;
-                }
-            }
-            Ok::<_, TxnError>(())
-        })
-    });
-    opened.await
 }

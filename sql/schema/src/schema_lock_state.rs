@@ -5,7 +5,8 @@ use sql_catalog::descriptor::TableId;
 use txn::Timestamp;
 use txn::db::{Txn, TxnError};
 
-use crate::codec::{self, Heartbeat, invalid};
+use crate::claim::{Heartbeat, Record};
+use crate::codec::{self, invalid};
 use crate::keys;
 use crate::level::Level;
 
@@ -37,8 +38,6 @@ pub(crate) struct SchemaLock {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HeldLock {
     pub(crate) owner: u64,
-    /// Expiration, unless the owner renews it.
-    pub(crate) until: Timestamp,
     /// No lease is renewed any more.
     pub(crate) shut: bool,
     /// A change is waiting for a table that the caller holds.
@@ -69,18 +68,16 @@ fn read(
     let schema_lock: SchemaLock = codec::decode(schema_lock).map_err(invalid)?;
     let heartbeat = heartbeat.map(codec::decode::<Heartbeat>).transpose().map_err(invalid)?;
     // Without an owner's heartbeat, use the schema lock's own expiration (B5 of `schema_lock`).
-    let heartbeat = heartbeat.filter(|heartbeat| heartbeat.owner == schema_lock.owner);
-    let until =
-        Timestamp::from_raw(heartbeat.map_or(schema_lock.until, |heartbeat| heartbeat.until));
+    let own = Heartbeat { owner: schema_lock.owner, until: schema_lock.until };
+    let heartbeat = heartbeat.filter(|heartbeat| heartbeat.owner == own.owner).unwrap_or(own);
     let closed = HeldLock {
         owner: schema_lock.owner,
-        until,
         shut: !schema_lock.renewable,
         wanted: false,
         level: schema_lock.level(),
         shut_for_writes: schema_lock.shut_for_writes,
     };
-    Ok((until > now).then_some(closed))
+    Ok((!heartbeat.has_expired(now)).then_some(closed))
 }
 
 /// Tables whose schema locks are held at the transaction's time.

@@ -1,17 +1,17 @@
 //! Staged indexes: spans that are filled by ingestion before any descriptor names them.
 //!
 //! A transaction *publishes* them by replacing index IDs in the table's descriptor
-//! (`store::publish`). Until then a *claim*, a catalog row with a separate heartbeat, owns them.
+//! (`store::publish`). Until then a catalog row lists them, and a claim (`claim`) keeps that row.
 //!
-//! - S1. The claim is durable before anything is ingested.
-//! - S2. Publishing and discarding both read and delete the claim, so only one of them commits. The
-//!   heartbeat merely decides when another node discards.
+//! - S1. The list is durable before anything is ingested.
+//! - S2. Publishing and discarding both read and delete the list, so only one of them commits. The
+//!   claim merely decides when another node discards.
 //! - S3. Staged IDs are random. A counter in the descriptor would roll back with a failed
 //!   transaction and hand out a span that still holds its data.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,16 +21,14 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 
-use crate::codec::{self, Heartbeat, invalid};
+use crate::claim::{self, Claim, Heartbeat, Kind};
+use crate::codec;
 use crate::keys::{self, StagingRow};
 use crate::lease::Leases;
 use crate::pending_drops;
 
 /// The IDs of staged indexes. Ordinary indexes count up from 1, and change logs lie above.
 const STAGED_IDS: Range<u32> = 1 << 30..1 << 31;
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
-/// Time without a heartbeat after which any node discards the spans.
-const ABANDONED: Duration = Duration::from_secs(60);
 /// Delay before the owner discards its spans, so that runs in flight arrive first.
 const IN_FLIGHT: Duration = Duration::from_secs(15);
 /// Maximum claims per sweep.
@@ -50,7 +48,7 @@ struct StagedSpans {
 /// Owns staged indexes. Dropping it discards them, unless their publication has committed.
 pub struct Staging {
     leases: Arc<Leases>,
-    owner: u64,
+    claim: Arc<Claim>,
     /// The table with the staged IDs in place.
     pub table: Arc<TableDescriptor>,
     /// The indexes to replace.
@@ -71,31 +69,32 @@ impl Staging {
         let staged = unused_ids(leases, table, replaced.len()).await.or_sql()?;
         let mut table = table.clone();
         replace_ids(&mut table, &replaced, &staged);
+        let owner = leases.env().rng.next_u64();
+        let heartbeat = keys::staging(StagingRow::Heartbeat, owner);
         let staging = Arc::new(Staging {
             leases: leases.clone(),
-            owner: leases.env().rng.next_u64(),
+            claim: leases.claims.claim(Kind::STAGING, heartbeat, owner),
             table: Arc::new(table),
             replaced,
             staged,
             may_be_published: AtomicBool::new(false),
         });
-        let (owner, claim) = (staging.owner, codec::encode(&staging.claim()));
-        let claimed = leases.db().run_dated(TxnOptions::default(), |txn| {
-            let put = txn.put(keys::staging(StagingRow::Claim, owner), claim.clone());
-            Box::pin(std::future::ready(put.and_then(|()| put_heartbeat(txn, owner))))
+        let spans = codec::encode(&staging.spans());
+        let claimed = staging.claim.write(TxnOptions::default(), move |txn, term| {
+            let put = txn.put(keys::staging(StagingRow::Spans, owner), spans.clone());
+            Box::pin(std::future::ready(put.and_then(|()| term.put_heartbeat(txn)).map(Some)))
         });
         // The caller's own transaction is not in doubt if this one is.
         let ((), at) = match claimed.await {
             Err(TxnError::Ambiguous) => return Err(lost()),
-            claimed => claimed.or_sql()?,
+            claimed => claimed.or_sql()?.ok_or_else(lost)?,
         };
         leases.env().clock.reach(at).await;
-        let heartbeats = heartbeat(leases.clone(), owner, Arc::downgrade(&staging));
-        leases.env().tasks.spawn("staging", Box::pin(heartbeats));
+        staging.claim.keep_alive();
         Ok(staging)
     }
 
-    fn claim(&self) -> StagedSpans {
+    fn spans(&self) -> StagedSpans {
         let prefix = |id: &IndexId| row::index_prefix(self.table.place(), *id).into();
         StagedSpans { prefixes: self.staged.iter().map(prefix).collect() }
     }
@@ -103,11 +102,11 @@ impl Staging {
     /// Fails with 40001 if the spans have been discarded at the transaction's timestamp.
     #[txn::boxed]
     pub async fn check_claimed(&self, txn: &mut Txn) -> SqlResult<()> {
-        let claim = txn.get(keys::staging(StagingRow::Claim, self.owner)).await.or_sql()?;
-        claim.map(drop).ok_or_else(lost)
+        let spans = txn.get(keys::staging(StagingRow::Spans, self.claim.owner)).await.or_sql()?;
+        spans.map(drop).ok_or_else(lost)
     }
 
-    /// Deletes the claim in the publishing transaction (S2), and puts the staged IDs into `table`.
+    /// Deletes the list in the publishing transaction (S2), and puts the staged IDs into `table`.
     pub(crate) async fn hand_over(
         &self,
         txn: &mut Txn,
@@ -116,7 +115,7 @@ impl Staging {
         self.check_claimed(txn).await?;
         self.may_be_published.store(true, Ordering::Relaxed);
         replace_ids(table, &self.replaced, &self.staged);
-        let key = keys::staging(StagingRow::Claim, self.owner);
+        let key = keys::staging(StagingRow::Spans, self.claim.owner);
         txn.rely_on(&key);
         txn.delete(key).or_sql()
     }
@@ -124,7 +123,7 @@ impl Staging {
     /// Records whether the staged rows are a part of the transaction that is not yet in the table.
     /// The flag is one of the transaction's writes, so every kind of rollback restores it.
     pub fn set_pending(&self, txn: &mut Txn, is_pending: bool) -> SqlResult<()> {
-        let key = keys::staging(StagingRow::Pending, self.owner);
+        let key = keys::staging(StagingRow::Pending, self.claim.owner);
         txn.withhold_until_commit(&key);
         if is_pending { txn.put(key, Bytes::from_static(&[1])) } else { txn.delete(key) }.or_sql()
     }
@@ -133,7 +132,7 @@ impl Staging {
     #[txn::boxed]
     pub async fn is_pending(&self, txn: &mut Txn) -> SqlResult<bool> {
         let pin = txn.lift_pin();
-        let flag = txn.get(keys::staging(StagingRow::Pending, self.owner)).await;
+        let flag = txn.get(keys::staging(StagingRow::Pending, self.claim.owner)).await;
         txn.resume(pin);
         Ok(flag.or_sql()?.is_some())
     }
@@ -141,19 +140,16 @@ impl Staging {
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        let (leases, owner) = (self.leases.clone(), self.owner);
+        let (leases, owner) = (self.leases.clone(), self.claim.owner);
         // A sweep may have discarded the spans while this node was still ingesting.
-        let unpublished = (!*self.may_be_published.get_mut()).then(|| self.claim());
+        let unpublished = (!*self.may_be_published.get_mut()).then(|| self.spans());
         let task = async move {
             if unpublished.is_some() {
                 leases.env().clock.sleep(IN_FLIGHT).await;
             }
-            // A sweep retries on failure.
-            if let Err(error) = discard(&leases, owner, unpublished).await {
-                tracing::debug!(%error, "failed to discard staged indexes");
-            }
+            discard(&leases, owner, unpublished).await
         };
-        self.leases.env().tasks.spawn("staging", Box::pin(task));
+        self.leases.claims.clean_up(Kind::STAGING, Box::pin(task));
     }
 }
 
@@ -191,25 +187,6 @@ async fn unused_ids(
     Ok(ids)
 }
 
-fn put_heartbeat(txn: &mut Txn, owner: u64) -> Result<(), TxnError> {
-    let heartbeat = Heartbeat { owner, until: txn.read_ts().saturating_add(ABANDONED).raw() };
-    txn.put(keys::staging(StagingRow::Heartbeat, owner), codec::encode(&heartbeat))
-}
-
-async fn heartbeat(leases: Arc<Leases>, owner: u64, staging: Weak<Staging>) {
-    loop {
-        leases.env().clock.sleep(HEARTBEAT_INTERVAL).await;
-        if staging.strong_count() == 0 {
-            return;
-        }
-        let renewed = leases.db().run(TxnOptions::default(), |txn| {
-            Box::pin(std::future::ready(put_heartbeat(txn, owner)))
-        });
-        // Several heartbeats in a row may fail without harm.
-        let _ = renewed.await;
-    }
-}
-
 /// Deletes an owner's rows, and schedules the spans that it still claims for deletion.
 async fn discard(
     leases: &Arc<Leases>,
@@ -219,16 +196,15 @@ async fn discard(
     let discarded = leases.db().run(TxnOptions::default(), |txn| {
         let (leases, known) = (leases.clone(), known.clone());
         Box::pin(async move {
-            let key = keys::staging(StagingRow::Claim, owner);
-            let stored =
-                txn.get(key.clone()).await?.map(|bytes| codec::decode::<StagedSpans>(&bytes));
-            let claim = stored.transpose().map_err(invalid)?.or(known).unwrap_or_default();
-            for prefix in &claim.prefixes {
+            let key = keys::staging(StagingRow::Spans, owner);
+            let spans: StagedSpans =
+                codec::get(txn, key.clone()).await?.or(known).unwrap_or_default();
+            for prefix in &spans.prefixes {
                 pending_drops::record(&leases, txn, prefix)?;
             }
             txn.delete(key)?;
             txn.delete(keys::staging(StagingRow::Heartbeat, owner))?;
-            Ok::<_, TxnError>(claim)
+            Ok::<_, TxnError>(spans)
         })
     });
     for prefix in discarded.await?.prefixes {
@@ -241,12 +217,9 @@ async fn discard(
 #[txn::boxed]
 pub async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     let mut txn = leases.db().begin(TxnOptions::default());
-    let (start, end) = keys::staging_heartbeats();
-    for row in txn.scan(start, end, MAX_SWEPT).await? {
-        let Heartbeat { owner, until } = codec::decode(&row.value).map_err(invalid)?;
-        if Timestamp::from_raw(until) < txn.read_ts() {
-            discard(leases, owner, None).await?;
-        }
+    let span = keys::staging_heartbeats();
+    for (_, heartbeat) in claim::expired::<Heartbeat>(&mut txn, span, MAX_SWEPT).await? {
+        discard(leases, heartbeat.owner, None).await?;
     }
     Ok(())
 }

@@ -751,7 +751,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn bind_commit(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if let Some(presence) = &self.presence {
-            presence.bind(txn, self.leases.env().clock.now())?;
+            presence.bind(txn)?;
         }
         for (load, _) in &self.staged.loads {
             if load.is_pending(txn).await? {

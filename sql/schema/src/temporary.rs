@@ -4,34 +4,29 @@
 //! tables have ordinary descriptors, leases and schema locks. The session searches it first, and it
 //! is dropped when the session ends.
 //!
-//! - E1. The session's node renews a heartbeat row for the schema. Once that expires, any node
+//! - E1. The session's node renews a claim (`claim`) on the schema. Once that expires, any node
 //!   removes the schema (`sweep`).
 //! - E2. A transaction that creates an object there reads the schema's name and commits before the
 //!   heartbeat expires, so no object appears in a removed schema. If its snapshot predates the
 //!   schema, it reads the fence key instead, which only the removal writes.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Object, ObjectKind, TableId};
 use sql_catalog::system::TEMPORARY_PREFIX;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
+use txn::db::{Txn, TxnError, TxnOptions};
 
-use crate::codec::{self, Heartbeat, invalid};
+use crate::claim::{self, Claim, Heartbeat, Kind, Record};
+use crate::codec::{self, invalid};
 use crate::lease::Leases;
 use crate::store::{SchemaLocks, TxnCatalog, relations};
 use crate::{comments, keys};
 
-/// Heartbeat lifetime.
-const ALIVE: Duration = Duration::from_secs(60);
-/// Heartbeat interval, and retry delay after a failure.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
-const HEARTBEAT_RETRY: Duration = Duration::from_secs(2);
 /// Retry delay and attempt limit for removal.
 const AGAIN: Duration = Duration::from_millis(200);
 const MAX_TRIES: u32 = 20;
@@ -46,12 +41,9 @@ pub struct TemporarySchema {
     database: DatabaseId,
     name: Arc<str>,
     oid: u32,
-    owner: u64,
+    claim: Arc<Claim>,
     /// A timestamp at which the schema exists.
     born: Timestamp,
-    deadline: CommitDeadline,
-    /// Heartbeats continue until this is dropped.
-    life: Arc<()>,
 }
 
 impl TemporarySchema {
@@ -63,33 +55,27 @@ impl TemporarySchema {
         oid: u32,
     ) -> SqlResult<TemporarySchema> {
         let name: Arc<str> = format!("{TEMPORARY_PREFIX}{oid}").into();
-        let until = leases.env().clock.now().saturating_add(ALIVE);
+        let owner = leases.env().rng.next_u64();
+        let claim =
+            leases.claims.claim(Kind::TEMPORARY_SCHEMA, keys::temporary(database, oid), owner);
+        let key = keys::schema(database, &name);
+        // If the write is cancelled or in doubt, dropping this removes what it may have created.
         let mut schema = TemporarySchema {
             leases: leases.clone(),
             database,
             name,
             oid,
-            owner: leases.env().rng.next_u64(),
+            claim,
             born: Timestamp::ZERO,
-            deadline: CommitDeadline::new(until),
-            life: Arc::default(),
         };
-        let (name, heartbeat) =
-            (schema.name.clone(), Heartbeat { owner: schema.owner, until: until.raw() });
-        let created = leases.db().run_dated(TxnOptions::default(), move |txn| {
-            let name = name.clone();
-            Box::pin(async move {
-                let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
-                txn.put(keys::schema(database, &name), codec::encode_object(object))?;
-                txn.put(keys::temporary(database, oid), codec::encode(&heartbeat))?;
-                Ok::<_, TxnError>(())
-            })
+        let created = schema.claim.write(TxnOptions::default(), move |txn, term| {
+            let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
+            let put = txn.put(key.clone(), codec::encode_object(object));
+            Box::pin(std::future::ready(put.and_then(|()| term.put_heartbeat(txn)).map(Some)))
         });
-        let ((), committed_at) = created.await.or_sql()?;
+        let ((), committed_at) = created.await.or_sql()?.ok_or_else(lost)?;
         schema.born = leases.env().clock.reach(committed_at).await;
-        let (deadline, life) = (schema.deadline.clone(), Arc::downgrade(&schema.life));
-        let heartbeats = live(leases.clone(), database, oid, schema.owner, deadline, life);
-        leases.env().tasks.spawn("temporary schema", Box::pin(heartbeats));
+        schema.claim.keep_alive();
         Ok(schema)
     }
 
@@ -105,7 +91,7 @@ impl TemporarySchema {
 
     /// Returns false if the heartbeat expired, in which case the schema will be removed.
     pub fn is_alive(&self) -> bool {
-        self.leases.env().clock.now() < self.deadline.get()
+        self.claim.is_alive()
     }
 
     /// Makes `txn` depend on the schema's existence before it creates an object there (E2).
@@ -114,67 +100,42 @@ impl TemporarySchema {
         if txn.read_ts() < self.born {
             txn.rely_on(&keys::fence(TableId(self.oid)));
         } else if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
-            let text = "the session's temporary tables were dropped because its heartbeat expired";
-            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
+            return Err(lost());
         }
-        txn.commit_before(self.deadline.clone());
+        txn.commit_before(self.claim.deadline.clone());
         Ok(())
     }
 }
 
 impl Drop for TemporarySchema {
     fn drop(&mut self) {
-        let (leases, database, oid, owner) =
-            (self.leases.clone(), self.database, self.oid, self.owner);
-        let tasks = leases.env().tasks.clone();
-        let task = async move { remove(&leases, database, oid, Some(owner)).await };
-        tasks.spawn("temporary schema", Box::pin(task));
+        let cleanup = remove(self.leases.clone(), self.database, self.oid, Some(self.claim.owner));
+        self.leases.claims.clean_up(Kind::TEMPORARY_SCHEMA, Box::pin(cleanup));
     }
 }
 
-/// Sends heartbeats until the session ends (E1).
-async fn live(
-    leases: Arc<Leases>,
-    database: DatabaseId,
-    oid: u32,
-    owner: u64,
-    deadline: CommitDeadline,
-    life: Weak<()>,
-) {
-    let clock = leases.env().clock.clone();
-    let mut pause = HEARTBEAT_INTERVAL;
-    while clock.now() < deadline.get() {
-        clock.sleep(pause).await;
-        if life.strong_count() == 0 {
-            return;
-        }
-        let until = clock.now().saturating_add(ALIVE);
-        let heartbeat = Heartbeat { owner, until: until.raw() };
-        pause = match crate::schema_lock::renew(&leases, &keys::temporary(database, oid), heartbeat)
-            .await
-        {
-            Ok(true) => {
-                deadline.extend(until);
-                HEARTBEAT_INTERVAL
-            }
-            Ok(false) => return,
-            Err(_) => HEARTBEAT_RETRY,
-        };
-    }
+fn lost() -> SqlError {
+    let text = "the session's temporary tables were dropped because its heartbeat expired";
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
 }
 
 /// Removes a schema and its objects if `owner` matches or, given `None`, if it has expired.
-async fn remove(leases: &Arc<Leases>, database: DatabaseId, oid: u32, owner: Option<u64>) {
+async fn remove(
+    leases: Arc<Leases>,
+    database: DatabaseId,
+    oid: u32,
+    owner: Option<u64>,
+) -> Result<(), TxnError> {
+    let mut result = Ok(false);
     for _ in 0..MAX_TRIES {
-        match remove_some(leases, database, oid, owner).await {
-            Ok(true) => return,
+        result = remove_some(&leases, database, oid, owner).await;
+        match result {
+            Ok(true) => break,
             Ok(false) => {}
-            Err(error) => {
-                tracing::debug!(%error, oid, "failed to remove temporary schema");
-                leases.env().clock.sleep(AGAIN).await;
-            }
+            Err(_) => leases.env().clock.sleep(AGAIN).await,
         }
     }
+    result.map(drop).map_err(invalid)
 }
 
 /// Removes one batch. Returns true when finished.
@@ -191,7 +152,7 @@ async fn remove_some(
     let heartbeat: Heartbeat = codec::decode(&bytes)?;
     let is_over = match owner {
         Some(owner) => heartbeat.owner == owner,
-        None => Timestamp::from_raw(heartbeat.until) <= txn.read_ts(),
+        None => heartbeat.has_expired(txn.read_ts()),
     };
     if !is_over {
         return Ok(true);
@@ -221,20 +182,10 @@ async fn remove_some(
 /// Removes, in the background, the schemas of sessions whose nodes have died.
 pub(crate) async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     let mut txn = leases.db().begin(TxnOptions::default());
-    let (start, end) = keys::all_temporary();
-    for row in txn.scan(start, end, MAX_SWEPT).await? {
-        let heartbeat: Heartbeat = codec::decode(&row.value).map_err(invalid)?;
-        let Some((database, oid)) = keys::temporary_in(&row.key) else { continue };
-        let mark = Bytes::copy_from_slice(&row.key);
-        if Timestamp::from_raw(heartbeat.until) < txn.read_ts() && leases.begin_clearing(&mark) {
-            let leases = leases.clone();
-            let tasks = leases.env().tasks.clone();
-            let task = async move {
-                remove(&leases, database, oid, None).await;
-                leases.end_clearing(&mark);
-            };
-            tasks.spawn("temporary schema", Box::pin(task));
-        }
+    for (key, _) in claim::expired::<Heartbeat>(&mut txn, keys::all_temporary(), MAX_SWEPT).await? {
+        let Some((database, oid)) = keys::temporary_in(&key) else { continue };
+        let cleanup = remove(leases.clone(), database, oid, None);
+        leases.claims.reclaim(Kind::TEMPORARY_SCHEMA, key, Box::pin(cleanup));
     }
     Ok(())
 }

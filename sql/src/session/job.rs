@@ -166,7 +166,7 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
             return;
         }
         let id = engine.env.rng.next_u64();
-        let Ok(Some(job)) = jobs::adopt(&engine.leases, key, id).await else { return };
+        let Ok(Some((job, claim))) = jobs::adopt(&engine.leases, key, id).await else { return };
         let payer = sql_values::loaded::Holder::default().scope(super::payer_of(job.role));
         let steps = pin!(async {
             if matches!(job.task, Some(jobs::Task::Scheduled(_))) {
@@ -181,11 +181,7 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
             }
             Ok::<(), SqlError>(())
         });
-        futures::future::select(
-            pin!(payer.charge(steps)),
-            pin!(jobs::live(&engine.leases, key, id)),
-        )
-        .await;
+        futures::future::select(pin!(payer.charge(steps)), claim.heartbeats()).await;
     })
 }
 

@@ -4,6 +4,7 @@
 
 mod world;
 
+mod claims;
 mod codec;
 mod leases;
 mod presence;

@@ -9,7 +9,7 @@ use sql_schema::presence::{LocalSessions, Presences, is_deserted, is_deserted_no
 
 use crate::world::World;
 
-struct NoSessions;
+pub(crate) struct NoSessions;
 
 impl LocalSessions for NoSessions {
     fn terminate_in(&self, _: DatabaseId) {}

@@ -1,0 +1,291 @@
+//! Expiring ownership of catalog state, which lets other nodes proceed when an owner dies.
+//!
+//! A *claim* is a catalog row that holds an expiry timestamp ([`Record`]). Its owner writes and
+//! renews it through a [`Claim`]. Any node may remove an expired claim, with whatever it owned.
+//!
+//! - K1. A claim is in force at the timestamps below its expiry. Others compare the expiry with
+//!   their read timestamp, never with a clock.
+//! - K2. The owner's *deadline* is the latest expiry whose write was acknowledged. A write with an
+//!   unknown outcome extends nothing.
+//! - K3. A transaction that relies on a claim commits below the deadline. It therefore precedes
+//!   every transaction that finds the claim expired.
+//! - K4. A [`Heartbeat`] names its owner. A renewal checks that name and commits below the stored
+//!   expiry, so the claim has no gaps, and an expired or replaced owner never regains it.
+//! - K5. Other records have one writer per key, or guard only idempotent work, and may be rewritten
+//!   after they have expired. A writer that relies on K3 must then check, in the same transaction,
+//!   that what the claim protects has not changed.
+//! - K6. Cleanup may fail, repeat, or run on several nodes at once. A row that its owner fails to
+//!   delete expires.
+//!
+//! Nodes of different releases share these rows, so keys, values and lifetimes are stored formats.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use prost::Message;
+use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::rows::Row;
+use txn::{Env, Timestamp};
+
+use crate::codec::{self, invalid};
+
+/// Timeout for one renewal of a heartbeat.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(4);
+/// The longest delay after a failed renewal.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// The timing of one kind of claim.
+#[derive(Clone, Copy)]
+pub(crate) struct Kind {
+    /// Names the kind's background tasks.
+    pub(crate) name: &'static str,
+    /// How long a write keeps the claim in force, and so how long a dead owner delays others.
+    pub(crate) lifetime: Duration,
+    /// The age at which the claim is renewed.
+    pub(crate) interval: Duration,
+}
+
+impl Kind {
+    pub(crate) const SCHEMA_LEASE: Kind = Kind::new("schema lease", 10, 5);
+    pub(crate) const SCHEMA_LOCK: Kind = Kind::new("schema gate", 10, 2);
+    pub(crate) const JOB_RUNNER: Kind = Kind::new("job", 10, 2);
+    pub(crate) const STAGING: Kind = Kind::new("staging", 60, 10);
+    pub(crate) const TEMPORARY_SCHEMA: Kind = Kind::new("temporary schema", 60, 20);
+    pub(crate) const PRESENCE: Kind = Kind::new("presence", 10, 3);
+    /// Renewed before each step, so that a stalled deletion expires.
+    pub(crate) const PENDING_DROP: Kind = Kind::new("debris", 30, 0);
+    pub(crate) const WAIT: Kind = Kind::new("schema wait", 4, 1);
+
+    const fn new(name: &'static str, lifetime: u64, interval: u64) -> Kind {
+        let (lifetime, interval) = (Duration::from_secs(lifetime), Duration::from_secs(interval));
+        Kind { name, lifetime, interval }
+    }
+
+    /// Returns the remaining lifetime at which a renewal is due.
+    pub(crate) const fn renew_below(self) -> Duration {
+        self.lifetime.saturating_sub(self.interval)
+    }
+}
+
+/// The stored form of a claim.
+pub(crate) trait Record: Message + Default {
+    fn expiry(&self) -> Timestamp;
+
+    /// Returns whether the claim has ended at a read timestamp (K1).
+    fn has_expired(&self, read_ts: Timestamp) -> bool {
+        self.expiry() <= read_ts
+    }
+}
+
+/// The record of a claim that names its owner (K4).
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Heartbeat {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) owner: u64,
+    /// Raw timestamp.
+    #[prost(fixed64, tag = "2")]
+    pub(crate) until: u64,
+}
+
+impl Record for Heartbeat {
+    fn expiry(&self) -> Timestamp {
+        Timestamp::from_raw(self.until)
+    }
+}
+
+/// A claim's row, as a transaction of its owner sees it.
+#[derive(Clone)]
+pub(crate) struct Term {
+    pub(crate) key: Bytes,
+    pub(crate) owner: u64,
+    /// The expiry to store.
+    pub(crate) until: Timestamp,
+}
+
+impl Term {
+    pub(crate) fn put(&self, txn: &mut Txn, record: &impl Record) -> Result<(), TxnError> {
+        txn.put(self.key.clone(), codec::encode(record))
+    }
+
+    pub(crate) fn put_heartbeat(&self, txn: &mut Txn) -> Result<(), TxnError> {
+        self.put(txn, &Heartbeat { owner: self.owner, until: self.until.raw() })
+    }
+
+    /// Reads the heartbeat, unless another owner has replaced it.
+    pub(crate) async fn own_heartbeat(&self, txn: &mut Txn) -> Result<Option<Heartbeat>, TxnError> {
+        let found = codec::get::<Heartbeat>(txn, self.key.clone()).await?;
+        Ok(found.filter(|found| found.owner == self.owner))
+    }
+}
+
+/// The owner's handle on a claim. Heartbeats end when it is dropped.
+pub struct Claim {
+    node: Arc<Claims>,
+    kind: Kind,
+    key: Bytes,
+    pub(crate) owner: u64,
+    /// Bounds the commits that rely on the claim (K2, K3).
+    pub(crate) deadline: CommitDeadline,
+}
+
+impl Claim {
+    /// Returns false once the deadline has passed on the local clock. Only a hint: K3 is the guard.
+    pub(crate) fn is_alive(&self) -> bool {
+        self.node.env.clock.now() < self.deadline.get()
+    }
+
+    pub(crate) fn is_due(&self) -> bool {
+        self.deadline.get() <= self.node.env.clock.now().saturating_add(self.kind.renew_below())
+    }
+
+    fn term(&self, until: Timestamp) -> Term {
+        Term { key: self.key.clone(), owner: self.owner, until }
+    }
+
+    /// Takes or renews the claim in a transaction of its own. `body` stores the record, or returns
+    /// `None` to refuse. On success, returns its result and the commit timestamp.
+    pub(crate) async fn write<T>(
+        &self,
+        options: TxnOptions,
+        mut body: impl for<'t> FnMut(&'t mut Txn, Term) -> BoxFuture<'t, Result<Option<T>, TxnError>>,
+    ) -> Result<Option<(T, Timestamp)>, TxnError> {
+        let until = self.node.env.clock.now().saturating_add(self.kind.lifetime);
+        let term = self.term(until);
+        let written = self.node.db.run_dated(options, move |txn| body(txn, term.clone()));
+        let (Some(result), at) = written.await? else { return Ok(None) };
+        self.deadline.extend(until);
+        Ok(Some((result, at)))
+    }
+
+    /// Renews a heartbeat. Returns false if it has expired or has another owner (K4).
+    async fn renew(&self) -> Result<bool, TxnError> {
+        let renewed = self.write(self.node.with_timeout(RENEWAL_TIMEOUT), |txn, term| {
+            Box::pin(async move {
+                let Some(last) = term.own_heartbeat(txn).await? else { return Ok(None) };
+                txn.commit_before(CommitDeadline::new(last.expiry()));
+                term.put_heartbeat(txn).map(Some)
+            })
+        });
+        match renewed.await {
+            Err(TxnError::DeadlineExceeded) => Ok(false),
+            renewed => renewed.map(|written| written.is_some()),
+        }
+    }
+
+    /// Renews a written heartbeat until the claim is lost or dropped.
+    pub fn heartbeats(self: &Arc<Self>) -> BoxFuture<'static, ()> {
+        let (weak, deadline) = (Arc::downgrade(self), self.deadline.clone());
+        let (clock, interval) = (self.node.env.clock.clone(), self.kind.interval);
+        Box::pin(async move {
+            let mut pause = interval;
+            while clock.now() < deadline.get() {
+                clock.sleep(pause).await;
+                let Some(claim) = weak.upgrade() else { return };
+                pause = match claim.renew().await {
+                    Ok(true) => interval,
+                    Ok(false) => return,
+                    Err(_) => MAX_RETRY_DELAY.min(interval / 4),
+                };
+            }
+        })
+    }
+
+    /// Runs [`Claim::heartbeats`] in the background.
+    pub(crate) fn keep_alive(self: &Arc<Self>) {
+        self.node.env.tasks.spawn(self.kind.name, self.heartbeats());
+    }
+
+    /// Runs a transaction that deletes the claim, in the background (K6).
+    pub(crate) fn release(
+        &self,
+        options: TxnOptions,
+        mut body: impl for<'t> FnMut(&'t mut Txn, Term) -> BoxFuture<'t, Result<(), TxnError>>
+        + Send
+        + 'static,
+    ) {
+        let (db, term) = (self.node.db.clone(), self.term(Timestamp::ZERO));
+        let cleanup = async move { db.run(options, move |txn| body(txn, term.clone())).await };
+        self.node.clean_up(self.kind, Box::pin(cleanup));
+    }
+}
+
+type Cleanup = BoxFuture<'static, Result<(), TxnError>>;
+
+/// Creates a node's claims, and runs its cleanups.
+pub(crate) struct Claims {
+    pub(crate) db: Db,
+    pub(crate) env: Env,
+    /// The keys of the claims that this node is cleaning up.
+    reclaiming: Mutex<BTreeSet<Bytes>>,
+}
+
+impl Claims {
+    pub(crate) fn new(db: Db, env: Env) -> Arc<Self> {
+        Arc::new(Claims { db, env, reclaiming: Mutex::default() })
+    }
+
+    /// Returns a claim that is not in force until [`Claim::write`] succeeds.
+    pub(crate) fn claim(self: &Arc<Self>, kind: Kind, key: Bytes, owner: u64) -> Arc<Claim> {
+        let deadline = CommitDeadline::new(Timestamp::ZERO);
+        Arc::new(Claim { node: self.clone(), kind, key, owner, deadline })
+    }
+
+    pub(crate) fn with_timeout(&self, timeout: Duration) -> TxnOptions {
+        TxnOptions { deadline: Some(self.env.clock.monotonic() + timeout), ..TxnOptions::default() }
+    }
+
+    /// Runs `cleanup` in the background. A sweep finishes the work if it fails (K6).
+    pub(crate) fn clean_up(&self, kind: Kind, cleanup: Cleanup) {
+        let task = async move {
+            if let Err(error) = cleanup.await {
+                tracing::debug!(%error, task = kind.name, "failed to clean up a claim");
+            }
+        };
+        self.env.tasks.spawn(kind.name, Box::pin(task));
+    }
+
+    /// Like [`Claims::clean_up`], unless this node is already reclaiming `key`.
+    pub(crate) fn reclaim(self: &Arc<Self>, kind: Kind, key: Bytes, cleanup: Cleanup) {
+        if !self.reclaiming().insert(key.clone()) {
+            return;
+        }
+        let node = self.clone();
+        let cleanup = async move {
+            let result = cleanup.await;
+            node.reclaiming().remove(&key);
+            result
+        };
+        self.clean_up(kind, Box::pin(cleanup));
+    }
+
+    fn reclaiming(&self) -> MutexGuard<'_, BTreeSet<Bytes>> {
+        self.reclaiming.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the expired claims among the first `limit` of a span, for the caller to clean up.
+pub(crate) async fn expired<R: Record>(
+    txn: &mut Txn,
+    (start, end): (Bytes, Bytes),
+    limit: usize,
+) -> Result<Vec<(Bytes, R)>, TxnError> {
+    let mut claims = decode::<R>(txn.scan(start, end, limit).await?)?;
+    claims.retain(|(_, record)| record.has_expired(txn.read_ts()));
+    Ok(claims)
+}
+
+/// Deletes the expired claims among `rows`, which own nothing else, and returns the others.
+pub(crate) fn sweep<R: Record>(txn: &mut Txn, rows: Vec<Row>) -> Result<Vec<(Bytes, R)>, TxnError> {
+    let (mut claims, read_ts) = (decode::<R>(rows)?, txn.read_ts());
+    for (key, _) in claims.extract_if(.., |(_, record)| record.has_expired(read_ts)) {
+        txn.delete(key)?;
+    }
+    Ok(claims)
+}
+
+fn decode<R: Record>(rows: Vec<Row>) -> Result<Vec<(Bytes, R)>, TxnError> {
+    rows.into_iter().map(|row| Ok((row.key, codec::decode(&row.value).map_err(invalid)?))).collect()
+}
