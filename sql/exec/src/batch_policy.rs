@@ -7,6 +7,7 @@
 use sql_catalog::descriptor::trigger::Timing;
 use sql_catalog::function::{Body, Volatility};
 use sql_plan::{Effects, Expr, Node, Plan, node};
+use sql_values::types::Datum;
 
 /// The side effects that constrain the execution of one statement.
 #[derive(Clone, Copy)]
@@ -23,6 +24,7 @@ impl BatchPolicy {
         let is_bulk_insert = effects == Effects::Sequence
             && plan.root.is_modification()
             && !observes_session(&plan.root)
+            && !shares_a_sequence(&plan.root)
             && !nodes().any(|node| node.contains(&|node| matches!(node, Node::Limit(_))));
         if is_bulk_insert { BatchPolicy::BATCHES } else { BatchPolicy(effects) }
     }
@@ -59,6 +61,39 @@ impl BatchPolicy {
     pub(crate) fn reads_singly(self, input: &Node) -> bool {
         self.effects_of(input) > Effects::None
     }
+}
+
+/// True if an operator may call `nextval` for the same sequence as one below it. Their calls must
+/// then alternate.
+fn shares_a_sequence(root: &Node) -> bool {
+    // `None` stands for a sequence that is not a constant.
+    let (mut seen, mut pending) = (Vec::<Option<u32>>::new(), vec![root]);
+    while let Some(node) = pending.pop() {
+        let mut own = Vec::new();
+        node.exprs(&mut |expr| {
+            expr.any(&mut |part: &Expr| {
+                if let Expr::Call { function, args, .. } = part
+                    && function.name == "nextval"
+                {
+                    let id = match args.first() {
+                        Some(Expr::Const(Datum::Oid(id), _)) => Some(*id),
+                        _ => None,
+                    };
+                    if !own.contains(&id) {
+                        own.push(id);
+                    }
+                }
+                false
+            });
+        });
+        if own.iter().any(|id| seen.iter().any(|other| id.zip(*other).is_none_or(|(a, b)| a == b)))
+        {
+            return true;
+        }
+        seen.append(&mut own);
+        node.inputs(&mut |input, _| pending.push(input));
+    }
+    false
 }
 
 /// True if an INSERT or MERGE runs code for each row that can see what its input did to the

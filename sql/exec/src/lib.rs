@@ -151,18 +151,19 @@ pub fn is_single_row(plan: &Plan) -> bool {
     direct::is_direct(&plan.root)
 }
 
-/// Runs a statement to completion for EXPLAIN ANALYZE, and discards its rows.
+/// Runs a statement to completion for EXPLAIN ANALYZE, and passes its rows to `consume`.
 pub async fn run_profiled(
     Authorized(plan): Authorized<'_>,
     txn: &mut Txn,
     ctx: &ExecContext<'_>,
+    execution: &mut Execution,
     profile: &mut profile::Profile,
+    consume: &mut (dyn FnMut(&[Row]) + Send),
 ) -> SqlResult<u64> {
-    let mut execution = Execution::new(plan, ctx.eval.memory);
     execution.shared.profile = Some(Box::new(std::mem::take(profile)));
     let mut result = Ok(());
     while result.is_ok() && !execution.is_done() {
-        result = execution.next(plan, txn, ctx).await.map(drop);
+        result = execution.next(plan, txn, ctx).await.map(|rows| consume(&rows));
     }
     // An error may have left a measurement open.
     txn.replace_read_log(None);

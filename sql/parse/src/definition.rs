@@ -245,6 +245,13 @@ pub fn with_resolutions(
             (Some(Resolution::Function(qualifier, called)), Some(label))
                 if name.as_ref() == Some(called) =>
             {
+                // Earlier releases take `floor` and some other words for syntax, even after a dot.
+                let is_plain = qualifier.starts_with("pg_ext_")
+                    || crate::earlier::parses(&format!("q.{label}(1)"), true);
+                let label = match is_plain {
+                    true => label,
+                    false => format!("\"{}\"", called.replace('"', "\"\"")),
+                };
                 match is(last + 1, Token::LParen) {
                     true => (format!("{qualifier}.{label}"), last),
                     // `t.f` calls `f(t.*)`.

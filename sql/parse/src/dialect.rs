@@ -23,6 +23,14 @@ pub(crate) struct Postgres {
     pub(crate) depth: Cell<usize>,
     /// Makes the next `parse_prefix` call defer to sqlparser.
     is_asked: Cell<bool>,
+    /// Accepts only what releases before cluster version 3 accept.
+    is_earlier: bool,
+}
+
+impl Postgres {
+    pub(crate) fn new(is_earlier: bool) -> Self {
+        Postgres { is_earlier, ..Postgres::default() }
+    }
 }
 
 /// Frees the spare capacity of vectors whose elements are large.
@@ -116,19 +124,23 @@ impl Dialect for Postgres {
     }
 
     fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
-        if matches!(keyword, Keyword::CLUSTER | Keyword::VIEW) {
+        if matches!(keyword, Keyword::CLUSTER | Keyword::VIEW)
+            || self.is_earlier && matches!(keyword, Keyword::SORT | Keyword::TOP)
+        {
             return !subquery::is_word(&parser.peek_token_ref().token, Keyword::BY);
         }
-        if matches!(
-            keyword,
-            Keyword::ANALYZE
-                | Keyword::END
-                | Keyword::EXCLUDE
-                | Keyword::EXPLAIN
-                | Keyword::LATERAL
-                | Keyword::SELECT
-                | Keyword::VALUES
-        ) {
+        if !self.is_earlier
+            && matches!(
+                keyword,
+                Keyword::ANALYZE
+                    | Keyword::END
+                    | Keyword::EXCLUDE
+                    | Keyword::EXPLAIN
+                    | Keyword::LATERAL
+                    | Keyword::SELECT
+                    | Keyword::VALUES
+            )
+        {
             let next = &parser.peek_token_ref().token;
             return matches!(next, Token::Comma | Token::RParen | Token::EOF)
                 || subquery::is_word(next, Keyword::FROM);
@@ -140,7 +152,10 @@ impl Dialect for Postgres {
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
         // Only other dialects begin a clause with this word.
-        *keyword == Keyword::GLOBAL || self.own.is_table_alias(keyword, parser)
+        *keyword == Keyword::GLOBAL
+            || self.is_earlier
+                && matches!(keyword, Keyword::FORMAT | Keyword::OPEN | Keyword::SETTINGS)
+            || self.own.is_table_alias(keyword, parser)
     }
 
     fn supports_named_fn_args_with_assignment_operator(&self) -> bool {

@@ -6,7 +6,7 @@ use sqlparser::tokenizer::Token;
 use crate::control::set_value;
 use crate::cursor::Cursor;
 use crate::query;
-use crate::statement::{ExplainFormat, ExplainOptions, Statement};
+use crate::statement::{ExplainFormat, ExplainOptions, ExplainSerialize, Statement};
 
 /// Parses the rest of an EXPLAIN statement.
 pub(crate) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
@@ -24,6 +24,8 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
     let (mut analyze, mut verbose, mut costs) = (false, false, true);
     let (mut timing, mut summary, mut buffers, mut format) =
         (true, None, true, ExplainFormat::Text);
+    let (mut settings, mut memory, mut wal, mut is_generic) = (false, false, false, false);
+    let mut serialize = None;
     let has_list = matches!(cursor.peek(), Some(Token::LParen))
         && cursor.tokens.get(cursor.index + 1).is_none_or(|next| next.token != Token::LParen)
         && !["select", "with", "values", "table"].iter().any(|word| cursor.is_at(1, word));
@@ -46,8 +48,13 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
                 "summary" => summary = Some(boolean(&name, &value)?),
                 "buffers" => buffers = boolean(&name, &value)?,
                 "format" => format = format_named(&value)?,
-                // These ask for sections that Meridian's plans do not have.
-                "settings" | "wal" | "generic_plan" | "memory" | "serialize" => {}
+                "settings" => settings = boolean(&name, &value)?,
+                "memory" => memory = boolean(&name, &value)?,
+                "serialize" => serialize = serialization_named(&value)?,
+                // Every plan with parameters is generic.
+                "generic_plan" => is_generic = boolean(&name, &value)?,
+                // A statement writes no log of its own, and counts of zero are not shown.
+                "wal" => wal = boolean(&name, &value)?,
                 _ => {
                     let text = format!("unrecognized EXPLAIN option \"{name}\"");
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
@@ -61,8 +68,28 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
     if analyze && format == ExplainFormat::Legacy {
         return Err(SqlError::unsupported("EXPLAIN (ANALYZE, FORMAT legacy)"));
     }
+    for (is_wrong, text) in [
+        (wal && !analyze, "EXPLAIN option WAL requires ANALYZE"),
+        (serialize.is_some() && !analyze, "EXPLAIN option SERIALIZE requires ANALYZE"),
+        (is_generic && analyze, "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together"),
+    ] {
+        if is_wrong {
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+        }
+    }
     let summary = summary.unwrap_or(analyze);
-    Ok(ExplainOptions { analyze, verbose, costs, timing, summary, buffers, format })
+    Ok(ExplainOptions {
+        analyze,
+        verbose,
+        costs,
+        timing,
+        summary,
+        buffers,
+        settings,
+        memory,
+        serialize,
+        format,
+    })
 }
 
 fn boolean(name: &str, value: &str) -> SqlResult<bool> {
@@ -70,6 +97,18 @@ fn boolean(name: &str, value: &str) -> SqlResult<bool> {
         "on" | "true" | "1" => Ok(true),
         "off" | "false" | "0" => Ok(false),
         _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("{name} requires a Boolean value"))),
+    }
+}
+
+fn serialization_named(name: &str) -> SqlResult<Option<ExplainSerialize>> {
+    match name {
+        "off" | "none" => Ok(None),
+        "on" | "text" => Ok(Some(ExplainSerialize::Text)),
+        "binary" => Ok(Some(ExplainSerialize::Binary)),
+        _ => {
+            let text = format!("unrecognized value for EXPLAIN option \"serialize\": \"{name}\"");
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text))
+        }
     }
 }
 

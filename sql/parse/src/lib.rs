@@ -43,6 +43,8 @@ mod source;
 pub mod sql_json;
 pub mod syntax;
 
+pub mod earlier;
+
 mod cursor;
 mod display;
 mod query;

@@ -133,6 +133,7 @@ impl<'a> Text<'a> {
                 text: self.text,
                 source_map: Arc::new(source_map),
                 is_stored: false,
+                is_earlier: false,
             });
         }
         super::xml::patch(tokens)?;
@@ -161,6 +162,7 @@ impl<'a> Text<'a> {
                 text: self.text,
                 source_map: Arc::new(source_map.clone()),
                 is_stored: false,
+                is_earlier: false,
             };
             let table = source.parse(table, None, |parser| parser.parse_table_factor())?;
             if let ast::TableFactor::Table { alias: Some(alias), .. } = &*table {
@@ -184,6 +186,7 @@ impl<'a> Text<'a> {
                 text: self.text,
                 source_map: Arc::new(source_map.clone()),
                 is_stored: false,
+                is_earlier: false,
             };
             let part = source.parse(part, None, |parser| parser.parse_expr())?;
             if let Some(first) = first {
@@ -192,7 +195,12 @@ impl<'a> Text<'a> {
             Ok(())
         })?;
         source_map.record_operators(tokens);
-        Ok(Source { text: self.text, source_map: Arc::new(source_map), is_stored: self.is_stored })
+        Ok(Source {
+            text: self.text,
+            source_map: Arc::new(source_map),
+            is_stored: self.is_stored,
+            is_earlier: false,
+        })
     }
 }
 
@@ -202,6 +210,8 @@ pub(crate) struct Source<'a> {
     pub(crate) source_map: Arc<SourceMap>,
     /// The text comes from a descriptor, so it has been accepted before.
     pub(crate) is_stored: bool,
+    /// Parses as the releases before cluster version 3 do ([`super::earlier`]).
+    pub(crate) is_earlier: bool,
 }
 
 impl<'a> Source<'a> {
@@ -233,7 +243,7 @@ impl<'a> Source<'a> {
         end: Option<&TokenWithSpan>,
         run: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
     ) -> SqlResult<Tree<T>> {
-        let dialect = Postgres::default();
+        let dialect = Postgres::new(self.is_earlier);
         let mut parser = Parser::new(&dialect)
             .with_recursion_limit(MAX_RECURSION)
             .with_tokens_with_locations(tokens.into());

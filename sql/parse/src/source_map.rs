@@ -54,6 +54,8 @@ pub struct SourceMap {
     pub is_written: bool,
     /// The time zone and styles when the statement was prepared. They decide its literals' values.
     pub literal_format: Option<(Arc<str>, TextStyle)>,
+    /// The time that literals such as `'now'` stand for, if the statement outlives its transaction.
+    pub literal_time: Option<i64>,
 }
 
 /// The OVERRIDING clause, for identity columns.

@@ -330,8 +330,23 @@ pub struct ExplainOptions {
     pub summary: bool,
     /// With `analyze`, show the reads of each node.
     pub buffers: bool,
+    /// Show the planner's settings that differ from their defaults.
+    pub settings: bool,
+    /// Show the size of the plan.
+    pub memory: bool,
+    /// With `analyze`, convert the rows to this format, and show their size.
+    pub serialize: Option<ExplainSerialize>,
     /// The layout.
     pub format: ExplainFormat,
+}
+
+/// The formats of EXPLAIN's option SERIALIZE.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExplainSerialize {
+    /// The protocol's text format.
+    Text,
+    /// The protocol's binary format.
+    Binary,
 }
 
 /// The layouts of EXPLAIN.

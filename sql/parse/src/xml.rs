@@ -34,7 +34,7 @@ fn identifier(token: &TokenWithSpan) -> Option<String> {
 }
 
 /// Returns the form that begins at a position.
-fn form_at(tokens: Tokens<'_>, at: usize) -> Option<&'static str> {
+pub(crate) fn form_at(tokens: Tokens<'_>, at: usize) -> Option<&'static str> {
     tokens.get(at + 1).filter(|next| next.token == Token::LParen)?;
     let Token::Word(word) = &tokens[at].token else { return None };
     let form = FORMS.into_iter().find(|form| word.value.eq_ignore_ascii_case(form))?;

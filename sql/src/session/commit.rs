@@ -7,6 +7,7 @@ use sql_statement::context::transaction::State;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interner;
 
+use super::cursor::plpgsql;
 use super::reply::report_parameters;
 use super::retry::Attempts;
 use super::{ResultSink, Session, job, nested_ddl, spans};
@@ -28,6 +29,7 @@ impl Session {
         self.audit.failed(&error);
         self.running.procedure = None;
         nested_ddl::adopt_temporary(self);
+        plpgsql::take_back_cursors(self);
         self.running.commits_apart = false;
         self.interrupt.set_timeout(None);
         self.running.awaits_unlock = false;

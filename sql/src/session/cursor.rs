@@ -148,9 +148,11 @@ impl Session {
     }
 
     /// Buffers open cursors before a write that they must not see. Their errors are deferred to
-    /// FETCH.
+    /// FETCH. The statement's functions may then use them.
     pub(super) async fn read_ahead(&mut self) -> SqlResult<()> {
-        self.read_ahead_except(None).await
+        self.read_ahead_except(None).await?;
+        plpgsql::lend_cursors(self);
+        Ok(())
     }
 
     /// Like [`Session::read_ahead`], but skips the portal that is about to start.

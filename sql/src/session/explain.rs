@@ -18,14 +18,13 @@ pub(super) async fn run(
 ) -> SqlResult<()> {
     let call = match statement {
         Statement::Execute { name, arguments } => {
-            let (prepared, arguments) = session.prepared_call(name, arguments).await?;
-            Some((prepared, arguments.into_values(&mut session.statement_context()?)?))
+            Some(session.prepared_call(name, arguments).await?)
         }
         _ => None,
     };
     let (statement, text, types, params) = match &call {
-        Some((prepared, params)) => {
-            (prepared.statement(), prepared.text(), &prepared.types[..], &params[..])
+        Some((prepared, arguments)) => {
+            (prepared.statement(), prepared.text(), &prepared.types[..], &arguments.values[..])
         }
         None => (Some(statement), text, mode.types, mode.params),
     };
@@ -52,8 +51,16 @@ pub(super) async fn run(
         }
         listing::capture(session, &plan);
     }
-    let rows =
-        explain(&mut session.statement_context()?, &plan, params, options, planning_time).await?;
+    let arguments = call.as_ref().map(|(_, arguments)| arguments);
+    let rows = explain(
+        &mut session.statement_context()?,
+        &plan,
+        params,
+        arguments,
+        options,
+        planning_time,
+    )
+    .await?;
     sink.columns(&[sql_statement::explain::column(options)])?;
     rows.into_iter().try_for_each(|row| sink.row(&[row]))
 }

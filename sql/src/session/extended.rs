@@ -43,7 +43,11 @@ impl Session {
             }
         }
         let types = parameters::declared_types(self, statement.as_ref(), oids).await?;
-        let prepared = self.prepare(statement, types).await?;
+        let mut prepared = self.prepare(statement, types).await?;
+        // Drivers parse the unnamed statement for each execution, so it keeps sharing its plan.
+        if !name.is_empty() {
+            prepared.fix_clock(&self.state);
+        }
         self.statements.keep(name, prepared).map(drop)
     }
 

@@ -17,6 +17,7 @@ use sql_exec::Execution;
 use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement};
 use sql_plan::{Node, OutputColumn, Plan, node};
 use sql_rows::Row;
+use sql_statement::clock_literals;
 use sql_statement::context::StatementContext;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
 use sql_statement::context::transaction::State;
@@ -100,6 +101,13 @@ impl Prepared {
             plan,
             held: None,
             _types: owned,
+        }
+    }
+
+    /// Makes literals such as `'now'` keep the start time of the preparing transaction.
+    pub(super) fn fix_clock(&mut self, state: &State) {
+        if let (Some(parsed), State::Open(open)) = (&mut self.parsed, state) {
+            clock_literals::fix(parsed, open.started);
         }
     }
 

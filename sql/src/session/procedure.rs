@@ -121,5 +121,6 @@ async fn next_transaction(
     session.resources.advisory.settled(&session.engine.env.clock).await;
     session.find_schema_of_user().await?;
     session.state = State::Open(OpenTxn::begin(&session.engine, false, modes, started));
-    session.begin_statement(None).await
+    session.begin_statement(None).await?;
+    session.read_ahead().await
 }

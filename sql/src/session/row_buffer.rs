@@ -1,6 +1,7 @@
 //! A portal's row buffer, for backward scrolling and read-ahead.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use sql_rows::Row;
 use sql_values::memory::{self, row_bytes};
@@ -24,7 +25,8 @@ pub(super) enum Scroll {
 /// Consecutive rows of a result.
 #[derive(Default)]
 pub(super) struct RowBuffer {
-    rows: VecDeque<Row>,
+    /// Shared with the functions of a statement. Absent until the first row.
+    rows: Option<Arc<VecDeque<Row>>>,
     /// Number of discarded preceding rows.
     before: u64,
     bytes: usize,
@@ -34,12 +36,21 @@ impl RowBuffer {
     /// Returns a row by its one-based number.
     pub(super) fn get(&self, number: u64) -> Option<&Row> {
         let index = number.checked_sub(self.before + 1)?;
-        self.rows.get(usize::try_from(index).ok()?)
+        self.rows.as_ref()?.get(usize::try_from(index).ok()?)
     }
 
     pub(super) fn push(&mut self, row: Row) {
         self.bytes += row_bytes(&row);
-        self.rows.push_back(row);
+        Arc::make_mut(self.rows.get_or_insert_default()).push_back(row);
+    }
+
+    fn len(&self) -> usize {
+        self.rows.as_ref().map_or(0, |rows| rows.len())
+    }
+
+    /// Returns the rows without copying them.
+    pub(super) fn shared(&self) -> Arc<VecDeque<Row>> {
+        self.rows.clone().unwrap_or_default()
     }
 
     /// Returns the number of discarded rows.
@@ -49,7 +60,7 @@ impl RowBuffer {
 
     /// The number of the last row that was read.
     pub(super) fn last(&self) -> u64 {
-        self.before + self.rows.len() as u64
+        self.before + self.len() as u64
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -57,7 +68,7 @@ impl RowBuffer {
     }
 
     pub(super) fn is_more_than(&self, count: usize) -> bool {
-        self.rows.len() > count
+        self.len() > count
     }
 
     /// Discards rows that a portal at row `at` no longer needs.
@@ -69,7 +80,7 @@ impl RowBuffer {
             Scroll::Always => false,
         };
         while is_superfluous(self)
-            && let Some(row) = self.rows.pop_front()
+            && let Some(row) = self.rows.as_mut().and_then(|rows| Arc::make_mut(rows).pop_front())
         {
             self.bytes -= row_bytes(&row);
             self.before += 1;

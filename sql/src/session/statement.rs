@@ -280,7 +280,7 @@ impl Session {
                     }
                     _ => None,
                 };
-                let change = called.as_ref().unwrap_or(change);
+                let change = called.as_ref().map_or(change, |(change, _)| change);
                 if let Some(what) = sql_ddl::runs_alone(change) {
                     self.forbid_transaction(what)?;
                 }
@@ -295,7 +295,17 @@ impl Session {
                 self.state.validate_reads(self.running.changes_schema);
                 let mut cx = self.statement_context()?;
                 cx.open.change = cx.open.alone.then(|| parsed.text.clone());
-                let (tag, notices) = Box::pin(sql_ddl::run(&mut cx, change)).await?;
+                let done = match &called {
+                    Some((_, arguments)) => {
+                        let done =
+                            Box::pin(sql_ddl::run(&mut arguments.hiding_writes(&mut cx), change))
+                                .await;
+                        arguments.end(&mut cx);
+                        done
+                    }
+                    None => Box::pin(sql_ddl::run(&mut cx, change)).await,
+                };
+                let (tag, notices) = done?;
                 self.state.validate_reads(false);
                 self.apply_loads(false).await?;
                 if self.temporary.is_some() {
@@ -380,7 +390,7 @@ impl Session {
         arguments: &[Expression],
         sink: &mut dyn ResultSink,
     ) -> SqlResult<String> {
-        let (prepared, arguments) = self.prepared_call(name, arguments).await?;
+        let (prepared, mut arguments) = self.prepared_call(name, arguments).await?;
         if let Some(parsed) = &prepared.parsed {
             self.recorder.attribute_to(parsed);
         }
@@ -389,12 +399,16 @@ impl Session {
         };
         let plan = portal::plan_of(&mut self.statement_context()?, &prepared, query).await?;
         check_same(&prepared, query, &plan)?;
-        // CALL takes no snapshot of its own, and WHERE CURRENT OF needs the session's cursor.
-        let is_plain = query.kind != QueryKind::Call && query.source_map.current_of().is_none();
-        if !(arguments.may_have_written() && is_plain) {
-            let params = arguments.into_values(&mut self.statement_context()?)?;
-            let mode = Mode { types: &prepared.types, params: &params, last: false };
+        // CALL takes no snapshot of its own.
+        if !arguments.may_have_written() || query.kind == QueryKind::Call {
+            arguments.end(&mut self.statement_context()?);
+            let mode = Mode { types: &prepared.types, params: &arguments.values, last: false };
             return self.run_query(query, prepared.text(), mode, sink).await;
+        }
+        if let Some(values) =
+            current_of::with_position(&self.portals, query, &plan, &arguments.values)?
+        {
+            arguments.values = values;
         }
         self.set_alone(false);
         if returns_rows(query, &plan.columns) {
@@ -403,7 +417,7 @@ impl Session {
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
         let cx = &mut self.statement_context()?;
-        let affected = nested::run_prepared(cx, query, plan.clone(), arguments, sink).await?;
+        let affected = nested::run_prepared(cx, plan.clone(), arguments, sink).await?;
         self.apply_loads(false).await?;
         Ok(sql_exec::tag(&plan, affected))
     }

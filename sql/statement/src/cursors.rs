@@ -1,12 +1,13 @@
-//! Cursors opened by PL/pgSQL. OPEN computes all rows, which count against the node's SQL memory
-//! until the cursor is closed or the transaction ends.
+//! The cursors that PL/pgSQL uses. OPEN computes all rows, which count against the node's SQL memory
+//! until the cursor is closed or the transaction ends. The session lends the client's cursors to a
+//! statement once it has buffered their rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_parse::{FetchDirection, Script};
-use sql_plan::{Node, Plan};
+use sql_plan::{Node, OutputColumn, Plan};
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Pool, Reservation};
@@ -16,28 +17,72 @@ use sql_values::types::Datum;
 const MAX_CURSORS: usize = 1_000;
 
 /// The result of a cursor's query.
+#[derive(Default)]
 pub struct CursorRows {
+    /// The query.
     pub text: String,
-    pub plan: Arc<Plan>,
+    /// The result columns.
+    pub columns: Vec<OutputColumn>,
+    /// If the query is a simple scan, its table and the number of columns in the primary key.
+    pub source: Option<(TableId, usize)>,
     /// Each row's columns, then its primary key if the query is a simple scan, then object names.
-    pub rows: Vec<Row>,
+    pub rows: Arc<VecDeque<Row>>,
+    /// The number of earlier rows, which a client's cursor has discarded.
+    pub discarded: u64,
+    /// The number and the primary key of a row that may have been discarded.
+    pub saved_key: Option<(u64, Row)>,
+    /// The error that ended the query after these rows.
+    pub error: Option<SqlError>,
+    /// The cursor can move backward.
     pub scrolls: bool,
-    pub(crate) held: Reservation,
+    /// The memory of the rows, unless the session holds it.
+    pub held: Option<Reservation>,
 }
 
+impl CursorRows {
+    /// Returns [`CursorRows::source`] for a plan.
+    pub(crate) fn source_of(plan: &Plan) -> Option<(TableId, usize)> {
+        let (mut source, mut next) = (&plan.root, Some(&plan.root));
+        while let Some(node) = next.take() {
+            source = node;
+            node.inputs(&mut |input, _| next = next.or(Some(input)));
+        }
+        let Node::Scan(scan) = source else { return None };
+        let key_len = plan.root.types().len().saturating_sub(plan.columns.len());
+        (key_len > 0).then_some((scan.table.id, key_len))
+    }
+}
+
+/// A position in a result.
 #[derive(Clone)]
 pub struct Cursor {
+    /// The rows.
     pub result: Arc<CursorRows>,
     /// Zero is before the first row; one more than the row count is after the last.
     position: i64,
     number: u64,
 }
 
+/// A client's cursor while a statement's functions may use it.
+#[derive(Clone)]
+pub(crate) struct Lent {
+    /// `None` once a function has closed it.
+    cursor: Option<Cursor>,
+    start: i64,
+}
+
+impl Lent {
+    fn is_changed(&self) -> bool {
+        self.cursor.as_ref().is_none_or(|cursor| cursor.position != self.start)
+    }
+}
+
 impl Cursor {
     /// Moves the cursor and returns the indexes of the fetched rows, in fetch order.
     pub fn fetch(&mut self, direction: FetchDirection) -> SqlResult<Vec<usize>> {
         use FetchDirection as D;
-        let (from, end) = (self.position, self.result.rows.len() as i64 + 1);
+        let first = self.result.discarded as i64 + 1;
+        let (from, end) = (self.position, first + self.result.rows.len() as i64);
         let (to, is_range) = match direction {
             D::All => (end + 1, true),
             D::BackwardAll => (-1, true),
@@ -47,14 +92,19 @@ impl Cursor {
         };
         let goes_back =
             to < from || to == from && from > 0 || matches!(direction, D::Absolute(..0));
-        if goes_back && !self.result.scrolls {
+        if goes_back && (!self.result.scrolls || first > 1 && to < first) {
             let text = "cursor can only scan forward";
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
                 .hint("Declare it with SCROLL option to enable backward scan."));
         }
+        if let Some(error) = &self.result.error
+            && (to >= end || matches!(direction, D::Absolute(..0)))
+        {
+            return Err(error.clone());
+        }
         let to = to.clamp(0, end);
         self.position = to;
-        let index = |number: i64| (1..end).contains(&number).then(|| number as usize - 1);
+        let index = |number: i64| (first..end).contains(&number).then(|| (number - first) as usize);
         Ok(match is_range {
             false => index(to).into_iter().collect(),
             true if to < from => (to..from).rev().filter_map(index).collect(),
@@ -67,28 +117,29 @@ impl Cursor {
         let invalid = |what: &str| {
             SqlError::new(SqlState::INVALID_CURSOR_STATE, format!("cursor \"{name}\" {what}"))
         };
-        let plan = &self.result.plan;
-        let key = plan.columns.len()..plan.root.types().len();
-        let (mut source, mut next) = (&plan.root, Some(&plan.root));
-        while let Some(node) = next.take() {
-            source = node;
-            node.inputs(&mut |input, _| next = next.or(Some(input)));
-        }
-        if key.is_empty() || !matches!(source, Node::Scan(scan) if scan.table.id == table.id) {
+        let result = &*self.result;
+        let Some((_, key_len)) = result.source.filter(|(id, _)| *id == table.id) else {
             return Err(invalid(&format!(
                 "is not a simply updatable scan of table \"{}\"",
                 table.name
             )));
-        }
-        let row = usize::try_from(self.position - 1).ok().and_then(|at| self.result.rows.get(at));
-        row.and_then(|row| row.get(key)).ok_or_else(|| invalid("is not positioned on a row"))
+        };
+        let at = usize::try_from(self.position - 1 - result.discarded as i64).ok();
+        let (row, width) = (at.and_then(|at| result.rows.get(at)), result.columns.len());
+        let saved = result.saved_key.as_ref().filter(|(at, _)| *at as i64 == self.position);
+        row.and_then(|row| row.get(width..width + key_len))
+            .or(saved.map(|(_, key)| key.as_slice()))
+            .ok_or_else(|| invalid("is not positioned on a row"))
     }
 }
 
 /// The cursors of a transaction.
 #[derive(Default)]
 pub struct Cursors {
+    /// The cursors that functions have opened.
     pub open: BTreeMap<String, Cursor>,
+    /// The client's cursors that the running statement may use.
+    pub(crate) lent: BTreeMap<String, Lent>,
     /// The cursors as of the end of the client's last statement.
     pub published: BTreeMap<String, Cursor>,
     opened: u64,
@@ -106,7 +157,7 @@ impl Cursors {
     ) -> SqlResult<String> {
         self.opened += 1;
         let name = name.unwrap_or_else(|| format!("<unnamed portal {}>", self.opened));
-        if self.open.contains_key(&name) {
+        if self.get(&name).is_ok() {
             let text = format!("cursor \"{name}\" already in use");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, text));
         }
@@ -114,10 +165,13 @@ impl Cursors {
             let text = format!("functions may keep at most {MAX_CURSORS} cursors open");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        // The session keeps copies of the name and the text, and the cursor keeps its plan.
-        let bytes = result.held.bytes() + 3 * name.len() + Script::tree_bytes(&result.text);
-        result.held = self.memory.get_or_insert_with(|| memory.statement(usize::MAX)).reserve();
-        result.held.grow(bytes)?;
+        // The session keeps copies of the name and the text, and the columns.
+        let rows = result.held.take().map_or(0, |held| held.bytes());
+        let pool = self.memory.get_or_insert_with(|| memory.statement(usize::MAX));
+        result
+            .held
+            .insert(pool.reserve())
+            .grow(rows + 3 * name.len() + Script::tree_bytes(&result.text))?;
         let cursor = Cursor { result: Arc::new(result), position: 0, number: self.opened };
         self.open.insert(name.clone(), cursor);
         Ok(name)
@@ -130,13 +184,42 @@ impl Cursors {
     }
 
     pub(crate) fn get(&mut self, name: &str) -> SqlResult<&mut Cursor> {
-        self.open.get_mut(name).ok_or_else(|| {
+        let lent = self.lent.get_mut(name).and_then(|lent| lent.cursor.as_mut());
+        self.open.get_mut(name).or(lent).ok_or_else(|| {
             SqlError::new(
                 SqlState::INVALID_CURSOR_NAME,
                 format!("cursor \"{name}\" does not exist"),
             )
-            .hint("A function can use only cursors that were opened by a function.")
+            .hint("Only a statement that calls a volatile function can use the client's cursors.")
         })
+    }
+
+    pub(crate) fn close(&mut self, name: &str) -> SqlResult<()> {
+        self.get(name)?;
+        if self.open.remove(name).is_none()
+            && let Some(lent) = self.lent.get_mut(name)
+        {
+            lent.cursor = None;
+        }
+        Ok(())
+    }
+
+    /// Lends the client's cursors, each with its position. Those that the running statement's
+    /// functions have moved or closed stay as they are.
+    pub fn lend(&mut self, cursors: impl Iterator<Item = (String, CursorRows, u64)>) {
+        self.lent.retain(|_, lent| lent.is_changed());
+        for (name, result, position) in cursors {
+            let (result, position) = (Arc::new(result), position as i64);
+            let cursor = Some(Cursor { result, position, number: 0 });
+            self.lent.entry(name).or_insert(Lent { cursor, start: position });
+        }
+    }
+
+    /// Ends the loan. Returns the new position of each cursor that has moved, or `None` if a
+    /// function has closed it.
+    pub fn take_back(&mut self) -> Vec<(String, Option<u64>)> {
+        let changed = std::mem::take(&mut self.lent).into_iter().filter(|(_, it)| it.is_changed());
+        changed.map(|(name, lent)| (name, lent.cursor.map(|it| it.position as u64))).collect()
     }
 
     /// Returns a mark for [`Cursors::close_since`].
@@ -151,5 +234,6 @@ impl Cursors {
     /// Undoes the current statement's changes, before it runs again.
     pub(crate) fn rewind(&mut self) {
         self.open.clone_from(&self.published);
+        self.lent.clear();
     }
 }

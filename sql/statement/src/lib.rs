@@ -8,7 +8,8 @@
 
 pub mod admission;
 pub mod boxed;
-mod cursors;
+pub mod clock_literals;
+pub mod cursors;
 pub mod dry_run;
 pub mod explain;
 mod notices;

@@ -81,6 +81,13 @@ struct CachedPlan {
     bytes: usize,
 }
 
+/// Estimates the size of a plan.
+pub(crate) fn plan_bytes(plan: &Plan) -> usize {
+    let parts = plan.root.size() + plan.ctes.iter().map(|cte| cte.size()).sum::<usize>();
+    let columns = plan.columns.len() + plan.parameters.len();
+    parts.saturating_add(columns).saturating_add(1).saturating_mul(PART_BYTES)
+}
+
 impl PlanKey {
     /// Adds what a query's source map contributes to its plan.
     pub(crate) fn describe(
@@ -93,15 +100,16 @@ impl PlanKey {
             // No statement's own text contains a NUL.
             self.text += &format!("\0{format:?}");
         }
+        if let Some(time) = source_map.literal_time {
+            // The plan holds the values of all literals that depend on the time zone.
+            self.text += &format!("\0{time} {} {:?}", present.time_zone, present.style);
+        }
     }
 
     /// Estimates the size of a plan and of its key in both maps.
     fn bytes_with(&self, plan: &Plan) -> usize {
-        let parts = plan.root.size() + plan.ctes.iter().map(|cte| cte.size()).sum::<usize>();
-        let columns = plan.columns.len() + plan.parameters.len() + self.parameters.len();
-        let parts = parts.saturating_add(columns).saturating_add(1);
         // Count the text for both keys and for the plan's constants.
-        parts.saturating_mul(PART_BYTES).saturating_add(3 * self.text.len())
+        plan_bytes(plan).saturating_add(self.parameters.len() * PART_BYTES + 3 * self.text.len())
     }
 }
 

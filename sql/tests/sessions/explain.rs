@@ -57,3 +57,43 @@ async fn times_follow_the_injected_clock() {
     assert!(lines[0].ends_with(") (actual time=2000.000..2000.000 rows=1 loops=1)"), "{lines:?}");
     assert_eq!(lines[1..], ["Planning Time: 0.000 ms", "Execution Time: 2000.000 ms", "EXPLAIN"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn options_add_their_sections_or_are_refused() {
+    let cluster = LocalCluster::new();
+    let mut one = session(&engine(&cluster));
+    ok(&mut one, "set enable_seqscan = off; set statement_timeout = '1min'").await;
+    let lines = ok(&mut one, "explain (settings, memory, costs off) select 1").await;
+    assert_eq!(lines[1..3], ["Settings: enable_seqscan = 'off'", "Planning:"]);
+    assert!(lines[3].starts_with("  Memory: used="), "{lines:?}");
+    // Each row has six bytes of framing.
+    for (format, size) in [("text", 14), ("binary", 10)] {
+        let options = format!("analyze, serialize {format}, timing off, summary off");
+        let query = "select 10000000 + g from generate_series(1, 1024) g";
+        let lines = ok(&mut one, &format!("explain ({options}) {query}")).await;
+        let expected = format!("Serialization: output={size}kB  format={format}");
+        assert_eq!(lines[lines.len() - 2], expected);
+    }
+    let json = "explain (analyze, serialize, settings, memory, format json) select 1";
+    let document = ok(&mut one, json).await.remove(0);
+    let read =
+        "select p->'Settings'->>'enable_seqscan', p->'Serialization'->>'Format', p ? 'Planning'";
+    let read = format!("{read} from jsonb_array_elements($${document}$$) p");
+    assert_eq!(ok(&mut one, &read).await[0], "off,text,t");
+    for options in ["serialize", "wal", "analyze, generic_plan", "analyze, serialize xml"] {
+        let explain = format!("explain ({options}) select 1");
+        assert_eq!(super::state(&mut one, &explain).await, "22023", "{options}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn analyze_does_not_see_the_writes_of_arguments() {
+    let cluster = LocalCluster::new();
+    let mut one = session(&engine(&cluster));
+    let setup = "create table t (a int primary key, b int); insert into t values (1, 0); \
+        create function w() returns int language sql as 'insert into t values (2, 0) returning a'; \
+        prepare p (int) as update t set b = $1";
+    ok(&mut one, setup).await;
+    ok(&mut one, "explain analyze execute p(w())").await;
+    assert_eq!(ok(&mut one, "select * from t order by a").await, ["1,2", "2,0", "SELECT 2"]);
+}

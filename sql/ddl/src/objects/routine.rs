@@ -446,12 +446,14 @@ async fn check_body(
     if routine.language == Language::Procedural {
         let (text, mut trees) = (&routine.text, cx.memory().reserve());
         trees.grow(sql_statement::plpgsql::body_bytes(text))?;
+        sql_statement::plpgsql::check_body_gate(cx, routine)?;
         return match is_off {
             true => Block::read(text).map(drop),
             false => validate_function(cx, routine),
         };
     }
     let statements = statements_of(routine)?;
+    sql_statement::plpgsql::check_body_gate(cx, routine)?;
     if is_off {
         return Ok(());
     }

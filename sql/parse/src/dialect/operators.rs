@@ -258,7 +258,7 @@ pub(crate) fn prefix(
         }
         token if is_word(token, Keyword::SUBSTRING) => {
             return (parser.peek_nth_token_ref(1).token == Token::LParen)
-                .then(|| substring(parser));
+                .then(|| substring(dialect, parser));
         }
         Token::Minus => (UnaryOperator::Minus, SIGN),
         Token::Plus => (UnaryOperator::Plus, SIGN),
@@ -390,7 +390,7 @@ fn position(dialect: &Postgres, parser: &mut Parser<'_>) -> Result<Expr, ParserE
 }
 
 /// `SUBSTRING(text …)` with FROM and FOR in any order, with SIMILAR and ESCAPE, or with commas.
-fn substring(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
+fn substring(dialect: &Postgres, parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
     parser.advance_token();
     parser.advance_token();
     let expr = Box::new(parser.parse_expr()?);
@@ -407,7 +407,8 @@ fn substring(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
         }
     }
     for _ in 0..if special { 0 } else { 2 } {
-        if substring_from.is_none() && parser.parse_keyword(Keyword::FROM) {
+        let is_late = dialect.is_earlier && substring_for.is_some();
+        if substring_from.is_none() && !is_late && parser.parse_keyword(Keyword::FROM) {
             substring_from = Some(Box::new(parser.parse_expr()?));
         } else if substring_for.is_none() && parser.parse_keyword(Keyword::FOR) {
             substring_for = Some(Box::new(parser.parse_expr()?));

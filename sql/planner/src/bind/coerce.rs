@@ -243,7 +243,19 @@ impl Binder<'_> {
             _ => {
                 let (zone, style) =
                     (self.resolver.catalog.time_zone(), self.resolver.catalog.style());
-                if let Some((zone, style)) = self.origin.source_map.earlier_format(zone, style) {
+                let earlier = self.origin.source_map.earlier_format(zone, style);
+                if let Some(now) = self.origin.source_map.literal_time {
+                    let (zone, style) =
+                        earlier.map_or((zone, style), |(zone, style)| (&**zone, *style));
+                    let format = TextFormat::new(zone, now).with_style(style);
+                    return Ok(modified(
+                        Datum::parse_text(read_as, text, &format)?,
+                        read_as,
+                        ty,
+                        explicit,
+                    ));
+                }
+                if let Some((zone, style)) = earlier {
                     let at = |now| {
                         let format = TextFormat::new(zone, now).with_style(*style);
                         Datum::parse_text(read_as, text, &format)

@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, ObjectRef, map_oid_constants};
 use sql_catalog::descriptor::extension::Provider;
+use sql_catalog::descriptor::roles::{READ_ALL_DATA, WRITE_ALL_DATA};
 use sql_catalog::descriptor::{ColumnId, Header, TableDescriptor, TableId};
-use sql_catalog::function::{Body, CastContext, Function};
+use sql_catalog::function::{Body, CastContext, Function, ParamType};
 use sql_parse::source_map::SourceMap;
 use sql_parse::walk;
 use sql_parse::{FunctionAlias, Resolution, VALUE, name};
@@ -69,7 +70,8 @@ pub struct BoundDefinition {
     pub depended_on_session: bool,
     /// True if a constant, such as `'today'`, was read from the clock.
     pub read_clock: bool,
-    /// True if the text has a form of MERGE or RETURNING that needs cluster version 3.
+    /// True if the text has a form of MERGE or RETURNING, or names an object, that needs cluster
+    /// version 3.
     pub has_newer_writes: bool,
     /// The columns that the definition names.
     pub columns: BTreeSet<(TableId, ColumnId)>,
@@ -266,6 +268,8 @@ impl Binder<'_> {
                     self.resolver.functions,
                     self.resolver.catalog,
                 );
+                result.has_newer_writes |=
+                    matches!(oid, Ok(Datum::Oid(oid)) if is_newer_object(ty, oid));
                 // CREATE TABLE may name the table that it is creating; it binds such names later.
                 return Ok(match oid {
                     Ok(Datum::Oid(oid @ FIRST_USER_OID..)) => Some(Resolution::Oid(oid, ty.name())),
@@ -331,6 +335,20 @@ impl Binder<'_> {
         result.required_privileges = std::mem::take(&mut self.access.required_privileges);
         result.text = sql_parse::with_resolutions(text, &resolutions, &aliases)?;
         Ok(result)
+    }
+}
+
+/// True for a built-in type or role whose name the releases before cluster version 3 do not know.
+fn is_newer_object(ty: SqlType, oid: u32) -> bool {
+    match ty.base() {
+        SqlType::RegType => {
+            ParamType::with_oid(oid).is_some()
+                || SqlType::from_oid(oid).is_some_and(|ty| {
+                    ty.element().unwrap_or(ty).is_geometric() || ty.holds(SqlType::Xml.oid())
+                })
+        }
+        SqlType::RegRole => matches!(oid, READ_ALL_DATA | WRITE_ALL_DATA),
+        _ => false,
     }
 }
 

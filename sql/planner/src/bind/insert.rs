@@ -156,7 +156,9 @@ impl Binder<'_> {
             let exprs = std::mem::take(row);
             return Ok(Node::Project(node::Project { input: Box::new(node), exprs }));
         }
-        Ok(Node::Values(node::Values { rows, types: types_of(table) }))
+        let written: Vec<usize> =
+            targets.iter().take(width.unwrap_or(0)).map(|it| it.column).collect();
+        Ok(in_written_order(rows, types_of(table), &written))
     }
 
     /// Expands row variables such as `new.*` into their fields.
@@ -294,6 +296,35 @@ impl Binder<'_> {
         })?;
         Ok(OnConflict { index, candidates, update: Some(assignments), condition })
     }
+}
+
+/// Returns the node of complete rows. As in PostgreSQL, a list of several rows evaluates each row's
+/// `written` columns in their order, and then the other defaults, which calls such as `currval` notice.
+fn in_written_order(mut rows: Vec<Vec<Expr>>, types: Vec<SqlType>, written: &[usize]) -> Node {
+    let has_effects = |row: &Vec<Expr>| written.iter().any(|at| row[*at].has_effects());
+    if rows.len() < 2 || !rows.iter().any(has_effects) {
+        return Node::Values(node::Values { rows, types });
+    }
+    let mut order: Vec<usize> = Vec::with_capacity(types.len());
+    for column in written.iter().copied().chain(0..types.len()) {
+        if !order.contains(&column) {
+            order.push(column);
+        }
+    }
+    if order.is_sorted() {
+        return Node::Values(node::Values { rows, types });
+    }
+    let nothing = || Expr::Const(Datum::Null, SqlType::Unknown);
+    for row in &mut rows {
+        *row = order.iter().map(|at| std::mem::replace(&mut row[*at], nothing())).collect();
+    }
+    let mut exprs = vec![nothing(); types.len()];
+    for (slot, at) in order.iter().enumerate() {
+        exprs[*at] = Expr::Slot(slot, types[*at]);
+    }
+    let types = order.iter().map(|at| types[*at]).collect();
+    let input = Box::new(Node::Values(node::Values { rows, types }));
+    Node::Project(node::Project { input, exprs })
 }
 
 /// Resolves the target column list, which defaults to all visible columns. A view's computed

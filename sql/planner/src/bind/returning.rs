@@ -169,6 +169,10 @@ impl Binder<'_> {
         }
         let written: Vec<usize> = result.iter().map(|(column, _)| *column).collect();
         self.require_written(table, Privileges::UPDATE, &written);
+        // As in PostgreSQL, calls such as `nextval` run in the order of the table's columns.
+        if result.iter().any(|(_, value)| value.has_effects()) {
+            result.sort_by_key(|(column, _)| *column);
+        }
         Ok(result)
     }
 

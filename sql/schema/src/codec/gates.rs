@@ -10,6 +10,7 @@ use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::RowSecurity;
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor};
 use sql_catalog::system::PostgresVersion;
+use sql_parse::earlier::is_newer_syntax;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::version::{Gate, GateError, NodeVersion};
 
@@ -112,7 +113,15 @@ pub fn check_writable(
     node: &NodeVersion,
 ) -> SqlResult<()> {
     let needed = needed_by(new).filter(|needed| old.and_then(gated_byte) < Some(needed.byte));
-    needed.map_or(Ok(()), |needed| node.require(needed.gate).map_err(refusal))
+    needed.map_or(Ok(()), |needed| node.require(needed.gate).map_err(refusal))?;
+    let Err(closed) = node.require(Gate::NewerSql) else { return Ok(()) };
+    // Such a text gets no version byte: an earlier binary fails only when it uses the definition.
+    let stored = old.map(Descriptor::definitions).unwrap_or_default();
+    let is_new = |text: &str| stored.iter().all(|(_, known)| *known != text);
+    match new.definitions().iter().any(|(_, text)| is_new(text) && is_newer_syntax(text)) {
+        true => Err(refusal(closed)),
+        false => Ok(()),
+    }
 }
 
 /// Fails if the node acts as a binary that does not know the stored version.

@@ -1,12 +1,13 @@
-//! Gives the client access to cursors that PL/pgSQL has opened.
+//! Gives the client access to cursors that PL/pgSQL has opened, and PL/pgSQL to the client's.
 //!
-//! The rows stay with the transaction, where later function calls can fetch them too. Each cursor
+//! The rows of the former stay with the transaction, where later function calls can fetch them too. Each cursor
 //! has an empty portal of the same name, which serves Describe, CLOSE and `pg_cursors`.
 
 use std::sync::Arc;
 
-use sql_parse::FetchDirection;
+use sql_parse::{FetchDirection, Statement};
 use sql_statement::context::transaction::State;
+use sql_statement::cursors::CursorRows;
 use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -14,8 +15,58 @@ use crate::session::portal::{Portal, Prepared};
 use crate::session::row_buffer::Scroll;
 use crate::session::{ResultSink, Session};
 
+/// Lets the running statement's functions use the client's cursors whose rows are all buffered.
+pub(crate) fn lend_cursors(session: &Session) {
+    if session.portals.keys().all(String::is_empty) {
+        return;
+    }
+    let State::Open(open) = &session.state else { return };
+    let cursors = session.portals.iter().filter_map(|(name, portal)| {
+        let is_query = matches!(portal.prepared.statement(), Some(Statement::Query(_)));
+        let end = portal.end.as_ref().filter(|_| is_query && !name.is_empty())?;
+        // As in a client's WHERE CURRENT OF, a cursor of an earlier transaction finds no row.
+        let table = portal.table.as_ref().filter(|_| !portal.held);
+        let rows = CursorRows {
+            columns: portal.prepared.shown().to_vec(),
+            source: table.and_then(|table| Some((table.id, table.primary()?.key.len()))),
+            rows: portal.kept.shared(),
+            discarded: portal.kept.before(),
+            saved_key: portal.key.clone(),
+            error: end.clone().err(),
+            scrolls: portal.scroll != Scroll::Never,
+            ..CursorRows::default()
+        };
+        Some((name.clone(), rows, portal.at))
+    });
+    open.call_state.lock().cursors.lend(cursors);
+}
+
+/// Applies the FETCH, MOVE and CLOSE statements of functions to the client's cursors. As in
+/// PostgreSQL, an error does not undo them.
+pub(crate) fn take_back_cursors(session: &mut Session) {
+    if session.portals.keys().all(String::is_empty) {
+        return;
+    }
+    let State::Open(open) = &session.state else { return };
+    let changed = open.call_state.lock().cursors.take_back();
+    for (name, position) in changed {
+        let Some(portal) = session.portals.get_mut(&name) else { continue };
+        let is_held = portal.held;
+        match position {
+            Some(position) => portal.at = position,
+            None => drop(session.portals.remove(&name)),
+        }
+        if is_held {
+            // A retry would move the cursor again.
+            session.retry.was_alone = false;
+            session.forbid_scope_retry();
+        }
+    }
+}
+
 /// Reconciles the portals with the transaction's cursors after a statement.
 pub(crate) fn publish_cursors(session: &mut Session) -> SqlResult<()> {
+    take_back_cursors(session);
     let State::Open(open) = &session.state else { return Ok(()) };
     let state = open.call_state.clone();
     let cursors = &mut state.lock().cursors;
@@ -36,7 +87,7 @@ pub(crate) fn publish_cursors(session: &mut Session) -> SqlResult<()> {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, text));
         }
         let result = &cursor.result;
-        let mut prepared = Prepared::new(None, Vec::new(), Some(result.plan.columns.clone()));
+        let mut prepared = Prepared::new(None, Vec::new(), Some(result.columns.clone()));
         (prepared.written, prepared.since) = (Some(result.text.clone()), session.running.started);
         let mut portal = Portal::new(Arc::new(prepared), Vec::new());
         portal.scroll = if result.scrolls { Scroll::Always } else { Scroll::Never };
@@ -60,9 +111,9 @@ pub(super) async fn fetch_procedural(
         None => return Ok(None),
     };
     if !only_move {
-        sink.columns(&result.plan.columns)?;
+        sink.columns(&result.columns)?;
         for at in &fetched {
-            send_row(sink, &result.plan.columns, &result.rows[*at])?;
+            send_row(sink, &result.columns, &result.rows[*at])?;
             sink.ready().await?;
         }
     }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::future::BoxFuture;
 use sql_parse::{Parsed, Prepare, Query, Statement};
 use sql_plan::Plan;
+use sql_statement::clock_literals;
 use sql_statement::context::StatementContext;
 use sql_statement::context::prepared::{PreparedStatement, SessionStatements};
 use sql_system::tables::PreparedInfo;
@@ -147,7 +148,9 @@ impl SessionStatements for Statements {
             };
             let plan = Box::pin(cx.plan_ahead(query, &parsed.text, &types)).await?;
             let (types, columns) = signature(query, &plan);
-            let mut prepared = Prepared::new(Some(parsed.clone()), types, columns);
+            let mut parsed = parsed.clone();
+            clock_literals::fix(&mut parsed, cx.open.started);
+            let mut prepared = Prepared::new(Some(parsed), types, columns);
             prepared.written = Some(prepare.text.clone());
             prepared.since = cx.session.statement_time;
             self.before_change();

@@ -148,7 +148,9 @@ impl StatementContext<'_> {
             has_changed_settings: false.into(),
         };
         let memory = match &mode {
-            RunMode::Fetch(execution, _) => execution.memory().clone(),
+            RunMode::Fetch(execution, _) | RunMode::Profile(execution, ..) => {
+                execution.memory().clone()
+            }
             _ => engine.memory.statement(present.work_mem),
         };
         // The change log may outlive the statement, so it has its own memory pool.
@@ -318,8 +320,10 @@ async fn run_as(
             Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
         }
         RunMode::Run(sink) => Ok(RunResult::Count(exec::run(plan, txn, context, sink).await?)),
-        RunMode::Profile(profile) => {
-            Box::pin(exec::run_profiled(plan, txn, context, profile)).await.map(RunResult::Count)
+        RunMode::Profile(execution, profile, consume) => {
+            Box::pin(exec::run_profiled(plan, txn, context, execution, profile, consume))
+                .await
+                .map(RunResult::Count)
         }
         RunMode::Fetch(execution, max) => {
             let mut rows = execution.next_chunk(plan, txn, context, max).await?;

@@ -3,17 +3,40 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use sql_exec::Execution;
 use sql_exec::profile::Profile;
-use sql_parse::{ExplainFormat, ExplainOptions};
+use sql_parse::{ExplainFormat, ExplainOptions, ExplainSerialize};
 use sql_plan::Plan;
+use sql_rows::Row;
+use sql_system::settings::Settings;
 use sql_values::error::SqlResult;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, TextFormat};
 
+use super::prepared::CallArguments;
 use super::{RunMode, StatementContext};
+use crate::explain::{Serialization, Summary};
 
 /// Returns the value of each result row. With ANALYZE, runs the plan and discards its rows.
+/// `arguments` are those of EXPLAIN EXECUTE, whose writes the plan does not see.
 #[txn::boxed]
 pub async fn explain(
+    cx: &mut StatementContext<'_>,
+    plan: &Plan,
+    params: &[Datum],
+    arguments: Option<&CallArguments>,
+    options: &ExplainOptions,
+    planning_time: Duration,
+) -> SqlResult<Vec<Datum>> {
+    let Some(arguments) = arguments else {
+        return rows_of(cx, plan, params, options, planning_time).await;
+    };
+    let rows =
+        rows_of(&mut arguments.hiding_writes(cx), plan, params, options, planning_time).await;
+    arguments.end(cx);
+    rows
+}
+
+async fn rows_of(
     cx: &mut StatementContext<'_>,
     plan: &Plan,
     params: &[Datum],
@@ -34,14 +57,78 @@ pub async fn explain(
     let estimates = sql_planner::estimates(plan, &cx.view(&BTreeSet::new()), functions);
     let env = &cx.session.engine.env;
     let mut profile = Profile::new(options.timing.then(|| env.clone()));
-    let mut summary = vec![("Planning Time", planning_time)];
+    let mut summary = Summary {
+        settings: options.settings.then(|| planner_settings(cx.session.settings)).transpose()?,
+        plan_bytes: options.memory.then(|| crate::plan_cache::plan_bytes(plan)),
+        planning_time: options.summary.then_some(planning_time),
+        ..Summary::default()
+    };
     if options.analyze {
         let started = env.clock.monotonic();
-        Box::pin(cx.execute(params, plan, RunMode::Profile(&mut profile))).await?;
-        summary.push(("Execution Time", env.clock.monotonic().saturating_sub(started)));
-    }
-    if !options.summary {
-        summary.clear();
+        summary.serialization = Box::pin(analyze(cx, plan, params, options, &mut profile)).await?;
+        let took = env.clock.monotonic().saturating_sub(started);
+        summary.execution_time = options.summary.then_some(took);
     }
     Ok(crate::explain::render(plan, &estimates, &profile, &summary, options))
+}
+
+/// Runs the plan, and measures the conversion of its rows if SERIALIZE asks for that.
+async fn analyze(
+    cx: &mut StatementContext<'_>,
+    plan: &Plan,
+    params: &[Datum],
+    options: &ExplainOptions,
+    profile: &mut Profile,
+) -> SqlResult<Option<Serialization>> {
+    let (clock, present) = (&cx.session.engine.env.clock, cx.session.settings.present());
+    let text_format =
+        TextFormat::new(&present.time_zone, cx.open.started).with_style(present.style);
+    let mut measured =
+        options.serialize.map(|format| Serialization { format, time: Duration::ZERO, bytes: 0 });
+    let mut consume = |rows: &[Row]| {
+        let Some(measured) = &mut measured else { return };
+        let started = clock.monotonic();
+        for row in rows {
+            // A DataRow message has a count, and a length before each value.
+            measured.bytes += 2 + 4 * plan.columns.len();
+            for (value, column) in
+                row.iter().zip(&plan.columns).filter(|(value, _)| !value.is_null())
+            {
+                measured.bytes += match measured.format {
+                    ExplainSerialize::Text => value.to_text(column.ty, &text_format).len(),
+                    ExplainSerialize::Binary => value.to_binary(column.ty).len(),
+                };
+            }
+        }
+        measured.time += clock.monotonic().saturating_sub(started);
+    };
+    let mut execution = Execution::new(plan, &cx.memory());
+    if let Some(pin) = cx.calls.pin {
+        execution.expect_hidden_writes(plan, &mut cx.open.txn)?;
+        cx.open.txn.resume(pin);
+    }
+    cx.execute(params, plan, RunMode::Profile(&mut execution, profile, &mut consume)).await?;
+    Ok(measured)
+}
+
+/// Returns the settings that concern plans and differ from their built-in defaults.
+fn planner_settings(settings: &Settings) -> SqlResult<Vec<(String, String)>> {
+    const PREFIXES: [&str; 5] = ["cpu_", "enable_", "geqo", "jit", "parallel_"];
+    const NAMES: [&str; 9] = [
+        "debug_plan_without",
+        "effective_cache_size",
+        "from_collapse_limit",
+        "join_collapse_limit",
+        "random_page_cost",
+        "scan_pushdown",
+        "search_path",
+        "seq_page_cost",
+        "work_mem",
+    ];
+    let (defaults, mut all) = (Settings::new(settings.user(), &[])?, settings.all());
+    all.retain(|(name, value)| {
+        (NAMES.contains(&name.as_str()) || PREFIXES.iter().any(|it| name.starts_with(it)))
+            && defaults.get(name).as_ref() != Some(value)
+    });
+    Ok(all)
 }

@@ -6,6 +6,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::StatementContext;
 use super::exemption::{Exemption, exempt};
+use super::nested::{self, Wanted};
 use crate::sinks::Collected;
 
 /// Fills a new table from a user's query and returns the row count. Checks privileges on the
@@ -21,8 +22,16 @@ pub async fn run(
     cx.load_names(&plan, false).await?;
     // The query reads at the transaction's isolation level, like any other.
     let relied = cx.open.txn.rely(false);
-    let filled =
-        exempt(cx, Exemption::Target(table)).run(&plan, values, &mut Collected::default()).await;
+    let cx = &mut exempt(cx, Exemption::Target(table));
+    let filled = match cx.calls.pin {
+        // The query is that of an EXECUTE whose arguments have written rows.
+        Some(_) => {
+            let outcome = Box::pin(nested::collect(cx, plan.into(), values, Wanted::Count)).await;
+            cx.open.txn.unpin();
+            outcome.map(|outcome| outcome.count)
+        }
+        None => cx.run(&plan, values, &mut Collected::default()).await,
+    };
     cx.open.txn.rely(relied);
     filled
 }

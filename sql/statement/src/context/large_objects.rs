@@ -41,9 +41,17 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
         Request::Get(oid, offset, length) => {
             let length = length.map_or(Ok(MAX_BYTES), u64::try_from);
             let length = length.map_err(|_| invalid("requested length cannot be negative"))?;
-            let opened = open(cx, oid, MODE_READ).await?;
-            let position = checked(offset, "seek")?;
-            Datum::Bytea(read(cx, Descriptor { position, ..opened }, length).await?)
+            // Like any other read of the calling statement, this does not see that statement's writes.
+            if let Some(pin) = cx.calls.pin {
+                cx.open.txn.resume(pin);
+            }
+            let mut data = get(cx, oid, offset, length).await;
+            cx.open.txn.lift_pin();
+            // Unlike in PostgreSQL, a statement may read an object that it has just created.
+            if data.as_ref().is_err_and(|error| error.state == SqlState::UNDEFINED_OBJECT) {
+                data = get(cx, oid, offset, length).await;
+            }
+            Datum::Bytea(data?)
         }
         Request::Put(oid, offset, data) => {
             cx.check_not_read_only("lo_put()")?;
@@ -93,6 +101,17 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
             }
         }
     })
+}
+
+async fn get(
+    cx: &mut StatementContext<'_>,
+    oid: u32,
+    offset: i64,
+    length: u64,
+) -> SqlResult<Bytes> {
+    let opened = open(cx, oid, MODE_READ).await?;
+    let position = checked(offset, "seek")?;
+    read(cx, Descriptor { position, ..opened }, length).await
 }
 
 /// Locks an object for a change, or fails with 42704.

@@ -63,6 +63,7 @@ use sql_values::error::SqlError;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 
+use crate::clock_literals::FirstRuns;
 use crate::engine::SqlEngine;
 use crate::notify::Listening;
 use advisory::SessionAdvisory;
@@ -83,8 +84,8 @@ enum RunMode<'j> {
     Each(&'j [Row], &'j mut Option<Box<Load>>),
     /// To completion, as an INSERT that may ingest its rows.
     Load(&'j mut Option<Box<Load>>),
-    /// To completion without output, for EXPLAIN ANALYZE.
-    Profile(&'j mut Profile),
+    /// To completion, passing rows to a function, for EXPLAIN ANALYZE.
+    Profile(&'j mut Execution, &'j mut Profile, &'j mut (dyn FnMut(&[Row]) + Send)),
     /// Without output, to collect the descriptors that it needs and that are not loaded.
     Dry(&'j mut BTreeSet<Missing>),
 }
@@ -107,6 +108,8 @@ pub struct SessionResources {
     pub advisory: SessionAdvisory,
     /// Channel subscriptions.
     pub listening: Listening,
+    /// The times that `'now'` stands for in the statements of functions.
+    pub first_runs: FirstRuns,
 }
 
 impl SessionResources {
@@ -117,6 +120,7 @@ impl SessionResources {
             generator: Generator::default(),
             advisory: SessionAdvisory::new(database, memory),
             listening: Listening::new(database, memory),
+            first_runs: FirstRuns::default(),
         }
     }
 }

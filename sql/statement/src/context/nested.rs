@@ -146,26 +146,10 @@ async fn run_execute(
     };
     check_allowed(cx, parsed)?;
     let plan = prepared.plan(cx, query).await?;
-    run_with(cx, query, plan, arguments, wanted).await
-}
-
-/// Runs a prepared query, from which the writes of its arguments are hidden.
-async fn run_with(
-    cx: &mut StatementContext<'_>,
-    query: &Query,
-    plan: Arc<Plan>,
-    arguments: CallArguments,
-    wanted: Wanted,
-) -> SqlResult<Outcome> {
-    let Some((savepoint, pin)) = arguments.before else {
-        return run_plan(cx, None, query, plan, &arguments.values, wanted).await;
-    };
-    let cx = &mut cx.as_role(None);
-    cx.calls.pin = Some(pin);
-    let outcome = run_plan(cx, None, query, plan, &arguments.values, wanted).await;
-    cx.open.txn.unpin();
-    // A failure may already have dropped the savepoint.
-    drop(cx.open.txn.release(savepoint));
+    let outcome =
+        run_plan(&mut arguments.hiding_writes(cx), None, query, plan, &arguments.values, wanted)
+            .await;
+    arguments.end(cx);
     outcome
 }
 
@@ -174,12 +158,15 @@ async fn run_with(
 #[txn::boxed]
 pub async fn run_prepared(
     cx: &mut StatementContext<'_>,
-    query: &Query,
     plan: Arc<Plan>,
     arguments: CallArguments,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<u64> {
-    let outcome = run_with(cx, query, plan.clone(), arguments, Wanted::All).await?;
+    let outcome =
+        collect(&mut arguments.hiding_writes(cx), plan.clone(), &arguments.values, Wanted::All)
+            .await;
+    arguments.end(cx);
+    let outcome = outcome?;
     for row in &outcome.rows {
         send_row(sink, &plan.columns, row)?;
     }
@@ -237,7 +224,7 @@ pub(crate) async fn run_plan(
     outcome
 }
 
-async fn collect(
+pub(super) async fn collect(
     cx: &mut StatementContext<'_>,
     plan: Arc<Plan>,
     params: &[Datum],
@@ -315,10 +302,18 @@ async fn run_change(
             let cx = &mut set_config::using(cx, settings.as_deref());
             cx.arguments = None;
             let mut statement = statement.clone();
-            if let Some(change) = prepared::with_called(cx, create).await? {
-                statement.statement = Statement::Ddl(change);
-            }
-            Box::pin(schema_change::run(cx, &statement, (&[], &[]))).await?
+            let called = prepared::with_called(cx, create).await?;
+            let (change, arguments) =
+                called.ok_or_else(|| SqlError::internal("expected EXECUTE"))?;
+            statement.statement = Statement::Ddl(change);
+            let count = Box::pin(schema_change::run(
+                &mut arguments.hiding_writes(cx),
+                &statement,
+                (&[], &[]),
+            ))
+            .await;
+            arguments.end(cx);
+            count?
         }
         _ => schema_change::run(cx, statement, parameters).await?,
     };
@@ -353,13 +348,12 @@ async fn run_explain(
     if let Statement::Execute { name, arguments } = &**statement {
         check_volatile(cx, "EXECUTE")?;
         cx.arguments = None;
-        let (prepared, arguments) = Box::pin(prepared::call(cx, name, arguments)).await?;
-        called = Some((prepared, arguments.into_values(cx)?));
+        called = Some(Box::pin(prepared::call(cx, name, arguments)).await?);
     }
     let (explained, types, params) = match &called {
-        Some((prepared, values)) => {
+        Some((prepared, arguments)) => {
             let inner = prepared.parsed().map(|inner| (&inner.statement, &inner.text));
-            (inner, prepared.types(), values.as_slice())
+            (inner, prepared.types(), arguments.values.as_slice())
         }
         None => (Some((&**statement, &parsed.text)), types, params),
     };
@@ -370,7 +364,8 @@ async fn run_explain(
     let started = clock.monotonic();
     let plan = cx.plan(query, text, types).await?;
     let planning_time = clock.monotonic().saturating_sub(started);
-    let values = explain::explain(cx, &plan, params, options, planning_time).await?;
+    let arguments = called.as_ref().map(|(_, arguments)| arguments);
+    let values = explain::explain(cx, &plan, params, arguments, options, planning_time).await?;
     let rows: Vec<Row> = values.into_iter().map(|value| vec![value]).collect();
     let (column, mut held) = (crate::explain::column(options), cx.memory().reserve());
     rows.iter().try_for_each(|row| held.grow_row(row))?;

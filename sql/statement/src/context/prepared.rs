@@ -73,12 +73,23 @@ impl CallArguments {
         self.before.is_some()
     }
 
-    /// Returns the values, for a statement that does not hide the writes.
-    pub fn into_values(self, cx: &mut StatementContext<'_>) -> SqlResult<Vec<Datum>> {
-        if let Some((savepoint, _)) = self.before {
-            cx.open.txn.release(savepoint).or_sql()?;
+    /// Borrows the context for the prepared statement, which does not see the arguments' writes.
+    /// Call [`CallArguments::end`] afterwards.
+    pub fn hiding_writes<'w>(&self, cx: &'w mut StatementContext<'_>) -> StatementContext<'w> {
+        let mut cx = cx.as_role(None);
+        if let Some((_, pin)) = self.before {
+            cx.calls.pin = Some(pin);
         }
-        Ok(self.values)
+        cx
+    }
+
+    /// Makes the arguments' writes visible again.
+    pub fn end(&self, cx: &mut StatementContext<'_>) {
+        if let Some((savepoint, _)) = self.before {
+            cx.open.txn.unpin();
+            // A failure may already have dropped the savepoint.
+            drop(cx.open.txn.release(savepoint));
+        }
     }
 }
 
@@ -165,12 +176,12 @@ pub(super) async fn call(
 pub async fn with_called(
     cx: &mut StatementContext<'_>,
     create: &CreateTableAs,
-) -> SqlResult<Option<Ddl>> {
+) -> SqlResult<Option<(Ddl, CallArguments)>> {
     let Statement::Execute { name, arguments } = &create.query.statement else {
         return Ok(None);
     };
     let (prepared, arguments) = call(cx, name, arguments).await?;
-    let params = arguments.into_values(cx)?;
+    let params = &arguments.values;
     let literal = &mut |number: usize| {
         let at = number.checked_sub(1)?;
         Some(literal(params.get(at)?, *prepared.types().get(at)?))
@@ -185,7 +196,8 @@ pub async fn with_called(
         let text = "prepared statement is not a SELECT";
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
     };
-    Ok(Some(Ddl::CreateTableAs(CreateTableAs { query: Box::new(query), ..create.clone() })))
+    let create = CreateTableAs { query: Box::new(query), ..create.clone() };
+    Ok(Some((Ddl::CreateTableAs(create), arguments)))
 }
 
 /// Formats a value as a SQL expression.

@@ -18,7 +18,7 @@ use super::advisory::{SessionAdvisory, SessionCounts};
 use super::authority::{Definer, denied};
 use super::{SessionContext, StatementContext};
 use crate::call_state::CallState;
-use crate::cursors::Cursor;
+use crate::cursors::{Cursor, Lent};
 use crate::open_objects::OpenObjects;
 
 /// A running restricted operation. Dropping it restores the session (N2), also after an error or a
@@ -29,6 +29,7 @@ pub struct Restriction<'a> {
     settings: Vec<Assignment>,
     call_state: CallState,
     cursors: BTreeMap<String, Cursor>,
+    lent: BTreeMap<String, Lent>,
     large_objects: OpenObjects,
     advisory: &'a SessionAdvisory,
     locks: SessionCounts,
@@ -47,6 +48,7 @@ impl<'a> Restriction<'a> {
             settings: cx.open.assignments.so_far(),
             call_state: cx.open.call_state.clone(),
             cursors: std::mem::take(&mut shared.cursors.open),
+            lent: std::mem::take(&mut shared.cursors.lent),
             large_objects: std::mem::take(&mut shared.large_objects),
             advisory: &cx.session.resources.advisory,
             locks: cx.session.resources.advisory.session_counts(),
@@ -85,6 +87,7 @@ impl Drop for Restriction<'_> {
         self.advisory.restore_session_counts(&self.locks);
         let mut shared = self.call_state.lock();
         shared.cursors.open = std::mem::take(&mut self.cursors);
+        shared.cursors.lent = std::mem::take(&mut self.lent);
         shared.large_objects = std::mem::take(&mut self.large_objects);
     }
 }

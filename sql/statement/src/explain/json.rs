@@ -1,28 +1,22 @@
 //! The JSON layout, with PostgreSQL's key order and indentation.
 
 use std::fmt::{Display, Write};
-use std::time::Duration;
 
 use sql_parse::ExplainOptions;
 use sql_values::stack::grow_stack;
 use sql_values::types::json::write_string;
 
+use super::Summary;
 use super::step::{MAX_INDENT, Step, Value, milliseconds};
 
-pub(super) fn document(
-    root: &Step,
-    summary: &[(&str, Duration)],
-    options: &ExplainOptions,
-) -> String {
+pub(super) fn document(root: &Step, summary: &Summary, options: &ExplainOptions) -> String {
     let mut writer = Writer::default();
     writer.open('[');
     writer.element();
     writer.open('{');
     writer.key("Plan");
     writer.step(root, options);
-    for (name, time) in summary {
-        writer.plain(name, format_args!("{:.3}", milliseconds(*time)));
-    }
+    writer.summary(summary, options);
     writer.close('}');
     writer.close(']');
     writer.out
@@ -95,6 +89,38 @@ impl Writer {
             self.close(']');
         }
         self.close('}');
+    }
+
+    fn summary(&mut self, summary: &Summary, options: &ExplainOptions) {
+        if let Some(settings) = &summary.settings {
+            self.key("Settings");
+            self.open('{');
+            settings.iter().for_each(|(name, value)| self.text(name, value));
+            self.close('}');
+        }
+        if let Some(bytes) = summary.plan_bytes {
+            self.key("Planning");
+            self.open('{');
+            self.plain("Memory Used", bytes.div_ceil(1_024));
+            self.plain("Memory Allocated", bytes.div_ceil(1_024));
+            self.close('}');
+        }
+        if let Some(time) = summary.planning_time {
+            self.plain("Planning Time", format_args!("{:.3}", milliseconds(time)));
+        }
+        if let Some(measured) = &summary.serialization {
+            self.key("Serialization");
+            self.open('{');
+            if options.timing {
+                self.plain("Time", format_args!("{:.3}", milliseconds(measured.time)));
+            }
+            self.plain("Output Volume", measured.bytes.div_ceil(1_024));
+            self.text("Format", measured.format_name());
+            self.close('}');
+        }
+        if let Some(time) = summary.execution_time {
+            self.plain("Execution Time", format_args!("{:.3}", milliseconds(time)));
+        }
     }
 
     /// Writes a number or a Boolean.

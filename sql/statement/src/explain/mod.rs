@@ -13,7 +13,7 @@ mod text;
 use std::time::Duration;
 
 use sql_exec::profile::Profile;
-use sql_parse::{ExplainFormat, ExplainOptions};
+use sql_parse::{ExplainFormat, ExplainOptions, ExplainSerialize};
 use sql_plan::{OutputColumn, Plan};
 use sql_planner::Estimates;
 use sql_values::stack::grow_stack;
@@ -25,12 +25,35 @@ pub fn column(options: &ExplainOptions) -> OutputColumn {
     OutputColumn::new("QUERY PLAN", if is_json { SqlType::Json } else { SqlType::Text })
 }
 
-/// Returns the value of each result row. `summary` has the labelled times that follow the plan.
+/// The sections that follow the plan, as far as the options ask for them.
+#[derive(Default)]
+pub(crate) struct Summary {
+    pub(crate) settings: Option<Vec<(String, String)>>,
+    pub(crate) plan_bytes: Option<usize>,
+    pub(crate) planning_time: Option<Duration>,
+    pub(crate) serialization: Option<Serialization>,
+    pub(crate) execution_time: Option<Duration>,
+}
+
+/// The cost of converting a result to the protocol's format.
+pub(crate) struct Serialization {
+    pub(crate) format: ExplainSerialize,
+    pub(crate) time: Duration,
+    pub(crate) bytes: usize,
+}
+
+impl Serialization {
+    fn format_name(&self) -> &'static str {
+        if self.format == ExplainSerialize::Binary { "binary" } else { "text" }
+    }
+}
+
+/// Returns the value of each result row.
 pub(crate) fn render(
     plan: &Plan,
     estimates: &Estimates,
     profile: &Profile,
-    summary: &[(&str, Duration)],
+    summary: &Summary,
     options: &ExplainOptions,
 ) -> Vec<Datum> {
     // Dropping the tree recurses too.

@@ -1,21 +1,38 @@
 //! The text layout.
 
-use std::time::Duration;
-
 use sql_parse::ExplainOptions;
 use sql_values::stack::grow_stack;
 
+use super::Summary;
 use super::step::{MAX_INDENT, Step, Value, milliseconds};
 
-pub(super) fn lines(
-    root: &Step,
-    summary: &[(&str, Duration)],
-    options: &ExplainOptions,
-) -> Vec<String> {
+pub(super) fn lines(root: &Step, summary: &Summary, options: &ExplainOptions) -> Vec<String> {
     let mut lines = Vec::new();
     print(root, 0, options, &mut lines);
+    if let Some(settings) = summary.settings.as_ref().filter(|settings| !settings.is_empty()) {
+        let all: Vec<_> =
+            settings.iter().map(|(name, value)| format!("{name} = '{value}'")).collect();
+        lines.push(format!("Settings: {}", all.join(", ")));
+    }
+    if let Some(size) = summary.plan_bytes.map(|bytes| bytes.div_ceil(1_024)) {
+        lines.extend([
+            "Planning:".to_owned(),
+            format!("  Memory: used={size}kB  allocated={size}kB"),
+        ]);
+    }
     lines.extend(
-        summary.iter().map(|(name, time)| format!("{name}: {:.3} ms", milliseconds(*time))),
+        summary.planning_time.map(|time| format!("Planning Time: {:.3} ms", milliseconds(time))),
+    );
+    if let Some(measured) = &summary.serialization {
+        let time = options.timing.then(|| format!("time={:.3} ms  ", milliseconds(measured.time)));
+        let (time, size) = (time.unwrap_or_default(), measured.bytes.div_ceil(1_024));
+        lines.push(format!(
+            "Serialization: {time}output={size}kB  format={}",
+            measured.format_name()
+        ));
+    }
+    lines.extend(
+        summary.execution_time.map(|time| format!("Execution Time: {:.3} ms", milliseconds(time))),
     );
     lines
 }

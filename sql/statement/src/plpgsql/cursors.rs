@@ -1,5 +1,7 @@
 //! OPEN, FETCH, MOVE, CLOSE and loops over a cursor.
 
+use std::sync::Arc;
+
 use sql_parse::FetchDirection;
 use sql_parse::procedural::{
     Argument, BoundCursor, Destination, Direction, PathItem, Rows, Step, target_path,
@@ -108,7 +110,16 @@ impl Interpreter<'_, '_> {
             let text = "cannot open a statement without result rows as cursor";
             SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, text)
         })?;
-        let (result, is_named) = (CursorRows { text, plan, rows, scrolls, held }, name.is_some());
+        let result = CursorRows {
+            text,
+            columns: plan.columns.clone(),
+            source: CursorRows::source_of(&plan),
+            rows: Arc::new(rows.into()),
+            scrolls,
+            held: Some(held),
+            ..CursorRows::default()
+        };
+        let is_named = name.is_some();
         let memory = &self.cx.session.engine.memory;
         let name = self.cx.open.call_state.lock().cursors.add(name, result, memory)?;
         if is_named {
@@ -157,17 +168,14 @@ impl Interpreter<'_, '_> {
             (cursor.fetch(direction)?, cursor.result.clone())
         };
         let columns: Vec<_> =
-            result.plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+            result.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
         self.put(targets, &columns, fetched.first().map(|at| result.rows[*at].clone())).await?;
         Ok(fetched.len())
     }
 
     pub(super) fn close(&mut self, variable: &str) -> SqlResult<()> {
         let name = self.open_cursor_name(variable)?;
-        let cursors = &mut self.cx.open.call_state.lock().cursors;
-        cursors.get(&name)?;
-        cursors.open.remove(&name);
-        Ok(())
+        self.cx.open.call_state.lock().cursors.close(&name)
     }
 
     /// FOR over a bound cursor. The loop declares its record variable.
@@ -188,9 +196,10 @@ impl Interpreter<'_, '_> {
                 let at = self.place_of(variable)?.variable;
                 let (before, name) = (self.variables.len(), self.variables[at].value.clone());
                 // A recursive call finds the cursor's name in use by its caller's loop.
-                if self.cursor_name(variable)?.is_some_and(|name| {
-                    self.cx.open.call_state.lock().cursors.open.contains_key(&name)
-                }) {
+                if self
+                    .cursor_name(variable)?
+                    .is_some_and(|name| self.cx.open.call_state.lock().cursors.get(&name).is_ok())
+                {
                     self.variables[at].value = Datum::Null;
                 }
                 self.open(variable, rows, true).await?;

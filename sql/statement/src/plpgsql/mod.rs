@@ -47,7 +47,7 @@ use crate::parse_cache::MAX_ENTRY_BYTES;
 use procedure::{Checkpoint, Position};
 use values::Variable;
 
-pub use validation::{validate, validate_function};
+pub use validation::{check_body_gate, validate, validate_function};
 
 /// How a list of statements has ended.
 enum Flow {
@@ -107,6 +107,8 @@ pub(crate) struct Interpreter<'m, 'w> {
     resuming: Vec<Position>,
     /// The arguments' collation, which variables take unless they declare their own.
     collation: Option<Derivation>,
+    /// The ID of the function's descriptor, and its OID. A DO block has none.
+    function: Option<(u32, u32)>,
 }
 
 /// The variable that records whether the last statement processed a row.
@@ -204,6 +206,9 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         let result = cx.result_type(call).await?;
         let mut interpreter =
             Interpreter::of(cx, signature, result::columns_of(call, result), result);
+        if let sql_catalog::function::Body::UserFunction(written) = call.function.body {
+            interpreter.function = Some((written.group, routine.oid));
+        }
         let mut collated = call.types.iter().filter(|ty| matches!(ty, SqlType::Collated(_)));
         interpreter.collation = collated.find_map(|ty| ty.derivation()?.of_column());
         let mut given = call.args.iter().zip(&call.types);
@@ -290,6 +295,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             procedure: None,
             resuming: Vec::new(),
             collation: None,
+            function: None,
         }
     }
 

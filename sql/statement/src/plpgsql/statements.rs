@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_parse::procedural::{Destination, Rows, call_arguments};
 use sql_parse::{Control, Parsed, QueryKind, Script, Statement};
@@ -13,6 +14,7 @@ use sql_values::types::{Datum, SqlType};
 use super::extra_checks::ExtraCheck;
 use super::{Interpreter, pace, procedure};
 use crate::call_state::Location;
+use crate::clock_literals;
 use crate::context::nested::{self, Outcome, Wanted};
 use crate::plan_cache::Shape;
 
@@ -37,8 +39,26 @@ impl Interpreter<'_, '_> {
             };
             Ok(only)
         })?;
+        let only = self.with_first_time(only);
         self.parsed.insert(text.to_owned(), only.clone());
         Ok(only)
+    }
+
+    /// Makes literals such as `'now'` stand for the time of the statement's first run in the session.
+    fn with_first_time(&self, mut parsed: Arc<Parsed>) -> Arc<Parsed> {
+        let Some((group, oid)) = self.function else { return parsed };
+        // An expression that is only a literal is text, which each execution converts.
+        let is_bare = parsed.text.strip_prefix("SELECT '").is_some_and(|rest| {
+            rest.trim_end().strip_suffix('\'').is_some_and(|content| !content.contains('\''))
+        });
+        if !is_bare && clock_literals::may_be_in(&parsed.text) {
+            let open = &*self.cx.open;
+            let version = open.catalog.known_by_id(TableId(group)).map(|group| group.version);
+            let first_runs = &self.cx.session.resources.first_runs;
+            let time = first_runs.time_of((oid, version, &parsed.text), open.started);
+            clock_literals::fix(Arc::make_mut(&mut parsed), time);
+        }
+        parsed
     }
 
     /// Runs a static statement, which appears in the context of errors.

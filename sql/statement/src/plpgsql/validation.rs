@@ -1,9 +1,12 @@
 //! Checks a PL/pgSQL body without running it: the syntax of its SQL, its labels, its assignment
 //! targets and its RETURN and RAISE statements. Tables and types are resolved at run time.
 
-use sql_catalog::descriptor::routine::RoutineDescriptor;
+use std::cell::Cell;
+
+use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
 use sql_catalog::function::ParamType;
 use sql_parse::FetchDirection;
+use sql_parse::earlier::is_newer_syntax;
 use sql_parse::procedural::{
     Action, Block, Declared, DeclaredKind, Destination, Direction, PathItem, Raise, Rows, Step,
     target_path,
@@ -11,6 +14,7 @@ use sql_parse::procedural::{
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
+use txn::version::Gate;
 
 use super::extra_checks::ExtraCheck;
 use super::values::{constant_refused, unknown_variable};
@@ -32,13 +36,27 @@ pub fn validate_function(cx: &StatementContext<'_>, routine: &RoutineDescriptor)
     })
 }
 
+/// Fails with 55000 during an upgrade if a node of the previous release could not parse the body of
+/// a new function, in either language.
+pub fn check_body_gate(cx: &StatementContext<'_>, routine: &RoutineDescriptor) -> SqlResult<()> {
+    let Err(closed) = cx.open.txn.version().require(Gate::NewerSql) else { return Ok(()) };
+    let is_newer = match routine.language {
+        // The catalog checks bound bodies, like all other definitions.
+        Language::Sql => !routine.is_bound && is_newer_syntax(&routine.text),
+        Language::Procedural => Block::read(&routine.text).is_ok_and(|block| {
+            let mut validator = Validator { is_upgrading: true, ..Validator::new(Some(routine)) };
+            // A body with an error fails on every node.
+            validator.block(&block).is_ok() && validator.is_newer.get()
+        }),
+    };
+    let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    if is_newer { Err(SqlError::new(state, closed.to_string())) } else { Ok(()) }
+}
+
 /// Returns the valid body, and the variables that hide another one.
 fn checked(text: &str, routine: Option<&RoutineDescriptor>) -> SqlResult<(Block, Vec<String>)> {
     let block = Block::read_strictly(text)?;
-    let parameters = routine.iter().flat_map(|routine| &routine.parameters);
-    let names = parameters.map(|parameter| parameter.name.as_str()).chain([FOUND]);
-    let variables = names.map(|name| (name.to_owned(), None)).collect();
-    let mut validator = Validator { routine, variables, labels: Vec::new(), shadowing: Vec::new() };
+    let mut validator = Validator::new(routine);
     validator.block(&block)?;
     let shadowing = validator.shadowing;
     Ok((block, shadowing))
@@ -49,31 +67,13 @@ fn syntax_error(text: impl Into<String>) -> SqlError {
 }
 
 /// Reports only syntax errors: an unsupported statement is refused if it is reached.
-fn statement(text: &str) -> SqlResult<()> {
+fn check_syntax(text: &str) -> SqlResult<()> {
     match sql_parse::parse(text) {
         Err(error) if error.state == SqlState::SYNTAX_ERROR => {
             Err(SqlError { position: None, ..error }.context(format!("SQL statement \"{text}\"")))
         }
         _ => Ok(()),
     }
-}
-
-fn expressions<'e>(texts: impl IntoIterator<Item = &'e String>) -> SqlResult<()> {
-    texts.into_iter().try_for_each(|text| match text.is_empty() {
-        true => Err(syntax_error("missing expression")),
-        false => statement(&format!("SELECT {text}")),
-    })
-}
-
-fn check_raise(raise: &Raise) -> SqlResult<()> {
-    raise.condition.as_deref().map(raise::named).transpose()?;
-    let wanted =
-        raise.format.as_ref().map_or(0, |format| format.replace("%%", "").matches('%').count());
-    if wanted != raise.args.len() {
-        let amount = if wanted > raise.args.len() { "few" } else { "many" };
-        return Err(syntax_error(format!("too {amount} parameters specified for RAISE")));
-    }
-    expressions(raise.args.iter().chain(raise.options.iter().map(|(_, value)| value)))
 }
 
 struct Validator<'b> {
@@ -84,9 +84,50 @@ struct Validator<'b> {
     labels: Vec<(Option<&'b String>, bool)>,
     /// The declared variables that hide another one.
     shadowing: Vec<String>,
+    /// Looks for syntax that needs cluster version 3, and records it in `is_newer`.
+    is_upgrading: bool,
+    is_newer: Cell<bool>,
 }
 
 impl<'b> Validator<'b> {
+    fn new(routine: Option<&'b RoutineDescriptor>) -> Self {
+        let parameters = routine.iter().flat_map(|routine| &routine.parameters);
+        let names = parameters.map(|parameter| parameter.name.as_str()).chain([FOUND]);
+        Validator {
+            routine,
+            variables: names.map(|name| (name.to_owned(), None)).collect(),
+            labels: Vec::new(),
+            shadowing: Vec::new(),
+            is_upgrading: false,
+            is_newer: Cell::new(false),
+        }
+    }
+
+    fn statement(&self, text: &str) -> SqlResult<()> {
+        if self.is_upgrading && is_newer_syntax(text) {
+            self.is_newer.set(true);
+        }
+        check_syntax(text)
+    }
+
+    fn expressions<'e>(&self, texts: impl IntoIterator<Item = &'e String>) -> SqlResult<()> {
+        texts.into_iter().try_for_each(|text| match text.is_empty() {
+            true => Err(syntax_error("missing expression")),
+            false => self.statement(&format!("SELECT {text}")),
+        })
+    }
+
+    fn check_raise(&self, raise: &Raise) -> SqlResult<()> {
+        raise.condition.as_deref().map(&self, raise::named).transpose()?;
+        let wanted =
+            raise.format.as_ref().map_or(0, |format| format.replace("%%", "").matches('%').count());
+        if wanted != raise.args.len() {
+            let amount = if wanted > raise.args.len() { "few" } else { "many" };
+            return Err(syntax_error(format!("too {amount} parameters specified for RAISE")));
+        }
+        self.expressions(raise.args.iter().chain(raise.options.iter().map(|(_, value)| value)))
+    }
+
     fn returns(&self, ty: SqlType) -> bool {
         self.routine.map_or(ty == SqlType::Void, |routine| routine.result == ParamType::Exact(ty))
     }
@@ -95,6 +136,9 @@ impl<'b> Validator<'b> {
         let before = self.variables.len();
         for declared in &block.declared {
             let name = &declared.name;
+            if declared.is_array && !matches!(declared.kind, DeclaredKind::Of(_)) {
+                self.is_newer.set(true);
+            }
             if self.variables[before..].iter().any(|(known, _)| known == name) {
                 return Err(syntax_error(format!("duplicate declaration at or near \"{name}\"")));
             }
@@ -110,11 +154,11 @@ impl<'b> Validator<'b> {
                 }
             }
             match &declared.kind {
-                DeclaredKind::Cursor(cursor) => statement(&cursor.query)?,
-                DeclaredKind::Of(ty) => statement(&format!("SELECT CAST(NULL AS {ty})"))?,
+                DeclaredKind::Cursor(cursor) => self.statement(&cursor.query)?,
+                DeclaredKind::Of(ty) => self.statement(&format!("SELECT CAST(NULL AS {ty})"))?,
                 _ => {}
             }
-            expressions(&declared.default)?;
+            self.expressions(&declared.default)?;
             self.variables.push((name.clone(), Some(declared)));
         }
         self.labels.push((block.label.as_ref(), false));
@@ -179,8 +223,8 @@ impl<'b> Validator<'b> {
 
     fn rows(&self, rows: &Rows) -> SqlResult<()> {
         match rows {
-            Rows::Query(text) => statement(text),
-            Rows::Execute(text, using) => expressions(using.iter().chain([text])),
+            Rows::Query(text) => self.statement(text),
+            Rows::Execute(text, using) => self.expressions(using.iter().chain([text])),
             Rows::Cursor(name, arguments) => {
                 match self.variable(name)?.map(|declared| &declared.kind) {
                     Some(DeclaredKind::Cursor(cursor)) => {
@@ -189,7 +233,7 @@ impl<'b> Validator<'b> {
                     Some(DeclaredKind::Alias(_)) | None => {}
                     Some(_) => return Err(cursors::not_bound()),
                 }
-                expressions(arguments.iter().map(|(_, value)| value))
+                self.expressions(arguments.iter().map(|(_, value)| value))
             }
         }
     }
@@ -229,7 +273,7 @@ impl<'b> Validator<'b> {
             "RETURN QUERY" => return Ok(()),
             _ if has_outputs => "with OUT parameters",
             "RETURN" if self.returns(SqlType::Void) => "returning void",
-            _ => return expressions([value.unwrap_or(&String::new())]),
+            _ => return self.expressions([value.unwrap_or(&String::new())]),
         };
         match value {
             Some(_) => mismatch(format!("{verb} cannot have a parameter in function {reason}")),
@@ -241,26 +285,26 @@ impl<'b> Validator<'b> {
         match action {
             Action::Nothing => Ok(()),
             Action::Block(block) => self.block(block),
-            Action::Assign(target, value) => self.targets([target]).and(expressions([value])),
+            Action::Assign(target, value) => self.targets([target]).and(self.expressions([value])),
             Action::If(branches, otherwise) => {
                 for (condition, steps) in branches {
-                    expressions([condition]).and(self.steps(steps))?;
+                    self.expressions([condition]).and(self.steps(steps))?;
                 }
                 self.steps(otherwise)
             }
             Action::Case(value, branches, otherwise) => {
-                expressions(value)?;
+                self.expressions(value)?;
                 for (values, steps) in branches {
-                    expressions(values).and(self.steps(steps))?;
+                    self.expressions(values).and(self.steps(steps))?;
                 }
                 self.steps(otherwise.as_deref().unwrap_or_default())
             }
             Action::Loop(label, steps) => self.repeat(label.as_ref(), None, steps),
             Action::While(label, condition, steps) => {
-                expressions([condition]).and(self.repeat(label.as_ref(), None, steps))
+                self.expressions([condition]).and(self.repeat(label.as_ref(), None, steps))
             }
             Action::Count { label, variable, bounds, step, steps, .. } => {
-                expressions(bounds.iter().chain(step))?;
+                self.expressions(bounds.iter().chain(step))?;
                 self.repeat(label.as_ref(), Some(variable.clone()), steps)
             }
             Action::Each(label, targets, rows, steps) => {
@@ -271,22 +315,26 @@ impl<'b> Validator<'b> {
                 self.rows(rows).and(self.repeat(label.as_ref(), declared, steps))
             }
             Action::Elements(label, targets, (array, _), steps) => {
-                self.targets(targets).and(expressions([array]))?;
+                self.targets(targets).and(self.expressions([array]))?;
                 self.repeat(label.as_ref(), None, steps)
             }
-            Action::Exit(label, when) => self.jump(label.as_ref(), true).and(expressions(when)),
+            Action::Exit(label, when) => {
+                self.jump(label.as_ref(), true).and(self.expressions(when))
+            }
             Action::Continue(label, when) => {
-                self.jump(label.as_ref(), false).and(expressions(when))
+                self.jump(label.as_ref(), false).and(self.expressions(when))
             }
             Action::Return(value) => self.result("RETURN", value.as_ref()),
             Action::ReturnNext(value) => self.result("RETURN NEXT", value.as_ref()),
             Action::ReturnQuery(rows) => self.result("RETURN QUERY", None).and(self.rows(rows)),
-            Action::Raise(raise) => check_raise(raise),
-            Action::Assert(condition, message) => expressions(message.iter().chain([condition])),
-            Action::Perform(query) => statement(&format!("SELECT {query}")),
-            Action::Sql(text, into) => statement(text).and(self.destination(into.as_ref())),
+            Action::Raise(raise) => self.check_raise(raise),
+            Action::Assert(condition, message) => {
+                self.expressions(message.iter().chain([condition]))
+            }
+            Action::Perform(query) => self.statement(&format!("SELECT {query}")),
+            Action::Sql(text, into) => self.statement(text).and(self.destination(into.as_ref())),
             Action::Execute(text, using, into) => {
-                expressions(using.iter().chain([text])).and(self.destination(into.as_ref()))
+                self.expressions(using.iter().chain([text])).and(self.destination(into.as_ref()))
             }
             Action::Diagnostics(_, items) => self.targets(items.iter().map(|(target, _)| target)),
             Action::Open(cursor, rows, _) => self.variable(cursor).and(self.rows(rows)),

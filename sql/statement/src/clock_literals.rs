@@ -1,0 +1,51 @@
+//! The literals `'now'`, `'today'`, `'tomorrow'` and `'yesterday'` in statements that outlive their
+//! transaction. As in PostgreSQL, they keep the value that they had when the session first read them.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use sql_parse::{Parsed, Statement};
+
+/// A session remembers the times of this many statements of functions, and then starts afresh.
+const MAX_STATEMENTS: usize = 1_000;
+
+/// Returns whether a statement may have such a literal.
+pub fn may_be_in(text: &str) -> bool {
+    const WORDS: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
+    // A word before a parenthesis is a call, such as `now()`.
+    let mut words =
+        text.split(|letter: char| !letter.is_ascii_alphanumeric() && !"_(".contains(letter));
+    (text.contains('\'') || text.contains("$$"))
+        && words.any(|word| {
+            let word = word.rsplit('(').next().unwrap_or(word);
+            WORDS.iter().any(|known| known.eq_ignore_ascii_case(word))
+        })
+}
+
+/// Makes a query's literals stand for `time`, in microseconds since 2000.
+pub fn fix(parsed: &mut Parsed, time: i64) {
+    if let Statement::Query(query) = &mut parsed.statement
+        && may_be_in(&parsed.text)
+    {
+        Arc::make_mut(&mut query.source_map).literal_time = Some(time);
+    }
+}
+
+/// When a session first ran each statement of a function that has such a literal.
+#[derive(Default)]
+pub struct FirstRuns(Mutex<BTreeMap<u64, i64>>);
+
+impl FirstRuns {
+    /// Returns the time of a statement's first run, which is `now` if this is it.
+    pub(crate) fn time_of(&self, statement: impl Hash, now: i64) -> i64 {
+        let mut hasher = DefaultHasher::new();
+        statement.hash(&mut hasher);
+        let key = hasher.finish();
+        let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if times.len() >= MAX_STATEMENTS && !times.contains_key(&key) {
+            times.clear();
+        }
+        *times.entry(key).or_insert(now)
+    }
+}
