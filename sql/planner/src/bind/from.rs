@@ -267,7 +267,7 @@ impl Binder<'_> {
         let parameter = ast::Expr::value(ast::Value::Placeholder(format!("${}", at + 1)));
         let rows = FunctionArg::Unnamed(FunctionArgExpr::Expr(parameter));
         let unnest = Callee::built_in("unnest");
-        let call = (unnest, vec![rows], self.origin.source_map.of_name(written));
+        let call = RowSource::Call((unnest, vec![rows], self.origin.source_map.of_name(written)));
         let mut source = self.function_source(vec![call], Vec::new(), false, None, None, None)?;
         if let Some(item) = source.scope.items.first_mut() {
             item.name = name;
