@@ -118,7 +118,7 @@ impl<'b> Validator<'b> {
     }
 
     fn check_raise(&self, raise: &Raise) -> SqlResult<()> {
-        raise.condition.as_deref().map(&self, raise::named).transpose()?;
+        raise.condition.as_deref().map(raise::named).transpose()?;
         let wanted =
             raise.format.as_ref().map_or(0, |format| format.replace("%%", "").matches('%').count());
         if wanted != raise.args.len() {
