@@ -91,10 +91,22 @@ fn joined(parts: Vec<String>, word: &str) -> String {
     }
 }
 
+/// Compares a part of the key with a value, in the order that places rows in partitions.
+fn compared(name: &str, sign: &str, value: &Datum, ty: SqlType) -> String {
+    let value = typed(value, ty);
+    match ty.has_ordered_keys() {
+        true => format!("({name} {sign} {value})"),
+        false => format!("(pg_ext_core.partition_key_cmp({name}, {value}) {sign} 0)"),
+    }
+}
+
 /// `name = value`, or one of several.
 fn among(name: &str, values: &[&Datum], ty: SqlType) -> String {
     match values {
-        [value] => format!("({name} = {})", typed(value, ty)),
+        [value] => compared(name, "=", value, ty),
+        values if !ty.has_canonical_keys() => {
+            joined(values.iter().map(|value| compared(name, "=", value, ty)).collect(), "OR")
+        }
         values => {
             let values = list(values.iter().map(|value| typed(value, ty)));
             format!("({name} = ANY (ARRAY[{values}]))")
@@ -106,13 +118,13 @@ fn among(name: &str, values: &[&Datum], ty: SqlType) -> String {
 fn within(parts: &[(String, SqlType)], from: &[BoundValue], to: &[BoundValue]) -> Vec<String> {
     let mut conditions = Vec::new();
     let is_same = |at: &usize| match (&from[*at], &to[*at]) {
-        (BoundValue::Value(a), BoundValue::Value(b)) => parts[*at].1.compare(a, b).is_eq(),
+        (BoundValue::Value(a), BoundValue::Value(b)) => parts[*at].1.compare_keys(a, b).is_eq(),
         _ => false,
     };
     let same = (0..parts.len()).take_while(is_same).count();
     for ((name, ty), edge) in parts.iter().zip(from).take(same) {
         if let BoundValue::Value(value) = edge {
-            conditions.push(format!("({name} = {})", typed(value, *ty)));
+            conditions.push(compared(name, "=", value, *ty));
         }
     }
     for (edges, is_lower) in [(from, true), (to, false)] {
@@ -128,7 +140,7 @@ fn within(parts: &[(String, SqlType)], from: &[BoundValue], to: &[BoundValue]) -
             };
             let (name, ty) = &parts[at];
             let mut arm = equal(parts, edges, same, at);
-            arm.push(format!("({name} {sign} {})", typed(value, *ty)));
+            arm.push(compared(name, sign, value, *ty));
             arms.push(joined(arm, "AND"));
         }
         if !arms.is_empty() {
@@ -140,9 +152,7 @@ fn within(parts: &[(String, SqlType)], from: &[BoundValue], to: &[BoundValue]) -
 
 fn equal(parts: &[(String, SqlType)], edges: &[BoundValue], from: usize, to: usize) -> Vec<String> {
     let one = |at: usize| match &edges[at] {
-        BoundValue::Value(value) => {
-            Some(format!("({} = {})", parts[at].0, typed(value, parts[at].1)))
-        }
+        BoundValue::Value(value) => Some(compared(&parts[at].0, "=", value, parts[at].1)),
         _ => None,
     };
     (from..to).filter_map(one).collect()

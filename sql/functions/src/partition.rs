@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::partition::{condition, key_text};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType, partition_hash};
+use sql_values::types::{Datum, SqlType, as_key, partition_hash};
 
 use super::signature::*;
 use super::{EvalContext, Function, SetRows};
@@ -129,6 +129,12 @@ fn satisfies_hash(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bool(partition_hash(args.get(3..).unwrap_or_default()) % modulus == remainder))
 }
 
+/// Compares a part of a partition key with a bound's value, for types whose operators disagree.
+fn key_order(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let [key, bound] = args else { return Ok(Datum::Null) };
+    Ok(Datum::Int4(as_key(key).compare(&as_key(bound)) as i32))
+}
+
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -138,4 +144,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3424, "pg_partition_root", &[REGCLASS], REGCLASS, root).stable(),
     set(3425, "pg_partition_ancestors", &[REGCLASS], REGCLASS, ancestors, &["relid"]).stable(),
     scalar(5028, "satisfies_hash_partition", &[OID, INT4, INT4, ANY], BOOL, satisfies_hash).variadic().lenient(),
+    scalar(90_027, "partition_key_cmp", &[ANY_ELEMENT, ANY_ELEMENT], INT4, key_order),
 ];

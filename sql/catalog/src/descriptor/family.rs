@@ -4,6 +4,8 @@
 //! - F1. A parent records its children and their bounds; a child records only its parents. Both
 //!   descriptors change together.
 //! - F2. Partitions are sorted by bound, with the default last, and do not overlap.
+//! - F3. Bounds use the order of keys ([`SqlType::compare_keys`]), which placed the stored rows and
+//!   must never change.
 
 use std::cmp::Ordering;
 
@@ -137,7 +139,7 @@ impl BoundValue {
     fn of_value(&self, value: &Datum, ty: SqlType) -> Ordering {
         match self {
             BoundValue::Least => Ordering::Greater,
-            BoundValue::Value(edge) => ty.compare(value, edge),
+            BoundValue::Value(edge) => ty.compare_keys(value, edge),
             BoundValue::Greatest => Ordering::Less,
         }
     }
@@ -148,7 +150,7 @@ impl BoundValue {
             | (BoundValue::Greatest, BoundValue::Greatest) => Ordering::Equal,
             (BoundValue::Least, _) | (_, BoundValue::Greatest) => Ordering::Less,
             (_, BoundValue::Least) | (BoundValue::Greatest, _) => Ordering::Greater,
-            (BoundValue::Value(a), BoundValue::Value(b)) => ty.compare(a, b),
+            (BoundValue::Value(a), BoundValue::Value(b)) => ty.compare_keys(a, b),
         }
     }
 }
@@ -186,7 +188,7 @@ impl Partitioning {
                     return false;
                 };
                 values.iter().any(|value| match (value.is_null(), key.is_null()) {
-                    (false, false) => ty.compare(value, key).is_eq(),
+                    (false, false) => ty.compare_keys(value, key).is_eq(),
                     (value, key) => value && key,
                 })
             }
@@ -205,7 +207,7 @@ impl Partitioning {
     pub fn order(&self, a: &Bound, b: &Bound) -> Ordering {
         let least = |values: &[Datum], ty: SqlType| -> Option<Datum> {
             let values = values.iter().filter(|value| !value.is_null());
-            values.min_by(|a, b| ty.compare(a, b)).cloned()
+            values.min_by(|a, b| ty.compare_keys(a, b)).cloned()
         };
         match (a, b) {
             (Bound::Default, Bound::Default) => Ordering::Equal,
@@ -215,7 +217,7 @@ impl Partitioning {
             (Bound::List(a), Bound::List(b)) => {
                 let ty = self.key.first().map_or(SqlType::Unknown, |part| part.ty);
                 match (least(a, ty), least(b, ty)) {
-                    (Some(a), Some(b)) => ty.compare(&a, &b),
+                    (Some(a), Some(b)) => ty.compare_keys(&a, &b),
                     (a, b) => a.is_none().cmp(&b.is_none()),
                 }
             }
@@ -259,11 +261,11 @@ impl Partitioning {
         }
         let inside = |value: &Datum, ty: SqlType| {
             let above = asked.lower.as_ref().is_none_or(|(lower, included)| {
-                let order = ty.compare(value, lower);
+                let order = ty.compare_keys(value, lower);
                 order.is_gt() || *included && order.is_eq()
             });
             let below = asked.upper.as_ref().is_none_or(|(upper, included)| {
-                let order = ty.compare(value, upper);
+                let order = ty.compare_keys(value, upper);
                 order.is_lt() || *included && order.is_eq()
             });
             !value.is_null() && above && below

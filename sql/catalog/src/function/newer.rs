@@ -43,6 +43,7 @@ const NEWER: &[(&str, &[u32])] = &[
     ("lgamma", &[6384]),
     ("max", &[6395]),
     ("min", &[6396]),
+    ("partition_key_cmp", &[90_027]),
     ("pg_basetype", &[6315]),
     ("pg_get_sequence_data", &[6427]),
     ("pg_input_error_info", &[6211]),

@@ -126,8 +126,7 @@ impl KeyColumn {
         value: SqlType,
         facts: &Facts<'_>,
     ) -> Option<KeyMatch> {
-        // Earlier releases also placed rows in partitions by the order of the keys.
-        if (how != Comparison::Equal || self.is_partition_key) && !self.ty.has_ordered_keys() {
+        if how != Comparison::Equal && !self.ty.has_ordered_keys() {
             return None;
         }
         let is_key = match (self.ty.text_order(), side) {

@@ -2,14 +2,20 @@
 //!
 //! Index keys hold the stored bytes, as they do in the stores of earlier releases. An index on such
 //! a type therefore provides no order and no ranges, and one on `tsquery` no equality either.
+//! Partition bounds also keep the order of the bytes, by which those releases placed rows.
 
-use bytes::BufMut;
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes};
 
 use super::tsquery::{Connective, Node, TsQuery};
 use super::tsvector::{Lexeme, TsVector};
-use super::{SqlType, TypeId, hstore};
+use super::{Datum, Range, Record, SqlType, TypeId, hstore};
 use crate::stack::grow_stack;
 use crate::trigram::legacy_crc;
+
+const UNORDERED: [TypeId; 3] = [TypeId::Hstore, TypeId::TsVector, TypeId::TsQuery];
 
 /// Returns bytes that compare as the value does, or `None` if its own bytes do.
 pub fn sort_key(id: TypeId, bytes: &[u8]) -> Option<Vec<u8>> {
@@ -98,10 +104,49 @@ fn put_node(query: TsQuery<'_>, key: &mut Vec<u8>) {
     }
 }
 
+/// Returns a value that compares as the key of `value` does. It serves only for comparison.
+pub fn as_key(value: &Datum) -> Datum {
+    match value {
+        Datum::Packed(id, bytes) if UNORDERED.contains(id) => {
+            Datum::Bytea(Bytes::from_owner(Arc::clone(bytes)))
+        }
+        Datum::Array(values) => {
+            values.map(|value| Ok(as_key(value))).map_or(Datum::Null, Datum::Array)
+        }
+        Datum::Record(fields) => {
+            let keys = Record::named(fields.iter().map(as_key).collect(), None);
+            Datum::Record(Arc::new(match fields.pattern() {
+                Some(pattern) => keys.with_pattern(pattern.clone()),
+                None => keys,
+            }))
+        }
+        Datum::Range(range) => {
+            let mut range = Range::clone(range);
+            for bound in range.bounds.iter_mut().flat_map(|(lower, upper)| [lower, upper]) {
+                bound.value = bound.value.as_ref().map(as_key);
+            }
+            Datum::Range(Arc::new(range))
+        }
+        _ => value.clone(),
+    }
+}
+
 impl SqlType {
+    /// Compares two non-NULL values of this type as their keys compare.
+    pub fn compare_keys(self, a: &Datum, b: &Datum) -> Ordering {
+        match a {
+            Datum::Packed(..) | Datum::Array(_) | Datum::Record(_) | Datum::Range(_)
+                if !self.has_ordered_keys() =>
+            {
+                self.compare(&as_key(a), &as_key(b))
+            }
+            _ => self.compare(a, b),
+        }
+    }
+
     /// True if index keys sort as the values do.
     pub fn has_ordered_keys(self) -> bool {
-        !self.has_part(&[TypeId::Hstore, TypeId::TsVector, TypeId::TsQuery])
+        !self.has_part(&UNORDERED)
     }
 
     /// True if equal values have equal index keys.
