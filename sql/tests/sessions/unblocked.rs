@@ -338,6 +338,48 @@ async fn a_default_partition_takes_no_row_of_a_new_partition() {
     }
 }
 
+/// `t` has a default partition, which has partitions, and `t` is a partition itself.
+const THREE_LEVELS: &str = "create table top (id int, n int) partition by range (n);
+    create table t partition of top for values from (0) to (10) partition by list (id);
+    create table rest partition of t default partition by list (n);
+    create table leaf partition of rest for values in (0);
+    create table b (id int, n int); create table c (id int, n int)";
+
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_waits_for_rows_that_reach_the_default_one_indirectly() {
+    let attach = "alter table t attach partition b for values in (2)";
+    for level in LEVELS {
+        for write in [
+            "insert into top values (2, 0)",
+            "update top set id = 2",
+            "alter table rest attach partition c for values in (1)",
+        ] {
+            let [changer, user] = &mut *pair(THREE_LEVELS).await;
+            ok(changer, "insert into top values (1, 0); insert into c values (2, 1)").await;
+            ok(user, &format!("begin isolation level {level}; {write}")).await;
+            assert_eq!(outcome(changer, attach, LONG).await, "waits", "{level}: {write}");
+            ok(user, "commit").await;
+            assert_eq!(state(changer, attach).await, "23514", "{level}: {write}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attached_table_must_fit_the_bounds_of_all_ancestors() {
+    let [changer, _] = &mut *pair(THREE_LEVELS).await;
+    ok(changer, "alter table t attach partition b for values in (2)").await;
+    for (row, bound, expected) in [
+        ("2, 1", "for values in (1)", "23514"),
+        ("3, 10", "for values in (10)", "23514"),
+        ("3, 10", "default", "23514"),
+        ("3, 1", "for values in (1)", "00000"),
+    ] {
+        ok(changer, &format!("delete from c; insert into c values ({row})")).await;
+        let attach = format!("alter table rest attach partition c {bound}");
+        assert_eq!(outcome(changer, &attach, LONG).await, expected, "{row} {bound}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_new_volatility_applies_from_the_next_statement() {
     let setup = "create table log (n int); create function f(n int) returns int stable

@@ -420,6 +420,36 @@ async fn begin_change_of_new_partition(
     Ok(table)
 }
 
+/// Fails with 23514 if a row of `child` lies outside its new bound or the bound of an ancestor.
+///
+/// DDL counts as a writer of the ancestors that it loads, so none of them can gain a partition
+/// that narrows a default bound before this transaction ends.
+async fn check_rows_fit(
+    cx: &mut StatementContext<'_>,
+    parent: &Table,
+    child: &Table,
+    bound: &Bound,
+) -> SqlResult<()> {
+    let mut conditions = Vec::from_iter(partition::condition(parent, bound));
+    let mut below = parent.clone();
+    while let Some(above) = Catalog::of(cx).parents(&below).await?.pop() {
+        let bound = above.family.bound_of(below.id);
+        conditions.extend(bound.and_then(|bound| partition::condition(&above, bound)));
+        below = above;
+    }
+    if conditions.is_empty() {
+        return Ok(());
+    }
+    let condition = conditions.join(" and ");
+    let text = format!("select 1 from {} where not ({condition}) limit 1", quoted(child));
+    if cx.query(&text).await?.is_empty() {
+        return Ok(());
+    }
+    let name = &child.name;
+    let text = format!("partition constraint of relation \"{name}\" is violated by some row");
+    Err(SqlError::new(SqlState::CHECK_VIOLATION, text).about(about(child, None, None)))
+}
+
 /// ATTACH PARTITION.
 pub(super) async fn attach(
     cx: &mut StatementContext<'_>,
@@ -475,16 +505,7 @@ pub(super) async fn attach(
     }
     super::inherit::check_fits(parent, &child)?;
     let bound = bound_for(cx, parent, name, spec).await?;
-    if let Some(condition) = partition::condition(parent, &bound) {
-        let text = format!("select 1 from {} where not ({condition}) limit 1", quoted(&child));
-        if !cx.query(&text).await?.is_empty() {
-            let text =
-                format!("partition constraint of relation \"{name}\" is violated by some row");
-            return Err(
-                SqlError::new(SqlState::CHECK_VIOLATION, text).about(about(&child, None, None))
-            );
-        }
-    }
+    check_rows_fit(cx, parent, &child, &bound).await?;
     let mut table = (*child).clone();
     table.columns.iter_mut().filter(|column| !column.hidden).for_each(|c| c.inherited = true);
     for check in &mut table.checks {

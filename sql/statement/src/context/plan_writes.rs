@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::Privileges;
-use sql_plan::{Node, Plan, RequiredPrivilege, node};
+use sql_plan::{Node, Part, PartitionRouting, Plan, RequiredPrivilege, node};
 use sql_values::stack::grow_stack;
 
 /// The tables whose identity columns the statement may assign.
@@ -25,8 +25,12 @@ pub(super) fn written_tables(plan: &Plan) -> BTreeSet<TableId> {
         | Node::Merge(node::Merge { table, leaves, rules, .. }) = node
         {
             found.insert(table.id);
-            // ATTACH PARTITION waits only for the writers of the parent.
+            // ATTACH PARTITION narrows a default partition, but waits only for the writers of the
+            // parent. That parent may lie above or below the statement's target.
             found.extend(&rules.default_of);
+            if let Some(routing) = leaves.as_ref().and_then(|leaves| leaves.division.as_ref()) {
+                collect_parents_of_defaults(routing, found);
+            }
             found.extend(leaves.iter().flat_map(|leaves| &leaves.all).map(|leaf| leaf.table.id));
         }
         grow_stack(|| node.inputs(&mut |input, _| collect(input, found)));
@@ -36,6 +40,17 @@ pub(super) fn written_tables(plan: &Plan) -> BTreeSet<TableId> {
         plan.ctes.iter().chain([&plan.root]).for_each(|root| collect(root, &mut found));
     }
     found
+}
+
+fn collect_parents_of_defaults(routing: &PartitionRouting, found: &mut BTreeSet<TableId>) {
+    if routing.table.family.default_partition().is_some() {
+        found.insert(routing.table.id);
+    }
+    for part in &routing.parts {
+        if let Part::Division(below) = part {
+            grow_stack(|| collect_parents_of_defaults(below, found));
+        }
+    }
 }
 
 /// Returns whether a plan writes, ignoring function calls.
