@@ -37,6 +37,10 @@ use sql::types::{Datum, TextFormat};
 use txn::db::{Config, Db};
 use txn_testing::LocalCluster;
 
+/// The server's allocator, with which statements run faster.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Collects a query's output.
 #[derive(Default)]
 struct Output {

@@ -111,7 +111,7 @@ async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
         return Err(invalid("only constant expressions are allowed"));
     }
     let mut rows = Collected::default();
-    Box::pin(cx.run(&plan, &[], &mut rows)).await.map_err(placed)?;
+    cx.run(&plan, &[], &mut rows).await.map_err(placed)?;
     let mut rows = rows.0;
     let has_read = matches!(&session.state, State::Open(open) if open.txn.has_read());
     if has_read != had_read || rows.len() != 1 {

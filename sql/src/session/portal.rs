@@ -346,9 +346,7 @@ pub(super) async fn plan_of(
     let present = cx.session.settings.present();
     let is_usual = query.source_map.earlier_format(&present.time_zone, present.style).is_none();
     if let Some(plan) = prepared.plan(present).filter(|_| is_usual)
-        && cx.is_current(&plan).await?
-        && cx.open.catalog.statistics.are_current(&plan.statistics)
-        && cx.resolves_alike(&plan).await?
+        && cx.may_reuse(&plan).await?
     {
         return Ok(plan);
     }
@@ -522,7 +520,7 @@ impl Session {
             return Err(SqlError::internal("a portal without a query"));
         };
         let plan = self.plan_for(&prepared, query, &mut params).await?;
-        let count = Box::pin(self.statement_context()?.run(&plan, &params, sink)).await?;
+        let count = self.statement_context()?.run(&plan, &params, sink).await?;
         self.apply_loads(false).await?;
         if let Some(portal) = self.portals.get_mut(name) {
             portal.broken = false;

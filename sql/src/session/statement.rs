@@ -145,7 +145,7 @@ impl Session {
         open.catalog.begin_statement();
         open.txn.note_request();
         if open.is_read_committed() {
-            Box::pin(open.begin_statement()).await?;
+            open.begin_statement().await?;
         } else if open.explicit && open.statements == 0 && !open.txn.has_read() {
             // As in PostgreSQL, the first statement takes the snapshot, not BEGIN.
             open.txn.try_catch_up().await.or_sql()?;
@@ -202,7 +202,11 @@ impl Session {
         let longest = self.running.changes_schema.then_some(CHANGE_LOCK_TIMEOUT);
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         open.txn.set_connection(self.client.connection_id);
-        self.client.activity.iter().for_each(|entry| entry.set_locks(open.catalog.table_locks()));
+        if let Some(entry) = &self.client.activity
+            && let Some(locks) = open.catalog.table_locks()
+        {
+            entry.set_locks(locks);
+        }
         if open.read_only && open.explicit {
             open.txn.declare_read_only();
         }
@@ -215,8 +219,9 @@ impl Session {
         open.catalog.set_schema_locks(&self.schema_locks);
         let temporary = self.temporary.as_ref().map(|schema| (schema.name().clone(), schema.oid()));
         open.catalog.set_temporary_schema(temporary);
-        self.resources.advisory.bind(&mut open.txn, false);
-        open.catalog.session_waits().set_owner(self.resources.advisory.owner());
+        if self.resources.advisory.bind(&mut open.txn, false) {
+            open.catalog.session_waits().set_owner(self.resources.advisory.owner());
+        }
         let session = SessionContext {
             engine: &self.engine,
             settings: &self.settings,

@@ -76,6 +76,10 @@ use txn_testing::LocalCluster;
 
 use transcript::Transcript;
 
+/// The server's allocator, with which statements run faster.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn db(cluster: &Arc<LocalCluster>) -> Db {
     cluster.server().set_scan_processor(sql::scan_processor());
     Db::new(cluster.env.clone(), cluster.clone(), Config::default())

@@ -331,9 +331,15 @@ impl TxnCatalog {
         SessionWaits(self.holder.clone())
     }
 
-    /// Returns the handle through which `pg_locks` lists the transaction's table locks.
-    pub fn table_locks(&self) -> Weak<dyn TableLocks> {
-        Arc::<Holder>::downgrade(&self.holder)
+    /// Returns the handle through which `pg_locks` lists the transaction's table locks, unless the
+    /// session already has it.
+    pub fn table_locks(&self) -> Option<Weak<dyn TableLocks>> {
+        // Only sessions and waits refer to the holder weakly.
+        if Arc::weak_count(&self.holder) > 0 {
+            return None;
+        }
+        let locks: Weak<Holder> = Arc::downgrade(&self.holder);
+        Some(locks)
     }
 
     pub(super) fn wait_options(&self, txn: &Txn) -> WaitOptions {

@@ -135,7 +135,6 @@ impl SessionAdvisory {
     }
 
     /// Like [`SessionAdvisory::settle`], but waits for the releases.
-    #[txn::boxed]
     pub async fn settled(&self, clock: &txn::Clock) {
         let released = {
             let mut state = self.state();
@@ -145,7 +144,7 @@ impl SessionAdvisory {
             state.release_all()
         };
         // A timeout needs no handling.
-        let _ = clock.timeout(RELEASE, futures::future::join_all(released)).await;
+        let _ = Box::pin(clock.timeout(RELEASE, futures::future::join_all(released))).await;
     }
 
     /// Queues a function's notice. Fails with 53200 if the session's memory is used up.
@@ -219,12 +218,14 @@ impl SessionAdvisory {
     }
 
     /// Associates `txn` with the session's locks and, if it `commits`, sets its deadline (A4).
-    pub fn bind(&self, txn: &mut Txn, commits: bool) {
+    /// Returns whether the session has ever asked for a lock.
+    pub fn bind(&self, txn: &mut Txn, commits: bool) -> bool {
         let state = self.state();
         txn.belongs_to(state.cluster.as_ref().map(|cluster| cluster.owner()));
         if let Some(lasts) = state.cluster.as_ref().filter(|_| commits).and_then(|c| c.lasts()) {
             txn.commit_before(lasts);
         }
+        state.cluster.is_some()
     }
 
     /// Returns the owner of the session's locks in the lock table, if it has any.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use futures::future::BoxFuture;
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::function::EvalContext;
@@ -30,6 +31,7 @@ use super::{
     RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted,
     system_tables,
 };
+use crate::boxed::pin_in_place;
 use crate::sinks::{Named, append_current_names};
 
 impl StatementContext<'_> {
@@ -233,8 +235,17 @@ impl StatementContext<'_> {
     }
 
     /// Runs a plan to its end. Returns how many rows were written or sent.
-    #[txn::boxed]
-    pub async fn run(
+    pub fn run<'f>(
+        &'f mut self,
+        plan: &'f Plan,
+        params: &'f [Datum],
+        sink: &'f mut dyn ResultSink,
+    ) -> BoxFuture<'f, SqlResult<u64>> {
+        // `txn::boxed` would copy this future of several kilobytes for every statement.
+        pin_in_place(move || self.run_to_end(plan, params, sink))
+    }
+
+    async fn run_to_end(
         &mut self,
         plan: &Plan,
         params: &[Datum],

@@ -79,10 +79,7 @@ pub(super) async fn find(
     }
     let has_other_types =
         plan.parameters.iter().zip(&key.parameters).any(|(old, new)| old.is_other_version_of(*new));
-    let is_valid = !has_other_types
-        && cx.is_current(&plan).await?
-        && cx.open.catalog.statistics.are_current(&plan.statistics)
-        && cx.resolves_alike(&plan).await?;
+    let is_valid = !has_other_types && cx.may_reuse(&plan).await?;
     Ok(is_valid.then_some(plan))
 }
 

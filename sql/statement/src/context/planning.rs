@@ -108,8 +108,15 @@ impl StatementContext<'_> {
         Ok(shows)
     }
 
-    /// Acquires the tables of a plan, and returns whether they are as the plan assumes (P1).
+    /// Returns whether a cached plan is valid for this transaction and role.
     #[txn::boxed]
+    pub async fn may_reuse(&mut self, plan: &Plan) -> SqlResult<bool> {
+        Ok(self.is_current(plan).await?
+            && self.open.catalog.statistics.are_current(&plan.statistics)
+            && self.resolves_alike(plan).await?)
+    }
+
+    /// Acquires the tables of a plan, and returns whether they are as the plan assumes (P1).
     pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
         plan.types.hold();
         for (schema, name) in &plan.absent_names {

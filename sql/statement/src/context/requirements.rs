@@ -28,7 +28,10 @@ pub(super) async fn authorize<'p>(
     if plan.writes && cx.session.identity.connected.is_unattended {
         Box::pin(unattended::check_plan(cx, plan)).await?;
     }
-    let bound = cx.current_role().await?.bound;
+    let bound = match cx.session.identity.is_first(cx.session.settings.present()) {
+        true => None,
+        false => cx.current_role().await?.bound,
+    };
     let mut check = PlanCheck { cx, plan, bound };
     let authorized = Authorized::check(plan, &mut check).await?;
     Ok((authorized, check.bound))
@@ -153,8 +156,7 @@ impl StatementContext<'_> {
 
     /// True if the current role would bind a cached plan in the same way: it has the same policies,
     /// and may use the schemas of all the objects that the plan names.
-    #[txn::boxed]
-    pub async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
+    pub(super) async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
         if (!plan.row_security.is_empty() || self.open.past().is_some())
             && !Box::pin(row_security::is_current(self, plan)).await?
         {
