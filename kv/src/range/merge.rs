@@ -152,7 +152,11 @@ mod tests {
                     }
                     _ => {}
                 }
-                ever.extend(live.iter().cloned());
+                for range in &live {
+                    if !ever.contains(range) {
+                        ever.push(range.clone());
+                    }
+                }
                 for old in &ever {
                     let is_live = live.iter().any(|range| range.range_id == old.range_id);
                     let by_now = live.iter().any(|range| range.supersedes(old));

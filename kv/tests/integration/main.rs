@@ -8,3 +8,6 @@ mod placement;
 mod raft_group;
 mod storage;
 mod store;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

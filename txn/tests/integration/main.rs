@@ -6,3 +6,6 @@ mod coordinator;
 mod feed;
 mod ingest;
 mod scripts;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

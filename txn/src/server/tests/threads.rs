@@ -3,7 +3,7 @@
 //! timestamp, regardless of concurrent and later writes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,10 @@ use crate::concurrency::CacheConfig;
 use crate::db::{Config, Db, TxnOptions};
 use crate::sync::in_orders;
 use crate::testing::{LocalCluster, START_MS};
+
+/// Each interleaving builds a cluster, which allocates much.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const KEY: Bytes = Bytes::from_static(b"k");
 /// Enough for each of the deliberate bugs to show.
@@ -128,31 +132,33 @@ async fn race(mutant: Option<Mutant>, how: WriteMethod) -> usize {
     wrong
 }
 
-fn wrong_reads(mutant: Option<Mutant>, how: WriteMethod) -> usize {
-    let wrong = Arc::new(AtomicUsize::new(0));
-    let sum = wrong.clone();
+fn finds_wrong_read(mutant: Option<Mutant>, how: WriteMethod) -> bool {
+    let is_found = Arc::new(AtomicBool::new(false));
+    let shared = is_found.clone();
     in_orders(ORDERS, move || {
-        sum.fetch_add(block_on(race(mutant, how)), Ordering::Relaxed);
+        // One wrong read decides the test, so the remaining interleavings need not run.
+        if !shared.load(Ordering::Relaxed) {
+            shared.store(block_on(race(mutant, how)) > 0, Ordering::Relaxed);
+        }
     });
-    wrong.load(Ordering::Relaxed)
+    is_found.load(Ordering::Relaxed)
 }
 
 #[test]
 fn reads_see_all_commits_up_to_their_timestamp() {
     for how in ALL {
-        assert_eq!(wrong_reads(None, how), 0, "{how:?}");
+        assert!(!finds_wrong_read(None, how), "{how:?}");
     }
 }
 
 #[test]
 fn concurrency_mutants_are_detected() {
     let [plain, _, held, _] = ALL;
-    let found = [
+    for (mutant, how) in [
         (Mutant::GlanceRememberedLate, plain),
         (Mutant::GlanceOverIntents, held),
         (Mutant::IntentsUnderWay, held),
-    ]
-    .map(|(mutant, how)| wrong_reads(Some(mutant), how));
-    eprintln!("{found:?} reads were wrong");
-    assert!(found.iter().all(|wrong| *wrong > 0));
+    ] {
+        assert!(finds_wrong_read(Some(mutant), how), "{mutant:?}");
+    }
 }
