@@ -48,6 +48,19 @@ impl TaskScope for FrozenEnv {
     fn spawn(&self, _: &'static str, _: BoxFuture<'static, ()>) {}
 }
 
+/// Returns the environment of node 1, with a frozen clock, no network and no running tasks.
+pub fn frozen_env() -> Env {
+    Env {
+        node_id: NodeId(1),
+        clock: Clock::new(Arc::new(FrozenEnv), Duration::from_millis(500)),
+        rng: Arc::new(Seeded::new(1)),
+        transport: Arc::new(FrozenEnv),
+        tasks: Arc::new(FrozenEnv),
+        version: Default::default(),
+        mutant: None,
+    }
+}
+
 /// A store of a cluster of one, with its log and engine.
 pub fn store() -> (Store, Arc<SimLog>, Arc<dyn Engine>) {
     store_with(SimDisk::new(), None)
@@ -65,15 +78,7 @@ pub fn store_with(
         .expect("no latency")
         .expect("an empty disk has room");
     let log = Arc::new(SimLog::open(disk, false).expect("an empty disk has room"));
-    let env = Env {
-        node_id: NodeId(1),
-        clock: Clock::new(Arc::new(FrozenEnv), Duration::from_millis(500)),
-        rng: Arc::new(Seeded::new(1)),
-        transport: Arc::new(FrozenEnv),
-        tasks: Arc::new(FrozenEnv),
-        version: Default::default(),
-        mutant,
-    };
+    let env = Env { mutant, ..frozen_env() };
     let engine: Arc<dyn Engine> = Arc::new(engine);
     let config = StoreConfig::recommended();
     (

@@ -448,19 +448,6 @@ impl Txn {
         Ok(rows.to_vec())
     }
 
-    /// Like [`Txn::scan`], and locks every row found. May lock further rows if buffered writes fill
-    /// the limit. Absent keys are not locked.
-    pub async fn scan_for_update(
-        &mut self,
-        start: Bytes,
-        end: Bytes,
-        limit: usize,
-    ) -> Result<Vec<Row>, TxnError> {
-        let lock = Some(RowLock::UPDATE);
-        let rows = self.scan_rows((start, end), Order::Ascending, limit, lock).await?;
-        Ok(rows.to_vec())
-    }
-
     /// Returns the last `limit` rows of `[start, end)`, descending. Earlier keys are not read.
     pub async fn scan_reverse(
         &mut self,
@@ -472,8 +459,8 @@ impl Txn {
         Ok(rows.to_vec())
     }
 
-    /// Returns the first `limit` rows of a span in `order`, optionally locking them like
-    /// [`Txn::scan_for_update`].
+    /// Returns the first `limit` rows of a span in `order`, and takes `lock` on each. It may lock
+    /// further rows if buffered writes fill the limit. Absent keys are not locked.
     #[kv::boxed]
     pub async fn scan_rows(
         &mut self,

@@ -1,55 +1,20 @@
 //! Tests opening stores that have lost synced data.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures::future::BoxFuture;
-use kv::clock::Clock;
-use kv::clock::TimeSource;
 use kv::engine::{Engine, EngineBatch};
-use kv::env::{Env, RpcError, TaskScope, Transport};
 use kv::ids::{NodeId, RangeId};
 use kv::keys;
 use kv::log::{GroupWrite, LogBatch, RaftLog};
 use kv::range::bootstrap::{STORE_FORMAT, StoreIdent, bootstrap};
-use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
 use kv::store::{OpenError, Store, StoreConfig};
 use kv_sim::disk::SimDisk;
 use kv_sim::engine::SimEngine;
 use kv_sim::log::SimLog;
-use kv_sim::rng::Seeded;
+use kv_sim::store::frozen_env;
 use raft::eraftpb::HardState;
 
 use crate::common::now;
-
-/// An environment with a frozen clock and no network.
-struct FrozenEnv;
-
-impl TimeSource for FrozenEnv {
-    fn wall_ms(&self) -> u64 {
-        1_800_000_000_000
-    }
-
-    fn monotonic(&self) -> Duration {
-        Duration::ZERO
-    }
-
-    fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(std::future::pending())
-    }
-}
-
-impl Transport for FrozenEnv {
-    fn send_raft(&self, _: NodeId, _: Vec<RaftMessage>) {}
-
-    fn call(&self, _: NodeId, _: RpcRequest) -> BoxFuture<'static, Result<RpcResponse, RpcError>> {
-        Box::pin(std::future::pending())
-    }
-}
-
-impl TaskScope for FrozenEnv {
-    fn spawn(&self, _: &'static str, _: BoxFuture<'static, ()>) {}
-}
 
 /// Opens a fresh store after adding `write` to its log.
 fn open_with(range: RangeId, write: GroupWrite) -> Result<Store, OpenError> {
@@ -72,19 +37,7 @@ fn open_changed(
     let log = SimLog::open(disk, false).unwrap();
     now(log.write(LogBatch { groups: vec![(range, write)] }, true)).unwrap();
     let engine: Arc<dyn Engine> = Arc::new(engine);
-    Store::open(env(), StoreConfig::recommended(), engine, Arc::new(log))
-}
-
-fn env() -> Env {
-    Env {
-        node_id: NodeId(1),
-        clock: Clock::new(Arc::new(FrozenEnv), Duration::from_millis(500)),
-        rng: Arc::new(Seeded::new(1)),
-        transport: Arc::new(FrozenEnv),
-        tasks: Arc::new(FrozenEnv),
-        version: Default::default(),
-        mutant: None,
-    }
+    Store::open(frozen_env(), StoreConfig::recommended(), engine, Arc::new(log))
 }
 
 fn durable(index: u64) -> GroupWrite {
@@ -135,7 +88,7 @@ fn stores_of_formats_2_and_3_become_stores_of_the_present_format() {
         batch.put(keys::store_key(b"ident"), [&[former], &rest[..]].concat().into());
         engine.apply(batch).unwrap();
         let log = Arc::new(SimLog::open(disk.clone(), false).unwrap());
-        Store::open(env(), StoreConfig::recommended(), engine.clone(), log).unwrap();
+        Store::open(frozen_env(), StoreConfig::recommended(), engine.clone(), log).unwrap();
         assert_eq!(format(), (written, rest.clone()));
     }
 }
