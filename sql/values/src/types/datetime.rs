@@ -57,11 +57,6 @@ pub const MIN_TIMESTAMP: i64 = -211_813_488_000_000_000;
 /// The first instant after the last timestamp: the year 294277.
 pub const TIMESTAMP_END: i64 = 9_223_371_331_200_000_000;
 
-/// `-infinity` and `infinity` of dates.
-pub const DATE_INFINITIES: (i32, i32) = (i32::MIN, i32::MAX);
-/// `-infinity` and `infinity` of timestamps.
-pub const TIMESTAMP_INFINITIES: (i64, i64) = (i64::MIN, i64::MAX);
-
 /// Days from 1970-01-01 to 2000-01-01.
 pub const UNIX_EPOCH_DAYS: i64 = 10_957;
 

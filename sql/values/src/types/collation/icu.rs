@@ -142,11 +142,6 @@ impl IcuOrder {
         Ok(IcuOrder { rule, text: format!("{FOLDED}{inner}").into(), ..IcuOrder::folded_bytes() })
     }
 
-    /// True for an order of `citext`.
-    pub fn is_folded(&self) -> bool {
-        matches!(self.rule, Rule::Folded(_))
-    }
-
     /// Returns a canonical text form for passing the collator to functions. Aliases share the same
     /// text.
     pub fn text(&self) -> &str {
