@@ -5,7 +5,7 @@ use sqlparser::tokenizer::Token;
 
 use super::cursor::Cursor;
 use super::query;
-use super::statement::{DeclareCursor, FetchDirection, QueryKind, Statement};
+use super::statement::{DeclareCursor, FetchDirection, Statement};
 
 pub(crate) fn declare(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
     let name = cursor.ident()?;
@@ -31,12 +31,7 @@ pub(crate) fn declare(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
         cursor.eat("without hold");
     }
     cursor.expect("for")?;
-    let position = cursor.position();
-    let first = cursor.error();
-    let query = query::inner(cursor)?;
-    if !matches!(&query.statement, Statement::Query(query) if query.kind == QueryKind::Select) {
-        return Err(first.at_if(position));
-    }
+    let query = query::select(cursor)?;
     let insensitive = insensitive == Some(true);
     let declare =
         DeclareCursor { name, hold, scroll, binary, insensitive, query, text: cursor.text() };

@@ -84,6 +84,16 @@ fn kind_of(body: &SetExpr) -> QueryKind {
     }
 }
 
+/// Like [`inner`], where the grammar has no INSERT, UPDATE, DELETE or MERGE.
+pub(crate) fn select(cursor: &mut Cursor<'_>) -> SqlResult<Box<Parsed>> {
+    let error = cursor.error().at_if(cursor.position());
+    let parsed = inner(cursor)?;
+    match &parsed.statement {
+        Statement::Query(query) if query.kind == QueryKind::Select => Ok(parsed),
+        _ => Err(error),
+    }
+}
+
 /// Parses the remaining tokens as a nested query and keeps its source text.
 pub(crate) fn inner(cursor: &mut Cursor<'_>) -> SqlResult<Box<Parsed>> {
     let rest = cursor.rest();

@@ -369,7 +369,7 @@ fn query_with_tail(
         false => &["with check option", "with local check option", "with cascaded check option"],
     };
     let (tokens, tail) = without_tail(cursor, tails);
-    let query = query::inner(&mut Cursor { tokens, ..*cursor })?;
+    let query = query::select(&mut Cursor { tokens, ..*cursor })?;
     cursor.index = cursor.tokens.len();
     Ok((query, tail))
 }

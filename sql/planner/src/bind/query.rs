@@ -20,12 +20,7 @@ impl Binder<'_> {
         query: &ast::Query,
         wanted: Option<&[SqlType]>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        // sqlparser accepts a write wherever a query may begin with WITH.
-        if super::with::writes(query) {
-            let text = "a subquery must not be INSERT, UPDATE, DELETE or MERGE";
-            let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
-            return Err(error.at_if(self.origin.source_map.of_query(query)));
-        }
+        super::with::check_subquery(query, &self.origin.source_map)?;
         self.query_or_write(query, wanted)
     }
 

@@ -53,13 +53,28 @@ pub(crate) struct CteReference {
     pub(crate) hidden: usize,
 }
 
-pub(super) fn writes(query: &ast::Query) -> bool {
+fn writes(query: &ast::Query) -> bool {
     use ast::SetExpr as S;
     match &*query.body {
         S::Insert(_) | S::Update(_) | S::Delete(_) | S::Merge(_) => true,
         S::Query(query) => writes(query),
         _ => false,
     }
+}
+
+/// Refuses a subquery that writes, which sqlparser accepts, or whose WITH queries do.
+pub(super) fn check_subquery(query: &ast::Query, source_map: &SourceMap) -> SqlResult<()> {
+    if writes(query) {
+        let text = "a subquery must not be INSERT, UPDATE, DELETE or MERGE";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(source_map.of_query(query)));
+    }
+    let mut ctes = query.with.iter().flat_map(|with| &with.cte_tables);
+    ctes.find(|cte| writes(&cte.query)).map_or(Ok(()), |cte| Err(nested_write(cte, source_map)))
+}
+
+fn nested_write(cte: &ast::Cte, source_map: &SourceMap) -> SqlError {
+    let text = "WITH clause containing a data-modifying statement must be at the top level";
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(source_map.of_ident(&cte.alias.name))
 }
 
 fn is_materialized(cte: &ast::Cte) -> Option<bool> {
@@ -85,10 +100,7 @@ impl Binder<'_> {
             let recursive = with.recursive && refers(&cte.query, &name);
             let is_top = self.levels.is_empty() && self.budget.queries <= 1;
             let kind = if writes(&cte.query) && !is_top {
-                let text =
-                    "WITH clause containing a data-modifying statement must be at the top level";
-                let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
-                return Err(error.at_if(self.origin.source_map.of_ident(&cte.alias.name)));
+                return Err(nested_write(cte, &self.origin.source_map));
             } else if self.levels.is_empty() && self.subplans.steps == 0 {
                 let (node, columns) = self.bind_cte(cte, recursive)?;
                 let materialized = is_materialized(cte);
