@@ -32,8 +32,6 @@ use txn::{Env, Timestamp};
 
 use crate::codec::{self, invalid};
 
-/// Timeout for one renewal of a heartbeat.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(4);
 /// The longest delay after a failed renewal.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
@@ -50,13 +48,13 @@ pub(crate) struct Kind {
 
 impl Kind {
     pub(crate) const SCHEMA_LEASE: Kind = Kind::new("schema lease", 10, 5);
-    pub(crate) const SCHEMA_LOCK: Kind = Kind::new("schema gate", 10, 2);
+    pub(crate) const SCHEMA_LOCK: Kind = Kind::new("schema lock", 10, 2);
     pub(crate) const JOB_RUNNER: Kind = Kind::new("job", 10, 2);
     pub(crate) const STAGING: Kind = Kind::new("staging", 60, 10);
     pub(crate) const TEMPORARY_SCHEMA: Kind = Kind::new("temporary schema", 60, 20);
     pub(crate) const PRESENCE: Kind = Kind::new("presence", 10, 3);
     /// Renewed before each step, so that a stalled deletion expires.
-    pub(crate) const PENDING_DROP: Kind = Kind::new("debris", 30, 0);
+    pub(crate) const PENDING_DROP: Kind = Kind::new("pending drop", 30, 0);
     pub(crate) const WAIT: Kind = Kind::new("schema wait", 4, 1);
 
     const fn new(name: &'static str, lifetime: u64, interval: u64) -> Kind {
@@ -145,24 +143,43 @@ impl Claim {
         Term { key: self.key.clone(), owner: self.owner, until }
     }
 
-    /// Takes or renews the claim in a transaction of its own. `body` stores the record, or returns
-    /// `None` to refuse. On success, returns its result and the commit timestamp.
+    /// Takes or renews the claim in a transaction of its own. `body` stores the record, or writes
+    /// nothing and returns `None` to refuse. Returns its result and the commit timestamp.
     pub(crate) async fn write<T>(
         &self,
         options: TxnOptions,
         mut body: impl for<'t> FnMut(&'t mut Txn, Term) -> BoxFuture<'t, Result<Option<T>, TxnError>>,
-    ) -> Result<Option<(T, Timestamp)>, TxnError> {
+    ) -> Result<(Option<T>, Timestamp), TxnError> {
         let until = self.node.env.clock.now().saturating_add(self.kind.lifetime);
         let term = self.term(until);
-        let written = self.node.db.run_dated(options, move |txn| body(txn, term.clone()));
-        let (Some(result), at) = written.await? else { return Ok(None) };
-        self.deadline.extend(until);
-        Ok(Some((result, at)))
+        let written = self.node.db.run_dated(options, move |txn| body(txn, term.clone())).await?;
+        if written.0.is_some() {
+            self.deadline.extend(until);
+        }
+        Ok(written)
+    }
+
+    /// Creates a heartbeat that has no rival, together with the row that it protects, and keeps it
+    /// alive. Returns a local time at which both exist.
+    pub(crate) async fn create(
+        self: &Arc<Self>,
+        key: Bytes,
+        value: Bytes,
+    ) -> Result<Timestamp, TxnError> {
+        let written = self.write(TxnOptions::default(), move |txn, term| {
+            let put = txn.put(key.clone(), value.clone());
+            Box::pin(std::future::ready(put.and_then(|()| term.put_heartbeat(txn)).map(Some)))
+        });
+        let (_, at) = written.await?;
+        self.keep_alive();
+        Ok(self.node.env.clock.reach(at).await)
     }
 
     /// Renews a heartbeat. Returns false if it has expired or has another owner (K4).
     async fn renew(&self) -> Result<bool, TxnError> {
-        let renewed = self.write(self.node.with_timeout(RENEWAL_TIMEOUT), |txn, term| {
+        // This leaves time for a second attempt, and lets a long claim outlast a slow cluster.
+        let options = self.node.with_timeout(self.kind.lifetime * 2 / 5);
+        let renewed = self.write(options, |txn, term| {
             Box::pin(async move {
                 let Some(last) = term.own_heartbeat(txn).await? else { return Ok(None) };
                 txn.commit_before(CommitDeadline::new(last.expiry()));
@@ -171,7 +188,7 @@ impl Claim {
         });
         match renewed.await {
             Err(TxnError::DeadlineExceeded) => Ok(false),
-            renewed => renewed.map(|written| written.is_some()),
+            renewed => renewed.map(|(written, _)| written.is_some()),
         }
     }
 

@@ -491,8 +491,8 @@ pub async fn adopt(
             Ok(Some(job))
         })
     });
-    let adopted = adopted.await?;
-    Ok(adopted.map(|(job, _)| (job, claim)))
+    let (job, _) = adopted.await?;
+    Ok(job.map(|job| (job, claim)))
 }
 
 /// Creates jobs for index builds abandoned by nodes without job support.

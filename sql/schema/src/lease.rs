@@ -332,7 +332,7 @@ impl Leases {
                 Ok(Some((table, level, shared, txn.read_ts())))
             })
         });
-        let Some(((table, level, shared, read_at), _)) = found.await? else { return Ok(None) };
+        let (Some((table, level, shared, read_at)), _) = found.await? else { return Ok(None) };
         let end = claim.deadline.get();
         // The version is current from its read timestamp until `end` (L9).
         let start = self.env().clock.reach(read_at).await;

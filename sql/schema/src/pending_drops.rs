@@ -49,7 +49,7 @@ impl Record for PendingDrop {
     }
 }
 
-/// Records `prefix` for deletion, in the transaction that drops its object.
+/// Records `prefix` for deletion, in the transaction that drops its object, or renews the row.
 pub(crate) fn record(leases: &Leases, txn: &mut Txn, prefix: &[u8]) -> Result<(), TxnError> {
     let since = leases.env().clock.now().raw();
     txn.put(keys::pending_drops(prefix), codec::encode(&PendingDrop { since }))
@@ -67,13 +67,8 @@ async fn delete(leases: Arc<Leases>, prefix: Bytes) -> Result<(), TxnError> {
     if db.run(options, |txn| Box::pin(delete_few(txn, row.clone(), span.clone()))).await? {
         return Ok(());
     }
-    let claim = leases.claims.claim(Kind::PENDING_DROP, row.clone(), 0);
     for range in db.ranges(span.clone()).await? {
-        let renewed = claim.write(options, |txn, term| {
-            let since = term.until.saturating_sub(Kind::PENDING_DROP.lifetime).raw();
-            Box::pin(std::future::ready(term.put(txn, &PendingDrop { since }).map(Some)))
-        });
-        renewed.await?;
+        db.run(options, |txn| Box::pin(std::future::ready(record(&leases, txn, &prefix)))).await?;
         db.clear_span(range.start.max(span.start.clone())..range.end.min(span.end.clone())).await?;
     }
     db.run(options, |txn| Box::pin(finish_or_postpone(txn, row.clone(), span.clone()))).await

@@ -214,7 +214,7 @@ impl Presences {
                 term.put(txn, &Row { until: term.until.raw(), evicted: false }).map(Some)
             })
         });
-        Ok(renewed.await?.is_some())
+        Ok(renewed.await?.0.is_some())
     }
 }
 
@@ -225,7 +225,7 @@ async fn is_evicted(txn: &mut Txn, key: Bytes) -> Result<bool, TxnError> {
 /// Returns whether no node has sessions in `database` (P1). Deletes expired rows and, if `evicts`,
 /// evicts the rest.
 #[txn::boxed]
-pub async fn is_deserted(
+pub async fn is_unused(
     txn: &mut Txn,
     database: DatabaseId,
     evicts: bool,
@@ -240,10 +240,10 @@ pub async fn is_deserted(
     Ok(is_complete && live.is_empty())
 }
 
-/// Runs `is_deserted` in its own transaction.
+/// Runs `is_unused` in its own transaction.
 #[txn::boxed]
-pub async fn is_deserted_now(db: &Db, database: DatabaseId, evicts: bool) -> SqlResult<bool> {
+pub async fn is_unused_now(db: &Db, database: DatabaseId, evicts: bool) -> SqlResult<bool> {
     let asked =
-        db.run(TxnOptions::default(), move |txn| Box::pin(is_deserted(txn, database, evicts)));
+        db.run(TxnOptions::default(), move |txn| Box::pin(is_unused(txn, database, evicts)));
     asked.await.or_sql()
 }

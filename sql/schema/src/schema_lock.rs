@@ -359,7 +359,7 @@ impl SchemaLockGuard {
                 Ok(Some(if is_shut { Seized::Shut } else { Seized::Held }))
             })
         });
-        let Some((seized, at)) = seized.await? else { return Ok(Seized::No) };
+        let (Some(seized), at) = seized.await? else { return Ok(Seized::No) };
         self.claim.keep_alive();
         if let Some(release) = release {
             self.leases.forget_released(release);

@@ -5,7 +5,7 @@
 //!
 //! - S1. The list is durable before anything is ingested.
 //! - S2. Publishing and discarding both read and delete the list, so only one of them commits. The
-//!   claim merely decides when another node discards.
+//!   claim merely decides when another node discards: earlier releases renew it after its expiry.
 //! - S3. Staged IDs are random. A counter in the descriptor would roll back with a failed
 //!   transaction and hand out a span that still holds its data.
 
@@ -79,19 +79,13 @@ impl Staging {
             staged,
             may_be_published: AtomicBool::new(false),
         });
-        let spans = codec::encode(&staging.spans());
-        let claimed = staging.claim.write(TxnOptions::default(), move |txn, term| {
-            let put = txn.put(keys::staging(StagingRow::Spans, owner), spans.clone());
-            Box::pin(std::future::ready(put.and_then(|()| term.put_heartbeat(txn)).map(Some)))
-        });
-        // The caller's own transaction is not in doubt if this one is.
-        let ((), at) = match claimed.await {
-            Err(TxnError::Ambiguous) => return Err(lost()),
-            claimed => claimed.or_sql()?.ok_or_else(lost)?,
-        };
-        leases.env().clock.reach(at).await;
-        staging.claim.keep_alive();
-        Ok(staging)
+        let (key, spans) = (keys::staging(StagingRow::Spans, owner), staging.spans());
+        let created = staging.claim.create(key, codec::encode(&spans)).await;
+        match created {
+            // The caller's own transaction is not in doubt if this one is.
+            Err(TxnError::Ambiguous) => Err(lost()),
+            created => created.or_sql().map(|_| staging),
+        }
     }
 
     fn spans(&self) -> StagedSpans {
@@ -187,7 +181,7 @@ async fn unused_ids(
     Ok(ids)
 }
 
-/// Deletes an owner's rows, and schedules the spans that it still claims for deletion.
+/// Deletes an owner's rows, and schedules the spans that it still lists for deletion.
 async fn discard(
     leases: &Arc<Leases>,
     owner: u64,

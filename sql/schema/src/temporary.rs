@@ -68,14 +68,8 @@ impl TemporarySchema {
             claim,
             born: Timestamp::ZERO,
         };
-        let created = schema.claim.write(TxnOptions::default(), move |txn, term| {
-            let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
-            let put = txn.put(key.clone(), codec::encode_object(object));
-            Box::pin(std::future::ready(put.and_then(|()| term.put_heartbeat(txn)).map(Some)))
-        });
-        let ((), committed_at) = created.await.or_sql()?.ok_or_else(lost)?;
-        schema.born = leases.env().clock.reach(committed_at).await;
-        schema.claim.keep_alive();
+        let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
+        schema.born = schema.claim.create(key, codec::encode_object(object)).await.or_sql()?;
         Ok(schema)
     }
 
@@ -100,7 +94,8 @@ impl TemporarySchema {
         if txn.read_ts() < self.born {
             txn.rely_on(&keys::fence(TableId(self.oid)));
         } else if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
-            return Err(lost());
+            let text = "the session's temporary tables were dropped because its heartbeat expired";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
         txn.commit_before(self.claim.deadline.clone());
         Ok(())
@@ -112,11 +107,6 @@ impl Drop for TemporarySchema {
         let cleanup = remove(self.leases.clone(), self.database, self.oid, Some(self.claim.owner));
         self.leases.claims.clean_up(Kind::TEMPORARY_SCHEMA, Box::pin(cleanup));
     }
-}
-
-fn lost() -> SqlError {
-    let text = "the session's temporary tables were dropped because its heartbeat expired";
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
 }
 
 /// Removes a schema and its objects if `owner` matches or, given `None`, if it has expired.

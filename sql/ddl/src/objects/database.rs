@@ -12,7 +12,7 @@ use sql_parse::{
 };
 use sql_rows::{OrSql, row};
 use sql_schema::databases::{self, MAX_DATABASES};
-use sql_schema::presence::{is_deserted, is_deserted_now};
+use sql_schema::presence::{is_unused, is_unused_now};
 use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
 use sql_statement::context::monitoring::prepare_eviction;
@@ -302,7 +302,7 @@ async fn wait_until_unused(
         clock.monotonic() + if force { FORCED_DISCONNECT_TIMEOUT } else { DISCONNECT_TIMEOUT };
     loop {
         let evicts = force && prepare_eviction(cx, database.id).await?;
-        if is_deserted_now(&cx.session.engine.db, database.id, evicts).await? {
+        if is_unused_now(&cx.session.engine.db, database.id, evicts).await? {
             break;
         }
         if clock.monotonic() >= give_up {
@@ -313,7 +313,7 @@ async fn wait_until_unused(
         clock.sleep(POLL_INTERVAL).await;
     }
     cx.open.txn.catch_up().await.or_sql()?;
-    if is_deserted(&mut cx.open.txn, database.id, false).await.or_sql()? {
+    if is_unused(&mut cx.open.txn, database.id, false).await.or_sql()? {
         return Ok(());
     }
     let text = "could not serialize access due to a session that has begun in the database";

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_rows::row;
 use sql_schema::jobs::{self, Job, Task};
-use sql_schema::presence::{Presences, is_deserted_now};
+use sql_schema::presence::{Presences, is_unused_now};
 use sql_schema::staging::{self, Staging};
 use sql_schema::store::{SchemaLocks, TxnCatalog};
 use sql_schema::{databases, sweep};
@@ -73,6 +73,18 @@ async fn staged_indexes_are_discarded_only_after_their_claim_expires() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_load_keeps_its_claim_while_writes_are_slow() {
+    let world = World::new().await;
+    let replaced = vec![world.table.primary_id()];
+    let staged = Staging::begin(&world.here, &world.table, replaced).await.unwrap();
+    world.cluster.set_apply_delay(SECOND * 5);
+    world.sleep(SECOND * 200).await;
+    world.cluster.set_apply_delay(Duration::ZERO);
+    staging::sweep(&world.there).await.unwrap();
+    staged.check_claimed(&mut world.begin()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_presence_expires_with_its_node_and_returns_after_a_pause() {
     let (world, id) = (World::new().await, DatabaseId(7));
     let (database, mut txn) = (Database::new(id, "other"), world.begin());
@@ -83,13 +95,13 @@ async fn a_presence_expires_with_its_node_and_returns_after_a_pause() {
     world.sleep(SECOND * 60).await;
     world.tasks.set_frozen(true);
     world.sleep(SECOND * 6).await;
-    assert!(!is_deserted_now(&world.db, id, false).await.unwrap());
+    assert!(!is_unused_now(&world.db, id, false).await.unwrap());
     world.sleep(SECOND * 5).await;
-    assert!(is_deserted_now(&world.db, id, false).await.unwrap());
+    assert!(is_unused_now(&world.db, id, false).await.unwrap());
     world.tasks.set_frozen(false);
     world.sleep(SECOND).await;
     assert!(presence.lost().is_none());
-    assert!(!is_deserted_now(&world.db, id, true).await.unwrap());
+    assert!(!is_unused_now(&world.db, id, true).await.unwrap());
     world.sleep(SECOND).await;
     assert!(presence.lost().is_some(), "the eviction reaches the node");
 }

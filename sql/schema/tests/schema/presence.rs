@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_schema::databases;
-use sql_schema::presence::{LocalSessions, Presences, is_deserted, is_deserted_now};
+use sql_schema::presence::{LocalSessions, Presences, is_unused, is_unused_now};
 
 use crate::world::World;
 
@@ -17,7 +17,7 @@ impl LocalSessions for NoSessions {
 
 /// P2: the last session leaves after a commit that was pushed ahead of its node's clock.
 #[tokio::test(start_paused = true)]
-async fn a_database_is_not_deserted_below_its_last_commit() {
+async fn a_database_is_not_unused_below_its_last_commit() {
     let (world, id) = (World::new().await, DatabaseId(7));
     let database = Database::new(id, "other");
     let mut txn = world.begin();
@@ -29,8 +29,8 @@ async fn a_database_is_not_deserted_below_its_last_commit() {
     world.here.relied_on_at(committed);
     drop(presence);
     world.sleep(Duration::from_secs(1)).await;
-    assert!(is_deserted_now(&world.db, id, false).await.unwrap());
+    assert!(is_unused_now(&world.db, id, false).await.unwrap());
     let mut before = world.begin();
     before.look_back(committed.prev().unwrap()).unwrap();
-    assert_eq!(is_deserted(&mut before, id, false).await, Ok(false));
+    assert_eq!(is_unused(&mut before, id, false).await, Ok(false));
 }

@@ -69,6 +69,7 @@ impl Tasks {
 
 /// Two nodes' lease sets over one database.
 pub(crate) struct World {
+    pub(crate) cluster: Arc<LocalCluster>,
     pub(crate) db: Db,
     pub(crate) env: Env,
     pub(crate) here: Arc<Leases>,
@@ -92,7 +93,7 @@ impl World {
         let mut txn = db.begin(TxnOptions::default());
         TxnCatalog::of_session(here.clone(), None).create(&mut txn, &table).unwrap();
         txn.commit().await.unwrap();
-        World { db, env, here, tasks, there, table }
+        World { cluster, db, env, here, tasks, there, table }
     }
 
     pub(crate) fn begin(&self) -> Txn {
