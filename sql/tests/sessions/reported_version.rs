@@ -107,7 +107,7 @@ async fn names_of_not_null_constraints_are_kept_after_the_upgrade() {
         )
     };
     ok(&mut client, "CREATE TABLE early (a int CONSTRAINT lost NOT NULL)").await;
-    version.activate(txn::version::ClusterVersion::NEWEST);
+    version.activate(ClusterVersion::NEWEST);
     ok(&mut client, "SET postgres_version = 18").await;
     assert_eq!(ok(&mut client, &names("early")).await[0], "early_a_not_null");
 
