@@ -47,7 +47,7 @@ impl Cascade for StatementContext<'_> {
     ) -> SqlResult<Vec<Notice>> {
         let path = self.session.settings.present().search_path.clone();
         for address in &named {
-            check_may_drop(self, address).await?;
+            self.check_may_drop(address).await?;
             check_not_required(self, address, &named).await?;
         }
         let mut gone: Vec<ObjectAddress> = named.clone();
@@ -98,7 +98,31 @@ impl Cascade for StatementContext<'_> {
     }
 
     async fn check_may_drop(&mut self, address: &ObjectAddress) -> SqlResult<()> {
-        check_may_drop(self, address).await
+        let Some(bound) = self.current_role.bound.clone() else { return Ok(()) };
+        // The owners of its types may drop a cast, which DROP CAST has checked.
+        if address.descriptor().is_some_and(|it| it.cast().is_some()) {
+            return Ok(());
+        }
+        let schema = match address {
+            ObjectAddress::Schema(name, _) => name,
+            ObjectAddress::Object(owner)
+            | ObjectAddress::Routine(owner, _)
+            | ObjectAddress::DomainCheck(owner, _) => &owner.schema,
+            ObjectAddress::Part(table, _) => &table.schema,
+        };
+        let around = rights::rights_of_schema(self, schema).await?;
+        match address {
+            ObjectAddress::Schema(name, _) => self.check_owner(&around, &format!("schema {name}")),
+            _ if bound.owns(&around) => Ok(()),
+            ObjectAddress::Routine(group, oid) => {
+                let what = format!("function {}", group.routine_name());
+                self.check_owner(&group.rights.of_routine(*oid), &what)
+            }
+            ObjectAddress::Object(owner) | ObjectAddress::DomainCheck(owner, _) => {
+                self.check_owns(owner)
+            }
+            ObjectAddress::Part(table, _) => self.check_owns(table),
+        }
     }
 
     async fn remove_all(&mut self, gone: &[ObjectAddress]) -> SqlResult<()> {
@@ -158,34 +182,6 @@ impl Cascade for StatementContext<'_> {
             }
         }
         Ok(())
-    }
-}
-
-/// Fails with 42501 unless the current role owns the object or its schema. Dependents are not
-/// checked.
-async fn check_may_drop(cx: &mut StatementContext<'_>, address: &ObjectAddress) -> SqlResult<()> {
-    let Some(bound) = cx.current_role.bound.clone() else { return Ok(()) };
-    // The owners of its types may drop a cast, which DROP CAST has checked.
-    if address.descriptor().is_some_and(|it| it.cast().is_some()) {
-        return Ok(());
-    }
-    let schema = match address {
-        ObjectAddress::Schema(name, _) => name,
-        ObjectAddress::Object(owner)
-        | ObjectAddress::Routine(owner, _)
-        | ObjectAddress::DomainCheck(owner, _) => &owner.schema,
-        ObjectAddress::Part(table, _) => &table.schema,
-    };
-    let around = rights::rights_of_schema(cx, schema).await?;
-    match address {
-        ObjectAddress::Schema(name, _) => cx.check_owner(&around, &format!("schema {name}")),
-        _ if bound.owns(&around) => Ok(()),
-        ObjectAddress::Routine(group, oid) => {
-            let what = format!("function {}", group.routine_name());
-            cx.check_owner(&group.rights.of_routine(*oid), &what)
-        }
-        ObjectAddress::Object(owner) | ObjectAddress::DomainCheck(owner, _) => cx.check_owns(owner),
-        ObjectAddress::Part(table, _) => cx.check_owns(table),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
+use sql_parse::ColumnSpec;
 use sql_plan::Expr;
 use sql_planner::bind;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -11,6 +12,24 @@ use crate::change::Table;
 
 /// Maximum columns per table.
 pub(crate) const MAX_COLUMNS: usize = 1_600;
+
+/// Returns the definition of a column without constraints or a default.
+pub(crate) fn plain_spec(name: &str, ty: SqlType) -> ColumnSpec {
+    ColumnSpec {
+        name: name.to_owned(),
+        position: None,
+        ty,
+        named: None,
+        collation: None,
+        not_null: false,
+        not_null_name: None,
+        null: false,
+        default: None,
+        generated: Vec::new(),
+        computed: None,
+        is_virtual: false,
+    }
+}
 
 /// The visible column of this name, or 42703.
 pub(crate) fn column<'t>(

@@ -79,6 +79,18 @@ pub(crate) fn undefined_object(text: String) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, text)
 }
 
+pub(crate) fn invalid_object(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
+}
+
+pub(crate) fn invalid_value(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+}
+
+pub(crate) fn invalid_table(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
+}
+
 pub(crate) fn wrong_type(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
 }

@@ -20,7 +20,8 @@ pub(crate) trait Cascade {
         cascade: bool,
     ) -> SqlResult<Vec<Notice>>;
 
-    /// Fails with 42501 unless the current role may drop an object.
+    /// Fails with 42501 unless the current role owns the object or its schema. Dependents are not
+    /// checked.
     async fn check_may_drop(&mut self, address: &ObjectAddress) -> SqlResult<()>;
 
     /// Removes objects: foreign keys first, then other parts, then relations.

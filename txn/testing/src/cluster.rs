@@ -6,7 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "test support: a broken promise must stop the test")]
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -102,23 +102,40 @@ impl Transport for NoTransport {
     }
 }
 
-type Entries = Arc<BTreeMap<Bytes, Bytes>>;
+/// Chunks of entries by their lower bounds. A write beside a snapshot copies only its own chunk.
+type Chunks = BTreeMap<Bytes, Arc<BTreeMap<Bytes, Bytes>>>;
+
+const MAX_CHUNK_ENTRIES: usize = 128;
+
+/// Returns the lower bound of the chunk that a key belongs in.
+fn chunk_start(chunks: &Chunks, key: &[u8]) -> Bytes {
+    let mut below = chunks.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
+    below.next_back().map_or_else(Bytes::new, |(start, _)| start.clone())
+}
 
 /// An engine in memory.
 #[derive(Default)]
-pub struct TestEngine(Mutex<Entries>);
+pub struct TestEngine(Mutex<Arc<Chunks>>);
 
-struct TestSnapshot(Entries);
+struct TestSnapshot(Arc<Chunks>);
+
+impl TestSnapshot {
+    fn entries(&self, range: Range<Bytes>) -> impl DoubleEndedIterator<Item = (&Bytes, &Bytes)> {
+        let chunks = self.0.range(chunk_start(&self.0, &range.start)..range.end.clone());
+        chunks.flat_map(move |(_, chunk)| chunk.range(range.clone()))
+    }
+}
 
 impl EngineSnapshot for TestSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        Ok(self.0.get(key).cloned())
+        let mut below = self.0.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
+        Ok(below.next_back().and_then(|(_, chunk)| chunk.get(key)).cloned())
     }
     fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {
-        Box::new(self.0.range(range).map(|(k, v)| Ok((k.clone(), v.clone()))))
+        Box::new(self.entries(range).map(|(k, v)| Ok((k.clone(), v.clone()))))
     }
     fn scan_reverse(&self, range: Range<Bytes>) -> EngineIter<'_> {
-        Box::new(self.0.range(range).rev().map(|(k, v)| Ok((k.clone(), v.clone()))))
+        Box::new(self.entries(range).rev().map(|(k, v)| Ok((k.clone(), v.clone()))))
     }
 }
 
@@ -129,12 +146,22 @@ impl Engine for TestEngine {
 
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
         let ops = batch.into_ops(self)?;
-        let mut entries = self.0.lock().unwrap();
-        let entries = Arc::make_mut(&mut entries);
+        let mut chunks = self.0.lock().unwrap();
+        let chunks = Arc::make_mut(&mut chunks);
         for op in ops {
+            let (EngineOp::Put(key, _) | EngineOp::Delete(key)) = &op;
+            let start = chunk_start(chunks, key);
+            let chunk = Arc::make_mut(chunks.entry(start.clone()).or_default());
             match op {
-                EngineOp::Put(key, value) => drop(entries.insert(key, value)),
-                EngineOp::Delete(key) => drop(entries.remove(&key)),
+                EngineOp::Put(key, value) => drop(chunk.insert(key, value)),
+                EngineOp::Delete(key) => drop(chunk.remove(&key)),
+            }
+            if chunk.is_empty() {
+                chunks.remove(&start);
+            } else if chunk.len() > MAX_CHUNK_ENTRIES {
+                let middle = chunk.keys().nth(MAX_CHUNK_ENTRIES / 2).unwrap().clone();
+                let upper = chunk.split_off(&middle);
+                chunks.insert(middle, Arc::new(upper));
             }
         }
         Ok(())

@@ -19,14 +19,10 @@ use sql_values::types::SqlType;
 use super::unscoped;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::{notice, undefined_object, wrong_type};
+use crate::errors::{invalid_object, notice, undefined_object, wrong_type};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{definition, lookup};
-
-fn invalid(text: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
-}
 
 async fn resolve(cx: &mut StatementContext<'_>, specs: &CastTypes) -> SqlResult<[SqlType; 2]> {
     let mut types = [SqlType::Unknown; 2];
@@ -151,7 +147,7 @@ fn check_function(function: &Function, [source, target]: [SqlType; 2]) -> SqlRes
         param => matches!(param, ParamType::AnyElement | ParamType::Any),
     };
     let is = |at: usize, ty| function.args.get(at).is_none_or(|it| *it == ParamType::Exact(ty));
-    Err(invalid(match () {
+    Err(invalid_object(match () {
         () if !(1..=3).contains(&function.args.len()) => {
             "cast function must take one to three arguments"
         }
@@ -173,7 +169,7 @@ fn check_binary(cx: &StatementContext<'_>, types: [SqlType; 2]) -> SqlResult<()>
     cx.check_superuser("create a cast WITHOUT FUNCTION")?;
     let [source, target] = types.map(|ty| (ty.typlen(), ty.def().align));
     if source != target {
-        return Err(invalid("source and target data types are not physically compatible"));
+        return Err(invalid_object("source and target data types are not physically compatible"));
     }
     let refused = types.iter().find_map(|ty| match ty {
         SqlType::Composite(_) => Some("composite data types are not binary-compatible"),
@@ -183,7 +179,7 @@ fn check_binary(cx: &StatementContext<'_>, types: [SqlType; 2]) -> SqlResult<()>
         _ => None,
     });
     if let Some(text) = refused {
-        return Err(invalid(text));
+        return Err(invalid_object(text));
     }
     match types.iter().all(|ty| ty.is_text() || *ty == SqlType::Json) {
         true => Ok(()),
@@ -237,7 +233,7 @@ impl Run for CreateCast {
         let oids = types.map(SqlType::oid);
         if oids[0] == oids[1] {
             return Err(match arguments {
-                0 | 1 => invalid("source data type and target data type are the same"),
+                0 | 1 => invalid_object("source data type and target data type are the same"),
                 _ => SqlError::unsupported("a cast that applies a type modifier"),
             });
         }

@@ -14,14 +14,10 @@ use sql_values::types::{CollationDef, DEFAULT_COLLATION, Datum, SqlType, TextFor
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::notice;
+use crate::errors::{invalid_object, notice};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{lookup, names};
-
-fn invalid(text: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
-}
 
 /// Parses CREATE COLLATION options into `(locale, is_icu, is_deterministic)`.
 fn parse_options(options: &[(String, String)]) -> SqlResult<(String, bool, bool)> {
@@ -40,7 +36,10 @@ fn parse_options(options: &[(String, String)]) -> SqlResult<(String, bool, bool)
         None | Some("libc") => false,
         Some("icu") => true,
         Some(_) => {
-            return Err(invalid(format!("unrecognized collation provider: {}", known["provider"])));
+            return Err(invalid_object(format!(
+                "unrecognized collation provider: {}",
+                known["provider"]
+            )));
         }
     };
     let truth = Datum::parse_text(
@@ -54,8 +53,8 @@ fn parse_options(options: &[(String, String)]) -> SqlResult<(String, bool, bool)
     let is_deterministic = truth == Datum::Bool(true);
     let locale = known.get("locale").or(known.get("lc_collate").filter(|_| !is_icu));
     let wanted = if is_icu { "locale" } else { "lc_collate" };
-    let locale =
-        locale.ok_or_else(|| invalid(format!("parameter \"{wanted}\" must be specified")))?;
+    let locale = locale
+        .ok_or_else(|| invalid_object(format!("parameter \"{wanted}\" must be specified")))?;
     if !is_icu && !is_deterministic {
         let text = "nondeterministic collations not supported with this provider";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
@@ -77,7 +76,7 @@ impl Run for CreateCollation {
             None => parse_options(&self.options)?,
             Some(from) => match &lookup::collation_named(cx, from).await?.0.def {
                 def if def.oid == DEFAULT_COLLATION => {
-                    return Err(invalid("collation \"default\" cannot be copied"));
+                    return Err(invalid_object("collation \"default\" cannot be copied"));
                 }
                 def => (def.locale.clone(), def.is_icu, def.is_deterministic),
             },

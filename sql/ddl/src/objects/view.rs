@@ -7,8 +7,8 @@ use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Object, ObjectKind, RelationKind, TableDescriptor, TableId,
 };
 use sql_parse::{
-    ColumnSpec, CommitAction, CreateTable, CreateTableAs, CreateView, DropView, Name, Parsed,
-    PersistenceSpec, Refresh, Statement,
+    CommitAction, CreateTable, CreateTableAs, CreateView, DropView, Name, Parsed, PersistenceSpec,
+    Refresh, Statement,
 };
 use sql_plan::{Expr, Node, OutputColumn, node};
 use sql_planner::bind::Arguments;
@@ -22,6 +22,7 @@ use sql_values::types::{Datum, SqlType};
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
+use crate::columns::plain_spec;
 use crate::errors::{notice, taken};
 use crate::table::view_options::{check_option, writable};
 use crate::table::{create, drop};
@@ -342,20 +343,7 @@ async fn create_plain_table(
     check_columns(columns)?;
     let (schema, _) = names::place_of(cx, name, persistence_spec).await?;
     let name = Name { schema: Some(schema), ..name.clone() };
-    let column = |(name, ty): &Column| ColumnSpec {
-        name: name.clone(),
-        position: None,
-        ty: *ty,
-        named: None,
-        collation: None,
-        not_null: false,
-        null: false,
-        default: None,
-        generated: Vec::new(),
-        computed: None,
-        is_virtual: false,
-        not_null_name: None,
-    };
+    let column = |(name, ty): &Column| plain_spec(name, *ty);
     let create = CreateTable {
         name: name.clone(),
         persistence: persistence_spec,

@@ -8,11 +8,7 @@ use sql_system::tables::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use crate::errors::undefined_object;
-
-fn invalid(text: String) -> SqlError {
-    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
-}
+use crate::errors::{invalid_value, undefined_object};
 
 /// Resolves the name in a USING clause.
 pub(super) fn named(name: Option<&str>) -> SqlResult<IndexMethod> {
@@ -42,10 +38,12 @@ pub(super) fn class_clause(
             "values_per_range" if class.ends_with("_multi_ops") => 8.0..=256.0,
             "n_distinct_per_range" if class.ends_with("_bloom_ops") => -1.0..=f64::from(i32::MAX),
             "false_positive_rate" if class.ends_with("_bloom_ops") => 0.0001..=0.25,
-            _ => return Err(invalid(format!("unrecognized parameter \"{name}\""))),
+            _ => return Err(invalid_value(format!("unrecognized parameter \"{name}\""))),
         };
         if !value.parse::<f64>().is_ok_and(|value| valid.contains(&value)) {
-            return Err(invalid(format!("value {value} out of bounds for option \"{name}\"")));
+            return Err(invalid_value(format!(
+                "value {value} out of bounds for option \"{name}\""
+            )));
         }
         shown.push(format!("{name}='{value}'"));
     }
@@ -100,7 +98,7 @@ fn check_clauses(index: &IndexDescriptor) -> SqlResult<()> {
 pub(super) fn check_column(index: &IndexDescriptor, at: usize, ty: SqlType) -> SqlResult<()> {
     operator_classes::is_default(index.method, index.class(at), ty)?;
     if index.method.is_vector() && ty.underlying().typmod() < 0 {
-        return Err(invalid("column does not have dimensions".into()));
+        return Err(invalid_value("column does not have dimensions"));
     }
     let Some(operator) = index.exclusion.get(at) else { return Ok(()) };
     let (name, method) = (operator.name(), index.method.name());

@@ -17,8 +17,8 @@ use sql_values::types::SqlType;
 use super::key;
 use crate::catalog::Catalog;
 use crate::change::Table;
-use crate::columns::column;
-use crate::errors::{notice, wrong_type};
+use crate::columns::{column, plain_spec};
+use crate::errors::{invalid_table, notice, wrong_type};
 use crate::level;
 use crate::recursion::{Alter, Propagate};
 use crate::{definition, lookup};
@@ -51,10 +51,6 @@ impl Inherited {
     }
 }
 
-fn invalid(text: String) -> SqlError {
-    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
-}
-
 fn mismatch(text: String) -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, text)
 }
@@ -77,18 +73,12 @@ fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDescriptor> {
 /// Returns a column's definition for a child. Identity is not inherited.
 fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
     ColumnSpec {
-        name: column.name.clone(),
-        position: None,
-        ty: column.ty,
-        named: None,
-        collation: None,
         not_null: column.not_null,
         not_null_name: column.not_null_name.clone(),
-        null: false,
         default: column.default.clone().filter(|_| column.identity.is_none()),
-        generated: Vec::new(),
         computed: column.generated.clone(),
         is_virtual: column.is_virtual,
+        ..plain_spec(&column.name, column.ty)
     }
 }
 
@@ -187,7 +177,7 @@ pub(super) async fn with_parents(
     }
     if create.partition_by.is_some() {
         let text = "cannot create partitioned table as inheritance child";
-        return Err(invalid(text.into()));
+        return Err(invalid_table(text));
     }
     // Columns whose parents have conflicting defaults.
     let mut torn: Vec<String> = Vec::new();
@@ -412,7 +402,7 @@ pub(super) async fn check_family(
         ),
         AlterAction::DropColumn { .. } if is_only && table.is_partitioned() => {
             let text = "cannot drop column from only the partitioned table when partitions exist";
-            return Err(invalid(text.into()).hint("Do not specify the ONLY keyword."));
+            return Err(invalid_table(text).hint("Do not specify the ONLY keyword."));
         }
         AlterAction::RenameColumn { from, .. } if is_inherited(from) => {
             format!("cannot rename inherited column \"{from}\"")
@@ -477,7 +467,7 @@ pub(super) async fn check_family(
         }
         _ => return Ok(()),
     };
-    Err(invalid(refused))
+    Err(invalid_table(refused))
 }
 
 /// True if a descendant also inherits a column from a table that is not below `table`.

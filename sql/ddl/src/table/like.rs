@@ -21,7 +21,7 @@ use super::counterpart::is_like;
 use super::index;
 use crate::catalog::Catalog;
 use crate::change::Table;
-use crate::columns::column_name;
+use crate::columns::{column_name, plain_spec};
 
 /// A source relation and its LIKE clause.
 pub(super) type LikeSource<'l> = (Table, &'l Like);
@@ -144,18 +144,13 @@ async fn column_like(
     }
     let computed = column.generated.clone().filter(|_| including(LikePart::Generated));
     Ok(ColumnSpec {
-        name: column.name.clone(),
-        position: None,
-        ty: column.ty,
-        named: None,
-        collation: None,
         not_null: column.not_null,
         not_null_name: column.not_null_name.clone(),
-        null: false,
         default,
         generated,
         is_virtual: column.is_virtual && computed.is_some(),
         computed,
+        ..plain_spec(&column.name, column.ty)
     })
 }
 

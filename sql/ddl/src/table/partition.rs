@@ -27,17 +27,9 @@ use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
 use crate::definition;
-use crate::errors::{about, undefined_object, wrong_type};
+use crate::errors::{about, invalid_object, invalid_table, undefined_object, wrong_type};
 use crate::recursion::Propagate;
 use crate::rows;
-
-fn invalid(text: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
-}
-
-fn invalid_object(text: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
-}
 
 /// Fails with 42P17 if a bound conflicts with another partition.
 fn check_apart(
@@ -231,7 +223,7 @@ async fn edges(
     let parts = table.family.partitioning.as_ref().map_or(0, |by| by.key.len());
     if edges.len() != parts {
         let text = format!("{word} must specify exactly one value per partitioning column");
-        return Err(invalid(text));
+        return Err(invalid_table(text));
     }
     let mut found: Vec<BoundValue> = Vec::with_capacity(edges.len());
     for (at, edge) in edges.iter().enumerate() {
@@ -276,10 +268,10 @@ pub(super) async fn bound_for(
     if matches!(spec, PartitionBound::Default) {
         if by.strategy == Strategy::Hash {
             let text = "a hash-partitioned table may not have a default partition";
-            return Err(invalid(text));
+            return Err(invalid_table(text));
         }
     } else if !fits {
-        return Err(invalid(format!("invalid bound specification for {kind} partition")));
+        return Err(invalid_table(format!("invalid bound specification for {kind} partition")));
     }
     let bound = match spec {
         PartitionBound::Default => Bound::Default,
@@ -317,12 +309,12 @@ pub(super) async fn bound_for(
         PartitionBound::Hash { modulus, remainder } => {
             let text = "modulus for hash partition must be an integer value greater than zero";
             let modulus = u32::try_from(*modulus).ok().filter(|modulus| *modulus > 0);
-            let modulus = modulus.ok_or_else(|| invalid(text))?;
+            let modulus = modulus.ok_or_else(|| invalid_table(text))?;
             let text = "remainder for hash partition must be an integer value greater than or equal to zero";
-            let remainder = u32::try_from(*remainder).map_err(|_| invalid(text))?;
+            let remainder = u32::try_from(*remainder).map_err(|_| invalid_table(text))?;
             if remainder >= modulus {
                 let text = "remainder for hash partition must be less than modulus";
-                return Err(invalid(text));
+                return Err(invalid_table(text));
             }
             Bound::Hash { modulus, remainder }
         }

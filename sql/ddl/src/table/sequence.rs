@@ -18,7 +18,7 @@ use super::temporary;
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
-use crate::errors::{notice, taken};
+use crate::errors::{invalid_value, notice, taken};
 use crate::{bodies, names, relocate};
 
 impl Run for CreateSequence {
@@ -243,10 +243,6 @@ pub(super) async fn restart_sequence(cx: &mut StatementContext<'_>, id: TableId)
     change_sequence(cx, id, &[SequenceOption::Restart(None)]).await
 }
 
-fn invalid(text: String) -> SqlError {
-    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
-}
-
 /// Applies options to a new or existing sequence. Returns its definition and state.
 pub(super) fn described(
     options: &[SequenceOption],
@@ -278,7 +274,7 @@ pub(super) fn described(
                 sequence.ty = *ty;
             }
             SequenceOption::Increment(0) => {
-                return Err(invalid("INCREMENT must not be zero".into()));
+                return Err(invalid_value("INCREMENT must not be zero"));
             }
             SequenceOption::Increment(increment) => sequence.increment = *increment,
             SequenceOption::Cycle(cycle) => sequence.cycle = *cycle,
@@ -288,7 +284,7 @@ pub(super) fn described(
         }
     }
     let Some((least, greatest)) = bounds_of(sequence.ty) else {
-        return Err(invalid("sequence type must be smallint, integer, or bigint".into()));
+        return Err(invalid_value("sequence type must be smallint, integer, or bigint"));
     };
     let ascends = sequence.increment > 0;
     if reset_max || type_max {
@@ -309,22 +305,22 @@ pub(super) fn described(
         if !(least..=greatest).contains(&bound) {
             let ty = sequence.ty.name();
             let text = format!("{word} ({bound}) is out of range for sequence data type {ty}");
-            return Err(invalid(text));
+            return Err(invalid_value(text));
         }
     }
     if min >= max {
-        return Err(invalid(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
+        return Err(invalid_value(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
     }
     if before.is_none() {
         sequence.start = if ascends { min } else { max };
     }
     let within = |word: &str, value: i64| match value {
-        value if value < min => {
-            Err(invalid(format!("{word} value ({value}) cannot be less than MINVALUE ({min})")))
-        }
-        value if value > max => {
-            Err(invalid(format!("{word} value ({value}) cannot be greater than MAXVALUE ({max})")))
-        }
+        value if value < min => Err(invalid_value(format!(
+            "{word} value ({value}) cannot be less than MINVALUE ({min})"
+        ))),
+        value if value > max => Err(invalid_value(format!(
+            "{word} value ({value}) cannot be greater than MAXVALUE ({max})"
+        ))),
         _ => Ok(()),
     };
     if let Some(SequenceOption::Start(start)) =
@@ -348,6 +344,6 @@ pub(super) fn described(
     within("RESTART", state.last_value)?;
     match sequence.cache {
         1.. => Ok((sequence, state)),
-        cache => Err(invalid(format!("CACHE ({cache}) must be greater than zero"))),
+        cache => Err(invalid_value(format!("CACHE ({cache}) must be greater than zero"))),
     }
 }

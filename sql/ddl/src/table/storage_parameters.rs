@@ -21,6 +21,8 @@ enum Values {
 
 use Values::{Boolean, BooleanOrAuto, Integer, Real};
 
+use crate::errors::invalid_value;
+
 const FILLFACTOR: (&str, Values) = ("fillfactor", Integer(10, 100));
 
 /// The parameters of tables that also exist with the prefix `toast.`.
@@ -79,10 +81,6 @@ fn of_method(method: IndexMethod) -> &'static [(&'static str, Values)] {
     }
 }
 
-fn invalid(text: String) -> SqlError {
-    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
-}
-
 fn boolean(text: &str) -> Option<bool> {
     let value = Datum::parse_text(SqlType::Bool, text, &TextFormat::UTC).ok()?;
     Some(value == Datum::Bool(true))
@@ -90,7 +88,7 @@ fn boolean(text: &str) -> Option<bool> {
 
 fn check_value(name: &str, value: &str, values: Values) -> SqlResult<()> {
     let malformed =
-        |kind: &str| invalid(format!("invalid value for {kind} option \"{name}\": {value}"));
+        |kind: &str| invalid_value(format!("invalid value for {kind} option \"{name}\": {value}"));
     let number = value.trim().parse::<f64>().ok().filter(|number| !number.is_nan());
     let (is_within, bounds) = match values {
         Boolean => return boolean(value).map(|_| ()).ok_or_else(|| malformed("boolean")),
@@ -111,7 +109,7 @@ fn check_value(name: &str, value: &str, values: Values) -> SqlResult<()> {
     if is_within {
         return Ok(());
     }
-    Err(invalid(format!("value {value} out of bounds for option \"{name}\""))
+    Err(invalid_value(format!("value {value} out of bounds for option \"{name}\""))
         .detail(format!("Valid values are between \"{}\" and \"{}\".", bounds[0], bounds[1])))
 }
 
@@ -125,11 +123,13 @@ fn check(
     for (at, (name, value)) in parameters.iter().enumerate().filter(|(_, it)| !is_own(&it.0)) {
         let bare = name.strip_prefix("toast.").unwrap_or(name);
         let values = find(name).ok_or_else(|| match bare.split_once('.') {
-            Some((prefix, _)) => invalid(format!("unrecognized parameter namespace \"{prefix}\"")),
-            None => invalid(format!("unrecognized parameter \"{bare}\"")),
+            Some((prefix, _)) => {
+                invalid_value(format!("unrecognized parameter namespace \"{prefix}\""))
+            }
+            None => invalid_value(format!("unrecognized parameter \"{bare}\"")),
         })?;
         if parameters[..at].iter().any(|(earlier, _)| earlier == name) {
-            return Err(invalid(format!("parameter \"{bare}\" specified more than once")));
+            return Err(invalid_value(format!("parameter \"{bare}\" specified more than once")));
         }
         check_value(bare, value, values)?;
     }

@@ -20,7 +20,7 @@ use super::foreign_key::deferral_of;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
 use crate::columns::column;
-use crate::errors::{not_supported_for, notice, undefined_object};
+use crate::errors::{invalid_object, not_supported_for, notice, undefined_object};
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Cascade, Propagate};
 use crate::{definition, lookup};
@@ -64,10 +64,6 @@ impl Run for DropTrigger {
 
 fn unsupported(text: &str) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
-}
-
-fn invalid(text: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
 /// Returns the undefined trigger error (42704).
@@ -146,7 +142,7 @@ fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResu
     }
     let refused = match () {
         () if create.timing != "AFTER" => {
-            return Err(invalid(
+            return Err(invalid_object(
                 "transition table name can only be specified for an AFTER trigger",
             ));
         }
@@ -181,15 +177,15 @@ fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResu
             let text = format!("{word} TABLE can only be specified for ");
             let which =
                 if is_new { "an INSERT or UPDATE trigger" } else { "a DELETE or UPDATE trigger" };
-            return Err(invalid(text + which));
+            return Err(invalid_object(text + which));
         }
         if count > 1 {
-            return Err(invalid(format!("{word} TABLE cannot be specified multiple times")));
+            return Err(invalid_object(format!("{word} TABLE cannot be specified multiple times")));
         }
     }
     match all.as_slice() {
         [(.., one), (.., other)] if one == other => {
-            Err(invalid("OLD TABLE name and NEW TABLE name cannot be the same"))
+            Err(invalid_object("OLD TABLE name and NEW TABLE name cannot be the same"))
         }
         _ => Ok(()),
     }
@@ -216,16 +212,15 @@ fn check_condition(table: &TableDescriptor, create: &CreateTrigger, when: &Expr)
         () => "",
     };
     if !refused.is_empty() {
-        return Err(invalid(refused));
+        return Err(invalid_object(refused));
     }
     let read = new.iter().filter_map(|slot| table.columns.get(slot - width));
     if create.timing == "BEFORE"
         && let Some(column) = read.into_iter().find(|column| column.generated.is_some())
     {
         let text = "BEFORE trigger's WHEN condition cannot reference NEW generated columns";
-        return Err(
-            invalid(text).detail(format!("Column \"{}\" is a generated column.", column.name))
-        );
+        return Err(invalid_object(text)
+            .detail(format!("Column \"{}\" is a generated column.", column.name)));
     }
     Ok(())
 }
@@ -287,7 +282,7 @@ async fn trigger_function(
         }
     };
     if result != Some(ParamType::Exact(SqlType::Trigger)) {
-        return Err(invalid(format!("function {} must return type trigger", name.name)));
+        return Err(invalid_object(format!("function {} must return type trigger", name.name)));
     }
     Ok(callable)
 }

@@ -9,18 +9,15 @@ use sql_parse::{AlterAction, AlterTable, ColumnSpec};
 use sql_planner::bind::Usage;
 use sql_schema::schedules;
 use sql_statement::context::StatementContext;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
 use crate::change::Table;
-use crate::columns::column;
+use crate::columns::{column, plain_spec};
 use crate::definition;
+use crate::errors::invalid_value;
 
 const MAX_BATCH_SIZE: usize = 10_000;
-
-fn invalid(text: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
-}
 
 fn expiration_after(interval: &str) -> String {
     format!("CURRENT_TIMESTAMP + '{}'::interval", interval.replace('\'', "''"))
@@ -32,20 +29,8 @@ pub(crate) fn condition(ttl: &Ttl<'_>) -> SqlResult<String> {
 }
 
 fn expiration_column(interval: &str) -> ColumnSpec {
-    ColumnSpec {
-        name: COLUMN.to_owned(),
-        position: None,
-        ty: SqlType::TimestampTz(None),
-        named: None,
-        collation: None,
-        not_null: false,
-        null: false,
-        default: Some(expiration_after(interval)),
-        generated: Vec::new(),
-        computed: None,
-        is_virtual: false,
-        not_null_name: None,
-    }
+    let default = Some(expiration_after(interval));
+    ColumnSpec { default, ..plain_spec(COLUMN, SqlType::TimestampTz(None)) }
 }
 
 /// Adds the expiration column to a new table that needs it. A dump declares the column itself.
@@ -58,7 +43,9 @@ pub(super) fn add_column(
     match columns.iter_mut().find(|column| column.name == COLUMN) {
         Some(declared) => declared.default = Some(expiration_after(interval)),
         None if is_partition => {
-            return Err(invalid(format!("set {EXPIRE_AFTER} on the partitioned table first")));
+            return Err(invalid_value(format!(
+                "set {EXPIRE_AFTER} on the partitioned table first"
+            )));
         }
         None => columns.push(expiration_column(interval)),
     }
@@ -119,13 +106,13 @@ pub(super) async fn apply(
     schedules::check_available(&cx.open.txn)?;
     check_parameters(&table)?;
     let ttl = Ttl::of(&table).ok_or_else(|| {
-        invalid(format!("row-level TTL needs {EXPIRE_AFTER} or {EXPRESSION}"))
+        invalid_value(format!("row-level TTL needs {EXPIRE_AFTER} or {EXPRESSION}"))
             .hint("RESET (ttl) removes all TTL parameters.")
     })?;
     if let Some(interval) = parameter(&table.options, EXPIRE_AFTER) {
         let query = format!("SELECT {} > CURRENT_TIMESTAMP", expiration_after(interval));
         if cx.query(&query).await? != [[Datum::Bool(true)]] {
-            return Err(invalid(format!("{EXPIRE_AFTER} must be a positive interval")));
+            return Err(invalid_value(format!("{EXPIRE_AFTER} must be a positive interval")));
         }
     }
     check_expression(cx, &table, &ttl).await.map_err(|error| {
@@ -144,11 +131,13 @@ fn check_parameters(table: &TableDescriptor) -> SqlResult<()> {
     }
     for (name, value) in table.options.iter().filter(|(name, _)| is_reserved(name)) {
         if !PARAMETERS.contains(&name.as_str()) {
-            return Err(invalid(format!("unrecognized parameter \"{name}\""))
+            return Err(invalid_value(format!("unrecognized parameter \"{name}\""))
                 .hint(format!("The TTL parameters are {}.", PARAMETERS.join(", "))));
         }
         if name == BATCH_SIZE && !matches!(value.parse(), Ok(1..=MAX_BATCH_SIZE)) {
-            return Err(invalid(format!("{BATCH_SIZE} must be between 1 and {MAX_BATCH_SIZE}")));
+            return Err(invalid_value(format!(
+                "{BATCH_SIZE} must be between 1 and {MAX_BATCH_SIZE}"
+            )));
         }
     }
     Ok(())
