@@ -206,12 +206,16 @@ impl Printer<'_, '_> {
             }
         }
         let around = (first, last);
-        self.called(&callee, pieces.clone(), sorted, is_variadic, around).or_else(|_| {
-            if is_variadic && let Some(last) = pieces.last_mut() {
-                last.text.insert_str(0, "VARIADIC ");
-            }
-            self.unresolved(name, pieces, around, whole, !is_variadic)
-        })
+        // A call of a type's name resolves to a cast, which cannot stand in FROM.
+        if let Ok(call) = self.called(&callee, pieces.clone(), sorted, is_variadic, around)
+            && (whole.is_some() || matches!(call.shape, Shape::Call | Shape::Plain))
+        {
+            return Ok(call);
+        }
+        if is_variadic && let Some(last) = pieces.last_mut() {
+            last.text.insert_str(0, "VARIADIC ");
+        }
+        self.unresolved(name, pieces, around, whole, !is_variadic)
     }
 
     /// Prints a call that the argument types alone do not resolve, such as one with named or omitted

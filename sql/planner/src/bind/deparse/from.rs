@@ -1,6 +1,7 @@
 //! Deparses FROM: tables under their current names, subqueries, functions and joins.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
@@ -33,7 +34,32 @@ impl Printer<'_, '_> {
         Ok(())
     }
 
+    /// Prints a part of FROM that sees only the items in `visible`. The others must not capture its
+    /// references to an outer query.
+    fn seeing<T>(
+        &mut self,
+        visible: Range<usize>,
+        print: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let Some(Level { scope, .. }) = self.binder.levels.last_mut() else { return print(self) };
+        let whole = scope.clone();
+        for (place, item) in scope.items.iter_mut().enumerate() {
+            if !visible.contains(&place) {
+                item.name.clear();
+            }
+        }
+        for entry in &mut scope.entries {
+            entry.qualified |= entry.table.is_some_and(|place| !visible.contains(&place));
+        }
+        let printed = print(self);
+        if let Some(level) = self.binder.levels.last_mut() {
+            level.scope = whole;
+        }
+        printed
+    }
+
     fn joined(&mut self, tables: &TableWithJoins) -> SqlResult<String> {
+        let first = self.next;
         let mut text = self.factor(&tables.relation)?;
         for (at, join) in tables.joins.iter().enumerate() {
             let none = &JoinConstraint::None;
@@ -55,7 +81,7 @@ impl Printer<'_, '_> {
             match constraint {
                 JoinConstraint::None => {}
                 JoinConstraint::On(on) => {
-                    let on = self.expr(on)?;
+                    let on = self.seeing(first..self.next, |printer| printer.expr(on))?;
                     text.push_str(" ON ");
                     text.push_str(&self.enclosed(on.text));
                 }
@@ -99,14 +125,14 @@ impl Printer<'_, '_> {
                 Ok(table + &self.sample(sample.as_ref())?)
             }
             TableFactor::Derived { lateral, subquery, alias, sample: None } => {
-                let name = self.next_name();
+                let (place, name) = (self.next, self.next_name());
                 // Without LATERAL, sibling FROM items are not visible.
                 let here = self.binder.levels.len().saturating_sub(1);
                 let level = self.binder.levels.get_mut(here);
                 let before =
                     level.is_some_and(|level| std::mem::replace(&mut level.closed, !lateral));
                 let visible = std::mem::replace(&mut self.visible, true);
-                let query = self.query(subquery, None);
+                let query = self.seeing(0..place, |printer| printer.query(subquery, None));
                 self.visible = visible;
                 if let Some(level) = self.binder.levels.get_mut(here) {
                     level.closed = before;
@@ -139,22 +165,26 @@ impl Printer<'_, '_> {
                 self.joined(table_with_joins)
             }
             TableFactor::NestedJoin { table_with_joins, alias: Some(alias) } => {
-                let name = self.next_name();
-                // The alias hides the join's tables.
-                let mut scope = self.tables(std::slice::from_ref(&**table_with_joins))?;
-                let names: Vec<_> = scope.entries.iter().map(|it| it.name.clone()).collect();
-                keep_column_names(&mut scope, &names);
-                let next = std::mem::take(&mut self.next);
-                let level = Level::new(scope, Clause::From);
-                let joined = self.at(level, |printer| printer.joined(table_with_joins));
-                self.next = next;
-                self.seen.pop();
-                let joined = joined?;
+                let (place, name) = (self.next, self.next_name());
+                let joined =
+                    self.seeing(0..place, |printer| printer.aliased_join(table_with_joins))?;
                 let joined = if self.pretty { format!("({joined})") } else { joined };
                 Ok(joined + &shown_alias(&name, alias))
             }
             other => Err(unknown(other)),
         }
+    }
+
+    /// Prints a join whose alias hides its tables from the rest of the query.
+    fn aliased_join(&mut self, tables: &TableWithJoins) -> SqlResult<String> {
+        let mut scope = self.tables(std::slice::from_ref(tables))?;
+        let names: Vec<_> = scope.entries.iter().map(|it| it.name.clone()).collect();
+        keep_column_names(&mut scope, &names);
+        let next = std::mem::take(&mut self.next);
+        let joined = self.at(Level::new(scope, Clause::From), |printer| printer.joined(tables));
+        self.next = next;
+        self.seen.pop();
+        joined
     }
 
     /// Prints a table, a WITH query or a function without parentheses, such as CURRENT_USER.
@@ -214,10 +244,10 @@ impl Printer<'_, '_> {
         alias: Option<&TableAlias>,
     ) -> SqlResult<String> {
         let (place, shown) = (self.next, self.next_name());
-        let call = match syntax::is_rows_from(name) {
-            true => self.rows_from(args)?,
-            false => self.call_of(name, args)?.text,
-        };
+        let call = self.seeing(0..place, |printer| match syntax::is_rows_from(name) {
+            true => printer.rows_from(args),
+            false => Ok(printer.call_of(name, args)?.text),
+        })?;
         let typed = self.typed_columns(alias.map_or(&[][..], |alias| &alias.columns))?;
         let columns = typed.unwrap_or_else(|| self.columns_of(place));
         let word = if ordinality { " WITH ORDINALITY" } else { "" };
@@ -228,11 +258,24 @@ impl Printer<'_, '_> {
         let source_map = self.binder.origin.source_map.clone();
         let mut calls = Vec::with_capacity(args.len());
         for arg in args {
-            let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(ast::Expr::Function(
-                ast::Function { name, args: ast::FunctionArguments::List(list), .. },
-            ))) = arg
-            else {
+            let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) = arg else {
                 return Err(unknown(arg));
+            };
+            let ast::Expr::Function(ast::Function {
+                name,
+                args: ast::FunctionArguments::List(list),
+                ..
+            }) = expr
+            else {
+                let value = self.expr(expr)?;
+                calls.push(match expr {
+                    // FROM does not accept a cast written with `::`.
+                    ast::Expr::Cast { .. } => {
+                        format!("CAST({} AS {})", value.text, self.type_name(value.ty)?)
+                    }
+                    _ => value.text,
+                });
+                continue;
             };
             let call = self.call_of(name, &list.args)?.text;
             calls.push(match self.typed_columns(source_map.row_columns(name))? {
