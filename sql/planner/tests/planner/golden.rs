@@ -1,5 +1,7 @@
 //! Golden files of plans.
 
+use std::sync::LazyLock;
+
 use sql_catalog::CatalogView;
 use sql_plan::Node;
 use sql_planner::bind::Environment;
@@ -9,15 +11,11 @@ use sql_values::types::SqlType;
 
 /// Plans a statement and returns its columns, parameters and EXPLAIN lines.
 pub(crate) fn outcome(text: &str, raw: bool) -> SqlResult<Vec<String>> {
-    let catalog = TestCatalog::new();
+    static CATALOG: LazyLock<TestCatalog> = LazyLock::new(TestCatalog::new);
+    let catalog = &*CATALOG;
     let functions = sql_functions::registry();
-    let environment = Environment {
-        catalog: &catalog,
-        functions,
-        parameters: &[],
-        arguments: None,
-        keeps_calls: false,
-    };
+    let environment =
+        Environment { catalog, functions, parameters: &[], arguments: None, keeps_calls: false };
     let mut lines = Vec::new();
     for parsed in sql_parse::parse(text)? {
         let sql_parse::Statement::Query(query) = &parsed.statement else {
@@ -45,7 +43,7 @@ pub(crate) fn outcome(text: &str, raw: bool) -> SqlResult<Vec<String>> {
         let is_analyzed = |node: &Node| matches!(node, Node::Scan(scan) if catalog.statistics(&scan.table).is_some());
         if plan.root.contains(&is_analyzed) {
             let estimate =
-                sql_planner::estimates(&plan, &catalog, functions).of(&plan.root).unwrap();
+                sql_planner::estimates(&plan, catalog, functions).of(&plan.root).unwrap();
             lines.push(format!("rows: {}", estimate.rows));
         }
         lines.extend(sql_plan::explain::explain(&plan, functions));
