@@ -14,24 +14,25 @@ const MAX_STALL: Duration = Duration::from_secs(9);
 /// Longest allowed stall during a graceful shutdown. An idle machine needs a tenth of this, and 500
 /// ms is guaranteed. Waiting for leases to expire would take at least 2 s.
 const MAX_HANDOVER: Duration = Duration::from_millis(1_500);
-/// Duration of each outage. Longer than `MAX_STALL`.
-const SILENT: Duration = Duration::from_secs(11);
+/// An outage lasts this much longer than the longest allowed stall.
+const MARGIN: Duration = Duration::from_secs(2);
+/// The pause between reads, which would otherwise occupy every core.
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// Reads through one node until it is told to stop; the longest time without an answer.
 async fn read(address: String, stop: Arc<AtomicBool>) -> Duration {
     let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
     while !stop.load(Ordering::Relaxed) {
         let Some(client) = connect(&address).await else {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(PAUSE).await;
             continue;
         };
         while !stop.load(Ordering::Relaxed) && !client.is_closed() {
             if client.query("SELECT writer FROM t WHERE id = 0", &[]).await.is_ok() {
                 longest = longest.max(last.elapsed());
                 last = Instant::now();
-            } else {
-                tokio::time::sleep(Duration::from_millis(20)).await;
             }
+            tokio::time::sleep(PAUSE).await;
         }
     }
     longest.max(last.elapsed())
@@ -59,7 +60,7 @@ fn fall_silent(
             .collect();
         std::thread::sleep(Duration::from_secs(2));
         silence(cluster, silent, true);
-        std::thread::sleep(SILENT);
+        std::thread::sleep(stall_max + MARGIN);
         silence(cluster, silent, false);
         std::thread::sleep(Duration::from_secs(2));
         stop.store(true, Ordering::Relaxed);

@@ -46,11 +46,6 @@ impl SimScope {
         self.handle.gone().await;
     }
 
-    /// True once crashed.
-    pub fn is_crashed(&self) -> bool {
-        self.handle.is_aborted()
-    }
-
     /// Stops the node's tasks from running, as SIGSTOP does. Its clocks go on, and messages still
     /// queue up.
     pub fn pause(&self) {

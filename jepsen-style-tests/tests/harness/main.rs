@@ -8,3 +8,7 @@ mod determinism;
 mod seeds;
 mod sim;
 mod world;
+
+/// Simulation is allocation-heavy.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

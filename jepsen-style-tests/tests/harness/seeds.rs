@@ -1,7 +1,5 @@
 //! Runs a few full seeds and mutants. The command line runs many more.
 
-use std::num::NonZero;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use jepsen_style_tests::checker::transactions::{self, Model};
@@ -194,32 +192,25 @@ fn restores_equal_historical_reads_unless_a_mutant_drops_an_index() {
     assert!(violations(Some(Mutant::RestoreCutsSequences)).contains("the sequences stand at"));
 }
 
-/// Mutants of different kinds that any seed finds. `sim --mutants` tests all in an optimised build.
-const QUICK: [Mutant; 5] = [
-    Mutant::IntentsPassedOver,
-    Mutant::WriteUnderReads,
-    Mutant::WriteOverLocks,
-    Mutant::CopyLosesItsEnd,
-    Mutant::PipelineGoesOn,
-];
-
-/// The history checkers find them without the observer.
+/// The history checkers find mutants of different kinds without the observer. `sim --mutants` tests
+/// all mutants.
 #[test]
 fn deliberate_bugs_are_found() {
-    let hunts = Mutex::new(SearchQueue::new(&QUICK, 1));
-    let look = || {
-        loop {
-            let next = hunts.lock().unwrap().next_seed();
-            let Some(options) = next else { return };
-            let options = SeedOptions { parts: Parts::Unobserved, ..options };
-            let outcome = run_seed(&options);
-            hunts.lock().unwrap().note(options.mutant, &outcome);
-        }
-    };
-    std::thread::scope(|scope| {
-        let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
-        (0..threads).for_each(|_| drop(scope.spawn(look)));
-    });
-    let hunts = hunts.into_inner().unwrap();
-    assert!(hunts.unnoticed().is_empty(), "{hunts}");
+    for (mutant, seconds) in [
+        (Mutant::IntentsPassedOver, 30),
+        (Mutant::WriteUnderReads, 30),
+        // Locks are fully judged only after the faults, for which a short run leaves no time.
+        (Mutant::WriteOverLocks, 60),
+        (Mutant::CopyLosesItsEnd, 30),
+        (Mutant::PipelineGoesOn, 30),
+    ] {
+        let is_found = |options: SeedOptions| {
+            let duration = Duration::from_secs(seconds);
+            let outcome = run_seed(&SeedOptions { parts: Parts::Unobserved, duration, ..options });
+            // A short run may lack progress without any bug.
+            outcome.report.verdict.violations().iter().any(|it| !it.contains("all was healed"))
+        };
+        let mut search = SearchQueue::new(&[mutant], 1);
+        assert!(std::iter::from_fn(|| search.next_seed()).any(is_found), "{mutant:?}");
+    }
 }

@@ -122,11 +122,6 @@ impl ScopeHandle {
         self.inner.changed.notify_waiters();
     }
 
-    /// True once the scope was stopped or crashed.
-    pub fn is_aborted(&self) -> bool {
-        self.inner.state().aborted
-    }
-
     /// How many tasks have neither finished nor been dropped.
     pub fn live(&self) -> usize {
         self.inner.state().live.len()
