@@ -4,17 +4,14 @@
 use std::fmt::Write as _;
 
 use kv::env::Rng as _;
-use sql_parse::{Statement, parse};
 use sql_plan::Plan;
-use sql_planner::bind::{Environment, bind};
-use sql_testing::TestCatalog;
-use sql_values::error::SqlResult;
+use sql_planner::bind::bind;
 use sql_values::types::Datum;
 use txn::db::Txn;
 use txn_testing::TestRng;
 
 use super::support::Session;
-use super::texts::planned;
+use super::texts::{planned, planned_by};
 
 const QUERIES: usize = 500;
 
@@ -198,22 +195,6 @@ impl QueryGenerator {
     }
 }
 
-fn bound(text: &str) -> SqlResult<Plan> {
-    let catalog = TestCatalog::new();
-    let functions = sql_functions::registry();
-    let environment = Environment {
-        catalog: &catalog,
-        functions,
-        parameters: &[],
-        arguments: None,
-        keeps_calls: false,
-    };
-    let parsed = parse(text)?;
-    let [parsed] = parsed.as_slice() else { panic!("one statement: {text}") };
-    let Statement::Query(query) = &parsed.statement else { panic!("a query: {text}") };
-    bind(query, &environment)
-}
-
 async fn rows(txn: &mut Txn, plan: &Plan, text: &str, in_order: bool) -> Vec<Vec<Datum>> {
     let session = Session { by_operators: true, ..Session::default() };
     let (mut rows, _) = session.run(txn, plan).await.unwrap_or_else(|e| panic!("{text}: {e:?}"));
@@ -249,7 +230,7 @@ async fn rules_change_no_answer() {
     let mut changed = 0;
     for _ in 0..QUERIES {
         let (text, in_order) = maker.query();
-        let (raw, plan) = (bound(&text).unwrap(), planned(&text).unwrap());
+        let (raw, plan) = (planned_by(bind, &text).unwrap(), planned(&text).unwrap());
         changed += usize::from(raw.root != plan.root);
         let expected = rows(&mut txn, &raw, &text, in_order).await;
         assert_eq!(rows(&mut txn, &plan, &text, in_order).await, expected, "{text}");

@@ -2,7 +2,7 @@
 
 use sql_catalog::CatalogView;
 use sql_exec::Execution;
-use sql_parse::{Statement, parse};
+use sql_parse::{Query, Statement, parse};
 use sql_plan::Plan;
 use sql_planner::bind::Environment;
 use sql_planner::plan;
@@ -14,6 +14,13 @@ use txn::db::Txn;
 use super::support::{Session, authorized};
 
 pub(super) fn planned(text: &str) -> SqlResult<Plan> {
+    planned_by(plan, text)
+}
+
+pub(super) fn planned_by(
+    plan: impl Fn(&Query, &Environment<'_>) -> SqlResult<Plan>,
+    text: &str,
+) -> SqlResult<Plan> {
     let catalog = TestCatalog::new();
     let functions = sql_functions::registry();
     let environment = Environment {
