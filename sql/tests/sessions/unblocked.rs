@@ -390,12 +390,16 @@ async fn a_new_volatility_applies_from_the_next_statement() {
         ok(user, "declare early cursor for select f(1)").await;
         assert_eq!(outcome(changer, "alter function f volatile", LONG).await, "00000");
         assert_eq!(ok(user, "select f(2)").await[0], "2", "{level}");
-        // The cursor's plan expects no write.
-        assert_eq!(state(user, "savepoint s; fetch early").await, "0A000", "{level}");
+        // READ COMMITTED starts the cursor before it takes a new snapshot, with a plan that expects
+        // no write. At the other levels the cursor starts later, with a new plan.
+        let has_old_plan = level == "read committed";
+        let expected = if has_old_plan { "0A000" } else { "00000" };
+        assert_eq!(outcome(user, "savepoint s; fetch early", LONG).await, expected, "{level}");
         ok(user, "rollback to s").await;
         assert_eq!(outcome(changer, "alter function f stable", LONG).await, "00000");
         assert_eq!(state(user, "savepoint s; select f(3)").await, "0A000", "{level}");
         ok(user, "rollback to s; commit").await;
-        assert_eq!(ok(changer, "select sum(n) from log").await[0], "2", "{level}");
+        let sum = if has_old_plan { "2" } else { "3" };
+        assert_eq!(ok(changer, "select sum(n) from log").await[0], sum, "{level}");
     }
 }
