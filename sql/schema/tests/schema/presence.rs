@@ -15,7 +15,8 @@ impl LocalSessions for NoSessions {
     fn terminate_in(&self, _: DatabaseId) {}
 }
 
-/// P2: the last session leaves after a commit that was pushed ahead of its node's clock.
+/// P2 of `sql_schema::presence`: the last session leaves after a commit that was pushed ahead of
+/// its node's clock.
 #[tokio::test(start_paused = true)]
 async fn a_database_is_not_unused_below_its_last_commit() {
     let (world, id) = (World::new().await, DatabaseId(7));
