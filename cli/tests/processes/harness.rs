@@ -99,6 +99,7 @@ impl Node {
         let store = directory.join("alone");
         // Ignore SIGXFSZ, so that exceeding the file size limit is a write error.
         let mut command = Command::new("sh");
+        command.env_remove("RUST_MIN_STACK");
         command.args(["-c", &format!("{setup}; trap '' XFSZ; exec \"$0\" \"$@\"")]).arg(binary());
         command.args(["start-single-node", "--insecure", "--sql-addr", sql]);
         command.args(["--rpc-addr", rpc, "--http-addr", http, "--store"]).arg(&store);
