@@ -17,9 +17,10 @@ pub(super) const CACHED_ROW: f64 = 0.03;
 /// Added for reading a whole index, which conflicts with every writer and grows with the table.
 pub(super) const FULL_SCAN: f64 = 2_500.0;
 /// Added for locking the rows of a scan that a join's keys could have narrowed. It pays for a batch
-/// of lookups, because a queue's claim or a client's list is often larger than its estimate.
+/// of lookups, because a client's list is often larger than its estimate.
 pub(super) const LOCKING_SCAN: f64 = 10_000.0;
-/// Added instead if that scan is open-ended. It pays for any practical number of lookups.
+/// Added instead if that scan is open-ended, or is joined to rows claimed from a queue. It pays for
+/// any practical number of lookups.
 pub(super) const OPEN_LOCKING_SCAN: f64 = 1e9;
 /// Evaluating one operator, comparing two rows, or passing a row on.
 pub(super) const OPERATION: f64 = 0.02;

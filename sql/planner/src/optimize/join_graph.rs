@@ -12,7 +12,7 @@
 
 use std::ops::Range;
 
-use sql_plan::{Expr, IndexSpan, JoinKind, Node, node};
+use sql_plan::{Expr, IndexSpan, JoinKind, Node, WaitPolicy, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Form, SqlType};
 
@@ -46,6 +46,8 @@ pub(super) struct Relation {
     /// The best plan for all its rows.
     pub(super) node: Node,
     pub(super) cost: Cost,
+    /// The part of `cost` that stands for locking rows without a partner.
+    pub(super) surcharge: f64,
     /// The input before planning, for trying other plans, if the planning budget allows.
     pub(super) source: Option<Node>,
     /// Its slots in the graph's row.
@@ -136,15 +138,34 @@ fn selected_slots(project: &node::Project) -> Option<Vec<usize>> {
     project.exprs.iter().map(slot).collect()
 }
 
-/// Returns the surcharge for reading a locking relation whole, which locks rows without a partner.
-/// The target of MERGE and a locking subquery are dependent, and are often meant to be read whole.
-fn locking_surcharge(relation: &Relation) -> f64 {
+/// True for a scan that has neither an equality nor both bounds.
+pub(super) fn is_open_ended(node: &Node) -> bool {
     let is_open = |span: &IndexSpan| span.equalities() == 0 && span.bounds.len() < 2;
+    matches!(node, Node::Scan(scan) if scan.spans.iter().all(is_open))
+}
+
+/// True if the rows may have been claimed from a queue. A parameter often sets their number, so no
+/// estimate shows that they are fewer than the rows of the queue.
+fn is_claimed(node: &Node, facts: &Facts<'_>) -> bool {
+    let locks =
+        |node: &Node| matches!(node, Node::Scan(scan) if scan.lock.or(scan.looks).is_some());
+    node.contains(&|node| match node {
+        Node::Limit(limit) => !limit.is_barrier() && limit.input.contains(&locks),
+        Node::CteScan(_) => facts.has_volatile_cte,
+        _ => false,
+    })
+}
+
+/// Returns the surcharge for reading a locking relation whole, which locks rows without a partner.
+fn locking_surcharge(relation: &Relation, is_first: bool, joins_claim: bool) -> f64 {
+    let skips = |scan: &node::Scan| scan.lock.is_some_and(|lock| lock.policy == WaitPolicy::Skip);
     match &relation.node {
         node if few(node).is_some() => 0.0,
-        Node::Scan(scan) if relation.kind == JoinKind::Inner && scan.spans.iter().all(is_open) => {
-            cost::OPEN_LOCKING_SCAN
-        }
+        // The target of MERGE and a locking subquery are often meant to be read whole.
+        _ if relation.kind != JoinKind::Inner => cost::LOCKING_SCAN,
+        // `lock_sources` locks only the joined rows of the tables beside a queue.
+        Node::Scan(scan) if skips(scan) && !is_first => 0.0,
+        node if joins_claim || is_open_ended(node) => cost::OPEN_LOCKING_SCAN,
         _ => cost::LOCKING_SCAN,
     }
 }
@@ -164,6 +185,8 @@ impl Graph {
         let mut read: Vec<usize> = output.map(|(_, slot)| *slot).collect();
         read.extend(graph.predicates.iter().flat_map(|predicate| predicate.expr.slots()));
         let mut columns = Vec::with_capacity(graph.types.len());
+        let joins_claim =
+            facts.writes && graph.relations.iter().any(|one| is_claimed(&one.node, facts));
         for (at, relation) in graph.relations.iter_mut().enumerate() {
             for slot in read.iter().filter(|slot| relation.slots.contains(slot)) {
                 relation.needed.insert(slot - relation.slots.start);
@@ -178,7 +201,8 @@ impl Graph {
             columns.extend(found.columns);
             if locks {
                 graph.locking |= 1 << at;
-                relation.cost.startup += locking_surcharge(relation);
+                relation.surcharge = locking_surcharge(relation, at == 0, joins_claim);
+                relation.cost.startup += relation.surcharge;
             }
         }
         let mut predicates = std::mem::take(&mut graph.predicates);
@@ -224,6 +248,7 @@ impl Graph {
                 self.relations.push(Relation {
                     node,
                     cost: Cost::default(),
+                    surcharge: 0.0,
                     source: None,
                     slots: start..self.types.len(),
                     needed: SlotSet::NONE,

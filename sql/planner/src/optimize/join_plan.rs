@@ -10,6 +10,7 @@ use super::cost::{self, Cost};
 use super::demand::Demand;
 use super::estimate::profile;
 use super::facts::{Facts, conjunction, conjuncts, conjuncts_of, filtered};
+use super::few_rows::few;
 use super::join_graph::{Graph, Planner};
 use super::join_lookup::Lookups;
 use super::join_search::{Candidate, Method, Search};
@@ -50,6 +51,10 @@ fn choose(
     if !is_claim && (fraction >= 1.0 || graph.pinned != 0) {
         return whole;
     }
+    // In the order of the whole table, a claim from one named queue would read the others' backlog.
+    if is_claim && looks_up_queue_by_key(graph, &whole) {
+        return whole;
+    }
     search.fraction = fraction;
     if demand.order.is_empty() && !is_claim {
         let early = search.best();
@@ -69,6 +74,20 @@ fn choose(
     }
     graph.relations[at].node = node;
     early
+}
+
+/// True if a relation with few rows looks up the first relation.
+fn looks_up_queue_by_key(graph: &Graph, candidate: &Candidate) -> bool {
+    match &candidate.join {
+        Some((left, right, Method::Lookup(_))) if right.set == 1 => {
+            let mut relations = graph.relations.iter().enumerate();
+            relations.any(|(at, one)| left.set & (1 << at) != 0 && few(&one.node).is_some())
+        }
+        Some((left, right, _)) => {
+            [left, right].iter().any(|side| looks_up_queue_by_key(graph, side))
+        }
+        None => false,
+    }
 }
 
 /// Plans the relation that has all keys of an order so that it yields its rows in that order.

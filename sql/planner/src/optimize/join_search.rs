@@ -9,7 +9,7 @@ use sql_plan::node::JoinMethod;
 use super::cost::{self, Cost};
 use super::facts::Facts;
 use super::few_rows::is_narrow;
-use super::join_graph::{Edge, Graph, Set, is_subset};
+use super::join_graph::{Edge, Graph, Set, is_open_ended, is_subset};
 use super::join_lookup::{Lookup, Lookups};
 
 /// The most relations for dynamic programming, which examines 3^n pairs of sets.
@@ -189,7 +189,11 @@ impl Search<'_> {
             let matches = matching.rows(JoinKind::Inner, 1.0, right.cost.rows);
             let inner =
                 Cost { rows: cost::clamp_rows(matches).min(lookup.cost.rows), ..lookup.cost };
-            let cost = left.cost.apply(kind, inner, lookup.is_batched, rows);
+            let mut cost = left.cost.apply(kind, inner, lookup.is_batched, rows);
+            // Each open-ended lookup may lock as much as the scan that it replaces.
+            if is_open_ended(&lookup.node) {
+                cost.startup += graph.relations[right.set.trailing_zeros() as usize].surcharge;
+            }
             add(Method::Lookup(lookup), cost);
         }
     }
