@@ -780,8 +780,11 @@ impl Printer<'_, '_> {
         if let Some(row) = self.typed_row(&piece, ty)? {
             return Ok(row);
         }
-        if let ast::Expr::QualifiedWildcard(..) = inner {
-            // Without the cast, a select list would expand the row into its columns.
+        if matches!(inner, ast::Expr::QualifiedWildcard(..))
+            || piece.is_open() && ty == SqlType::Record
+        {
+            // Without the cast, a select list would expand the row into its columns, and NULL
+            // would become text.
             let text = format!("{}::{}", piece.text, self.type_name(ty)?);
             return Ok(Fragment::new(text, ty, Shape::Plain));
         }

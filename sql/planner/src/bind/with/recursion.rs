@@ -443,6 +443,10 @@ fn alias_in(from: &[ast::TableWithJoins], name: &str) -> Option<ast::Ident> {
                     .map_or_else(|| ast::Ident::with_quote('"', name), |alias| alias.name.clone()),
             )
         }
+        // A printed view has parentheses around each join.
+        TableFactor::NestedJoin { table_with_joins, alias: None } => {
+            alias_in(std::slice::from_ref(&**table_with_joins), name)
+        }
         _ => None,
     })
 }
