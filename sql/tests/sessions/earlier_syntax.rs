@@ -25,6 +25,8 @@ async fn newer_syntax_is_stored_only_after_finalization() {
         "create function floor(int) returns int language sql as 'select 42'".to_owned(),
         view("select floor(a), substring(b from 1 for 2), 1 as similar, 2 top from t"),
         view("select substring(b similar '%' escape '#'), b similar to 'a', 'int'::regtype from t"),
+        // A constraint is stored as it is printed, with FROM before FOR.
+        "alter table t add check (substring(b for 1 from 1) <> '')".to_owned(),
         function("sql", "select substr(format.b, 1) || 1.5e3 from t format"),
         function(
             "plpgsql",
@@ -40,7 +42,6 @@ async fn newer_syntax_is_stored_only_after_finalization() {
         view("select 'anyarray'::regtype"),
         view("select 'pg_read_all_data'::regrole"),
         view("select sql_json_is_valid('1', 0)"),
-        "alter table t add check (substring(b for 1 from 1) <> '')".to_owned(),
         function("sql", "select 1_000::text"),
         function("sql", "select top from (select 'a' top) q"),
         function("sql", "select xmlelement(name a)::text"),
