@@ -43,12 +43,19 @@ const CHECKS: &[Task] = &[
         // This also installs the console's tools.
         "cargo xtask lint-scripts",
         LINT_CONSOLE,
-        "cargo clippy --workspace --all-targets --locked -- -D warnings",
+        // `--all-targets` would check each library a second time, as a benchmark.
+        "cargo clippy --workspace --lib --bins --tests --bench '*' --locked -- -Dwarnings",
     ]),
     task("lint-scripts", "Ruff, mypy and ESLint on the applications' and suites' scripts (needs pip and npm)", &[INSTALL_CONSOLE_TOOLS]),
     task("lint-console", "ESLint, tsc and unit tests of the web console (needs npm)", &[INSTALL_CONSOLE_TOOLS, LINT_CONSOLE]),
     task("doc", "API documentation, with warnings denied", &[
-        "RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --document-private-items --locked",
+        // The last two variables are those that `cargo clippy` sets, so that cargo reuses the
+        // libraries that the lint task has checked.
+        concat!(
+            "RUSTDOCFLAGS=-Dwarnings CLIPPY_ARGS=-Dwarnings__CLIPPY_HACKERY__ ",
+            "RUSTC_WORKSPACE_WRAPPER=\"$(rustc --print sysroot)/bin/clippy-driver\" ",
+            "cargo doc --workspace --no-deps --document-private-items --locked",
+        ),
     ]),
     task("tidy", "Source structure, invariant citations and the manual's links", &["cargo test -p tidy --locked"]),
     task("test", "All tests", &["cargo test --workspace --locked"]),
