@@ -98,3 +98,36 @@ fn bytes<T: ByteArrayType<Offset = i32>>(
         Test::Less => BooleanBuffer::collect_bool(len, |row| a(row) < b(row)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use arrow_array::{Int32Array, StringArray};
+
+    use super::*;
+
+    #[test]
+    fn results_are_right_across_words_and_in_slices() {
+        let value =
+            |seed: usize, row: usize| (row * seed % 11 != 3).then_some((row * seed % 5) as i32);
+        for (is_text, len) in [(false, 64), (false, 131), (true, 131)] {
+            let array = |seed, len| -> ArrayRef {
+                let values = (0..len + 2).map(|row| value(seed, row));
+                match is_text {
+                    true => Arc::new(
+                        values
+                            .map(|v| v.map(|v| v.to_string()))
+                            .collect::<StringArray>()
+                            .slice(2, len),
+                    ),
+                    false => Arc::new(values.collect::<Int32Array>().slice(2, len)),
+                }
+            };
+            for (a_len, b_len) in [(len, len), (len, 1), (1, len)] {
+                let found = compare(Kernel::GreaterEqual, &array(3, a_len), &array(8, b_len));
+                let expected = (0..len)
+                    .map(|row| Some(value(3, row % a_len + 2)? >= value(8, row % b_len + 2)?));
+                assert_eq!(found.unwrap().as_boolean(), &expected.collect::<BooleanArray>());
+            }
+        }
+    }
+}
