@@ -26,8 +26,9 @@
 //! | `sql-exec` | plan execution in a transaction |
 //! | `sql-schema` | the stored catalog, schema leases and locks, job records |
 //! | `sql-monitoring` | activity, statement statistics and the event log |
-//! | `sql-system` | settings and system tables |
+//! | `sql-system` | settings and a statement's view of the catalog |
 //! | `sql-statement` | the statement context: privileges, constraints, triggers, PL/pgSQL |
+//! | `sql-tables` | the rows of system tables |
 //! | `sql-ddl` | schema changes |
 //! | `sql-backup` | backups, restores and database copies |
 //! | `sql` | sessions: transaction control, retries, portals, COPY, job runners |

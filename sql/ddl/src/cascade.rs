@@ -18,7 +18,7 @@ use sql_exec::sink::Notice;
 use sql_planner::bind;
 use sql_schema::{comments, links};
 use sql_statement::context::StatementContext;
-use sql_system::tables::operator_classes::extensions_of;
+use sql_system::operator_classes::extensions_of;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::{CollationDef, UserType};

@@ -51,6 +51,7 @@ pub mod level;
 pub mod links;
 pub mod salvage;
 pub mod sequence;
+pub mod sequence_queue;
 pub mod statistics;
 
 pub mod claim;

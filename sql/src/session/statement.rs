@@ -225,6 +225,7 @@ impl Session {
         let session = SessionContext {
             engine: &self.engine,
             settings: &self.settings,
+            system_rows: sql_tables::rows,
             identity: self.client.identity(),
             database: &self.client.database,
             connection_id: self.client.connection_id,

@@ -14,6 +14,7 @@ use sql_rows::OrSql;
 use sql_schema::databases;
 use sql_schema::lease::Leases;
 use sql_schema::presence::{Presence, Presences};
+use sql_schema::sequence_queue::SequenceQueues;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
@@ -25,7 +26,6 @@ use crate::notify::Hub;
 use crate::object_store::ObjectStores;
 use crate::parse_cache::ParseCache;
 use crate::plan_cache::{PlanKey, Plans};
-use crate::sequence_queue::SequenceQueues;
 use crate::sequence_reserve::Reserves;
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.

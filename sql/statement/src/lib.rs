@@ -19,7 +19,6 @@ mod open_objects;
 mod own_sequences;
 pub mod parse_cache;
 pub mod plan_cache;
-mod sequence_queue;
 mod sequence_reserve;
 pub mod sinks;
 pub mod snapshot;

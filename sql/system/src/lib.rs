@@ -1,8 +1,9 @@
-//! Session settings, and the system tables of `pg_catalog` and `information_schema`.
+//! Settings, operator classes, and a statement's view of the catalog.
 //!
 //! The modules are listed in reading order.
 
+pub mod operator_classes;
+pub mod session_objects;
 pub mod settings;
 
-pub mod tables;
 pub mod view;

@@ -12,7 +12,7 @@ use sql_schema::jobs::Task;
 use sql_schema::level::Level;
 use sql_statement::context::restricted::Restriction;
 use sql_statement::context::{StatementContext, undefined};
-use sql_system::tables::operator_classes;
+use sql_system::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use txn::version::Gate;

@@ -4,7 +4,7 @@ use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_rows::row::key_column;
 use sql_statement::context::StatementContext;
-use sql_system::tables::operator_classes;
+use sql_system::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 

@@ -6,7 +6,7 @@ use sql_catalog::system::{CURSORS, PREPARED};
 use sql_plan::Plan;
 use sql_statement::context::prepared::SessionStatements;
 use sql_statement::context::transaction::State;
-use sql_system::tables::{CursorInfo, SessionObjects};
+use sql_system::session_objects::{CursorInfo, SessionObjects};
 
 use crate::session::Session;
 use crate::session::row_buffer::Scroll;

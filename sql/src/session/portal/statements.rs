@@ -12,7 +12,7 @@ use sql_plan::Plan;
 use sql_statement::clock_literals;
 use sql_statement::context::StatementContext;
 use sql_statement::context::prepared::{PreparedStatement, SessionStatements};
-use sql_system::tables::PreparedInfo;
+use sql_system::session_objects::PreparedInfo;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::SqlType;

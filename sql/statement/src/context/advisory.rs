@@ -29,8 +29,6 @@ use sql_values::memory::Pool;
 use sql_values::types::Datum;
 use txn::db::{Db, LockStrength, Released, RowLock, SessionLocks, Txn, TxnError, WaitPolicy};
 
-use super::SessionContext;
-use super::transaction::OpenTxn;
 use crate::notices::NoticeQueue;
 
 /// Maximum wait at statement end for releases to take effect.
@@ -263,22 +261,7 @@ pub(crate) struct StatementAdvisory<'a> {
     pub(crate) waits: SessionWaits,
 }
 
-impl<'a> StatementAdvisory<'a> {
-    pub(crate) fn new(
-        session: &SessionContext<'a>,
-        open: &OpenTxn,
-        lock_timeout: Option<Duration>,
-    ) -> Self {
-        StatementAdvisory {
-            db: &session.engine.db,
-            session: &session.resources.advisory,
-            connection: session.connection_id,
-            lock_timeout,
-            depth: open.depth(),
-            waits: open.catalog.session_waits(),
-        }
-    }
-
+impl StatementAdvisory<'_> {
     fn cluster(&self) -> Arc<SessionLocks> {
         let mut state = self.session.state();
         let new = || Arc::new(self.db.session_locks(self.connection));

@@ -22,7 +22,6 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::db::Txn;
 
-use super::advisory::StatementAdvisory;
 use super::plan_writes::{inserted, verb, writes_itself, written_tables};
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
@@ -133,7 +132,7 @@ impl StatementContext<'_> {
             open.catalog.rely_on(&mut open.txn, &plan.tables, &written_tables(plan)).await?;
             open.record_on_commit(plan.tables.iter().map(|(id, _)| *id));
         }
-        let locks = StatementAdvisory::new(session, open, open.lock_timeout(present.lock_timeout));
+        let locks = open.advisory(session, open.lock_timeout(present.lock_timeout));
         // The client cannot resend COPY rows.
         let may_repeat = open.alone && open.restarts == 0 && !is_copy;
         let (txn, notes, outer) = open.lend();

@@ -36,7 +36,7 @@ pub mod sequences;
 mod session_view;
 pub mod set_config;
 pub mod statistics;
-mod system_tables;
+pub mod system_tables;
 mod table_locks;
 pub mod transaction;
 mod triggers;
@@ -72,6 +72,7 @@ use exemption::Exemption;
 pub use names::{quote, quoted, undefined};
 use routines::Depth;
 use sequences::SessionSequences;
+use system_tables::SystemRows;
 use transaction::OpenTxn;
 
 /// How to run a plan.
@@ -132,6 +133,8 @@ pub struct SessionContext<'a> {
     pub engine: &'a Arc<SqlEngine>,
     /// The settings in effect.
     pub settings: &'a Settings,
+    /// Makes the rows of system tables.
+    pub system_rows: SystemRows,
     /// The login role, and the definer of the running function.
     pub identity: SessionIdentity<'a>,
     /// The database's name.

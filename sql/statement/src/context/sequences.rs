@@ -14,7 +14,8 @@
 //!   sequence is altered.
 //! - N4. A transaction that created, altered or restarted a sequence reserves values itself. A
 //!   separate one would block on it and must not see the change.
-//! - N5. Concurrent calls that each need one value share a reservation ([`crate::sequence_queue`]).
+//! - N5. Concurrent calls that each need one value share a reservation
+//!   ([`sql_schema::sequence_queue`]).
 //! - N6. A node reserves values ahead for a busy sequence ([`crate::sequence_reserve`]).
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
@@ -34,6 +35,7 @@ use sql_catalog::function::SequenceRequest;
 use sql_exec::Sequences;
 use sql_rows::{OrSql, from_txn};
 use sql_schema::sequence::{self, Stored, not_a_sequence};
+use sql_schema::sequence_queue::SequenceQueues;
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -44,7 +46,6 @@ use super::SessionContext;
 use super::transaction::Outer;
 use crate::call_state::CallState;
 use crate::engine::SqlEngine;
-use crate::sequence_queue::SequenceQueues;
 use crate::sequence_reserve::{IDLE, Reserves, Revision};
 
 /// Maximum block size.

@@ -4,18 +4,61 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use sql_catalog::descriptor::roles::Authority;
+use sql_catalog::descriptor::sequence::SequenceState;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::function::EvalContext;
 use sql_catalog::{CatalogPreload, system};
+use sql_exec::{ScanHints, VirtualTables};
 use sql_monitoring::Snapshot;
 use sql_plan::Plan;
-use sql_rows::OrSql;
+use sql_rows::{OrSql, Row};
 use sql_schema::keys;
-use sql_system::tables::SystemTables;
+use sql_schema::statistics::Record;
+use sql_system::session_objects::SessionObjects;
+use sql_system::settings::Settings;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
+use txn::db::LockInfo;
 
 use super::history::readable_states;
 use super::transaction::OpenTxn;
 use super::{SessionContext, monitoring, statistics};
+
+/// Makes the rows of a system table. The session supplies `sql_tables::rows`, so that this crate
+/// does not wait for that one to compile.
+pub type SystemRows =
+    fn(&SystemData<'_>, &TableDescriptor, &ScanHints, &EvalContext<'_>) -> SqlResult<Vec<Row>>;
+
+/// The data that a statement has loaded for its system tables.
+pub struct SystemData<'a> {
+    /// The session's settings.
+    pub settings: &'a Settings,
+    /// Sequence states, if the statement reads [`sql_catalog::system::SEQUENCES`].
+    pub states: BTreeMap<TableId, SequenceState>,
+    /// The table statistics that the statement reads.
+    pub analyses: BTreeMap<TableId, Record>,
+    /// Advisory locks, if the statement reads [`sql_catalog::system::LOCKS`].
+    pub locks: Vec<LockInfo>,
+    /// Session state for [`sql_catalog::system::PREPARED`] or [`sql_catalog::system::CURSORS`], if
+    /// read.
+    pub session: Option<Arc<SessionObjects>>,
+    /// The cluster's activity, if the statement reads a monitoring view.
+    pub cluster: Option<Arc<Snapshot>>,
+    /// The current role's privileges; `None` for a superuser.
+    pub bound: Option<Arc<Authority>>,
+    rows: SystemRows,
+}
+
+impl VirtualTables for SystemData<'_> {
+    fn rows(
+        &self,
+        table: &TableDescriptor,
+        wanted: &ScanHints,
+        ctx: &EvalContext<'_>,
+    ) -> SqlResult<Vec<Row>> {
+        (self.rows)(self, table, wanted, ctx)
+    }
+}
 
 /// Returns the tables, and the cluster's locks if they were gathered for a monitoring view.
 pub(super) async fn load<'a>(
@@ -24,7 +67,7 @@ pub(super) async fn load<'a>(
     plan: &Plan,
     params: &[Datum],
     bound: Option<Arc<Authority>>,
-) -> SqlResult<(SystemTables<'a>, OnceLock<Arc<Snapshot>>)> {
+) -> SqlResult<(SystemData<'a>, OnceLock<Arc<Snapshot>>)> {
     let (engine, settings) = (session.engine, session.settings);
     let states = match plan.tables.iter().any(|(id, _)| *id == system::SEQUENCES) {
         true => Box::pin(readable_states(engine, open, bound.as_deref())).await?,
@@ -45,7 +88,7 @@ pub(super) async fn load<'a>(
         true => engine.db.locks(keys::all_advisory()).await.or_sql()?,
         false => Vec::new(),
     };
-    let session = open.shown.clone();
-    let tables = SystemTables { settings, states, analyses, locks, session, cluster, bound };
+    let (rows, session) = (session.system_rows, open.shown.clone());
+    let tables = SystemData { settings, states, analyses, locks, session, cluster, bound, rows };
     Ok((tables, known_locks.map_or_else(OnceLock::new, OnceLock::from)))
 }

@@ -34,7 +34,6 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::version::Gate;
 
-use super::advisory::StatementAdvisory;
 use super::authority::denied_for;
 use super::transaction::OpenTxn;
 use super::{StatementContext, undefined};
@@ -215,8 +214,7 @@ impl StatementContext<'_> {
         let is_strong = lock.mode >= TableLockMode::Share;
         let has_something = open.catalog.known().next().is_some() || open.txn.has_read();
         let timeout = open.lock_timeout(self.session.settings.present().lock_timeout);
-        let locks =
-            StatementAdvisory::new(&self.session, open, open.capped(timeout, has_something));
+        let locks = open.advisory(&self.session, open.capped(timeout, has_something));
         let wanted = [
             (lock.mode > TableLockMode::AccessShare)
                 .then_some((AdvisoryKey::Table(id.0), !is_strong)),

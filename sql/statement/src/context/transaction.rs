@@ -11,6 +11,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use sql_catalog::descriptor::{Descriptor, OnCommit, Persistence, TableId};
 use sql_exec::BufferedWrites;
@@ -20,13 +21,15 @@ use sql_rows::OrSql;
 use sql_schema::jobs::JobKey;
 use sql_schema::statistics::TxnStatistics;
 use sql_schema::store::{LockMark, RoleChanges, SchemaLocks, TxnCatalog};
+use sql_system::session_objects::SessionObjects;
 use sql_system::settings::{Assignment, Assignments, Modes, Saved};
-use sql_system::tables::SessionObjects;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Memory;
 use txn::db::{Isolation, Savepoint, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
+use super::SessionContext;
+use super::advisory::StatementAdvisory;
 use super::constraints::Constraints;
 use crate::call_state::CallState;
 use crate::dry_run::DryRun;
@@ -542,6 +545,22 @@ impl OpenTxn {
             let text = format!("savepoint \"{name}\" does not exist");
             SqlError::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, text)
         })
+    }
+
+    /// Returns a statement's access to the session's advisory locks.
+    pub(crate) fn advisory<'a>(
+        &self,
+        session: &SessionContext<'a>,
+        lock_timeout: Option<Duration>,
+    ) -> StatementAdvisory<'a> {
+        StatementAdvisory {
+            db: &session.engine.db,
+            session: &session.resources.advisory,
+            connection: session.connection_id,
+            lock_timeout,
+            depth: self.depth(),
+            waits: self.catalog.session_waits(),
+        }
     }
 
     /// How many savepoints there are.

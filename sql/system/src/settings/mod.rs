@@ -48,18 +48,27 @@ const MAX_VALUE: usize = 64 << 10;
 pub type Change = (String, String);
 
 /// A row of `pg_settings`.
-pub(crate) struct Described {
-    pub(crate) name: &'static str,
+pub struct Described {
+    /// The setting's name.
+    pub name: &'static str,
     /// In its base unit, as `boot` and `reset`.
-    pub(crate) setting: String,
-    pub(crate) unit: Option<&'static str>,
-    pub(crate) context: &'static str,
-    pub(crate) vartype: &'static str,
-    pub(crate) source: &'static str,
-    pub(crate) range: Option<(i64, i64)>,
-    pub(crate) values: &'static [&'static str],
-    pub(crate) boot: String,
-    pub(crate) reset: String,
+    pub setting: String,
+    /// The base unit.
+    pub unit: Option<&'static str>,
+    /// Who may change it, and when.
+    pub context: &'static str,
+    /// The kind of value.
+    pub vartype: &'static str,
+    /// Where the value came from.
+    pub source: &'static str,
+    /// The bounds of a number.
+    pub range: Option<(i64, i64)>,
+    /// The values of an enumeration.
+    pub values: &'static [&'static str],
+    /// The built-in default.
+    pub boot: String,
+    /// The value that RESET restores.
+    pub reset: String,
 }
 
 /// The settings of a session.
@@ -604,7 +613,7 @@ impl Settings {
     }
 
     /// Returns the rows of `pg_settings`.
-    pub(crate) fn described(&self) -> Vec<Described> {
+    pub fn described(&self) -> Vec<Described> {
         self.listed().into_iter().map(|known| self.describe(known)).collect()
     }
 

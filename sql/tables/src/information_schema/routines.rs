@@ -8,8 +8,8 @@ use sql_values::types::Datum;
 
 use super::data_type::described_param;
 use super::{Values, concerns, named, yes};
-use crate::tables::objects::schema_of_built_in;
-use crate::tables::{Builder, routines, text};
+use crate::objects::schema_of_built_in;
+use crate::{Builder, routines, text};
 
 /// A built-in or user-defined routine.
 pub(super) struct Routine {

@@ -15,7 +15,7 @@ use tokio::sync::OwnedMutexGuard;
 
 /// The queues of the sequences with calls in progress.
 #[derive(Default)]
-pub(crate) struct SequenceQueues(Mutex<BTreeMap<(DatabaseId, TableId), Weak<Queue>>>);
+pub struct SequenceQueues(Mutex<BTreeMap<(DatabaseId, TableId), Weak<Queue>>>);
 
 #[derive(Default)]
 struct Queue {
@@ -68,7 +68,7 @@ impl SequenceQueues {
     }
 
     /// Waits until the caller is at the head of the sequence's queue.
-    pub(crate) async fn wait(&self, database: DatabaseId, id: TableId) -> Head {
+    pub async fn wait(&self, database: DatabaseId, id: TableId) -> Head {
         let ticket = self.ticket((database, id));
         let shared = ticket.queue.shared.clone().lock_owned().await;
         let calls = *lock(&ticket.queue.calls);
@@ -77,7 +77,7 @@ impl SequenceQueues {
 }
 
 /// The head of a queue. Dropping it admits the next call.
-pub(crate) struct Head {
+pub struct Head {
     /// Dropped before `shared`, so that the next head does not count this call.
     ticket: Ticket,
     shared: OwnedMutexGuard<Option<Shared>>,
@@ -86,18 +86,18 @@ pub(crate) struct Head {
 
 impl Head {
     /// Takes the value that an earlier head reserved for this call.
-    pub(crate) fn reserved(&mut self) -> Option<i64> {
+    pub fn reserved(&mut self) -> Option<i64> {
         let number = self.ticket.number;
         self.shared.as_mut().filter(|shared| number <= shared.last_ticket)?.values.next()
     }
 
     /// Returns the number of values to reserve, including this call's.
-    pub(crate) fn demand(&self) -> u64 {
+    pub fn demand(&self) -> u64 {
         self.calls.in_progress
     }
 
     /// Passes the rest of a reservation to the calls that [`Head::demand`] counted.
-    pub(crate) fn share(mut self, values: Block) {
+    pub fn share(mut self, values: Block) {
         *self.shared = Some(Shared { values, last_ticket: self.calls.last_ticket });
     }
 }

@@ -6,8 +6,8 @@ use sql_values::types::{Datum, SqlType, UserType};
 
 use super::data_type::{collation_of, described, sizes_of};
 use super::{named, relations, routines, yes};
-use crate::tables::relations::visible;
-use crate::tables::{Builder, all_types, text};
+use crate::relations::visible;
+use crate::{Builder, all_types, text};
 
 pub(super) fn domains(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for ty in all_types(ctx)? {

@@ -13,9 +13,9 @@ use sql_values::types::{Datum, SqlType};
 
 use super::data_type::{collation_of, described, sizes_of};
 use super::{Values, named, named_relations, relations, yes};
-use crate::tables::relations::{query_of, visible};
-use crate::tables::sequences::identity;
-use crate::tables::{Builder, column_text, text};
+use crate::relations::{query_of, visible};
+use crate::sequences::identity;
+use crate::{Builder, column_text, text};
 
 fn can_write(view: &ViewDescriptor) -> bool {
     view.updatable && !view.written.is_empty()

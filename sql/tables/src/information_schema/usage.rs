@@ -14,7 +14,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::UserType;
 
 use super::{Values, named};
-use crate::tables::{Builder, all_tables, all_types, column_text, routines, text};
+use crate::{Builder, all_tables, all_types, column_text, routines, text};
 
 /// Returns the schema and specific name of the role's own routines among `objects`.
 fn own_routines(

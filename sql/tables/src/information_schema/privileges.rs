@@ -11,8 +11,8 @@ use sql_values::error::SqlResult;
 use sql_values::types::UserType;
 
 use super::{Values, named, named_relations, relations, routines, yes};
-use crate::tables::relations::visible;
-use crate::tables::{Builder, all_tables, all_types, text};
+use crate::relations::visible;
+use crate::{Builder, all_tables, all_types, text};
 
 pub(super) fn enabled_roles(rows: &mut Builder<'_>, _: &EvalContext<'_>) -> SqlResult<()> {
     let made = rows.known.roles.roles.iter().map(|role| role.oid);

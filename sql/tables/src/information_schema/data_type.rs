@@ -5,7 +5,7 @@ use sql_functions::Sizes;
 use sql_values::types::{DEFAULT_COLLATION, Datum, SqlType, UserType};
 
 use super::{Values, named};
-use crate::tables::text;
+use crate::text;
 
 /// Returns `data_type` and the type's name under each column prefix that the views use.
 pub(super) fn described(ctx: &EvalContext<'_>, ty: SqlType) -> Values {

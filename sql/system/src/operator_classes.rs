@@ -1,16 +1,13 @@
 //! Operator classes. A class selects the terms of an inverted index and the distance of a vector
 //! index (`sql_plan::search::TermKind`). For ordered indexes it is only recorded.
 
-use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use sql_catalog::descriptor::method::IndexMethod::{self, *};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
-use sql_values::types::{Datum, Form, SqlType};
-
-use super::{Builder, oids, text};
+use sql_values::types::{Form, SqlType};
 
 /// PostgreSQL's B-tree classes: OID, name, input type, family OID, family name and default flag.
 #[rustfmt::skip]
@@ -91,17 +88,24 @@ const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 30] = [
     (14_291, Gist, "gist_trgm_ops", 25, false),
 ];
 
-struct Class {
-    oid: u32,
-    method: IndexMethod,
-    name: String,
-    input: u32,
-    is_default: bool,
+/// An operator class.
+pub struct Class {
+    /// The class's OID.
+    pub oid: u32,
+    /// The index method that it belongs to.
+    pub method: IndexMethod,
+    /// The class's name.
+    pub name: String,
+    /// The OID of the type that it accepts.
+    pub input: u32,
+    /// It is the default for its method and type.
+    pub is_default: bool,
     /// The OID and name of its family, if other classes may share that.
-    family: Option<(u32, &'static str)>,
+    pub family: Option<(u32, &'static str)>,
 }
 
-static CLASSES: LazyLock<Vec<Class>> = LazyLock::new(|| {
+/// All classes.
+pub static CLASSES: LazyLock<Vec<Class>> = LazyLock::new(|| {
     let class = |(oid, method, name, input, is_default): (_, _, &str, _, _)| Class {
         oid,
         method,
@@ -170,7 +174,7 @@ fn find(method: IndexMethod, name: Option<&str>, ty: SqlType) -> Option<&'static
 }
 
 /// Returns the OID of an index column's class, or zero if it is not listed.
-pub(super) fn class_of(method: IndexMethod, name: Option<&str>, ty: SqlType) -> u32 {
+pub fn class_of(method: IndexMethod, name: Option<&str>, ty: SqlType) -> u32 {
     find(method, name, ty).map_or(0, |class| class.oid)
 }
 
@@ -226,35 +230,3 @@ pub fn is_default(method: IndexMethod, name: Option<&str>, ty: SqlType) -> SqlRe
     Ok(default.is_some_and(|default| default.oid == class.oid))
 }
 
-/// `pg_opclass`.
-pub(super) fn classes(rows: &mut Builder<'_>) {
-    for class in CLASSES.iter() {
-        rows.add(&[
-            ("oid", Datum::Oid(class.oid)),
-            ("opcmethod", Datum::Oid(class.method.oid())),
-            ("opcname", text(class.name.as_str())),
-            ("opcnamespace", Datum::Oid(oids::PG_CATALOG)),
-            ("opcowner", Datum::Oid(oids::OWNER)),
-            ("opcfamily", Datum::Oid(class.family.map_or(class.oid, |(oid, _)| oid))),
-            ("opcintype", Datum::Oid(class.input)),
-            ("opcdefault", Datum::Bool(class.is_default)),
-        ]);
-    }
-}
-
-/// `pg_opfamily`.
-pub(super) fn families(rows: &mut Builder<'_>) {
-    let mut seen = BTreeSet::new();
-    for class in CLASSES.iter() {
-        let (oid, name) = class.family.unwrap_or((class.oid, &class.name));
-        if seen.insert(oid) {
-            rows.add(&[
-                ("oid", Datum::Oid(oid)),
-                ("opfmethod", Datum::Oid(class.method.oid())),
-                ("opfname", text(name)),
-                ("opfnamespace", Datum::Oid(oids::PG_CATALOG)),
-                ("opfowner", Datum::Oid(oids::OWNER)),
-            ]);
-        }
-    }
-}

@@ -9,7 +9,7 @@ mod information_schema;
 mod locks;
 mod lookup;
 mod objects;
-pub mod operator_classes;
+mod operator_classes;
 mod policies;
 mod relations;
 mod roles;
@@ -26,44 +26,31 @@ mod version_18;
 mod view_rules;
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::roles::{Authority, READ_ALL_STATS};
-use sql_catalog::descriptor::sequence::SequenceState;
+use sql_catalog::descriptor::roles::READ_ALL_STATS;
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Descriptor, Header, TableDescriptor, TableId,
 };
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{PostgresVersion, is_virtual_schema};
-use sql_exec::{ScanHints, VirtualTables};
-use sql_monitoring::Snapshot;
+use sql_exec::ScanHints;
 use sql_rows::Row;
 use sql_schema::statistics::{Record, Summary};
+use sql_statement::context::system_tables::SystemData;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, Numeric, UserType};
-use txn::db::LockInfo;
 
-use crate::settings::Settings;
+/// Makes the rows of system tables from the data that a statement has loaded.
+struct SystemTables<'a>(&'a SystemData<'a>);
 
-pub use session_objects::{CursorInfo, PreparedInfo, SessionObjects};
+impl<'a> Deref for SystemTables<'a> {
+    type Target = SystemData<'a>;
 
-/// Makes the rows of system tables.
-pub struct SystemTables<'a> {
-    /// The session's settings.
-    pub settings: &'a Settings,
-    /// Sequence states, if the statement reads [`sql_catalog::system::SEQUENCES`].
-    pub states: BTreeMap<TableId, SequenceState>,
-    /// The table statistics that the statement reads.
-    pub analyses: BTreeMap<TableId, Record>,
-    /// Advisory locks, if the statement reads [`sql_catalog::system::LOCKS`].
-    pub locks: Vec<LockInfo>,
-    /// Session state for [`sql_catalog::system::PREPARED`] or [`sql_catalog::system::CURSORS`], if
-    /// read.
-    pub session: Option<Arc<SessionObjects>>,
-    /// The cluster's activity, if the statement reads a monitoring view.
-    pub cluster: Option<Arc<Snapshot>>,
-    /// The current role's privileges; `None` for a superuser.
-    pub bound: Option<Arc<Authority>>,
+    fn deref(&self) -> &SystemData<'a> {
+        self.0
+    }
 }
 
 impl SystemTables<'_> {
@@ -257,7 +244,17 @@ fn letter(value: char) -> Datum {
     Datum::text(value.to_string())
 }
 
-impl VirtualTables for SystemTables<'_> {
+/// Returns the requested rows of a system table, with all columns in descriptor order.
+pub fn rows(
+    data: &SystemData<'_>,
+    table: &TableDescriptor,
+    wanted: &ScanHints,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<Vec<Row>> {
+    SystemTables(data).rows(table, wanted, ctx)
+}
+
+impl SystemTables<'_> {
     fn rows(
         &self,
         table: &TableDescriptor,

@@ -9,6 +9,7 @@ use sql_catalog::function::{Body, CastContext, CastMethod, EvalContext, Function
 use sql_catalog::system::{ZONE_LABEL, is_view};
 use sql_functions::{io, registry};
 use sql_schema::comments::PG_DATABASE;
+use sql_system::operator_classes::class_of;
 use sql_values::error::SqlResult;
 use sql_values::types::datetime::{SECOND, abbreviations};
 use sql_values::types::{
@@ -18,7 +19,8 @@ use sql_values::types::{
 use super::extensions::{Namespaces, extensions};
 use super::routines::{self, volatility};
 use super::{
-    Builder, SystemTables, all_tables, all_types, letter, oids, operator_classes, relations, text,
+    Builder, SystemTables, all_tables, all_types, letter, oids, operator_classes, relations,
+    session_objects, text,
 };
 
 fn time_zones(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
@@ -92,9 +94,11 @@ impl SystemTables<'_> {
             }
             name if name.starts_with("pg_ts_") => super::text_search::rows(rows, ctx)?,
             "pg_prepared_statements" => {
-                self.session.iter().for_each(|session| session.statements(rows));
+                self.session.iter().for_each(|session| session_objects::statements(session, rows));
             }
-            "pg_cursors" => self.session.iter().for_each(|session| session.cursors(rows)),
+            "pg_cursors" => {
+                self.session.iter().for_each(|session| session_objects::cursors(session, rows))
+            }
             "pg_am" => {
                 let methods = IndexMethod::ALL.map(|method| (method.oid(), method.name(), 'i'));
                 for (oid, name, kind) in [(oids::HEAP, "heap", 't')].into_iter().chain(methods) {
@@ -137,14 +141,7 @@ impl SystemTables<'_> {
                             ("rngsubtype", Datum::Oid(of.oid())),
                             ("rngmultitypid", Datum::Oid(multirange.oid())),
                             ("rngcollation", Datum::Oid(of.collation_oid())),
-                            (
-                                "rngsubopc",
-                                Datum::Oid(operator_classes::class_of(
-                                    IndexMethod::Btree,
-                                    None,
-                                    of,
-                                )),
-                            ),
+                            ("rngsubopc", Datum::Oid(class_of(IndexMethod::Btree, None, of))),
                         ]);
                     }
                 }

@@ -11,8 +11,8 @@ use sql_values::error::SqlResult;
 use sql_values::types::{Datum, UserType};
 
 use super::{Values, named, relations, yes};
-use crate::tables::relations::visible;
-use crate::tables::{Builder, all_tables, all_types, column_text, text};
+use crate::relations::visible;
+use crate::{Builder, all_tables, all_types, column_text, text};
 
 /// Every table, by id.
 struct Tables(BTreeMap<TableId, Arc<TableDescriptor>>);

@@ -14,10 +14,10 @@ use sql_catalog::function::{EvalContext, ParamType};
 use sql_catalog::partition::bound_text;
 use sql_catalog::system::{ZONE_LABEL, check_oid, default_oid, is_view, row_type};
 use sql_functions::{index_options, io, registry, shown_index_definition};
+use sql_system::operator_classes::class_of;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, MAX_NAME, SqlType, TypeId, UserType, cut_bytes};
 
-use super::operator_classes::class_of;
 use super::{Builder, SystemTables, letter, lookup, oids, text};
 
 /// PostgreSQL's page size, the unit of `relpages`.
