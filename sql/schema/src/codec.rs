@@ -395,16 +395,6 @@ pub(crate) struct Fence {
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Link {}
 
-/// A comment on an object.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct CommentRecord {
-    /// The oid of the catalog that the object is in.
-    #[prost(uint32, tag = "1")]
-    pub(crate) class: u32,
-    #[prost(string, tag = "2")]
-    pub(crate) text: String,
-}
-
 fn corrupted(what: &str) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, format!("the catalog holds {what}"))
 }
@@ -426,12 +416,17 @@ pub fn decode<M: Message + Default>(bytes: &[u8]) -> SqlResult<M> {
     decode_up_to(VERSION, bytes)
 }
 
+/// Like [`decode`], for code that returns transaction errors.
+pub(crate) fn decode_in_txn<M: Message + Default>(bytes: &[u8]) -> Result<M, TxnError> {
+    decode(bytes).map_err(invalid)
+}
+
 /// Reads and decodes a record.
 pub(crate) async fn get<M: Message + Default>(
     txn: &mut Txn,
     key: Bytes,
 ) -> Result<Option<M>, TxnError> {
-    txn.get(key).await?.map(|bytes| decode(&bytes).map_err(invalid)).transpose()
+    txn.get(key).await?.map(|bytes| decode_in_txn(&bytes)).transpose()
 }
 
 fn decode_up_to<M: Message + Default>(newest: u8, bytes: &[u8]) -> SqlResult<M> {

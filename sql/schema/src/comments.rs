@@ -25,11 +25,13 @@ pub const SHARED: DatabaseId = TEMPLATES[0].0;
 pub type Place = (u32, u16);
 
 /// A comment, with the oid of the catalog that its object is in.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Comment {
     /// The catalog's oid (`pg_class`, `pg_constraint`, `pg_namespace`).
+    #[prost(uint32, tag = "1")]
     pub class: u32,
     /// The comment text.
+    #[prost(string, tag = "2")]
     pub text: String,
 }
 
@@ -42,9 +44,7 @@ pub fn put(
 ) -> SqlResult<()> {
     let key = keys::comment(database, place.0, place.1);
     match comment {
-        Some(Comment { class, text }) => {
-            txn.put(key, codec::encode(&codec::CommentRecord { class, text })).or_sql()
-        }
+        Some(comment) => txn.put(key, codec::encode(&comment)).or_sql(),
         None => txn.delete(key).or_sql(),
     }
 }
@@ -55,10 +55,10 @@ pub async fn separate_key(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlR
     let shared = [keys::comment(database, oid, 0)];
     let stored = txn.get_many(&shared).await.or_sql()?;
     let Some(Some(value)) = stored.first() else { return Ok(()) };
-    let codec::CommentRecord { class, text } = codec::decode::<codec::CommentRecord>(value)?;
-    if class == PG_CONSTRAINT {
+    let comment: Comment = codec::decode(value)?;
+    if comment.class == PG_CONSTRAINT {
         put(txn, database, (oid, 0), None)?;
-        put(txn, database, (oid, KEY_COMMENT), Some(Comment { class, text }))?;
+        put(txn, database, (oid, KEY_COMMENT), Some(comment))?;
     }
     Ok(())
 }
@@ -109,10 +109,9 @@ pub(crate) async fn read_all(
     }
     let comments = rows.iter().filter_map(|row| {
         let place = keys::commented_in(&row.key)?;
-        let comment = codec::decode::<codec::CommentRecord>(&row.value);
-        Some(comment.map(|comment| {
+        Some(codec::decode::<Comment>(&row.value).map(|comment| {
             let column = if comment.class == PG_CONSTRAINT { KEY_COMMENT } else { place.1 };
-            ((place.0, column), Comment { class: comment.class, text: comment.text })
+            ((place.0, column), comment)
         }))
     });
     comments.collect()

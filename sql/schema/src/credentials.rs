@@ -66,15 +66,11 @@ pub enum Change {
 async fn scan<M: Message + Default>(txn: &mut Txn, kind: u8) -> Result<Vec<M>, TxnError> {
     let (start, end) = (keys::credential(kind, ""), keys::credential(kind + 1, ""));
     let rows = txn.scan(start, end, 2 * MAX_RECORDS).await?;
-    rows.iter().map(|row| decode(&row.value)).collect()
-}
-
-fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, TxnError> {
-    codec::decode(bytes).map_err(|error| TxnError::Invalid(error.message))
+    rows.iter().map(|row| codec::decode_in_txn(&row.value)).collect()
 }
 
 async fn counter(txn: &mut Txn) -> Result<u64, TxnError> {
-    txn.get(keys::credential(COUNTER, "")).await?.map_or(Ok(0), |bytes| decode(&bytes))
+    Ok(codec::get(txn, keys::credential(COUNTER, "")).await?.unwrap_or(0))
 }
 
 /// Reads the revoked credentials, unless the counter still equals `known`.

@@ -9,8 +9,7 @@ use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError};
 
-use crate::codec::{self, invalid};
-use crate::keys;
+use crate::{codec, keys};
 
 /// Maximum number of databases. Concurrent creation can exceed it slightly.
 pub const MAX_DATABASES: usize = 10_000;
@@ -31,7 +30,7 @@ struct Record {
 
 fn decode(bytes: &[u8]) -> Result<Option<Database>, TxnError> {
     let Record { id, name, first_owner, allows_connections, is_template } =
-        codec::decode(bytes).map_err(invalid)?;
+        codec::decode_in_txn(bytes)?;
     let id = id.map(DatabaseId);
     Ok(id.map(|id| Database { id, name, first_owner, allows_connections, is_template }))
 }

@@ -219,9 +219,9 @@ impl Image {
                         }
                     }
                     RestoredAs::Comment => {
-                        let codec::CommentRecord { class, text } = codec::decode(value)?;
+                        let comment: Comment = codec::decode(value)?;
                         let place = keys::commented_in(key).ok_or_else(malformed)?;
-                        contents.comments.insert(place, Comment { class, text });
+                        contents.comments.insert(place, comment);
                     }
                     RestoredAs::Attachment => {
                         let rest = key.slice(span.start.len()..);

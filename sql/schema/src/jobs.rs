@@ -31,7 +31,7 @@ use txn::db::{Db, Txn, TxnError, TxnMeta, TxnOptions};
 use txn::version::Gate;
 
 use crate::claim::{self, Claim, Heartbeat, Kind, Record};
-use crate::codec::{self, invalid};
+use crate::codec::{self, decode_in_txn};
 use crate::keys;
 use crate::lease::Leases;
 
@@ -366,10 +366,6 @@ pub fn awaited_by(txn: &Txn, owner: Option<TxnMeta>) -> Option<TxnMeta> {
     owner.filter(|_| txn.version().is_active(Gate::ScopedLocks))
 }
 
-fn decode(bytes: &[u8]) -> Result<Job, TxnError> {
-    codec::decode(bytes).map_err(invalid)
-}
-
 /// Stores a job as active or finished (J1). Deletes its heartbeat if it has no runner.
 pub fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
     let active = keys::job(TableId(job.table), job.id);
@@ -386,7 +382,8 @@ pub fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
 /// Reads and locks an active job.
 #[txn::boxed]
 pub async fn lock(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
-    txn.get_for_update(keys::job(key.table, key.id)).await?.map(|bytes| decode(&bytes)).transpose()
+    let found = txn.get_for_update(keys::job(key.table, key.id)).await?;
+    found.map(|bytes| decode_in_txn(&bytes)).transpose()
 }
 
 /// Reads the current state of an active or finished job.
@@ -400,7 +397,7 @@ pub async fn read(db: &Db, key: JobKey) -> Result<Option<Job>, TxnError> {
 pub async fn read_in(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
     let both = [keys::job(key.table, key.id), keys::ended_job(key.id)];
     let found = txn.get_many(&both).await?;
-    found.into_iter().flatten().next().map(|bytes| decode(&bytes)).transpose()
+    found.into_iter().flatten().next().map(|bytes| decode_in_txn(&bytes)).transpose()
 }
 
 async fn scan(
@@ -408,7 +405,7 @@ async fn scan(
     (start, end): (Bytes, Bytes),
     limit: usize,
 ) -> Result<Vec<Job>, TxnError> {
-    txn.scan(start, end, limit).await?.iter().map(|row| decode(&row.value)).collect()
+    txn.scan(start, end, limit).await?.iter().map(|row| decode_in_txn(&row.value)).collect()
 }
 
 /// Returns a table's active jobs.

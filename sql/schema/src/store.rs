@@ -50,7 +50,6 @@ use crate::schema_lock::{self, SchemaLockGuard};
 use crate::statistics::TxnStatistics;
 use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops, staging};
 use acquire::{FoundTable, decoded};
-use browse::Loaded;
 use dependents::Searches;
 pub use dependents::enums_in;
 pub use publish::Staged;
@@ -200,7 +199,8 @@ pub struct TxnCatalog {
     created: BTreeSet<TableId>,
     /// Tables whose schema locks this session holds from an earlier attempt and must not wait for.
     locked: BTreeSet<TableId>,
-    loaded: Loaded,
+    /// All descriptors have been browsed, outside the read set.
+    is_whole: bool,
     /// The names and IDs that were browsed one by one, whether or not they exist.
     browsed_keys: BTreeSet<Missing>,
     searches: Searches,
@@ -254,7 +254,7 @@ impl TxnCatalog {
             fenced: BTreeSet::new(),
             created: BTreeSet::new(),
             locked: BTreeSet::new(),
-            loaded: Loaded::Partly,
+            is_whole: false,
             browsed_keys: BTreeSet::new(),
             statement: Statement::default(),
             change_level: Level::Structure,
@@ -513,7 +513,7 @@ impl TxnCatalog {
 
     /// True iff all descriptors have been loaded. Tables may have been committed since.
     pub fn is_whole(&self) -> bool {
-        self.loaded != Loaded::Partly
+        self.is_whole
     }
 
     /// Returns whether a schema change must acquire this descriptor before using it. A query
@@ -670,7 +670,7 @@ impl TxnCatalog {
     /// Invalidates unleased state after a savepoint rollback or a snapshot change. Keeps leases and
     /// schema locks.
     pub fn forget_read(&mut self) {
-        self.loaded = Loaded::Partly;
+        self.is_whole = false;
         self.browsed_keys.clear();
         (self.schemas, self.comments, self.databases) = (None, None, None);
         self.used.retain(|_, used| used.lease.is_some());

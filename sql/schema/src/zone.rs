@@ -8,8 +8,6 @@
 //!  lease_preferences = '[[+zone=a], [+region=eu]]'    leaseholder locations, best first
 //! ```
 
-use std::fmt::Write as _;
-
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::zone_config::{Constraint, ConstraintGroup, ConstraintGroups, ZoneConfig};
 
@@ -207,19 +205,12 @@ fn quoted(text: &str) -> String {
 }
 
 fn show_constraints(demands: &ConstraintGroups) -> String {
-    let mut text = String::new();
-    match &demands.all[..] {
-        [] => text.push_str("[]"),
-        [for_all] if for_all.replicas == 0 => text = format!("[{for_all}]"),
-        some => {
-            for (at, demand) in some.iter().enumerate() {
-                let start = if at == 0 { "{" } else { ", " };
-                let _ = write!(text, "{start}\"{demand}\": {}", demand.replicas);
-            }
-            text.push('}');
-        }
-    }
-    quoted(&text)
+    let counted = |demand: &ConstraintGroup| format!("\"{demand}\": {}", demand.replicas);
+    quoted(&match &demands.all[..] {
+        [] => "[]".to_owned(),
+        [for_all] if for_all.replicas == 0 => format!("[{for_all}]"),
+        some => format!("{{{}}}", some.iter().map(counted).collect::<Vec<_>>().join(", ")),
+    })
 }
 
 fn show_lease_preferences(demands: &ConstraintGroups) -> String {

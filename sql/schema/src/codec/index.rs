@@ -134,7 +134,7 @@ pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
     })
 }
 
-/// A storage parameter of an index or table.
+/// A parameter of an index, a table or a text search dictionary.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct StorageOption {
     #[prost(string, tag = "1")]

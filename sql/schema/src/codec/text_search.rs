@@ -3,6 +3,8 @@
 use prost::Message;
 use sql_catalog::descriptor::text_search::{SearchDictionary, SearchObject};
 
+use super::index::{StorageOption, decode_options, encode_options};
+
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct StoredSearchObject {
     #[prost(message, repeated, tag = "1")]
@@ -11,7 +13,7 @@ pub(super) struct StoredSearchObject {
     #[prost(uint32, tag = "2")]
     template: u32,
     #[prost(message, repeated, tag = "3")]
-    options: Vec<DictionaryOption>,
+    options: Vec<StorageOption>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -22,14 +24,6 @@ struct Mapping {
     dictionaries: Vec<u32>,
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct DictionaryOption {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(string, tag = "2")]
-    value: String,
-}
-
 pub(super) fn encode(object: &SearchObject) -> StoredSearchObject {
     match object.clone() {
         SearchObject::Configuration(mappings) => {
@@ -38,8 +32,7 @@ pub(super) fn encode(object: &SearchObject) -> StoredSearchObject {
             StoredSearchObject { mappings, ..StoredSearchObject::default() }
         }
         SearchObject::Dictionary(SearchDictionary { template, options }) => {
-            let options = options.into_iter().map(|(name, value)| DictionaryOption { name, value });
-            StoredSearchObject { mappings: Vec::new(), template, options: options.collect() }
+            StoredSearchObject { mappings: Vec::new(), template, options: encode_options(&options) }
         }
     }
 }
@@ -50,6 +43,5 @@ pub(super) fn decode(stored: StoredSearchObject) -> SearchObject {
         let mappings = mappings.into_iter().map(|it| (it.token_type, it.dictionaries));
         return SearchObject::Configuration(mappings.collect());
     }
-    let options = options.into_iter().map(|it| (it.name, it.value)).collect();
-    SearchObject::Dictionary(SearchDictionary { template, options })
+    SearchObject::Dictionary(SearchDictionary { template, options: decode_options(options) })
 }

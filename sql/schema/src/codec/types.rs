@@ -176,15 +176,15 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
     let made = UserType::of(element_of(ty))?;
     let Identity { oid, array_oid, schema, name } = made.identity();
     let (schema, name) = (schema.into_owned(), name.into_owned());
+    let mut encoded = StoredUserType { oid, array_oid, schema, name, ..StoredUserType::default() };
     match made {
-        UserType::Enum(_) => None,
+        UserType::Enum(_) => return None,
         UserType::Composite(ty) => {
             let field = |field: &Field| StoredField {
                 name: field.name.to_string(),
                 ty: Some(encode_any(field.ty)),
             };
-            let fields = ty.get().fields.iter().map(field).collect();
-            Some(StoredUserType { oid, array_oid, schema, name, fields, domain: None, range: None })
+            encoded.fields = ty.get().fields.iter().map(field).collect();
         }
         UserType::Domain(ty) => {
             let check = |check: &DomainCheck| DomainCondition {
@@ -200,8 +200,7 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
                 default: ty.default.as_deref().map(str::to_owned),
                 checks: ty.checks.iter().map(check).collect(),
             };
-            let (fields, domain) = (Vec::new(), Some(Box::new(domain)));
-            Some(StoredUserType { oid, array_oid, schema, name, fields, domain, range: None })
+            encoded.domain = Some(Box::new(domain));
         }
         UserType::Range(ty) | UserType::Multirange(ty) => {
             let ty = ty.get();
@@ -215,10 +214,10 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
                 schema: other.schema.to_string(),
                 name: other.name.to_string(),
             };
-            let (fields, domain, range) = (Vec::new(), None, Some(Box::new(range)));
-            Some(StoredUserType { oid, array_oid, schema, name, fields, domain, range })
+            encoded.range = Some(Box::new(range));
         }
     }
+    Some(encoded)
 }
 
 pub(super) fn encode_any(ty: SqlType) -> AnyType {

@@ -15,15 +15,6 @@ use txn::db::{Isolation, Txn};
 use super::TxnCatalog;
 use crate::{MAX_TABLES, codec, comments, databases, keys};
 
-/// How much of the catalog a transaction has loaded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Loaded {
-    /// Only the descriptors that it asked for.
-    Partly,
-    /// All descriptors, outside the read set.
-    Browsed,
-}
-
 impl TxnCatalog {
     /// Browses as much as a statement may ask for.
     #[txn::boxed]
@@ -58,7 +49,7 @@ impl TxnCatalog {
     /// Loads all descriptors, schemas and comments. The commit does not depend on them.
     #[txn::boxed]
     pub async fn browse(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        if self.loaded == Loaded::Partly {
+        if !self.is_whole {
             Box::pin(self.load_descriptors(txn)).await?;
         }
         if self.comments.is_none() {
@@ -71,7 +62,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn browse_present(&mut self, txn: &mut Txn) -> SqlResult<()> {
         txn.catch_up().await.or_sql()?;
-        self.loaded = Loaded::Partly;
+        self.is_whole = false;
         self.browse(txn).await
     }
 
@@ -88,7 +79,7 @@ impl TxnCatalog {
         if !has_roles {
             self.roles(txn).await?;
         }
-        self.loaded = Loaded::Browsed;
+        self.is_whole = true;
         Ok(())
     }
 

@@ -19,7 +19,6 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{SqlType, UserType};
 use txn::db::Txn;
 
-use super::browse::Loaded;
 use super::{TxnCatalog, concurrent_change};
 use crate::keys;
 use crate::level::Level;
@@ -112,9 +111,9 @@ impl TxnCatalog {
     /// Loads all descriptors to search for a changed object's dependents.
     #[txn::boxed]
     pub async fn search_dependents(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        if self.searches.seen.is_none() && self.loaded == Loaded::Browsed {
+        if self.searches.seen.is_none() && self.is_whole {
             // An earlier query may have browsed an older snapshot.
-            self.loaded = Loaded::Partly;
+            self.is_whole = false;
             self.browsed_keys.clear();
         }
         self.browse(txn).await?;

@@ -29,7 +29,7 @@ impl TxnCatalog {
             fenced: self.fenced.clone(),
             created: self.created.clone(),
             locked: self.locked.clone(),
-            loaded: self.loaded,
+            is_whole: self.is_whole,
             browsed_keys: BTreeSet::new(),
             statement: self.statement,
             change_level: Level::Structure,
