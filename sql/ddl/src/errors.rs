@@ -17,6 +17,11 @@ pub(crate) fn notice(text: String) -> Notice {
     SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text)
 }
 
+/// Returns the notice that IF EXISTS gives in place of an error.
+pub(crate) fn skipping(error: &SqlError) -> Notice {
+    notice(format!("{}, skipping", error.message))
+}
+
 pub(crate) fn about(
     table: &TableDescriptor,
     column: Option<&str>,
@@ -75,7 +80,7 @@ pub(crate) fn no_constraint(table: &TableDescriptor, name: &str) -> SqlError {
     ))
 }
 
-pub(crate) fn undefined_object(text: String) -> SqlError {
+pub(crate) fn undefined_object(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, text)
 }
 
@@ -93,6 +98,22 @@ pub(crate) fn invalid_table(text: impl Into<String>) -> SqlError {
 
 pub(crate) fn wrong_type(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
+}
+
+pub(crate) fn not_supported(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+}
+
+pub(crate) fn duplicate_object(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_OBJECT, text)
+}
+
+pub(crate) fn syntax_error(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, text)
+}
+
+pub(crate) fn type_mismatch(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::DATATYPE_MISMATCH, text)
 }
 
 /// Returns the unknown schema error (3F000).

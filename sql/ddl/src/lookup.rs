@@ -21,7 +21,7 @@ use sql_values::types::{Derivation, SqlType, UserType};
 
 use crate::catalog::Catalog;
 use crate::columns;
-use crate::errors::{undefined_object, undefined_type};
+use crate::errors::{undefined_object, undefined_type, wrong_type};
 
 pub(crate) async fn find_collation(
     cx: &mut StatementContext<'_>,
@@ -97,7 +97,7 @@ pub(crate) async fn check_kind(
     }
     let text = format!("\"{}\" is not {}", name.name, wanted.noun());
     let hint = format!("Use DROP {} to remove {}.", kind.keyword(), kind.noun());
-    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint(hint))
+    Err(wrong_type(text).hint(hint))
 }
 
 /// Resolves an index name, or a table name to its primary index.
@@ -260,7 +260,7 @@ pub(crate) async fn no_routine(
                     }
                     _ => format!("{name}({types}) is not a {what}"),
                 };
-                return SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
+                return wrong_type(text);
             }
             format!("{what} {name}({types}) does not exist")
         }

@@ -10,7 +10,7 @@ use sql_statement::context::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
-use crate::errors::no_schema;
+use crate::errors::{invalid_table, no_schema};
 
 /// Longest name, in bytes.
 pub(crate) const MAX_NAME: usize = 63;
@@ -67,11 +67,10 @@ pub(crate) async fn place_of(
         }
         _ if !is_own && schema.is_some_and(|it| it.starts_with(system::TEMPORARY_PREFIX)) => {
             let text = "cannot create relations in temporary schemas of other sessions";
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+            return Err(invalid_table(text));
         }
         PersistenceSpec::Temporary(_) => {
-            let text = "cannot create temporary relation in non-temporary schema";
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+            return Err(invalid_table("cannot create temporary relation in non-temporary schema"));
         }
         _ if is_own => {
             let requested = Persistence::Temporary(OnCommit::PreserveRows);

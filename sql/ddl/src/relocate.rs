@@ -6,7 +6,7 @@ use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
-use crate::errors::no_schema;
+use crate::errors::{no_schema, not_supported};
 use crate::{definition, type_users};
 
 /// Runs SET SCHEMA, which also moves the objects that the table owns.
@@ -28,8 +28,7 @@ pub(crate) async fn set_schema(
     }
     cx.check_may_create(schema).await?;
     if [&*old.schema, schema].into_iter().any(system::is_temporary_schema) {
-        let text = "cannot move objects into or out of temporary schemas";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        return Err(not_supported("cannot move objects into or out of temporary schemas"));
     }
     let mut all = vec![old.clone()];
     for (_, id) in sql_schema::links::owned(&mut cx.open.txn, old.place()).await? {

@@ -8,9 +8,10 @@ use sql_parse::RoleSpec;
 use sql_schema::store::TxnCatalog;
 use sql_statement::context::StatementContext;
 use sql_statement::context::authority::{CurrentRole, denied};
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
+use crate::errors::undefined_object;
 
 /// Returns a database's owner and ACL.
 async fn rights_of_database(
@@ -53,8 +54,7 @@ pub(crate) async fn role_of(cx: &mut StatementContext<'_>, spec: &RoleSpec) -> S
         RoleSpec::Current => return Ok(cx.current_role.role),
         RoleSpec::Session => cx.session.identity.session_name(present).to_owned(),
         RoleSpec::Public => {
-            let text = "role \"public\" does not exist";
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
+            return Err(undefined_object("role \"public\" does not exist"));
         }
     };
     let table = cx.roles().await?;

@@ -9,11 +9,12 @@ use sql_schema::level::Level;
 use sql_schema::links;
 use sql_schema::store::enums_in;
 use sql_statement::context::StatementContext;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{SqlType, UserType};
 
 use crate::catalog::Catalog;
 use crate::change::Table;
+use crate::errors::not_supported;
 
 /// Fails with 0A000 if an index key contains the composite type, as a new field would change the
 /// keys.
@@ -196,7 +197,7 @@ fn rows_used(table: &Table, user: &Table, column: &str) -> SqlError {
         "cannot alter table \"{}\" because column \"{}.{column}\" uses its row type",
         table.name, user.name
     );
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+    not_supported(text)
 }
 
 /// Converts the values of a partition bound to the current versions of the key's types.

@@ -21,7 +21,7 @@ use super::role;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
 use crate::columns::column;
-use crate::errors::{no_schema, notice, undefined_object};
+use crate::errors::{no_schema, not_supported, notice, syntax_error, undefined_object, wrong_type};
 use crate::{lookup, rights};
 
 impl Run for Grant {
@@ -53,7 +53,7 @@ impl Run for DefaultPrivileges {
                 let text = format!("default privileges on {}", self.on);
                 return Err(SqlError::unsupported(text));
             }
-            _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error")),
+            _ => return Err(syntax_error("syntax error")),
         };
         let wanted = wanted(&self.privileges, kind)?;
         let change = resolve_change(cx, &self.roles, self.revokes, self.option, false).await?;
@@ -203,8 +203,7 @@ fn privilege(spec: &PrivilegeSpec, kind: Securable) -> SqlResult<Privileges> {
         return Ok(kind.all());
     }
     let found = Privileges::named(&spec.word).ok_or_else(|| {
-        let text = format!("unrecognized privilege type \"{}\"", spec.word.to_lowercase());
-        SqlError::new(SqlState::SYNTAX_ERROR, text)
+        syntax_error(format!("unrecognized privilege type \"{}\"", spec.word.to_lowercase()))
     })?;
     if !kind.all().has(found) {
         let noun = match kind {
@@ -257,8 +256,7 @@ async fn apply_grant(
     let may_name_grantor =
         matches!(granting.what, GrantSubject::Roles(_)) && cx.current_role.bound.is_none();
     if grantor != cx.current_role.role && (revokes || !may_name_grantor) {
-        let text = "grantor must be current user";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        return Err(not_supported("grantor must be current user"));
     }
     let (specs, on) = match &granting.what {
         GrantSubject::Roles(names) => {
@@ -440,8 +438,7 @@ async fn grant_on_language(
     match name {
         "sql" | "plpgsql" => {}
         "c" | "internal" => {
-            let text = format!("language \"{name}\" is not trusted");
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            return Err(wrong_type(format!("language \"{name}\" is not trusted")));
         }
         _ => return Err(undefined_object(format!("language \"{name}\" does not exist"))),
     }
@@ -468,8 +465,7 @@ async fn granted_relation(
     let found = cx.find_table(name).await?;
     let Some(table) = found else {
         if let Some(object) = cx.find_object(name).await? {
-            let text = format!("\"{}\" is {}", name.name, object.kind.noun());
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            return Err(wrong_type(format!("\"{}\" is {}", name.name, object.kind.noun())));
         }
         return Err(undefined(name));
     };
@@ -477,8 +473,7 @@ async fn granted_relation(
         return Err(SqlError::unsupported("privileges on system tables"));
     }
     if is_sequence && table.sequence().is_none() {
-        let text = format!("\"{}\" is not a sequence", table.name);
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        return Err(wrong_type(format!("\"{}\" is not a sequence", table.name)));
     }
     Ok(table.id)
 }

@@ -15,7 +15,7 @@ use txn::Env;
 use txn::version::Gate;
 
 use crate::change::{self, Done, Run};
-use crate::errors::notice;
+use crate::errors::{invalid_value, notice};
 
 const MAX_PASSWORD_BYTES: usize = 1_024;
 
@@ -148,7 +148,7 @@ fn verifier_of(password: &str, env: &Env) -> SqlResult<Option<Verifier>> {
         let hash = || Verifier::new(password, random_bytes(|| env.rng.next_u64()));
         return Ok((!password.is_empty()).then(hash));
     }
-    let invalid = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid SCRAM verifier");
+    let invalid = || invalid_value("invalid SCRAM verifier");
     let verifier = Verifier::parse(password).ok_or_else(invalid)?;
     Ok((!verifier.matches("")).then_some(verifier))
 }
@@ -166,9 +166,6 @@ fn expiry(session: &SessionContext<'_>, text: &str) -> SqlResult<i64> {
 fn connection_limit(text: &str) -> SqlResult<Option<u32>> {
     match text.parse::<i32>() {
         Ok(limit @ -1..) => Ok(u32::try_from(limit).ok()),
-        _ => {
-            let text = format!("invalid connection limit: {text}");
-            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text))
-        }
+        _ => Err(invalid_value(format!("invalid connection limit: {text}"))),
     }
 }

@@ -15,7 +15,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::login::set_role_login;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::notice;
+use crate::errors::{duplicate_object, invalid_value, not_supported, notice};
 use crate::object_address::shown;
 use crate::rights;
 
@@ -112,8 +112,7 @@ impl Run for AlterRole {
             }
             AlterRoleAction::Rename(name) => {
                 if known.name == cx.session.identity.session_name(cx.session.settings.present()) {
-                    let text = "session user cannot be renamed";
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+                    return Err(not_supported("session user cannot be renamed"));
                 }
                 check_name(name)?;
                 if rights::role_of(cx, &RoleSpec::Named(name.clone())).await.is_ok() {
@@ -148,8 +147,7 @@ impl Run for DropRole {
         check_may_drop_roles(cx).await?;
         for spec in &self.roles {
             let RoleSpec::Named(name) = spec else {
-                let text = "cannot use special role specifier in DROP ROLE";
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+                return Err(invalid_value("cannot use special role specifier in DROP ROLE"));
             };
             let role = match rights::role_of(cx, spec).await {
                 Ok(role) => role,
@@ -222,7 +220,7 @@ fn set_options(options: &mut RoleOptions, attributes: &[(&'static str, bool)]) {
 }
 
 fn exists(name: &str) -> SqlError {
-    SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists"))
+    duplicate_object(format!("role \"{name}\" already exists"))
 }
 
 /// Fails with 42939 for a reserved name.

@@ -15,7 +15,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnOptions;
 
 use crate::change::{Done, Run};
-use crate::errors::{notice, undefined_object};
+use crate::errors::{duplicate_object, notice, skipping, syntax_error, undefined_object};
 use crate::rights;
 
 /// The limits keep the schedulers' periodic scan small.
@@ -43,7 +43,7 @@ impl Run for CreateSchedule {
             let text = format!("schedule \"{}\" already exists", self.name);
             return match self.if_not_exists {
                 true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
-                false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
+                false => Err(duplicate_object(text)),
             };
         }
         let next_run = Some(schedules::next_time(&self.cron, cx.session.statement_time)?);
@@ -113,7 +113,7 @@ async fn check_statement(cx: &mut StatementContext<'_>, text: &str) -> SqlResult
     }
     let mut script = Script::read(text, &cx.memory())?;
     let (Some(parsed), None) = (script.next().transpose()?, script.next()) else {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a schedule needs one statement"));
+        return Err(syntax_error("a schedule needs one statement"));
     };
     match &parsed.statement {
         Statement::Query(query) => {
@@ -169,8 +169,7 @@ impl Run for DropSchedule {
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let schedule = match find_owned(cx, &self.name).await {
             Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
-                let text = format!("{}, skipping", error.message);
-                return Ok((Self::NAME.into(), vec![notice(text)]));
+                return Ok((Self::NAME.into(), vec![skipping(&error)]));
             }
             found => found?,
         };

@@ -14,14 +14,7 @@ impl Run for PauseJob {
     const NAME: &str = "PAUSE JOB";
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        steer(cx, self.0, "paused", |job| match job.status() {
-            Status::Running | Status::Paused => {
-                job.set_status(Status::Paused);
-                true
-            }
-            _ => false,
-        })
-        .await?;
+        steer(cx, self.0, "paused", |job| set_if_active(job, Status::Paused)).await?;
         Ok(("PAUSE JOBS 1".into(), Vec::new()))
     }
 }
@@ -30,14 +23,7 @@ impl Run for ResumeJob {
     const NAME: &str = "RESUME JOB";
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        steer(cx, self.0, "resumed", |job| match job.status() {
-            Status::Running | Status::Paused => {
-                job.set_status(Status::Running);
-                true
-            }
-            _ => false,
-        })
-        .await?;
+        steer(cx, self.0, "resumed", |job| set_if_active(job, Status::Running)).await?;
         Ok(("RESUME JOBS 1".into(), Vec::new()))
     }
 }
@@ -56,6 +42,15 @@ impl Run for CancelJob {
         .await?;
         Ok(("CANCEL JOBS 1".into(), Vec::new()))
     }
+}
+
+/// Sets the status of a running or paused job. Returns false for any other job.
+fn set_if_active(job: &mut Job, status: Status) -> bool {
+    let is_active = matches!(job.status(), Status::Running | Status::Paused);
+    if is_active {
+        job.set_status(status);
+    }
+    is_active
 }
 
 /// Changes a job's status; `change` returns false if that is not allowed. Fences the current

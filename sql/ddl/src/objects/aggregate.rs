@@ -16,6 +16,7 @@ use sql_values::types::SqlType;
 use super::routine::{self, invalid};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
+use crate::errors::type_mismatch;
 use crate::{lookup, names};
 
 impl Run for CreateAggregate {
@@ -157,8 +158,7 @@ async fn function_for(
     let shown = format!("function {}({})", name.name, types.join(", "));
     match best {
         Some(found) if found.casts => {
-            let text = format!("{shown} requires run-time type coercion");
-            Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text))
+            Err(type_mismatch(format!("{shown} requires run-time type coercion")))
         }
         Some(found) => {
             if found.callable.group != 0 {
@@ -203,7 +203,7 @@ async fn create_aggregate(
             create.step.name,
             state.name()
         );
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+        return Err(type_mismatch(text));
     }
     if create.start.is_none() && step.strict && inputs.first() != Some(&state) {
         let text = "must not omit initial value when transition function is strict and transition type is not compatible with input type";

@@ -19,7 +19,7 @@ use sql_values::types::SqlType;
 use super::unscoped;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::{invalid_object, notice, undefined_object, wrong_type};
+use crate::errors::{duplicate_object, invalid_object, skipping, undefined_object, wrong_type};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{definition, lookup};
@@ -217,7 +217,7 @@ impl Run for CreateCast {
         if let Some(at) = types.iter().position(|ty| matches!(ty, SqlType::Domain(_))) {
             let side = ["source", "target"][at];
             let text = format!("cast will be ignored because the {side} data type is a domain");
-            let mut warning = SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
+            let mut warning = wrong_type(text);
             warning.object.get_or_insert_default().severity = Some("WARNING");
             notices.push(warning);
         }
@@ -239,8 +239,7 @@ impl Run for CreateCast {
         }
         let name = descriptor_name(oids);
         if is_built_in(types) || Catalog::of(cx).is_named(NO_SCHEMA, &name).await? {
-            let text = format!("{} already exists", described(types));
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+            return Err(duplicate_object(format!("{} already exists", described(types))));
         }
         let context = match (self.is_implicit, self.is_assignment) {
             (true, _) => CastContext::Implicit,
@@ -267,7 +266,7 @@ impl Run for DropCast {
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let notices = match find_own(cx, &self.types).await {
             Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
-                vec![notice(format!("{}, skipping", error.message))]
+                vec![skipping(&error)]
             }
             found => {
                 // The schema lock prevents new uses of the cast.

@@ -14,7 +14,7 @@ use sql_values::types::{CollationDef, DEFAULT_COLLATION, Datum, SqlType, TextFor
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::{invalid_object, notice};
+use crate::errors::{duplicate_object, invalid_object, not_supported, notice, syntax_error};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{lookup, names};
@@ -25,11 +25,10 @@ fn parse_options(options: &[(String, String)]) -> SqlResult<(String, bool, bool)
     for (name, value) in options {
         let names = ["locale", "lc_collate", "lc_ctype", "provider", "deterministic", "version"];
         if !names.contains(&name.as_str()) {
-            let text = format!("collation attribute \"{name}\" not recognized");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+            return Err(syntax_error(format!("collation attribute \"{name}\" not recognized")));
         }
         if known.insert(name.as_str(), value.as_str()).is_some() {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
+            return Err(syntax_error("conflicting or redundant options"));
         }
     }
     let is_icu = match known.get("provider").map(|name| name.to_ascii_lowercase()).as_deref() {
@@ -47,17 +46,14 @@ fn parse_options(options: &[(String, String)]) -> SqlResult<(String, bool, bool)
         known.get("deterministic").unwrap_or(&"true"),
         &TextFormat::UTC,
     );
-    let truth = truth.map_err(|_| {
-        SqlError::new(SqlState::SYNTAX_ERROR, "deterministic requires a Boolean value")
-    })?;
+    let truth = truth.map_err(|_| syntax_error("deterministic requires a Boolean value"))?;
     let is_deterministic = truth == Datum::Bool(true);
     let locale = known.get("locale").or(known.get("lc_collate").filter(|_| !is_icu));
     let wanted = if is_icu { "locale" } else { "lc_collate" };
     let locale = locale
         .ok_or_else(|| invalid_object(format!("parameter \"{wanted}\" must be specified")))?;
     if !is_icu && !is_deterministic {
-        let text = "nondeterministic collations not supported with this provider";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        return Err(not_supported("nondeterministic collations not supported with this provider"));
     }
     if !is_icu && !matches!(locale.split('.').next(), Some("C" | "POSIX")) {
         let error =
@@ -86,7 +82,7 @@ impl Run for CreateCollation {
             let text = format!("collation \"{name}\" already exists");
             return match self.if_not_exists {
                 true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
-                false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
+                false => Err(duplicate_object(text)),
             };
         }
         let oid = Catalog::of(cx).allocate(1).await?;

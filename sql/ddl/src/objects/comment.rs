@@ -15,7 +15,7 @@ use super::extension;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
 use crate::columns::column;
-use crate::errors::{no_constraint, no_schema, undefined_type};
+use crate::errors::{no_constraint, no_schema, undefined_object, undefined_type, wrong_type};
 use crate::table::trigger::no_trigger;
 use crate::{lookup, rights};
 
@@ -66,8 +66,7 @@ async fn commented(
             }
             if found.keyword().to_lowercase() != *kind {
                 let kind = ObjectKind::with_keyword(kind).map_or("", ObjectKind::noun);
-                let text = format!("\"{}\" is not {kind}", name.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+                return Err(wrong_type(format!("\"{}\" is not {kind}", name.name)));
             }
             (PG_CLASS, (oid, 0))
         }
@@ -107,7 +106,7 @@ async fn commented(
                 _ => None,
             };
             let text = format!("constraint \"{name}\" for domain {} does not exist", domain.name);
-            let oid = oid.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, text))?;
+            let oid = oid.ok_or_else(|| undefined_object(text))?;
             (PG_CONSTRAINT, (oid, 0))
         }
         CommentTarget::Policy(name, table) => {
@@ -128,8 +127,7 @@ async fn commented(
             let found = found.ok_or_else(|| undefined_type(name))?;
             let is_domain = matches!(found.user_type(), Some(UserType::Domain(_)));
             if matches!(on, CommentTarget::Domain(_)) && !is_domain {
-                let text = format!("\"{}\" is not a domain", name.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+                return Err(wrong_type(format!("\"{}\" is not a domain", name.name)));
             }
             cx.check_owns(&found)?;
             (PG_TYPE, (found.id.0, 0))

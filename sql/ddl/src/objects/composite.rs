@@ -10,14 +10,16 @@ use sql_schema::links;
 use sql_statement::context::StatementContext;
 use sql_statement::context::schema_change::check_unused;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{CompositeType, Datum, Field, Handle, Identity, SqlType, UserType};
+use sql_values::types::{CompositeType, Datum, Field, Handle, SqlType, UserType};
 use txn::db::Txn;
 
 use super::types;
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
 use crate::columns::{MAX_COLUMNS, is_pseudo};
-use crate::errors::{notice, type_exists};
+use crate::errors::{
+    invalid_table, not_supported, skipping, syntax_error, type_exists, wrong_type,
+};
 use crate::type_users::{self, check_in_no_key};
 use crate::{definition, lookup, rows};
 
@@ -25,15 +27,13 @@ use crate::{definition, lookup, rows};
 async fn field(cx: &mut StatementContext<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
     let spec = lookup::typed(cx, spec).await?;
     if spec.not_null || spec.default.is_some() || !spec.generated.is_empty() {
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            "an attribute cannot have constraints or a default",
-        )
-        .at_if(spec.position));
+        return Err(
+            syntax_error("an attribute cannot have constraints or a default").at_if(spec.position)
+        );
     }
     if is_pseudo(spec.ty) {
         let text = format!("column \"{}\" has pseudo-type {}", spec.name, spec.ty.name());
-        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+        return Err(invalid_table(text));
     }
     Ok(Field { name: Cow::Owned(spec.name), ty: spec.ty })
 }
@@ -57,12 +57,7 @@ pub(super) async fn create_composite(
         fields.push(field);
     }
     let make = |oid: u32, schema: &str| {
-        let identity = Identity {
-            oid,
-            array_oid: oid + 1,
-            schema: Cow::Owned(schema.to_owned()),
-            name: Cow::Owned(name.name.clone()),
-        };
+        let identity = types::identity(oid, schema, &name.name);
         let ty = CompositeType { identity, fields: Cow::Owned(fields), names: None };
         ty.kept().map(UserType::Composite)
     };
@@ -101,7 +96,7 @@ pub(super) async fn alter_composite(
                     "composite type {} cannot be made a member of itself",
                     before.identity.name
                 );
-                return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+                return Err(invalid_table(text));
             }
             for (table, _) in
                 type_users::relations_using(&mut Catalog::of(cx), UserType::Composite(handle))
@@ -125,7 +120,7 @@ pub(super) async fn alter_composite(
                     "cannot alter type \"{}\" because column \"{}.{}\" uses it",
                     before.identity.name, table.name, column.name
                 );
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+                return Err(not_supported(text));
             }
             check_no_definition_uses(&mut cx.open.txn, old).await?;
             fields[at] = field(cx, spec).await?;
@@ -142,8 +137,7 @@ pub(super) async fn alter_composite(
                 if !if_exists {
                     return Err(missing(name));
                 }
-                let text = format!("{}, skipping", missing(name).message);
-                return Ok(vec![notice(text)]);
+                return Ok(vec![skipping(&missing(name))]);
             };
             check_no_definition_uses(&mut cx.open.txn, old).await?;
             // Column aliases of functions that return the type lose the attribute too.
@@ -163,8 +157,7 @@ pub(super) async fn alter_composite(
             }
         }
         _ => {
-            let text = format!("\"{}\" is not an enum", before.identity.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            return Err(wrong_type(format!("\"{}\" is not an enum", before.identity.name)));
         }
     }
     let ty = CompositeType { fields: Cow::Owned(fields), ..handle.cloned() }.kept()?;

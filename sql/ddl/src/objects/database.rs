@@ -23,7 +23,9 @@ use txn::db::Txn;
 use crate::access::login::set_database_limit;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
-use crate::errors::{notice, undefined_object};
+use crate::errors::{
+    invalid_value, not_supported, skipping, syntax_error, undefined_object, wrong_type,
+};
 use crate::{lookup, rights};
 
 /// How long to wait for sessions to disconnect, as in PostgreSQL.
@@ -136,10 +138,7 @@ fn apply(database: &mut Database, option: &DatabaseOption) -> SqlResult<()> {
         None => Ok(otherwise),
         Some(text) => match Datum::parse_text(SqlType::Bool, text, &TextFormat::UTC) {
             Ok(value) => Ok(value == Datum::Bool(true)),
-            Err(_) => Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("{name} requires a Boolean value"),
-            )),
+            Err(_) => Err(syntax_error(format!("{name} requires a Boolean value"))),
         },
     };
     match name.as_str() {
@@ -148,8 +147,7 @@ fn apply(database: &mut Database, option: &DatabaseOption) -> SqlResult<()> {
         // The roles descriptor stores this option.
         "connection_limit" => {}
         _ => {
-            let text = format!("option \"{name}\" not recognized");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(*position));
+            return Err(syntax_error(format!("option \"{name}\" not recognized")).at_if(*position));
         }
     }
     Ok(())
@@ -179,7 +177,7 @@ impl Run for DropDatabase {
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let Some(database) = lookup::find_database(cx, &self.name).await? else {
             let error = databases::unknown(&self.name);
-            let skipped = notice(format!("{}, skipping", error.message));
+            let skipped = skipping(&error);
             return if self.if_exists {
                 Ok((Self::NAME.into(), vec![skipped]))
             } else {
@@ -188,10 +186,7 @@ impl Run for DropDatabase {
         };
         rights::check_owns_database(cx, &database).await?;
         if database.is_template {
-            return Err(SqlError::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                "cannot drop a template database",
-            ));
+            return Err(wrong_type("cannot drop a template database"));
         }
         if database.id == cx.session.engine.database {
             return Err(SqlError::new(
@@ -247,8 +242,7 @@ impl Run for AlterDatabase {
                 }
                 check_no_database(cx, name).await?;
                 if old.id == cx.session.engine.database {
-                    let text = "current database cannot be renamed";
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+                    return Err(not_supported("current database cannot be renamed"));
                 }
                 check_not_fixed(&old, "renaming")?;
                 wait_until_unused(cx, &old, false).await?;
@@ -271,8 +265,7 @@ impl Run for AlterDatabase {
                 options.iter().try_for_each(|option| apply(&mut new, option))?;
                 set_database_limit(cx, old.id, options).await?;
                 if !new.allows_connections && old.id == cx.session.engine.database {
-                    let text = "cannot disallow connections for current database";
-                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+                    return Err(invalid_value("cannot disallow connections for current database"));
                 }
             }
         }

@@ -8,14 +8,17 @@ use sql_planner::bind::{self, Environment};
 use sql_schema::level::Level;
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{DomainCheck, DomainType, Identity, SqlType, UserType};
+use sql_values::types::{DomainCheck, DomainType, SqlType, UserType};
 
 use super::{composite, types};
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
 use crate::columns::{column_name, is_pseudo};
-use crate::errors::{about, notice, undefined_object, undefined_type};
+use crate::errors::{
+    about, duplicate_object, not_supported, skipping, type_mismatch, undefined_object,
+    undefined_type, wrong_type,
+};
 use crate::names::MAX_NAME;
 use crate::{definition, level, lookup, relocate, type_users};
 
@@ -57,7 +60,7 @@ fn free_name(domain: &str, checks: &[DomainCheck]) -> String {
 fn exists(domain: &DomainType, name: &str) -> SqlError {
     let text =
         format!("constraint \"{name}\" for domain \"{}\" already exists", domain.identity.name);
-    SqlError::new(SqlState::DUPLICATE_OBJECT, text)
+    duplicate_object(text)
 }
 
 fn missing(domain: &DomainType, name: &str) -> SqlError {
@@ -71,7 +74,7 @@ async fn create_domain(cx: &mut StatementContext<'_>, create: &CreateDomain) -> 
     let value = lookup::typed(cx, &create.value).await?;
     if is_pseudo(value.ty) {
         let text = format!("\"{}\" is not a valid base type for a domain", value.ty.name());
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+        return Err(type_mismatch(text));
     }
     let default = domain_default(cx, value.default.as_deref(), value.ty).await?;
     let count = create.checks.len() as u32;
@@ -81,12 +84,7 @@ async fn create_domain(cx: &mut StatementContext<'_>, create: &CreateDomain) -> 
             definition::expression(cx, expr, bind::Usage::Domain(value.ty.underlying())).await?;
     }
     let make = |oid: u32, schema: &str| {
-        let identity = Identity {
-            oid,
-            array_oid: oid + 1,
-            schema: Cow::Owned(schema.to_owned()),
-            name: Cow::Owned(create.name.name.clone()),
-        };
+        let identity = types::identity(oid, schema, &create.name.name);
         let mut ty = DomainType {
             identity,
             over: value.ty,
@@ -141,16 +139,12 @@ async fn alter_domain(
     }
     let Some(found) = lookup::find_type(cx, &alter.name).await? else {
         return Err(match cx.find_table(&alter.name).await? {
-            Some(table) => {
-                let text = format!("{} is not a domain", table.name);
-                SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
-            }
+            Some(table) => wrong_type(format!("{} is not a domain", table.name)),
             None => undefined_type(&alter.name),
         });
     };
     let Some(UserType::Domain(before)) = found.user_type() else {
-        let text = format!("\"{}\" is not a domain", alter.name.name);
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        return Err(wrong_type(format!("\"{}\" is not a domain", alter.name.name)));
     };
     let old = cx.begin_object_change(found.id).await?;
     let (mut ty, loaded) = (before.cloned(), before.get());
@@ -187,8 +181,7 @@ async fn alter_domain(
                 ty.checks.to_mut().remove(at);
             }
             None if *if_exists => {
-                let text = format!("{}, skipping", missing(before, name).message);
-                return Ok(vec![notice(text)]);
+                return Ok(vec![skipping(&missing(before, name))]);
             }
             None => return Err(missing(before, name)),
         },
@@ -237,7 +230,7 @@ async fn check_values(
                     table.name,
                     column.name
                 );
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+                return Err(not_supported(text));
             }
             let (target, name) = (quoted(&table), quote(&column.name));
             let (condition, state, what) = match check {

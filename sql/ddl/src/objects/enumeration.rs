@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use sql_exec::sink::Notice;
 use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
 use sql_schema::level::Level;
 use sql_statement::context::StatementContext;
@@ -12,7 +13,7 @@ use super::{composite, range, types};
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::{notice, undefined_type};
+use crate::errors::{duplicate_object, invalid_value, notice, undefined_type, wrong_type};
 use crate::{definition, level, lookup, relocate};
 
 /// Longest label, in bytes.
@@ -44,7 +45,7 @@ impl Run for AlterType {
         let mut actions: Vec<_> = self.actions.iter().collect();
         actions.sort_by_key(|action| !matches!(action, AlterTypeAction::DropField { .. }));
         for action in actions {
-            notices.extend(alter_type(cx, self, action).await?.1);
+            notices.extend(alter_type(cx, self, action).await?);
         }
         Ok((Self::NAME.into(), notices))
     }
@@ -100,13 +101,12 @@ async fn alter_type(
     cx: &mut StatementContext<'_>,
     alter: &AlterType,
     action: &AlterTypeAction,
-) -> SqlResult<Done> {
-    let done = |notices| Ok(("ALTER TYPE".to_owned(), notices));
+) -> SqlResult<Vec<Notice>> {
     let found = lookup::find_type(cx, &alter.name).await?;
     let found = found.ok_or_else(|| undefined_type(&alter.name))?;
     if let AlterTypeAction::Owner(to) = action {
         owner::give_to(cx, found.id, to).await?;
-        return done(Vec::new());
+        return Ok(Vec::new());
     }
     cx.check_owns(&found)?;
     definition::upgrade_users(cx, &found.name).await?;
@@ -127,29 +127,22 @@ async fn alter_type(
     match action {
         AlterTypeAction::Rename(name) => {
             composite::rename_type(cx, &old, name).await?;
-            return done(Vec::new());
+            return Ok(Vec::new());
         }
         AlterTypeAction::SetSchema(schema) => {
             relocate::set_schema(cx, &old, schema).await?;
-            return done(Vec::new());
+            return Ok(Vec::new());
         }
         _ => {}
     }
     if let Some(UserType::Composite(ty)) = old.user_type() {
-        return done(composite::alter_composite(cx, &old, ty, action).await?);
+        return composite::alter_composite(cx, &old, ty, action).await;
     }
-    let before = match old.user_type() {
-        Some(UserType::Enum(ty)) => ty,
-        _ => {
-            let text = format!("\"{}\" is not an enum", alter.name.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
-        }
+    let Some(UserType::Enum(before)) = old.user_type() else {
+        return Err(wrong_type(format!("\"{}\" is not an enum", alter.name.name)));
     };
     let (mut ty, before) = (before.cloned(), before.get());
-    let missing = |label: &str| {
-        let text = format!("\"{label}\" is not an existing enum label");
-        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
-    };
+    let missing = |label: &str| invalid_value(format!("\"{label}\" is not an existing enum label"));
     let place_of = |label: &str| before.labels.iter().position(|known| known.text == label);
     match action {
         AlterTypeAction::Add { label, if_not_exists, beside } => {
@@ -157,9 +150,9 @@ async fn alter_type(
             if place_of(label).is_some() {
                 let text = format!("enum label \"{label}\" already exists");
                 if !if_not_exists {
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+                    return Err(duplicate_object(text));
                 }
-                return done(vec![notice(format!("{text}, skipping"))]);
+                return Ok(vec![notice(format!("{text}, skipping"))]);
             }
             if before.labels.len() >= MAX_LABELS {
                 let text = format!("an enum may have {MAX_LABELS} labels at most");
@@ -184,14 +177,12 @@ async fn alter_type(
             check_label(to)?;
             let at = place_of(from).ok_or_else(|| missing(from))?;
             if place_of(to).is_some() {
-                let text = format!("enum label \"{to}\" already exists");
-                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+                return Err(duplicate_object(format!("enum label \"{to}\" already exists")));
             }
             ty.labels.to_mut()[at].text = Cow::Owned(to.clone());
         }
         _ => {
-            let text = format!("\"{}\" is not a composite type", alter.name.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            return Err(wrong_type(format!("\"{}\" is not a composite type", alter.name.name)));
         }
     }
     let ty = UserType::Enum(ty.kept()?);
@@ -199,5 +190,5 @@ async fn alter_type(
         definition::convert_to(cx, ty, from).await?;
     }
     definition::put_type(cx, &old, ty).await?;
-    done(Vec::new())
+    Ok(Vec::new())
 }

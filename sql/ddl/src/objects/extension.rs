@@ -11,7 +11,10 @@ use sql_values::extension::Extension;
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::{no_schema, notice, undefined_object};
+use crate::errors::{
+    duplicate_object, invalid_value, no_schema, not_supported, notice, skipping, type_exists,
+    undefined_object,
+};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{relocate, rights};
@@ -51,8 +54,7 @@ fn check_version(extension: Extension, wanted: Option<&str>) -> SqlResult<()> {
         return Ok(());
     }
     let text = format!("extension \"{}\" has no version \"{wanted}\"", extension.name());
-    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
-        .hint(format!("The available version is {}.", extension.version())))
+    Err(invalid_value(text).hint(format!("The available version is {}.", extension.version())))
 }
 
 async fn check_type_names(
@@ -63,8 +65,7 @@ async fn check_type_names(
     let names: Vec<String> = types_of(extension).map(|ty| ty.typname()).collect();
     for name in names {
         if catalog.is_named(schema, &name).await? {
-            let text = format!("type \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+            return Err(type_exists(&name));
         }
     }
     Ok(())
@@ -100,13 +101,12 @@ impl Run for CreateExtension {
             return Ok((Self::NAME.into(), Vec::new()));
         }
         let Some(extension) = Extension::named(name) else {
-            let text = format!("extension \"{name}\" is not available");
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+            return Err(not_supported(format!("extension \"{name}\" is not available")));
         };
         if find(cx, name).await?.is_some() {
             let suffix = if self.if_not_exists { ", skipping" } else { "" };
             let text = format!("extension \"{name}\" already exists{suffix}");
-            let error = SqlError::new(SqlState::DUPLICATE_OBJECT, text);
+            let error = duplicate_object(text);
             return if self.if_not_exists {
                 Ok((Self::NAME.into(), vec![error]))
             } else {
@@ -181,7 +181,7 @@ impl Run for DropExtension {
                     dropped.push(ObjectAddress::Object(found));
                 }
                 None if self.if_exists => {
-                    notices.push(notice(format!("{}, skipping", missing(name).message)));
+                    notices.push(skipping(&missing(name)));
                 }
                 None => return Err(missing(name)),
             }

@@ -1,16 +1,15 @@
 //! CREATE TYPE … AS RANGE, which creates a range type and its multirange.
 
-use std::borrow::Cow;
-
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::function::ParamType;
 use sql_parse::{Name, NewRange};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Identity, RangeType, SqlType, UserType};
+use sql_values::types::{RangeType, SqlType, UserType};
 
+use super::types::identity;
 use crate::catalog::Catalog;
-use crate::errors::type_exists;
+use crate::errors::{type_exists, type_mismatch, undefined_object};
 use crate::{lookup, names};
 
 /// OIDs per range type: the range, the multirange, their arrays and their constructors
@@ -31,14 +30,13 @@ pub(super) async fn create_range(
     new: &NewRange,
 ) -> SqlResult<()> {
     let ParamType::Exact(subtype) = lookup::parameter_type(cx, &new.subtype).await? else {
-        let text = format!("range subtype cannot be {}", new.subtype.ty.name());
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+        return Err(type_mismatch(format!("range subtype cannot be {}", new.subtype.ty.name())));
     };
     if !subtype.is_ordered() {
         let ty = subtype.name();
         let text =
             format!("data type {ty} has no default operator class for access method \"btree\"");
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text).hint(
+        return Err(undefined_object(text).hint(
             "You must specify an operator class for the range type or define a default operator class for the subtype.",
         ));
     }
@@ -69,12 +67,6 @@ pub(super) async fn create_range(
         ));
     }
     let oid = Catalog::of(cx).allocate(OIDS).await?;
-    let identity = |oid, schema: &str, name: &str| Identity {
-        oid,
-        array_oid: oid + 1,
-        schema: Cow::Owned(schema.to_owned()),
-        name: Cow::Owned(name.to_owned()),
-    };
     let ty = RangeType {
         identity: identity(oid, &schema, &name.name),
         subtype: subtype.with_typmod(-1),

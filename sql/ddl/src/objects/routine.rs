@@ -36,7 +36,7 @@ use sql_values::types::SqlType;
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::{no_schema, notice, undefined_object};
+use crate::errors::{invalid_value, no_schema, notice, undefined_object, wrong_type};
 use crate::lookup::{self, word};
 use crate::object_address::{ObjectAddress, shown};
 use crate::recursion::Cascade;
@@ -245,8 +245,7 @@ async fn create_routine(cx: &mut StatementContext<'_>, create: &CreateRoutine) -
             return Err(SqlError::unsupported(format!("LANGUAGE {known}")));
         }
         Some(other) => {
-            let text = format!("language \"{other}\" does not exist");
-            return Err(undefined_object(text));
+            return Err(undefined_object(format!("language \"{other}\" does not exist")));
         }
     };
     usage::check_language(cx, create.language.as_deref().unwrap_or("sql")).await?;
@@ -390,8 +389,7 @@ async fn set_options(
         return Err(invalid("invalid attribute in procedure definition"));
     }
     if has("ROWS") && !routine.is_set {
-        let text = "ROWS is not applicable when function does not return a set";
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+        return Err(invalid_value("ROWS is not applicable when function does not return a set"));
     }
     if has("LEAKPROOF") && cx.current_role.bound.is_some() {
         return Err(denied("only superuser can define a leakproof function"));
@@ -741,7 +739,7 @@ fn check_may_replace(
     if kind(old) != kind(new) {
         let what = kind(old);
         let text = "cannot change routine kind";
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).detail(format!(
+        return Err(wrong_type(text).detail(format!(
             "\"{name}\" is {} {what}.",
             if what.starts_with('a') { "an" } else { "a" }
         )));

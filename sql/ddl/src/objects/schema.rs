@@ -10,7 +10,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
 use crate::definition;
-use crate::errors::{no_schema, notice};
+use crate::errors::{no_schema, skipping};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{dispatch, relocate, rights};
@@ -114,8 +114,7 @@ impl Run for DropSchema {
                 }
                 Some(oid) => dropped.push(ObjectAddress::Schema(name.name.clone(), oid)),
                 None if self.0.if_exists => {
-                    let text = format!("{}, skipping", no_schema(&name.name).message);
-                    notices.push(notice(text));
+                    notices.push(skipping(&no_schema(&name.name)));
                 }
                 None => return Err(no_schema(&name.name)),
             }

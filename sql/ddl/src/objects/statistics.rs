@@ -12,7 +12,9 @@ use txn::version::Gate;
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
-use crate::errors::{not_supported_for, notice, undefined_object};
+use crate::errors::{
+    duplicate_object, invalid_value, not_supported_for, notice, skipping, undefined_object,
+};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::table::statistics_object;
@@ -50,7 +52,7 @@ async fn find_or_skip(
 ) -> SqlResult<Option<Descriptor>> {
     match find(cx, name).await {
         Err(error) if if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
-            notices.push(notice(format!("{}, skipping", error.message)));
+            notices.push(skipping(&error));
             Ok(None)
         }
         found => found.map(Some),
@@ -139,7 +141,7 @@ impl Run for CreateStatistics {
             let text = format!("statistics object \"{name}\" already exists");
             return match self.if_not_exists {
                 true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
-                false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
+                false => Err(duplicate_object(text)),
             };
         }
         let object = Box::pin(define(cx, self, &table)).await?;
@@ -177,7 +179,7 @@ impl Run for AlterStatistics {
             AlterStatisticsAction::SetTarget(target) => {
                 if *target > MAX_TARGET {
                     let text = format!("lowering statistics target to {MAX_TARGET}");
-                    notices.push(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+                    notices.push(invalid_value(text));
                 }
                 if let Some(ObjectDefinition::Statistics(object)) = new.definition_mut() {
                     object.target = MAX_TARGET.min(*target);
@@ -194,7 +196,7 @@ async fn check_free(catalog: &mut Catalog<'_>, schema: &str, name: &str) -> SqlR
         return Ok(());
     }
     let text = format!("statistics object \"{name}\" already exists in schema \"{schema}\"");
-    Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text))
+    Err(duplicate_object(text))
 }
 
 impl Run for DropStatistics {

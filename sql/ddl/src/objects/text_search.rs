@@ -20,7 +20,9 @@ use super::unscoped;
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::{notice, undefined_object};
+use crate::errors::{
+    duplicate_object, invalid_object, notice, skipping, syntax_error, undefined_object,
+};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{names, relocate};
@@ -86,14 +88,14 @@ pub(super) async fn find_stored(
 
 fn value_of((option, value): &SearchOption) -> SqlResult<&Name> {
     let text = format!("{option} requires a parameter");
-    value.as_ref().ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, text))
+    value.as_ref().ok_or_else(|| syntax_error(text))
 }
 
 async fn configuration(
     cx: &mut StatementContext<'_>,
     options: &[SearchOption],
 ) -> SqlResult<Mappings> {
-    let refused = |text: String| Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+    let refused = |text: String| Err(syntax_error(text));
     if let Some((option, _)) = options.iter().find(|(it, _)| it != "parser" && it != "copy") {
         return refused(format!("text search configuration parameter \"{option}\" not recognized"));
     }
@@ -116,8 +118,7 @@ async fn dictionary(
     options: &[SearchOption],
 ) -> SqlResult<SearchDictionary> {
     let Some(option) = options.iter().rfind(|(option, _)| option == "template") else {
-        let text = "text search template is required";
-        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text));
+        return Err(invalid_object("text search template is required"));
     };
     let name = value_of(option)?;
     if matches!(name.name.as_str(), "ispell" | "synonym" | "thesaurus") {
@@ -144,7 +145,7 @@ async fn check_free(
         return Ok(());
     }
     let text = format!("{} \"{name}\" already exists in schema \"{schema}\"", noun(kind));
-    Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text))
+    Err(duplicate_object(text))
 }
 
 impl Run for CreateSearchObject {
@@ -284,7 +285,7 @@ impl Run for DropSearchObject {
         for name in &self.drop.names {
             match find_stored(cx, self.kind, name).await {
                 Err(error) if self.drop.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
-                    notices.push(notice(format!("{}, skipping", error.message)));
+                    notices.push(skipping(&error));
                 }
                 found => {
                     let found = found?;

@@ -4,16 +4,18 @@
 //! definition, so their descriptors are self-contained. Changing a type updates all dependents in
 //! one transaction, holding their schema locks.
 
+use std::borrow::Cow;
+
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{Drop, DropDomain, DropType, Name};
 use sql_statement::context::StatementContext;
-use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::UserType;
+use sql_values::error::SqlResult;
+use sql_values::types::{Identity, UserType};
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
-use crate::errors::{notice, type_exists, undefined_type};
+use crate::errors::{notice, type_exists, undefined_type, wrong_type};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{definition, lookup, names};
@@ -45,8 +47,7 @@ async fn drop_types(
         definition::upgrade_users(cx, &name.name).await?;
         match lookup::find_type(cx, name).await? {
             Some(found) if is_domain && !matches!(found.user_type(), Some(UserType::Domain(_))) => {
-                let text = format!("\"{}\" is not a domain", name.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+                return Err(wrong_type(format!("\"{}\" is not a domain", name.name)));
             }
             // The schema lock prevents new uses of the type.
             Some(found) => {
@@ -57,8 +58,7 @@ async fn drop_types(
                 notices.push(notice(text));
             }
             None if is_domain && cx.find_table(name).await?.is_some() => {
-                let text = format!("\"{}\" is not a domain", name.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+                return Err(wrong_type(format!("\"{}\" is not a domain", name.name)));
             }
             None => return Err(undefined_type(name)),
         }
@@ -82,4 +82,10 @@ pub(super) async fn create_type(
     let kind = ObjectDefinition::Type(make(oid, &schema)?);
     let table = Descriptor::object(TableId(oid), &schema, &name.name, kind);
     Catalog::of(cx).create(table)
+}
+
+/// Returns the identity of a new type, whose array type has the next OID.
+pub(super) fn identity(oid: u32, schema: &str, name: &str) -> Identity {
+    let (schema, name) = (Cow::Owned(schema.to_owned()), Cow::Owned(name.to_owned()));
+    Identity { oid, array_oid: oid + 1, schema, name }
 }

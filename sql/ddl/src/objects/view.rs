@@ -23,7 +23,9 @@ use sql_values::types::{Datum, SqlType};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
 use crate::columns::plain_spec;
-use crate::errors::{notice, taken};
+use crate::errors::{
+    invalid_object, invalid_table, not_supported, notice, syntax_error, taken, wrong_type,
+};
 use crate::table::view_options::{check_option, writable};
 use crate::table::{create, drop};
 use crate::{definition, names, rows};
@@ -102,8 +104,7 @@ impl Run for Refresh {
         let found = cx.find_table(&self.name).await?;
         let found = found.ok_or_else(|| undefined(&self.name))?;
         if found.object_kind() != ObjectKind::MaterializedView {
-            let text = format!("\"{}\" is not a materialized view", found.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            return Err(wrong_type(format!("\"{}\" is not a materialized view", found.name)));
         }
         // Treat the view as an ordinary table while filling it.
         let old = cx.begin_change(found.id).await?;
@@ -135,7 +136,7 @@ type Column = (String, SqlType);
 /// Returns a query's columns, renaming the leading ones to `names`.
 fn named(output: &[OutputColumn], names: &[String], too_many: &str) -> SqlResult<Vec<Column>> {
     if names.len() > output.len() {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, too_many));
+        return Err(syntax_error(too_many));
     }
     let column = |(at, column): (usize, &OutputColumn)| {
         let name = names.get(at).unwrap_or(&column.name).clone();
@@ -153,8 +154,7 @@ fn check_columns(columns: &[Column]) -> SqlResult<()> {
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
         }
         if matches!(ty, SqlType::Record | SqlType::Void) {
-            let text = format!("column \"{name}\" has pseudo-type {}", ty.name());
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+            return Err(invalid_table(format!("column \"{name}\" has pseudo-type {}", ty.name())));
         }
     }
     Ok(())
@@ -162,7 +162,7 @@ fn check_columns(columns: &[Column]) -> SqlResult<()> {
 
 /// Fails with 42P16 unless the old columns are a prefix of the new ones.
 fn check_replaced(old: &TableDescriptor, columns: &[Column]) -> SqlResult<()> {
-    let wrong = |text: String| Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+    let wrong = |text: String| Err(invalid_table(text));
     if columns.len() < old.columns.len() {
         return wrong("cannot drop columns from view".into());
     }
@@ -204,8 +204,7 @@ fn check_only_reads(query: &QueryDescription, rule: &str) -> SqlResult<()> {
     if !query.modifies {
         return Ok(());
     }
-    let text = format!("{rule} data-modifying statements in WITH");
-    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+    Err(not_supported(format!("{rule} data-modifying statements in WITH")))
 }
 
 /// Expands `*` in a view's query and qualifies its columns.
@@ -276,12 +275,11 @@ async fn create_view(cx: &mut StatementContext<'_>, create: &CreateView) -> SqlR
         return Err(taken(name));
     }
     if kind != ObjectKind::View {
-        let text = format!("\"{name}\" is not a view");
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        return Err(wrong_type(format!("\"{name}\" is not a view")));
     }
     if view.names.iter().any(|name| name.table == table) {
         let text = format!("infinite recursion detected in rules for relation \"{name}\"");
-        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text));
+        return Err(invalid_object(text));
     }
     let old = cx.begin_change(table).await?;
     check_replaced(&old, &columns)?;
@@ -306,8 +304,7 @@ async fn create_materialized_view(
     let columns = named(&described.columns, &create.columns, too_many)?;
     let read = |name: &ViewName| cx.open.catalog.known_by_id(name.table);
     if described.names.iter().filter_map(read).any(|table| table.is_temporary()) {
-        let text = "materialized views must not use temporary tables or views";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        return Err(not_supported("materialized views must not use temporary tables or views"));
     }
     let table =
         create_plain_table(cx, &create.name, &columns, create.persistence, &create.parameters)

@@ -30,7 +30,9 @@ use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
 use crate::columns::column;
-use crate::errors::{no_constraint, not_supported_for, notice};
+use crate::errors::{
+    invalid_table, no_constraint, not_supported_for, notice, syntax_error, wrong_type,
+};
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Alter, Cascade, Transition};
 use crate::rows::{self, contains_null};
@@ -43,7 +45,48 @@ impl Run for AlterTable {
     const NAME: &str = "ALTER TABLE";
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        alter_table(cx, self).await
+        if self.if_exists
+            && cx.find_table(&self.name).await?.is_none()
+            && lookup::find_index(cx, &self.name).await?.is_none()
+        {
+            let text = format!("relation \"{}\" does not exist, skipping", self.name.name);
+            return Ok((Self::NAME.into(), vec![notice(text)]));
+        }
+        check_kind(cx, self).await?;
+        let found = match cx.find_table(&self.name).await? {
+            Some(found) if found.object_kind() != ObjectKind::Table => {
+                let renamed = Box::pin(bodies::before_rename(cx, &found, &self.actions)).await?;
+                let done = alter_other(cx, &found, self).await?;
+                Box::pin(bodies::follow_rename(cx, renamed, &found, &self.actions)).await?;
+                return Ok(done);
+            }
+            Some(_) => cx.stored_table(&self.name).await?,
+            None => match self.actions.as_slice() {
+                [AlterAction::Rename(to)] => {
+                    return index::rename_index(cx, &self.name, to).await;
+                }
+                [AlterAction::AttachIndex(part)] => {
+                    propagate::attach_index(cx, &self.name, part).await?;
+                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                }
+                [AlterAction::Options { options, is_reset }] => {
+                    index::set_index_options(cx, &self.name, options, *is_reset).await?;
+                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                }
+                [AlterAction::Nothing | AlterAction::TuneColumn { .. } | AlterAction::Owner(_)] => {
+                    lookup::index_or_primary(cx, &self.name, true).await?;
+                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                }
+                _ => cx.stored_table(&self.name).await?,
+            },
+        };
+        let old = cx.begin_change(found.id).await?;
+        online::check_no_validation(cx, old.id).await?;
+        cx.open.alone &= old.family.children.is_empty();
+        if let Some(notices) = Box::pin(cx.alter_by_transition(&old, self)).await? {
+            return Ok((Self::NAME.into(), notices));
+        }
+        Ok((Self::NAME.into(), take_actions(cx, &old, self).await?))
     }
 }
 
@@ -226,7 +269,7 @@ impl Alter for StatementContext<'_> {
                             "constraint \"{name}\" of relation \"{}\" is not a foreign key constraint",
                             old.name
                         );
-                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+                        return Err(wrong_type(text));
                     }
                     None => return Err(no_constraint(&old, name)),
                 }
@@ -242,8 +285,7 @@ impl Alter for StatementContext<'_> {
                 inherit::disinherit(self, &old, parent).await
             }
             AlterAction::AttachIndex(_) => {
-                let text = format!("\"{}\" is not an index", old.name);
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
+                Err(wrong_type(format!("\"{}\" is not an index", old.name)))
             }
             AlterAction::Nothing => Ok(()),
             AlterAction::TuneColumn { column, parameters } => tune_column(&old, column, parameters),
@@ -286,7 +328,7 @@ impl Alter for StatementContext<'_> {
                         "column \"{name}\" of relation \"{}\" is a generated column",
                         old.name
                     );
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+                    return Err(syntax_error(text));
                 }
                 let default = match default {
                     Some(default) => Some(definition::default(self, default, ty).await?),
@@ -403,53 +445,6 @@ impl Alter for StatementContext<'_> {
         }
         Ok(())
     }
-}
-
-/// ALTER TABLE.
-async fn alter_table(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlResult<Done> {
-    let tag = || "ALTER TABLE".to_owned();
-    if alter.if_exists
-        && cx.find_table(&alter.name).await?.is_none()
-        && lookup::find_index(cx, &alter.name).await?.is_none()
-    {
-        let text = format!("relation \"{}\" does not exist, skipping", alter.name.name);
-        return Ok((tag(), vec![notice(text)]));
-    }
-    check_kind(cx, alter).await?;
-    let found = match cx.find_table(&alter.name).await? {
-        Some(found) if found.object_kind() != ObjectKind::Table => {
-            let renamed = Box::pin(bodies::before_rename(cx, &found, &alter.actions)).await?;
-            let done = alter_other(cx, &found, alter).await?;
-            Box::pin(bodies::follow_rename(cx, renamed, &found, &alter.actions)).await?;
-            return Ok(done);
-        }
-        Some(_) => cx.stored_table(&alter.name).await?,
-        None => match alter.actions.as_slice() {
-            [AlterAction::Rename(to)] => {
-                return index::rename_index(cx, &alter.name, to).await;
-            }
-            [AlterAction::AttachIndex(part)] => {
-                propagate::attach_index(cx, &alter.name, part).await?;
-                return Ok(("ALTER INDEX".into(), Vec::new()));
-            }
-            [AlterAction::Options { options, is_reset }] => {
-                index::set_index_options(cx, &alter.name, options, *is_reset).await?;
-                return Ok(("ALTER INDEX".into(), Vec::new()));
-            }
-            [AlterAction::Nothing | AlterAction::TuneColumn { .. } | AlterAction::Owner(_)] => {
-                lookup::index_or_primary(cx, &alter.name, true).await?;
-                return Ok(("ALTER INDEX".into(), Vec::new()));
-            }
-            _ => cx.stored_table(&alter.name).await?,
-        },
-    };
-    let old = cx.begin_change(found.id).await?;
-    online::check_no_validation(cx, old.id).await?;
-    cx.open.alone &= old.family.children.is_empty();
-    if let Some(notices) = Box::pin(cx.alter_by_transition(&old, alter)).await? {
-        return Ok((tag(), notices));
-    }
-    Ok((tag(), take_actions(cx, &old, alter).await?))
 }
 
 /// Fails with 42809 if ALTER VIEW, ALTER MATERIALIZED VIEW or ALTER INDEX names another kind of
@@ -610,8 +605,7 @@ async fn set_not_null(
     let in_key =
         old.primary_key().is_some_and(|index| index.key.iter().any(|(column, _)| *column == id));
     if !not_null && in_key {
-        let text = format!("column \"{name}\" is in a primary key");
-        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+        return Err(invalid_table(format!("column \"{name}\" is in a primary key")));
     }
     if not_null && !column(old, name)?.not_null {
         if online::needs_job(cx, old).await? {

@@ -19,6 +19,7 @@ use super::{foreign_key, index_method, online, sequence};
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
 use crate::columns::{column, column_name, columns_in, trigger_uses};
+use crate::errors::{invalid_object, not_supported, type_mismatch};
 use crate::object_address::shown;
 use crate::rows::{self, check_no_index_build};
 use crate::{bodies, definition, virtual_column};
@@ -72,10 +73,6 @@ fn is_session_independent(value: &Expr) -> bool {
         Expr::Cast { input, ty, .. } => input.ty().holds_names() || ty.holds_names(),
         _ => false,
     })
-}
-
-fn mismatch(text: String) -> SqlError {
-    SqlError::new(SqlState::DATATYPE_MISMATCH, text)
 }
 
 /// One type change.
@@ -180,10 +177,12 @@ async fn converted_value(
         _ if error.state != SqlState::DATATYPE_MISMATCH => error,
         None => {
             let target = ty.name();
-            mismatch(format!("column \"{name}\" cannot be cast automatically to type {target}"))
-                .hint(format!("You might need to specify \"USING {name}::{target}\"."))
+            type_mismatch(format!(
+                "column \"{name}\" cannot be cast automatically to type {target}"
+            ))
+            .hint(format!("You might need to specify \"USING {name}::{target}\"."))
         }
-        Some(_) => mismatch(format!(
+        Some(_) => type_mismatch(format!(
             "result of USING clause for column \"{name}\" cannot be cast automatically to type {}",
             ty.name()
         ))
@@ -348,7 +347,7 @@ async fn check_default_fits(
     };
     let (name, ty) = (&column.name, column.ty.name());
     cx.bind_with(&[], bind).await.map(drop).map_err(|error| match error.state {
-        SqlState::DATATYPE_MISMATCH => mismatch(format!(
+        SqlState::DATATYPE_MISMATCH => type_mismatch(format!(
             "default for column \"{name}\" cannot be cast automatically to type {ty}"
         )),
         _ => error,
@@ -382,7 +381,7 @@ async fn check_type_unviewed(
         if body.columns.contains(&(table.id, id)) {
             let function = shown(body.group.routine_name(), &body.routine);
             let text = "cannot alter type of a column used by a function or procedure";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+            return Err(not_supported(text)
                 .detail(format!("function {function} depends on column \"{name}\"")));
         }
     }
@@ -393,14 +392,14 @@ async fn check_type_unviewed(
         {
             let (policy, user) = (&policy.name, &user.name);
             let text = "cannot alter type of a column used in a policy definition";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+            return Err(not_supported(text)
                 .detail(format!("policy {policy} on table {user} depends on column \"{name}\"")));
         }
         let mut names = view.iter().flat_map(|view| view.view()).flat_map(|view| &view.names);
         if names.any(|name| name.table == table.id && name.used.contains(&id)) {
             let view = view.as_ref().map_or("", |view| view.name.as_str());
             let text = "cannot alter type of a column used by a view or rule";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+            return Err(not_supported(text)
                 .detail(format!("rule _RETURN on view {view} depends on column \"{name}\"")));
         }
     }
@@ -413,9 +412,7 @@ async fn check_type_unused(
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<()> {
-    let refused = |text: &str, detail: String| {
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(detail))
-    };
+    let refused = |text: &str, detail: String| Err(not_supported(text).detail(detail));
     let name = column_name(table, id);
     for column in table.columns.iter().filter(|column| !column.hidden) {
         let Some(text) = &column.generated else { continue };
@@ -461,8 +458,7 @@ async fn renew_expressions(
             continue;
         }
         if !value.is_immutable() {
-            let text = "functions in index expression must be marked IMMUTABLE";
-            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text));
+            return Err(invalid_object("functions in index expression must be marked IMMUTABLE"));
         }
         if value.slots().iter().any(|slot| values[*slot].is_volatile()) {
             let what = "a volatile conversion of a column used in an index expression";
@@ -487,7 +483,6 @@ pub(super) async fn check_generated(
     for column in &table.columns {
         let Some(text) = &column.generated else { continue };
         let expr = rows::generated_value(cx, &table, text, &column.name, column.ty).await?;
-        let wrong = |text: String| SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text);
         let read = columns_in(&expr, &table);
         let mut read = read.iter().filter_map(|id| table.position(*id));
         // Index expressions are computed after all other columns.
@@ -498,10 +493,10 @@ pub(super) async fn check_generated(
             let text =
                 format!("cannot use generated column \"{name}\" in column generation expression");
             let detail = "A generated column cannot reference another generated column.";
-            return Err(wrong(text).detail(detail));
+            return Err(invalid_object(text).detail(detail));
         }
         if !expr.is_immutable() {
-            return Err(wrong("generation expression is not immutable".into()));
+            return Err(invalid_object("generation expression is not immutable"));
         }
         virtual_column::check_expression(column, &expr)?;
     }

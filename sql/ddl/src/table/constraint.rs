@@ -9,7 +9,7 @@ use sql_catalog::descriptor::{
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::Usage;
 use sql_statement::context::StatementContext;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
 use super::foreign_key::deferral_of;
@@ -17,7 +17,7 @@ use super::key::{check_covers, key_columns};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
-use crate::errors::{duplicate_constraint, taken};
+use crate::errors::{duplicate_constraint, invalid_table, taken};
 use crate::rows::{self, check_no_index_build};
 use crate::{columns, definition, names};
 
@@ -198,8 +198,7 @@ pub(super) fn key_constraint(
 
 /// Returns the error for multiple primary keys (42P16).
 pub(super) fn several_primary_keys(table: &TableDescriptor) -> SqlError {
-    let text = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
-    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
+    invalid_table(format!("multiple primary keys for table \"{}\" are not allowed", table.name))
 }
 
 /// Adds the hidden key column and returns its index. Keys ascend, so rows scan in insertion order.

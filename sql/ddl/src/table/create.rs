@@ -13,7 +13,7 @@ use super::{column_type, constraint, exclusion, foreign_key, like, partition, tt
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
 use crate::columns::{MAX_COLUMNS, is_pseudo, of_column};
-use crate::errors::{taken, type_exists};
+use crate::errors::{invalid_table, taken, type_exists, wrong_type};
 use crate::{definition, lookup, names, zone};
 
 impl Run for CreateTable {
@@ -60,7 +60,7 @@ pub(crate) async fn create_table(
                 "cannot create a permanent relation as partition of temporary relation \"{}\"",
                 parent.name
             );
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            return Err(wrong_type(text));
         }
         partition = Some((parent.id, bound));
         sources.push(parent);
@@ -146,7 +146,7 @@ pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlR
     check_not_system_column(&spec.name)?;
     if is_pseudo(spec.ty) {
         let text = format!("column \"{}\" has pseudo-type {}", spec.name, spec.ty.name());
-        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text).at_if(spec.position));
+        return Err(invalid_table(text).at_if(spec.position));
     }
     let underived = || {
         format!(

@@ -7,13 +7,13 @@ use sql_parse::{Drop, DropSequence, DropTable, Truncate};
 use sql_schema::links;
 use sql_statement::context::schema_change::check_unused;
 use sql_statement::context::{StatementContext, undefined};
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 
 use super::propagate::check_only;
 use super::{foreign_key, sequence};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
-use crate::errors::notice;
+use crate::errors::{not_supported, notice};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{lookup, rows};
@@ -105,7 +105,7 @@ async fn truncate(cx: &mut StatementContext<'_>, truncate: &Truncate) -> SqlResu
         let table = tables.iter().find(refers).map_or("", |table| table.name.as_str());
         let text = "cannot truncate a table referenced in a foreign key constraint";
         let other = &other.name;
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+        return Err(not_supported(text)
             .detail(format!("Table \"{other}\" references \"{table}\"."))
             .hint(format!(
                 "Truncate table \"{other}\" at the same time, or use TRUNCATE ... CASCADE."

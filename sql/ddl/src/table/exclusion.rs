@@ -3,12 +3,12 @@
 use sql_catalog::descriptor::TableId;
 use sql_parse::{ConstraintSpec, CreateIndex, ExclusionSpec, Name};
 use sql_statement::context::StatementContext;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 
 use super::foreign_key::deferral_of;
 use super::{index, index_method};
 use crate::catalog::Catalog;
-use crate::errors::duplicate_constraint;
+use crate::errors::{duplicate_constraint, not_supported};
 
 /// Builds the constraint's index and checks the existing rows, within the transaction.
 pub(super) async fn add_exclusion(
@@ -19,8 +19,7 @@ pub(super) async fn add_exclusion(
 ) -> SqlResult<()> {
     let table = cx.begin_change(table).await?;
     if table.is_partitioned() {
-        let text = "exclusion constraints are not supported on partitioned tables";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        return Err(not_supported("exclusion constraints are not supported on partitioned tables"));
     }
     if constraint.buckets > 0 {
         return Err(SqlError::unsupported("hash sharding of an exclusion constraint"));

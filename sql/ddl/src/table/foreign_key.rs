@@ -22,7 +22,10 @@ use super::online::{self, of_check};
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
 use crate::columns::{column, column_name};
-use crate::errors::{about, duplicate_constraint, no_constraint, shown_key};
+use crate::errors::{
+    about, duplicate_constraint, invalid_table, no_constraint, shown_key, type_mismatch,
+    undefined_object, wrong_type,
+};
 use crate::recursion::Propagate;
 use crate::{names, rows};
 
@@ -74,8 +77,7 @@ fn referred(target: &TableDescriptor, names: &[String]) -> SqlResult<(Vec<Column
     };
     if names.is_empty() {
         let primary = target.primary_key().ok_or_else(|| {
-            let text = format!("there is no primary key for referenced table \"{name}\"");
-            SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+            undefined_object(format!("there is no primary key for referenced table \"{name}\""))
         })?;
         if primary.deferral != Deferral::Never {
             return Err(deferrable("primary key"));
@@ -119,7 +121,7 @@ fn check_persistence(table: &TableDescriptor, target: &TableDescriptor) -> SqlRe
             "constraints on unlogged tables may reference only permanent or unlogged tables"
         }
     };
-    Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text))
+    Err(invalid_table(text))
 }
 
 /// Returns the type's cross-type operator family, or zero.
@@ -160,7 +162,7 @@ fn check_types(
         }
         if !may_refer(one, other) {
             let text = format!("foreign key constraint \"{name}\" cannot be implemented");
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).detail(format!(
+            return Err(type_mismatch(text).detail(format!(
                 "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
                 column_name(table, *from),
                 column_name(target, *to),
@@ -183,8 +185,7 @@ pub(super) async fn add_foreign_key(
     let name = Name { position: None, ..spec.target.clone() };
     let found = cx.find_table(&name).await?;
     if let Some(found) = found.filter(|found| found.object_kind() != ObjectKind::Table) {
-        let text = format!("referenced relation \"{}\" is not a table", found.name);
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        return Err(wrong_type(format!("referenced relation \"{}\" is not a table", found.name)));
     }
     let target = cx.stored_table(&name).await?.id;
     if let Some(seen) = cx.before_lock(target).await? {
@@ -502,7 +503,7 @@ async fn validate(cx: &mut StatementContext<'_>, old: &Table, name: &str) -> Sql
             "constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint",
             old.name
         );
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        return Err(wrong_type(text));
     }
     Err(no_constraint(old, name))
 }

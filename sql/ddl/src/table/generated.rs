@@ -14,14 +14,10 @@ use super::sequence::{self, described};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column;
-use crate::errors::notice;
+use crate::errors::{invalid_value, not_supported, skipping, syntax_error};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{definition, names};
-
-fn syntax(text: String) -> SqlError {
-    SqlError::new(SqlState::SYNTAX_ERROR, text)
-}
 
 fn not_ready(table: &TableDescriptor, column: &str, what: &str) -> SqlError {
     let text = format!("column \"{column}\" of relation \"{}\" {what}", table.name);
@@ -58,7 +54,7 @@ pub(super) fn check_spec(table: &TableDescriptor, spec: &sql_parse::ColumnSpec) 
         }
         () => return Ok(()),
     };
-    Err(syntax(text).at_if(spec.position))
+    Err(syntax_error(text).at_if(spec.position))
 }
 
 /// Creates a new column's sequence, if it needs one. Does not write the table.
@@ -151,7 +147,7 @@ pub(super) fn drop_expression(
     let found = column(old, name)?;
     if found.is_virtual {
         let text = "ALTER TABLE / DROP EXPRESSION is not supported for virtual generated columns";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        return Err(not_supported(text));
     }
     let mut table = (**old).clone();
     let at = table.position(found.id).unwrap_or_default();
@@ -160,7 +156,7 @@ pub(super) fn drop_expression(
         if !if_exists {
             return Err(error);
         }
-        notices.push(notice(format!("{}, skipping", error.message)));
+        notices.push(skipping(&error));
     }
     catalog.update(old, table)
 }
@@ -228,7 +224,7 @@ pub(super) async fn alter_identity(
             }
         };
         if is_twice {
-            return Err(syntax("conflicting or redundant options".into()));
+            return Err(syntax_error("conflicting or redundant options"));
         }
     }
     if !options.is_empty() {
@@ -251,7 +247,7 @@ pub(super) async fn drop_identity(
         if !if_exists {
             return Err(error);
         }
-        notices.push(notice(format!("{}, skipping", error.message)));
+        notices.push(skipping(&error));
         return Ok(());
     }
     let mut table = (**old).clone();
@@ -274,8 +270,7 @@ pub(super) fn check_identity_type(ty: SqlType) -> SqlResult<()> {
     if bounds_of(ty).is_some() {
         return Ok(());
     }
-    let text = "identity column type must be smallint, integer, or bigint";
-    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text))
+    Err(invalid_value("identity column type must be smallint, integer, or bigint"))
 }
 
 fn of(always: bool) -> Identity {
@@ -298,7 +293,7 @@ pub(super) fn check_no_identity(
         return Ok(());
     }
     let text = format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
-    let error = syntax(text);
+    let error = syntax_error(text);
     Err(match drops_default {
         true => error.hint("Use ALTER TABLE ... ALTER COLUMN ... DROP IDENTITY instead."),
         false => error,

@@ -22,7 +22,7 @@ use super::{column_type, constraint, index_method, online, storage_parameters};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
 use crate::columns::{column, of_column};
-use crate::errors::{about, not_supported_for, notice, taken, undefined_object};
+use crate::errors::{about, not_supported_for, notice, taken, type_mismatch, undefined_object};
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Cascade, Propagate};
 use crate::{definition, level, rows, zone};
@@ -229,7 +229,7 @@ async fn key_of_parts(
         if !matches!(ty, SqlType::Bool | SqlType::Unknown) {
             let ty = ty.name();
             let text = format!("argument of WHERE must be type boolean, not type {ty}");
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+            return Err(type_mismatch(text));
         }
         let predicate = definition::expression(cx, predicate, Usage::Index(&old)).await?;
         let text = guarded(guard.insert(predicate), "true");

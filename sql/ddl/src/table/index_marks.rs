@@ -9,6 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
 use crate::columns::column_name;
+use crate::errors::{invalid_table, not_supported, undefined_object};
 
 impl Run for Cluster {
     const NAME: &str = "CLUSTER";
@@ -37,8 +38,7 @@ impl Run for Cluster {
 
 fn named<'t>(table: &'t TableDescriptor, name: &str) -> SqlResult<&'t IndexDescriptor> {
     table.maintained().find(|index| index.name == name).ok_or_else(|| {
-        let text = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
-        SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+        undefined_object(format!("index \"{name}\" for table \"{}\" does not exist", table.name))
     })
 }
 
@@ -53,8 +53,7 @@ pub(super) fn clustered(table: &TableDescriptor, name: &str) -> SqlResult<u32> {
         () if table.is_partitioned() => "partitioned",
         () => return Ok(index.oid),
     };
-    let text = format!("cannot cluster on {kind} index \"{name}\"");
-    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+    Err(not_supported(format!("cannot cluster on {kind} index \"{name}\"")))
 }
 
 /// Returns the OID of the index for REPLICA IDENTITY USING INDEX.
@@ -84,7 +83,7 @@ pub(super) fn check_may_be_null(table: &TableDescriptor, column: ColumnId) -> Sq
     if index.is_some_and(|index| has_column(index, column)) {
         let name = column_name(table, column);
         let text = format!("column \"{name}\" is in index used as replica identity");
-        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+        return Err(invalid_table(text));
     }
     Ok(())
 }

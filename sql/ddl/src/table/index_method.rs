@@ -5,10 +5,10 @@ use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_rows::row::key_column;
 use sql_statement::context::StatementContext;
 use sql_system::operator_classes;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
-use crate::errors::{invalid_value, undefined_object};
+use crate::errors::{invalid_value, not_supported, undefined_object, wrong_type};
 
 /// Resolves the name in a USING clause.
 pub(super) fn named(name: Option<&str>) -> SqlResult<IndexMethod> {
@@ -90,8 +90,7 @@ fn check_clauses(index: &IndexDescriptor) -> SqlResult<()> {
         () if index.buckets > 0 => "hash sharding",
         () => return Ok(()),
     };
-    let text = format!("access method \"{}\" does not support {feature}", method.name());
-    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+    Err(not_supported(format!("access method \"{}\" does not support {feature}", method.name())))
 }
 
 /// Checks that the key column at a position can have a type.
@@ -112,7 +111,7 @@ pub(super) fn check_column(index: &IndexDescriptor, at: usize, ty: SqlType) -> S
         && matches!(index.method, IndexMethod::Btree | IndexMethod::Hash)
     {
         let text = format!("operator {name} is not supported by access method \"{method}\"");
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint("Add USING gist."));
+        return Err(wrong_type(text).hint("Add USING gist."));
     }
     Ok(())
 }

@@ -18,7 +18,9 @@ use super::key;
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column, plain_spec};
-use crate::errors::{invalid_table, notice, wrong_type};
+use crate::errors::{
+    duplicate_object, invalid_table, not_supported, notice, type_mismatch, wrong_type,
+};
 use crate::level;
 use crate::recursion::{Alter, Propagate};
 use crate::{definition, lookup};
@@ -49,10 +51,6 @@ impl Inherited {
         constraints.extend(self.constraints);
         Inherited { columns, constraints, only, checks, ..self }
     }
-}
-
-fn mismatch(text: String) -> SqlError {
-    SqlError::new(SqlState::DATATYPE_MISMATCH, text)
 }
 
 /// Returns the circular inheritance error (42P07).
@@ -110,38 +108,41 @@ pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> S
         let what = if parent.is_partitioned() { "a partition" } else { "an inheritance child" };
         let (name, table) = (&trigger.name, &child.name);
         let text = format!("trigger \"{name}\" prevents table \"{table}\" from becoming {what}");
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+        return Err(not_supported(text)
             .detail("ROW triggers with transition tables are not supported on child tables."));
     }
     for above in visible(parent) {
         let own = visible(child).find(|own| own.name == above.name);
         let name = &above.name;
         let own =
-            own.ok_or_else(|| mismatch(format!("child table is missing column \"{name}\"")))?;
+            own.ok_or_else(|| type_mismatch(format!("child table is missing column \"{name}\"")))?;
         if own.ty != above.ty {
             let text =
                 format!("child table \"{}\" has different type for column \"{name}\"", child.name);
-            return Err(mismatch(text));
+            return Err(type_mismatch(text));
         }
         if above.not_null && !own.not_null {
             let text = format!("column \"{name}\" in child table must be marked NOT NULL");
-            return Err(mismatch(text));
+            return Err(type_mismatch(text));
         }
         // A generated column may inherit from a plain one, but not the reverse.
         if above.generated.is_some() && own.generated.is_none() {
             let text = format!("column \"{name}\" in child table must be a generated column");
-            return Err(mismatch(text));
+            return Err(type_mismatch(text));
         }
         if above.generated.is_some() && above.is_virtual != own.is_virtual {
-            return Err(mismatch(other_kind(name)));
+            return Err(type_mismatch(other_kind(name)));
         }
     }
     for check in parent.checks.iter().filter(|check| !check.no_inherit) {
         let Some(own) = child.checks.iter().find(|own| own.name == check.name) else {
-            return Err(mismatch(format!("child table is missing constraint \"{}\"", check.name)));
+            return Err(type_mismatch(format!(
+                "child table is missing constraint \"{}\"",
+                check.name
+            )));
         };
         if own.expr != check.expr {
-            return Err(mismatch(format!(
+            return Err(type_mismatch(format!(
                 "child table \"{}\" has different definition for check constraint \"{}\"",
                 child.name, check.name
             )));
@@ -176,8 +177,7 @@ pub(super) async fn with_parents(
         return Ok(Inherited { columns: own, constraints, ..all });
     }
     if create.partition_by.is_some() {
-        let text = "cannot create partitioned table as inheritance child";
-        return Err(invalid_table(text));
+        return Err(invalid_table("cannot create partitioned table as inheritance child"));
     }
     // Columns whose parents have conflicting defaults.
     let mut torn: Vec<String> = Vec::new();
@@ -198,7 +198,7 @@ pub(super) async fn with_parents(
             all.notices.push(notice(text));
             if known.ty != column.ty {
                 let text = format!("inherited column \"{name}\" has a type conflict");
-                return Err(mismatch(text).detail(versus(known.ty, column.ty)));
+                return Err(type_mismatch(text).detail(versus(known.ty, column.ty)));
             }
             known.not_null |= column.not_null;
             if known.default.is_some()
@@ -218,7 +218,7 @@ pub(super) async fn with_parents(
                     let text = format!(
                         "check constraint name \"{name}\" appears multiple times but with different expressions"
                     );
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+                    return Err(duplicate_object(text));
                 }
             }
         }
@@ -236,7 +236,7 @@ pub(super) async fn with_parents(
         all.notices.push(notice(format!("merging column \"{name}\" with inherited definition")));
         if known.ty != own.ty {
             let text = format!("column \"{name}\" has a type conflict");
-            return Err(mismatch(text).detail(versus(known.ty, own.ty)));
+            return Err(type_mismatch(text).detail(versus(known.ty, own.ty)));
         }
         if own.default.is_some() {
             torn.retain(|torn| *torn != name);
@@ -283,7 +283,7 @@ pub(super) async fn with_parents(
         };
         if known.and_then(expr_of) != Some(&kept) {
             let text = format!("constraint \"{name}\" conflicts with inherited constraint");
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+            return Err(duplicate_object(text));
         }
         all.checks.retain(|known| *known != name);
         let text = format!("merging constraint \"{name}\" with inherited definition");
@@ -546,7 +546,7 @@ async fn change_below(
                         "child table \"{}\" has different type for column \"{}\"",
                         old.name, own.name
                     );
-                    return Err(mismatch(text));
+                    return Err(type_mismatch(text));
                 }
                 let text = format!(
                     "merging definition of column \"{}\" for child \"{}\"",

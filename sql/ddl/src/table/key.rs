@@ -10,7 +10,7 @@ use sql_values::types::SqlType;
 
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
-use crate::errors::undefined_object;
+use crate::errors::{not_supported, undefined_object};
 
 /// Maximum key columns per index.
 pub(super) const MAX_KEY: usize = 32;
@@ -60,11 +60,10 @@ pub(super) fn check_covers(
     what: &str,
 ) -> SqlResult<()> {
     for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
-        let unsupported = |text: &str| SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
         match &part.of {
             KeySource::Expression(_) => {
                 let text = format!("unsupported {what} constraint with partition key definition");
-                return Err(unsupported(&text).detail(format!(
+                return Err(not_supported(text).detail(format!(
                     "{what} constraints cannot be used when partition keys include expressions."
                 )));
             }
@@ -72,7 +71,7 @@ pub(super) fn check_covers(
             KeySource::Column(id) => {
                 let text =
                     "unique constraint on partitioned table must include all partitioning columns";
-                return Err(unsupported(text).detail(format!(
+                return Err(not_supported(text).detail(format!(
                     "{what} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.",
                     table.name,
                     column_name(table, *id)

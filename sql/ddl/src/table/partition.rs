@@ -27,7 +27,10 @@ use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
 use crate::definition;
-use crate::errors::{about, invalid_object, invalid_table, undefined_object, wrong_type};
+use crate::errors::{
+    about, invalid_object, invalid_table, invalid_value, type_mismatch, undefined_object,
+    wrong_type,
+};
 use crate::recursion::Propagate;
 use crate::rows;
 
@@ -97,8 +100,7 @@ pub(super) async fn partitioning_of(
         "list" => Strategy::List,
         "hash" => Strategy::Hash,
         other => {
-            let text = format!("unrecognized partitioning strategy \"{other}\"");
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+            return Err(invalid_value(format!("unrecognized partitioning strategy \"{other}\"")));
         }
     };
     if strategy == Strategy::List && by.parts.len() > 1 {
@@ -200,7 +202,7 @@ async fn bound_value(
             };
             let ty = part.ty.base().name();
             let text = format!("specified value cannot be cast to type {ty} for column \"{name}\"");
-            SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+            type_mismatch(text)
         }
         SqlState::FEATURE_NOT_SUPPORTED if error.message.contains("DEFAULT") => SqlError {
             message: error
@@ -246,7 +248,7 @@ async fn edges(
             }
         };
         let text = format!("every bound following {infinite} must also be {infinite}");
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+        return Err(type_mismatch(text));
     }
     Ok(found)
 }
@@ -267,8 +269,7 @@ pub(super) async fn bound_for(
     };
     if matches!(spec, PartitionBound::Default) {
         if by.strategy == Strategy::Hash {
-            let text = "a hash-partitioned table may not have a default partition";
-            return Err(invalid_table(text));
+            return Err(invalid_table("a hash-partitioned table may not have a default partition"));
         }
     } else if !fits {
         return Err(invalid_table(format!("invalid bound specification for {kind} partition")));
@@ -313,8 +314,9 @@ pub(super) async fn bound_for(
             let text = "remainder for hash partition must be an integer value greater than or equal to zero";
             let remainder = u32::try_from(*remainder).map_err(|_| invalid_table(text))?;
             if remainder >= modulus {
-                let text = "remainder for hash partition must be less than modulus";
-                return Err(invalid_table(text));
+                return Err(invalid_table(
+                    "remainder for hash partition must be less than modulus",
+                ));
             }
             Bound::Hash { modulus, remainder }
         }
@@ -491,7 +493,7 @@ pub(super) async fn attach(
                 "table \"{name}\" contains column \"{}\" not found in parent \"{}\"",
                 column.name, parent.name
             );
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+            return Err(type_mismatch(text)
                 .detail("The new partition may contain only the columns present in parent."));
         }
     }

@@ -12,7 +12,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
-use crate::errors::notice;
+use crate::errors::{duplicate_object, notice, syntax_error, undefined_object};
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::Cascade;
 use crate::{definition, rights};
@@ -87,8 +87,7 @@ async fn lock_table(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Tab
 /// Returns the policy with this name, or fails with 42704.
 pub(crate) fn find<'t>(table: &'t TableDescriptor, name: &str) -> SqlResult<&'t Policy> {
     table.row_security.position(name).map(|at| &table.row_security.policies[at]).ok_or_else(|| {
-        let text = format!("policy \"{name}\" for table \"{}\" does not exist", table.name);
-        SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+        undefined_object(format!("policy \"{name}\" for table \"{}\" does not exist", table.name))
     })
 }
 
@@ -108,8 +107,7 @@ fn check_name_is_free(table: &TableDescriptor, name: &str) -> SqlResult<()> {
     if table.row_security.position(name).is_none() {
         return Ok(());
     }
-    let text = format!("policy \"{name}\" for table \"{}\" already exists", table.name);
-    Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text))
+    Err(duplicate_object(format!("policy \"{name}\" for table \"{}\" already exists", table.name)))
 }
 
 fn store(catalog: &mut Catalog<'_>, old: &Table, policy: Policy) -> SqlResult<()> {
@@ -127,7 +125,7 @@ async fn apply(
     policy: &mut Policy,
     spec: &PolicySpec,
 ) -> SqlResult<Vec<Notice>> {
-    let refused = |text| Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+    let refused = |text| Err(syntax_error(text));
     match policy.command {
         PolicyCommand::Select | PolicyCommand::Delete if spec.check.is_some() => {
             return refused("WITH CHECK cannot be applied to SELECT or DELETE");

@@ -19,7 +19,8 @@ use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column_name;
 use crate::errors::{
-    about, check_conflict, duplicate_constraint, notice, shown_key, undefined_object, wrong_type,
+    about, check_conflict, duplicate_constraint, invalid_object, notice, shown_key,
+    undefined_object, wrong_type,
 };
 use crate::recursion::Propagate;
 use crate::{lookup, names};
@@ -350,7 +351,7 @@ pub(super) async fn attach_index(
         index.name, whole_index.name
     );
     if above.family.bound_of(below.id).is_none() {
-        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, cannot).detail(format!(
+        return Err(invalid_object(cannot).detail(format!(
             "Index \"{}\" is not an index on any partition of table \"{}\".",
             index.name, above.name
         )));
@@ -361,11 +362,10 @@ pub(super) async fn attach_index(
             return Ok(());
         }
         let text = format!("Another index is already attached for partition \"{}\".", below.name);
-        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, cannot).detail(text));
+        return Err(invalid_object(cannot).detail(text));
     }
     if !is_like(&above, &whole_index, &below, &index) {
-        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, cannot)
-            .detail("The index definitions do not match."));
+        return Err(invalid_object(cannot).detail("The index definitions do not match."));
     }
     let old = cx.begin_change(below.id).await?;
     let mut table = (*old).clone();

@@ -14,11 +14,11 @@ use sql_rows::{OrSql, row};
 use sql_statement::context::restricted::Restriction;
 use sql_statement::context::schema_change::check_unused;
 use sql_statement::context::{StatementContext, undefined};
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlResult, SqlState};
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
-use crate::errors::no_schema;
+use crate::errors::{no_schema, not_supported, wrong_type};
 use crate::{ingestion, lookup, rights, rows};
 
 /// Index entries that one request compares.
@@ -73,7 +73,7 @@ async fn select(
             cx.check_owns(&table)?;
             if !table.is_stored() && !table.is_virtual() {
                 let text = format!("\"{}\" is not a table or materialized view", table.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+                return Err(wrong_type(text));
             }
             let mut tables = vec![table.clone()];
             if table.is_partitioned() {
@@ -93,8 +93,7 @@ async fn select(
         ReindexTarget::Database(name) | ReindexTarget::System(name) => {
             let current = cx.session.database;
             if name.as_ref().is_some_and(|name| name != current) {
-                let text = "can only reindex the currently open database";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+                return Err(not_supported("can only reindex the currently open database"));
             }
             let database = lookup::database_named(cx, current).await?;
             rights::check_owns_database(cx, &database).await?;

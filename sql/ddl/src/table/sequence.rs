@@ -18,14 +18,26 @@ use super::temporary;
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
-use crate::errors::{invalid_value, notice, taken};
+use crate::errors::{invalid_value, not_supported, notice, syntax_error, taken, wrong_type};
 use crate::{bodies, names, relocate};
 
 impl Run for CreateSequence {
     const NAME: &str = "CREATE SEQUENCE";
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        create_sequence(cx, self).await
+        let (schema, persistence) = names::place_of(cx, &self.name, self.persistence).await?;
+        let name = &self.name.name;
+        if Catalog::of(cx).is_named(&schema, name).await? {
+            if !self.if_not_exists {
+                return Err(taken(name));
+            }
+            let text = format!("relation \"{name}\" already exists, skipping");
+            return Ok((Self::NAME.into(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
+        }
+        let (mut sequence, state) = described(&self.options, None, SqlType::Int8)?;
+        sequence.owner = owner_in(cx, &self.options, &schema).await?.flatten();
+        make_sequence(cx, (&schema, name), persistence, sequence, state).await?;
+        Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
@@ -33,28 +45,46 @@ impl Run for AlterSequence {
     const NAME: &str = "ALTER SEQUENCE";
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        alter_sequence(cx, self).await
-    }
-}
-
-async fn create_sequence(
-    cx: &mut StatementContext<'_>,
-    create: &CreateSequence,
-) -> SqlResult<Done> {
-    let tag = || "CREATE SEQUENCE".to_owned();
-    let (schema, persistence) = names::place_of(cx, &create.name, create.persistence).await?;
-    let name = &create.name.name;
-    if Catalog::of(cx).is_named(&schema, name).await? {
-        if !create.if_not_exists {
-            return Err(taken(name));
+        let Some(found) = sequence_named(cx, &self.name).await? else {
+            if self.if_exists {
+                let name = &self.name.name;
+                let text = format!("relation \"{name}\" does not exist, skipping");
+                return Ok((Self::NAME.into(), vec![notice(text)]));
+            }
+            return Err(undefined(&self.name));
+        };
+        match &self.action {
+            AlterSequenceAction::Options(options) => {
+                change_sequence(cx, found.id, options).await?;
+            }
+            AlterSequenceAction::Rename(name) => {
+                let actions = [sql_parse::AlterAction::Rename(name.clone())];
+                let renamed = bodies::before_rename(cx, &found, &actions).await?;
+                rename_sequence(cx, found.id, name).await?;
+                bodies::follow_rename(cx, renamed, &found, &actions).await?;
+            }
+            AlterSequenceAction::SetSchema(schema) => {
+                if let Some(SequenceOwner { table, .. }) =
+                    found.sequence().and_then(|sequence| sequence.owner)
+                {
+                    let table = Catalog::of(cx).table_by_id(table).await?;
+                    let table = table.map_or(String::new(), |table| table.name.clone());
+                    let text = "cannot move an owned sequence into another schema";
+                    return Err(not_supported(text).detail(format!(
+                        "Sequence \"{}\" is linked to table \"{table}\".",
+                        found.name
+                    )));
+                }
+                relocate::set_schema(cx, &found.into(), schema).await?;
+            }
+            AlterSequenceAction::SetLogged(logged) => {
+                let old = cx.begin_change(found.id).await?;
+                temporary::set_logged(cx, &old, *logged).await?;
+            }
+            AlterSequenceAction::Owner(to) => owner::give_to(cx, found.id, to).await?,
         }
-        let text = format!("relation \"{name}\" already exists, skipping");
-        return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
+        Ok((Self::NAME.into(), Vec::new()))
     }
-    let (mut sequence, state) = described(&create.options, None, SqlType::Int8)?;
-    sequence.owner = owner_in(cx, &create.options, &schema).await?.flatten();
-    make_sequence(cx, (&schema, name), persistence, sequence, state).await?;
-    Ok((tag(), Vec::new()))
 }
 
 /// Writes a new sequence.
@@ -99,7 +129,7 @@ async fn owner_in(
         None => return Ok(None),
         Some(OwnedBy::None) => return Ok(Some(None)),
         Some(OwnedBy::Unclear) => {
-            let error = SqlError::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option");
+            let error = syntax_error("invalid OWNED BY option");
             return Err(error.hint("Specify OWNED BY table.column or OWNED BY NONE."));
         }
         Some(OwnedBy::Column { table, column }) => (table, column),
@@ -109,7 +139,7 @@ async fn owner_in(
     };
     if !table.is_stored() {
         let text = format!("sequence cannot be owned by relation \"{}\"", table.name);
-        let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
+        let error = wrong_type(text);
         return Err(match table.sequence() {
             Some(_) => error.detail("This operation is not supported for sequences."),
             None => error,
@@ -133,56 +163,10 @@ async fn sequence_named(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult
         Some(table) if table.sequence().is_some() => Ok(Some(table)),
         Some(table) => Err(not_a_sequence(&table)),
         None => match cx.find_object(name).await? {
-            Some(_) => {
-                let text = format!("\"{}\" is not a sequence", name.name);
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
-            }
+            Some(_) => Err(wrong_type(format!("\"{}\" is not a sequence", name.name))),
             None => Ok(None),
         },
     }
-}
-
-async fn alter_sequence(cx: &mut StatementContext<'_>, alter: &AlterSequence) -> SqlResult<Done> {
-    let tag = || "ALTER SEQUENCE".to_owned();
-    let Some(found) = sequence_named(cx, &alter.name).await? else {
-        if alter.if_exists {
-            let name = &alter.name.name;
-            let text = format!("relation \"{name}\" does not exist, skipping");
-            return Ok((tag(), vec![notice(text)]));
-        }
-        return Err(undefined(&alter.name));
-    };
-    match &alter.action {
-        AlterSequenceAction::Options(options) => {
-            change_sequence(cx, found.id, options).await?;
-        }
-        AlterSequenceAction::Rename(name) => {
-            let actions = [sql_parse::AlterAction::Rename(name.clone())];
-            let renamed = bodies::before_rename(cx, &found, &actions).await?;
-            rename_sequence(cx, found.id, name).await?;
-            bodies::follow_rename(cx, renamed, &found, &actions).await?;
-        }
-        AlterSequenceAction::SetSchema(schema) => {
-            if let Some(SequenceOwner { table, .. }) =
-                found.sequence().and_then(|sequence| sequence.owner)
-            {
-                let table = Catalog::of(cx).table_by_id(table).await?;
-                let table = table.map_or(String::new(), |table| table.name.clone());
-                let text = "cannot move an owned sequence into another schema";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(format!(
-                    "Sequence \"{}\" is linked to table \"{table}\".",
-                    found.name
-                )));
-            }
-            relocate::set_schema(cx, &found.into(), schema).await?;
-        }
-        AlterSequenceAction::SetLogged(logged) => {
-            let old = cx.begin_change(found.id).await?;
-            temporary::set_logged(cx, &old, *logged).await?;
-        }
-        AlterSequenceAction::Owner(to) => owner::give_to(cx, found.id, to).await?,
-    }
-    Ok((tag(), Vec::new()))
 }
 
 /// RENAME TO.
@@ -226,7 +210,7 @@ pub(super) async fn change_sequence(
             let text = "cannot change ownership of identity sequence";
             let linked = table.map_or(String::new(), |table| table.name.clone());
             let detail = format!("Sequence \"{}\" is linked to table \"{linked}\".", old.name);
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(detail));
+            return Err(not_supported(text).detail(detail));
         }
         sequence.owner = owner;
     }

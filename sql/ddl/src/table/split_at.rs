@@ -6,6 +6,7 @@ use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::change::{Done, Run};
+use crate::errors::syntax_error;
 use crate::lookup;
 
 /// Maximum split points per statement.
@@ -28,7 +29,7 @@ impl Run for SplitAt {
         for values in &self.rows {
             if values.len() > types.len() {
                 let text = format!("index \"{}\" has only {} key columns", index.name, types.len());
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+                return Err(syntax_error(text));
             }
             let values = cx.values_of(values, &types[..values.len()]).await?;
             keys.extend(row::boundaries(&table, &index, &values)?);

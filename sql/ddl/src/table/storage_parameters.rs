@@ -5,7 +5,7 @@
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::ttl::is_reserved;
 use sql_parse::{ConstraintKind, ConstraintSpec, CreateTable};
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::index_method;
@@ -21,7 +21,7 @@ enum Values {
 
 use Values::{Boolean, BooleanOrAuto, Integer, Real};
 
-use crate::errors::invalid_value;
+use crate::errors::{invalid_value, not_supported};
 
 const FILLFACTOR: (&str, Values) = ("fillfactor", Integer(10, 100));
 
@@ -185,8 +185,7 @@ pub(super) fn of_new_table(create: &CreateTable) -> SqlResult<Vec<(String, Strin
     let mut parameters = create.options.clone();
     for (_, value) in parameters.extract_if(.., |(name, _)| name == "oids") {
         if boolean(&value) != Some(false) {
-            let text = "tables declared WITH OIDS are not supported";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+            return Err(not_supported("tables declared WITH OIDS are not supported"));
         }
     }
     check_table(&parameters, create.partition_by.is_some())?;

@@ -3,10 +3,11 @@
 use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
 use sql_schema::links;
 use sql_statement::context::StatementContext;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
 use crate::change::Table;
+use crate::errors::invalid_table;
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::rows;
@@ -21,7 +22,7 @@ pub(super) async fn set_logged(
         let name = &old.name;
         let text =
             format!("cannot change logged status of table \"{name}\" because it is temporary");
-        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+        return Err(invalid_table(text));
     }
     let persistence = if logged { Persistence::Permanent } else { Persistence::Unlogged };
     Catalog::of(cx).update(old, TableDescriptor { persistence, ..(**old).clone() })?;

@@ -20,7 +20,10 @@ use super::foreign_key::deferral_of;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
 use crate::columns::column;
-use crate::errors::{invalid_object, not_supported_for, notice, undefined_object};
+use crate::errors::{
+    duplicate_object, invalid_object, not_supported, not_supported_for, notice, undefined_object,
+    wrong_type,
+};
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Cascade, Propagate};
 use crate::{definition, lookup};
@@ -44,7 +47,7 @@ impl Run for AlterTrigger {
         if let Some((_, above)) = above(&mut Catalog::of(cx), &table, trigger).await? {
             let text =
                 format!("cannot rename trigger \"{}\" on table \"{}\"", self.name, table.name);
-            return Err(unsupported(&text).hint(format!(
+            return Err(not_supported(text).hint(format!(
                 "Rename the trigger on the partitioned table \"{above}\" instead."
             )));
         }
@@ -62,10 +65,6 @@ impl Run for DropTrigger {
     }
 }
 
-fn unsupported(text: &str) -> SqlError {
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
-}
-
 /// Returns the undefined trigger error (42704).
 pub(crate) fn no_trigger(table: &TableDescriptor, name: &str) -> SqlError {
     undefined_object(format!("trigger \"{name}\" for table \"{}\" does not exist", table.name))
@@ -74,10 +73,8 @@ pub(crate) fn no_trigger(table: &TableDescriptor, name: &str) -> SqlError {
 /// Fails with 42809 if the relation kind does not support the trigger.
 fn check_kind(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> {
     let name = &table.name;
-    let wrong = |is: &str, detail: &str| {
-        let text = format!("\"{name}\" is {is}");
-        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).detail(detail))
-    };
+    let wrong =
+        |is: &str, detail: &str| Err(wrong_type(format!("\"{name}\" is {is}")).detail(detail));
     match table.object_kind() {
         _ if table.is_virtual() => {
             let text = format!("permission denied: \"{name}\" is a system catalog");
@@ -105,10 +102,10 @@ fn check_kind(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> 
 /// Rejects incompatible trigger clauses.
 fn check_parts(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> {
     if create.is_constraint && create.replace {
-        return Err(unsupported("CREATE OR REPLACE CONSTRAINT TRIGGER is not supported"));
+        return Err(not_supported("CREATE OR REPLACE CONSTRAINT TRIGGER is not supported"));
     }
     if create.is_row && create.events.contains(&"TRUNCATE") {
-        return Err(unsupported("TRUNCATE FOR EACH ROW triggers are not supported"));
+        return Err(not_supported("TRUNCATE FOR EACH ROW triggers are not supported"));
     }
     if create.timing != "INSTEAD OF" {
         return check_referencing(table, create);
@@ -119,7 +116,7 @@ fn check_parts(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()>
         () if !create.columns.is_empty() => "INSTEAD OF triggers cannot have column lists",
         () => return check_referencing(table, create),
     };
-    Err(unsupported(refused))
+    Err(not_supported(refused))
 }
 
 /// Validates the REFERENCING clause.
@@ -132,13 +129,12 @@ fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResu
     if all.iter().any(|(_, is_table, _)| !is_table) {
         let text = "ROW variable naming in the REFERENCING clause is not supported";
         return Err(
-            unsupported(text).hint("Use OLD TABLE or NEW TABLE for naming transition tables.")
+            not_supported(text).hint("Use OLD TABLE or NEW TABLE for naming transition tables.")
         );
     }
     if table.is_view() {
         let text = format!("\"{}\" is a view", table.name);
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
-            .detail("Triggers on views cannot have transition tables."));
+        return Err(wrong_type(text).detail("Triggers on views cannot have transition tables."));
     }
     let refused = match () {
         () if create.timing != "AFTER" => {
@@ -149,7 +145,7 @@ fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResu
         () if does("TRUNCATE") => "TRUNCATE triggers with transition tables are not supported",
         () if create.is_row && table.is_partitioned() => {
             let text = format!("\"{}\" is a partitioned table", table.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).detail(
+            return Err(wrong_type(text).detail(
                 "ROW triggers with transition tables are not supported on partitioned tables.",
             ));
         }
@@ -168,7 +164,7 @@ fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResu
         () => "",
     };
     if !refused.is_empty() {
-        return Err(unsupported(refused));
+        return Err(not_supported(refused));
     }
     for is_new in [true, false] {
         let (word, other) = if is_new { ("NEW", "INSERT") } else { ("OLD", "DELETE") };
@@ -207,7 +203,7 @@ fn check_condition(table: &TableDescriptor, create: &CreateTrigger, when: &Expr)
             "DELETE trigger's WHEN condition cannot reference NEW values"
         }
         () if when.any(&mut |part| matches!(part, Expr::Subquery { .. })) => {
-            return Err(unsupported("cannot use subquery in trigger WHEN condition"));
+            return Err(not_supported("cannot use subquery in trigger WHEN condition"));
         }
         () => "",
     };
@@ -372,7 +368,7 @@ fn replaced(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<Option
         () if known.constraint.is_some() => format!("{what} is a constraint trigger"),
         () => return Ok(Some(known.oid)),
     };
-    Err(SqlError::new(SqlState::DUPLICATE_OBJECT, refused))
+    Err(duplicate_object(refused))
 }
 
 /// Drops a trigger's copies from partitions.
@@ -422,7 +418,7 @@ pub(super) async fn propagate_triggers(
         if old.trigger(&whole.name).is_some() {
             let (name, table) = (&whole.name, &old.name);
             let text = format!("trigger \"{name}\" for relation \"{table}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+            return Err(duplicate_object(text));
         }
         let columns = super::counterpart::there(above, &whole.columns, &old);
         let columns = columns.ok_or_else(|| SqlError::internal("a partition without a column"))?;
@@ -461,7 +457,7 @@ async fn rename_trigger(
     let old = cx.begin_change(table).await?;
     if old.trigger(to).is_some() {
         let text = format!("trigger \"{to}\" for relation \"{}\" already exists", old.name);
-        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+        return Err(duplicate_object(text));
     }
     let mut table = (*old).clone();
     if let Some(trigger) = old.triggers.iter().find(|trigger| trigger.oid == oid) {

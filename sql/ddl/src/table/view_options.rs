@@ -7,10 +7,11 @@ use sql_catalog::descriptor::view::CheckOption;
 use sql_parse::ViewCheck;
 use sql_planner::bind::Writable;
 use sql_statement::context::StatementContext;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 
 use crate::catalog::Catalog;
 use crate::change::Table;
+use crate::errors::not_supported;
 
 pub(crate) fn check_option(spec: ViewCheck) -> CheckOption {
     match spec {
@@ -47,7 +48,7 @@ pub(crate) async fn writable(cx: &mut StatementContext<'_>, view: &Table) -> Sql
         cx.bind_with(&[], |environment| sql_planner::writable(view, environment)).await?;
     if let (Some(_), Some(reason)) = (view.view().and_then(|view| view.check), writable.refused) {
         let text = "WITH CHECK OPTION is supported only on automatically updatable views";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).hint(reason));
+        return Err(not_supported(text).hint(reason));
     }
     Ok(writable)
 }
