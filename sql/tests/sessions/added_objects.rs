@@ -1,16 +1,16 @@
 //! Tests geometry, user-defined casts and text search objects across nodes, upgrades and backups.
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::object_store::MemoryStore;
-use sql::session::{Session, SqlEngine, Value};
-use txn::Env;
-use txn::db::{Config, Db};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use sql::session::{Session, Value};
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
-use super::backups::{enter, first, new_cluster};
+use super::backups::new_cluster;
 use super::transcript::Transcript;
-use super::{engine, ok, run, session, state, text};
+use super::{
+    engine, first, new_session, ok, run, session, session_in, state, text, two_sessions,
+    unfinalized_session,
+};
 
 const OBJECTS: &str = "
     create extension unaccent;
@@ -41,11 +41,7 @@ async fn execute(session: &mut Session, statement: &str, values: &[Value]) -> St
 
 #[tokio::test(start_paused = true)]
 async fn they_wait_for_the_upgrade_to_be_finalized() {
-    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
-    version.activate(ClusterVersion(2));
-    let env = Env { version: version.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut root = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
+    let (mut root, version) = unfinalized_session(ClusterVersion(2));
     ok(&mut root, "create type box as (n int); create table own (b box, v tsvector)").await;
     let gated = [
         "create table a (p point[])",
@@ -92,8 +88,7 @@ async fn another_node_sees_each_change() {
 
 #[tokio::test(start_paused = true)]
 async fn an_uncommitted_cast_delays_no_query_of_other_types() {
-    let engine = engine(&LocalCluster::new());
-    let (mut one, mut two) = (session(&engine), session(&engine));
+    let (mut one, mut two) = two_sessions();
     ok(&mut one, "create type own as enum ('a')").await;
     ok(&mut one, "begin; create cast (own as int) with inout").await;
     ok(&mut one, "create text search configuration own (copy = english)").await;
@@ -104,7 +99,7 @@ async fn an_uncommitted_cast_delays_no_query_of_other_types() {
 
 #[tokio::test(start_paused = true)]
 async fn geometric_parameters_can_be_binary() {
-    let mut client = session(&engine(&LocalCluster::new()));
+    let mut client = new_session();
     let numbers = |all: &[f64]| all.iter().flat_map(|it| it.to_be_bytes()).collect::<Vec<u8>>();
     let polygon = [vec![0, 0, 0, 2], numbers(&[0.0, 0.0, 1.5, 2.0])].concat();
     let values = [numbers(&[0.0, 3.0, 2.0, 1.0]), polygon].map(|it| Value::Binary(it.into()));
@@ -117,7 +112,7 @@ async fn they_survive_a_copy_and_a_restore() {
     let store = MemoryStore::default();
     let (old, mut root) = new_cluster(&store);
     ok(&mut root, "create database shop").await;
-    ok(&mut enter(&old, "shop").await, OBJECTS).await;
+    ok(&mut session_in(&old, "shop").await, OBJECTS).await;
     ok(&mut root, "backup database shop into '/shop'").await;
     ok(&mut root, "create database copy template shop").await;
     // In this cluster the backup's IDs belong to other objects.
@@ -126,7 +121,7 @@ async fn they_survive_a_copy_and_a_restore() {
     ok(&mut other, "restore from '/shop'").await;
     let expected = ["fr,'hotel':1,'hotel':1,2", "fr,'foret':1,'foret':1,3", "SELECT 2"];
     for (engine, database) in [(&old, "copy"), (&new, "shop")] {
-        let mut client = enter(engine, database).await;
+        let mut client = session_in(engine, database).await;
         ok(&mut client, "insert into note (body, spot) values ('Forêts', '(1,3)')").await;
         assert_eq!(ok(&mut client, NOTES).await, expected);
         let cast = "select 'fine'::mood + 1, obj_description(oid, 'pg_cast') from pg_cast

@@ -1,23 +1,16 @@
 //! Privileges of jobs, old snapshots and copies, and of statements that end other sessions.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, login, resume_jobs};
-use txn::db::{Config, Db};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, session, state};
+use super::{engine, engine_in, first, ok, pause, session, state, unfinalized};
 
 async fn connect(engine: &Arc<SqlEngine>, role: &str, database: &str) -> Session {
     let (login, engine) = login(engine, role, database).await.expect("logs in");
     Session::new(engine, role, database, &[]).expect("opens").of_role(login)
-}
-
-async fn first(session: &mut Session, text: &str) -> String {
-    ok(session, text).await.remove(0)
 }
 
 const TTL: &str =
@@ -47,7 +40,7 @@ async fn run_job(owner: &str, job: &str, code: &str) -> (String, String, String)
     ok(&mut root, &setup).await;
     ok(&mut root, job).await;
     ok(&mut root, "reset role").await;
-    tokio::time::sleep(Duration::from_secs(70)).await;
+    pause(70_000).await;
     let callers = "select coalesce(string_agg(distinct who, ' '), '') from log";
     let left = first(&mut root, "select count(*) from s").await;
     (first(&mut root, callers).await, left, ok(&mut root, "show jobs").await.join(";"))
@@ -103,13 +96,13 @@ async fn a_schedule_runs_defaults_and_calls_as_a_client_would() {
 
 #[tokio::test(start_paused = true)]
 async fn the_creator_of_a_trigger_is_stored_only_after_the_upgrade() {
-    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
+    let cluster = LocalCluster::new();
+    let version = NodeVersion::new(VersionRange::BUILD);
     let earlier = NodeVersion::new(VersionRange::new(ClusterVersion::BASE, ClusterVersion(2)));
     let [mut new, mut old] = [version.clone(), earlier].map(|version| {
         version.activate(ClusterVersion(2));
         let env = txn::Env { version, ..cluster.env.clone() };
-        let db = Db::new(env.clone(), cluster.clone(), Config::default());
-        session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)))
+        session(&engine_in(&cluster, env))
     });
     let attach = "create or replace trigger t before update on s
         for each row execute function suppress_redundant_updates_trigger()";
@@ -209,7 +202,7 @@ async fn a_copy_of_the_past_needs_ownership_of_everything_in_it() {
         let mut app = connect(&engine, "app", "app").await;
         ok(&mut app, "create table own ()").await;
         ok(&mut admin, then).await;
-        tokio::time::sleep(Duration::from_secs(10)).await;
+        pause(10_000).await;
         ok(&mut admin, since).await;
         if !is_allowed {
             assert_eq!(state(&mut app, COPY).await, "42501", "{then}; {since}");
@@ -233,12 +226,12 @@ async fn force_ends_only_the_sessions_that_the_role_may_signal() {
     let mut admin = connect(&engine, "admin", "app").await.with_connection_id(3);
     assert_eq!(state(&mut app, DROP).await, "42501");
     assert_eq!(state(&mut app, "select pg_terminate_backend(3)").await, "42501");
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    pause(2_000).await;
     ok(&mut admin, "create table t ()").await;
     ok(&mut other, "select 1").await;
     drop(admin);
     let leaves = async move {
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        pause(2_000).await;
         other.fatal_error().map(|error| error.state.0)
     };
     assert_eq!(tokio::join!(Box::pin(ok(&mut app, DROP)), Box::pin(leaves)).1, Some("57P01"));
@@ -246,11 +239,9 @@ async fn force_ends_only_the_sessions_that_the_role_may_signal() {
 
 #[tokio::test(start_paused = true)]
 async fn object_grants_wait_for_the_upgrade() {
-    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
-    version.activate(ClusterVersion::from_field(2));
-    let env = txn::Env { version: version.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut root = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
+    let cluster = LocalCluster::new();
+    let (node, version) = unfinalized(&cluster, ClusterVersion(2));
+    let mut root = session(&node);
     ok(&mut root, "create role app; create type mood as enum ()").await;
     let changes = [
         "revoke usage on type mood from public",

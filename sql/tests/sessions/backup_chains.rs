@@ -2,23 +2,19 @@
 
 use std::sync::Arc;
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::object_store::MemoryStore;
 use sql::session::{SqlEngine, resume_jobs};
 use txn::Env;
-use txn::db::{Config, Db};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use txn_testing::{CrashableScope, LocalCluster};
 
-use super::backups::{TABLE, attach, enter, first, kinds, mark_time, new_cluster, stored};
+use super::backups::{TABLE, attach, kinds, mark_time, new_cluster, stored};
 use super::jobs::{comes_to, youngest};
-use super::schema::pause;
 use super::transcript::Transcript;
-use super::{engine, ok, session, state};
+use super::{engine, engine_in, first, ok, pause, session, session_in, state, unfinalized};
 
 fn node(cluster: &Arc<LocalCluster>, env: Env, store: &MemoryStore) -> Arc<SqlEngine> {
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    attach(SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)), store)
+    attach(engine_in(cluster, env), store)
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,10 +54,8 @@ async fn a_job_closes_one_chain_and_starts_the_next_wherever_its_node_crashes() 
 #[tokio::test(start_paused = true)]
 async fn a_restore_pauses_ttl_during_and_after_the_upgrade() {
     let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
-    let version = NodeVersion::new(VersionRange::BUILD);
-    version.activate(ClusterVersion(2));
-    let mut root =
-        session(&node(&cluster, Env { version: version.clone(), ..cluster.env.clone() }, &store));
+    let (engine, version) = unfinalized(&cluster, ClusterVersion(2));
+    let mut root = session(&attach(engine, &store));
     ok(&mut root, "create table t (a int primary key) with (ttl_expire_after = '1 day')").await;
     ok(&mut root, "backup table t into '/b'").await;
     for name in ["during", "afterwards"] {
@@ -109,10 +103,8 @@ async fn settings_schedules_and_closing_increments_wait_for_cluster_version_3() 
     let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
     // A new cluster's clock starts in the past of an older one's.
     let mut others = vec![new_cluster(&store).1, new_cluster(&store).1];
-    let version = NodeVersion::new(VersionRange::BUILD);
-    version.activate(ClusterVersion(2));
-    let mut root =
-        session(&node(&cluster, Env { version: version.clone(), ..cluster.env.clone() }, &store));
+    let (engine, version) = unfinalized(&cluster, ClusterVersion(2));
+    let mut root = session(&attach(engine, &store));
     ok(&mut root, "alter system set work_mem = '9MB'").await;
     ok(&mut root, "create schedule s recurring '@yearly' as select 'a scheduled text'").await;
     ok(&mut root, TABLE).await;
@@ -151,7 +143,7 @@ async fn a_database_brings_its_schedules_and_their_roles_but_no_secret() {
     ok(&mut root, schedules).await;
     assert_eq!(kinds(&mut root, backup).await, ["incremental"]);
     ok(&mut root, "create database copy template defaultdb").await;
-    assert_eq!(ok(&mut enter(&engine, "copy").await, "show schedules").await, ["SHOW"]);
+    assert_eq!(ok(&mut session_in(&engine, "copy").await, "show schedules").await, ["SHOW"]);
 
     let (engine, mut other) = new_cluster(&store);
     resume_jobs(&engine);

@@ -3,17 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::object_store::MemoryStore;
 use sql::session::{Session, SqlEngine, resume_jobs};
-use txn::Env;
-use txn::db::{Config, Db, TxnOptions};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
-use txn_testing::{CrashableScope, LocalCluster};
+use txn::db::TxnOptions;
+use txn::version::ClusterVersion;
+use txn_testing::LocalCluster;
 
 use super::jobs::{comes_to, youngest};
-use super::schema::pause;
-use super::{engine, ok, run, session, state};
+use super::{crashable, engine, first, ok, pause, run, session, session_in, state, unfinalized};
 
 const LOAD: &str = include_str!("../../testdata/backup/load.sql");
 const READ: &str = include_str!("../../testdata/backup/read.sql");
@@ -28,15 +25,6 @@ pub(super) fn attach(engine: Arc<SqlEngine>, store: &MemoryStore) -> Arc<SqlEngi
 pub(super) fn new_cluster(store: &MemoryStore) -> (Arc<SqlEngine>, Session) {
     let engine = attach(engine(&LocalCluster::new()), store);
     (engine.clone(), session(&engine))
-}
-
-pub(super) async fn enter(engine: &Arc<SqlEngine>, database: &str) -> Session {
-    let engine = engine.of_database(database).await.expect(database);
-    Session::new(engine, "postgres", database, &[]).expect("opens")
-}
-
-pub(super) async fn first(session: &mut Session, text: &str) -> String {
-    ok(session, text).await.remove(0)
 }
 
 /// Returns a time that lies strictly between the statements before and after it.
@@ -68,7 +56,7 @@ async fn every_kind_of_object_survives_a_copy_and_a_restore() {
     ok(&mut root, "alter database shop set work_mem = '7MB'").await;
     ok(&mut root, "comment on database shop is 'a database'").await;
     ok(&mut root, TABLE).await;
-    let mut shop = enter(&old, "shop").await;
+    let mut shop = session_in(&old, "shop").await;
     ok(&mut shop, LOAD).await;
     ok(&mut shop, "create temp table scratch () inherits (watched)").await;
     ok(&mut root, "backup into '/all'").await;
@@ -83,7 +71,7 @@ async fn every_kind_of_object_survives_a_copy_and_a_restore() {
     ok(&mut in_part, TABLE).await;
     ok(&mut in_part, "restore from '/shop' with new_db_name = store").await;
     for (engine, database) in [(&old, "copy"), (&whole, "shop"), (&part, "store")] {
-        let mut session = enter(engine, database).await;
+        let mut session = session_in(engine, database).await;
         assert_eq!(ok(&mut session, READ).await, expected, "{database}");
         let zone = first(&mut session, "show zone configuration for table purchase").await;
         assert!(zone.contains("86400"), "{zone}");
@@ -130,7 +118,7 @@ async fn a_restored_table_reuses_or_brings_its_dependencies() {
     assert!(error.unwrap_err().message.contains("\"app.mood\" exists and differs"));
 
     ok(&mut root, "restore from '/b' with into_db = other").await;
-    let mut other = enter(&engine, "other").await;
+    let mut other = session_in(&engine, "other").await;
     assert_eq!(ok(&mut other, "select * from customer order by id").await, rows);
     let insert = "insert into customer default values returning id, ticket";
     assert_eq!(first(&mut other, insert).await, "4,103");
@@ -139,7 +127,7 @@ async fn a_restored_table_reuses_or_brings_its_dependencies() {
     // A newer backup of another database has a table of the same name.
     ok(&mut root, "backup database other into '/b'").await;
     ok(&mut root, "restore table customer from '/b' with into_db = third").await;
-    let mut third = enter(&engine, "third").await;
+    let mut third = session_in(&engine, "third").await;
     assert_eq!(ok(&mut third, "select * from customer order by id").await, rows);
     assert_eq!(state(&mut third, "restore table event from '/b'").await, "22023");
 }
@@ -170,7 +158,8 @@ async fn a_chain_restores_every_time_that_it_covers() {
         ok(&mut root, &format!("{restore} {as_of} with new_db_name = r{number}")).await;
         ok(&mut root, &format!("create database c{number} template defaultdb {as_of}")).await;
         for name in [format!("r{number}"), format!("c{number}")] {
-            let found = ok(&mut enter(&engine, &name).await, "select * from t order by a").await;
+            let found =
+                ok(&mut session_in(&engine, &name).await, "select * from t order by a").await;
             assert_eq!(found, rows, "{name}");
         }
     }
@@ -242,7 +231,7 @@ async fn encryption_hides_the_data_and_no_record_keeps_a_secret() {
     }
     assert_eq!(kinds(&mut root, &format!("verify backup in {url}")).await.len(), 2);
     ok(&mut root, &format!("{restore}, encryption_passphrase = 'zzz'")).await;
-    assert_eq!(first(&mut enter(&engine, "r").await, "select count(*) from t").await, "150");
+    assert_eq!(first(&mut session_in(&engine, "r").await, "select count(*) from t").await, "150");
     let catalog = stored(&engine, &[sql::row::SYSTEM_PREFIX]).await;
     assert!(!catalog.iter().any(|value| has(value, "zzz")));
 }
@@ -256,10 +245,8 @@ async fn another_node_resumes_a_backup_and_a_restore() {
     ok(&mut root, &TABLE.replace("150", "600")).await;
     store.state().latency_ms = 500;
     for text in ["backup table t into '/b' with", "restore from '/b' with new_table_name = u,"] {
-        let life = Arc::new(CrashableScope::default());
-        let env = Env { tasks: life.clone(), ..cluster.env.clone() };
-        let db = Db::new(env.clone(), cluster.clone(), Config::default());
-        let mortal = attach(SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)), &store);
+        let (mortal, life) = crashable(&cluster);
+        let mortal = attach(mortal, &store);
         ok(&mut session(&mortal), &format!("{text} detached")).await;
         while youngest(&mut root).await.2 == 0 {
             assert_eq!(youngest(&mut root).await.1, "running");
@@ -363,10 +350,8 @@ async fn a_schedule_extends_and_expires_chains() {
 
 #[tokio::test(start_paused = true)]
 async fn backups_and_copies_wait_for_the_upgrade_to_be_finalized() {
-    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
-    let env = Env { version: version.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let engine = SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES));
+    let cluster = LocalCluster::new();
+    let (engine, version) = unfinalized(&cluster, ClusterVersion::BASE);
     let mut root = session(&attach(engine, &MemoryStore::default()));
     let gated = ["backup into '/b'", "restore from '/b'", "create database x template defaultdb"];
     for text in gated {

@@ -1,17 +1,15 @@
 //! Tests COPY and the request counts of bulk statements.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kv::keys::Space;
 use sql::error::SqlError;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::{Session, SqlEngine, Step};
-use txn::db::{Config, Db};
+use sql::session::Session;
+use txn::db::Config;
 use txn_testing::LocalCluster;
 
 use crate::transcript::Transcript;
-use crate::{engine, ok, run, session};
+use crate::{configured, copy_chunks, engine, ok, pause, run, session};
 
 struct World {
     cluster: Arc<LocalCluster>,
@@ -30,7 +28,7 @@ impl World {
     }
 
     async fn ok(&mut self, text: &str) -> Vec<String> {
-        self.run(text).await.unwrap_or_else(|error| panic!("{text}: {error} {:?}", error.detail))
+        ok(&mut self.session, text).await
     }
 
     /// Counts the batch requests that a statement sends.
@@ -42,14 +40,8 @@ impl World {
 
     /// COPY of lines, each a message of its own.
     async fn copy(&mut self, command: &str, lines: &[String]) -> Result<Vec<String>, SqlError> {
-        let mut output = Transcript::default();
-        let step = self.session.simple_query(command, &mut output).await?;
-        assert!(matches!(step, Step::CopyIn { .. }));
-        for line in lines {
-            self.session.copy_data(format!("{line}\n").as_bytes()).await?;
-        }
-        self.session.copy_done(&mut output).await?;
-        Ok(output.lines)
+        let chunks: Vec<_> = lines.iter().map(|line| format!("{line}\n")).collect();
+        Ok(copy_chunks(&mut self.session, command, &chunks).await?.lines)
     }
 }
 
@@ -62,8 +54,7 @@ fn lines(numbers: impl Iterator<Item = u32>) -> Vec<String> {
 async fn a_block_of_single_rows_may_be_larger_than_its_buffer() {
     let cluster = LocalCluster::new();
     let config = Config { flush_keys: 20, max_buffer_keys: 50, ..Config::default() };
-    let db = Db::new(cluster.env.clone(), cluster.clone(), config);
-    let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
+    let engine = configured(&cluster, config);
     let mut session = session(&engine);
     ok(&mut session, "create table t (id int primary key)").await;
     ok(&mut session, "begin").await;
@@ -102,7 +93,7 @@ async fn no_statement_sends_a_request_per_row() {
     world.ok("create table h (a int, b int)").await;
     // With a cached descriptor, inserting into a table without a primary key needs no read.
     world.ok("insert into h values (1, 2)").await;
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     assert_eq!(world.requests_of("insert into h values (1, 2)").await, 1, "the commit");
     for text in [
         "truncate h",
@@ -212,7 +203,7 @@ async fn truncate_writes_one_entry_per_index() {
     let mut other = crate::session(&engine);
     ok(&mut other, "begin; select a from t where a = 1400 for key share").await;
     let deleting = tokio::spawn(async move { (ok(&mut session, "delete from t").await, session) });
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    pause(2_000).await;
     assert!(!deleting.is_finished());
     ok(&mut other, "commit").await;
     let (deleted, mut session) = deleting.await.unwrap();

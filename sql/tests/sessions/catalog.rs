@@ -1,13 +1,9 @@
 //! Tests catalog changes that involve several nodes or sessions, or a cluster version.
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::SqlEngine;
-use txn::Env;
-use txn::db::{Config, Db};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, session, state};
+use super::{engine, first, new_session, ok, session, state, two_sessions, unfinalized_session};
 
 #[tokio::test(start_paused = true)]
 async fn cached_plans_on_other_nodes_see_a_new_overload() {
@@ -29,17 +25,14 @@ async fn cached_plans_on_other_nodes_see_a_new_overload() {
 
 #[tokio::test(start_paused = true)]
 async fn statistics_objects_are_stored_once_the_upgrade_is_finalized() {
-    let cluster = LocalCluster::new();
-    let env = Env { version: NodeVersion::new(VersionRange::BUILD), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut client = session(&SqlEngine::new(db, env.clone(), Memory::new(DEFAULT_NODE_BYTES)));
+    let (mut client, version) = unfinalized_session(ClusterVersion::BASE);
     let (create, count) =
         ("create statistics s on a, b from t", "select count(*) from pg_statistic_ext");
     ok(&mut client, "create table t (a int, b int)").await;
     ok(&mut client, create).await;
     assert_eq!(ok(&mut client, count).await[0], "0");
     ok(&mut client, "alter statistics s rename to r; drop statistics r").await;
-    env.version.activate(ClusterVersion::NEWEST);
+    version.activate(ClusterVersion::NEWEST);
     assert_eq!(state(&mut client, "drop statistics s").await, "42704");
     ok(&mut client, create).await;
     assert_eq!(ok(&mut client, count).await[0], "1");
@@ -47,7 +40,7 @@ async fn statistics_objects_are_stored_once_the_upgrade_is_finalized() {
 
 #[tokio::test(start_paused = true)]
 async fn reindex_rebuilds_small_and_large_tables_in_every_form() {
-    let mut client = session(&engine(&LocalCluster::new()));
+    let mut client = new_session();
     let define = |step| {
         format!(
             "create or replace function f(int) returns int immutable language plpgsql
@@ -58,7 +51,7 @@ async fn reindex_rebuilds_small_and_large_tables_in_every_form() {
     let load = "create table t (a int primary key); create unique index i on t (f(a));
                 insert into t select generate_series(1, 150)";
     ok(&mut client, load).await;
-    let database = ok(&mut client, "select current_database()").await.remove(0);
+    let database = first(&mut client, "select current_database()").await;
     let mut step = 0;
     for threshold in [40, 100_000] {
         ok(&mut client, &format!("set ingest_threshold = {threshold}")).await;
@@ -75,8 +68,7 @@ async fn reindex_rebuilds_small_and_large_tables_in_every_form() {
 
 #[tokio::test(start_paused = true)]
 async fn listings_omit_the_temporary_tables_of_other_sessions() {
-    let engine = engine(&LocalCluster::new());
-    let (mut one, mut two) = (session(&engine), session(&engine));
+    let (mut one, mut two) = two_sessions();
     let create = "create table t (a int); create view v as table t; create schema app;
                   create table app.u (); create temp table scratch (n serial)";
     ok(&mut one, create).await;
@@ -85,7 +77,7 @@ async fn listings_omit_the_temporary_tables_of_other_sessions() {
         assert_eq!(ok(&mut one, &count).await[0], "1");
         assert_eq!(ok(&mut two, &count).await[0], "0");
     }
-    let owner = ok(&mut two, "select current_user").await.remove(0);
+    let owner = first(&mut two, "select current_user").await;
     let listed = |row: &str| format!("{row},{owner}");
     assert_eq!(
         ok(&mut two, "show tables").await[..2],

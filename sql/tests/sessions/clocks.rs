@@ -6,15 +6,12 @@ use std::time::Duration;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use kv::clock::{Clock, TimeSource};
 use kv::ids::NodeId;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine};
 use txn::Env;
-use txn::db::{Config, Db};
 use txn_testing::{FaultTrigger, LocalCluster, MAX_OFFSET, SendFault};
 
 use super::jobs::youngest;
-use super::schema::pause;
-use super::{engine, ok, run, session, state};
+use super::{engine, engine_in, ok, pause, run, session, state};
 
 /// Four fifths of the maximum offset behind another clock.
 struct Behind(Clock);
@@ -37,8 +34,7 @@ impl TimeSource for Behind {
 fn node_behind(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
     let clock = Clock::new(Arc::new(Behind(cluster.env.clock.clone())), MAX_OFFSET);
     let env = Env { node_id: NodeId(2), clock, ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES))
+    engine_in(cluster, env)
 }
 
 /// Opens a session on a node with a slow clock.

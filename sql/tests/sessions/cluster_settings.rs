@@ -2,11 +2,11 @@
 
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, session, state};
+use super::{engine, new_session, ok, session, state, two_sessions};
 
 #[tokio::test(start_paused = true)]
 async fn invalid_and_forbidden_changes_are_refused() {
-    let mut client = session(&engine(&LocalCluster::new()));
+    let mut client = new_session();
     for (change, expected) in [
         ("gc.agee = '1h'", "42704"),
         ("gc.age = '1s'", "22023"),
@@ -34,8 +34,7 @@ async fn invalid_and_forbidden_changes_are_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn open_sessions_follow_defaults_between_transactions() {
-    let engine = engine(&LocalCluster::new());
-    let (mut admin, mut client) = (session(&engine), session(&engine));
+    let (mut admin, mut client) = two_sessions();
     ok(&mut client, "BEGIN").await;
     ok(&mut admin, "ALTER SYSTEM SET work_mem = '8MB'").await;
     assert_eq!(ok(&mut admin, "SELECT pg_reload_conf()").await[0], "t");

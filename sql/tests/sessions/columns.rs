@@ -6,12 +6,8 @@ use sql::session::{Session, resume_jobs};
 use txn_testing::LocalCluster;
 
 use super::jobs::{agrees, begin, comes_to, on_mortal_node, write, youngest};
-use super::schema::{large, lock_row, pause};
-use super::{engine, ok, session, state};
-
-async fn first(session: &mut Session, text: &str) -> String {
-    ok(session, text).await.swap_remove(0)
-}
+use super::schema::{large, lock_row};
+use super::{engine, first, new_session, ok, pause, session, state};
 
 /// Returns the table's column and index definitions.
 async fn shape(session: &mut Session) -> Vec<String> {
@@ -100,7 +96,7 @@ async fn a_row_keeps_the_default_that_it_has_got_first() {
 
 #[tokio::test(start_paused = true)]
 async fn a_column_that_cannot_be_filled_leaves_nothing() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     large(&mut one).await;
     ok(&mut one, "alter table t add unique (c), alter b set not null, add j json").await;
     let before = shape(&mut one).await;
@@ -152,7 +148,7 @@ async fn a_concurrent_view_prevents_a_type_change() {
 /// Each change uses a new stored column ID, while rows retain the earlier values.
 #[tokio::test(start_paused = true)]
 async fn a_column_changes_its_type_again_and_again() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     large(&mut one).await;
     ok(&mut one, "create index by_job on t (b desc); comment on column t.b is 'kept'").await;
     for change in [
@@ -204,7 +200,7 @@ async fn integers_are_widened_in_place() {
 
 #[tokio::test(start_paused = true)]
 async fn a_view_over_a_function_survives_changes_of_its_row_type() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     let schema = "create type pair as (x int, y int);
         create table t as select array[(7, 8)::pair] pairs;
         create view numbered as select n from t, unnest(pairs) with ordinality u (a, b, n);

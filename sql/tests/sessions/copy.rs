@@ -6,17 +6,11 @@ use super::*;
 
 /// A COPY FROM STDIN with its data.
 async fn copy_in(session: &mut Session, text: &str, data: &str) -> Result<Vec<String>, SqlError> {
-    let mut output = Transcript::default();
-    let step = session.simple_query(text, &mut output).await?;
-    assert!(matches!(step, Step::CopyIn { .. }));
-    session.copy_data(data.as_bytes()).await?;
-    session.copy_done(&mut output).await?;
-    Ok(output.lines)
+    Ok(copy_chunks(session, text, &[data]).await?.lines)
 }
 
 async fn filled() -> Session {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table cf (a int primary key, b text, c text)").await;
     let options = "format csv, force_not_null (b), force_null (c)";
     let data = "1,,\n2,\"\",\"\"\n3,x,\"x\"\n";
@@ -171,8 +165,7 @@ const BINARY: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\
 
 #[tokio::test(start_paused = true)]
 async fn the_binary_form_is_postgresqls_however_it_is_cut() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table cb (a int4, b text, c int8, d int2[])").await;
     for size in [1, 7, BINARY.len()] {
         let mut output = Transcript::default();

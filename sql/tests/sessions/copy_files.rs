@@ -5,19 +5,15 @@ use super::*;
 const CSV: &str = "(format csv, header)";
 
 async fn people() -> Session {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     ok(&mut session, "create table people (id int not null, name varchar(9), joined date)").await;
     session
 }
 
 /// Sends the data one byte per message, so that every boundary is tried.
 async fn load(session: &mut Session, options: &str, data: &[u8]) -> Result<(), SqlError> {
-    let mut output = Transcript::default();
-    session.simple_query(&format!("copy people from stdin {options}"), &mut output).await?;
-    for byte in data {
-        session.copy_data(&[*byte]).await?;
-    }
-    session.copy_done(&mut output).await.map(drop)
+    let bytes: Vec<_> = data.chunks(1).collect();
+    copy_chunks(session, &format!("copy people from stdin {options}"), &bytes).await.map(drop)
 }
 
 #[tokio::test(start_paused = true)]

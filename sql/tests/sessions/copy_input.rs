@@ -5,10 +5,7 @@ use super::*;
 
 /// Returns the notices and the tag of `COPY t FROM STDIN`.
 async fn copy(session: &mut Session, options: &str, data: &str) -> Result<Vec<String>, SqlError> {
-    let mut output = Transcript::default();
-    session.simple_query(&format!("copy t from stdin {options}"), &mut output).await?;
-    session.copy_data(data.as_bytes()).await?;
-    session.copy_done(&mut output).await?;
+    let output = copy_chunks(session, &format!("copy t from stdin {options}"), &[data]).await?;
     Ok(output.notices.into_iter().map(|notice| notice.message).chain(output.lines).collect())
 }
 

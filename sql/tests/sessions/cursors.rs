@@ -2,14 +2,12 @@
 //! `testdata/logic/cursors.slt`.
 
 use sql::session::{Session, TxnStatus};
-use txn_testing::LocalCluster;
 
 use crate::transcript::Transcript;
-use crate::{engine, ok, run, session, state, text};
+use crate::{new_session, ok, run, state, text};
 
 async fn filled() -> Session {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table t (a int primary key, b text)").await;
     ok(&mut session, "insert into t select g, 'x' || g from generate_series(1, 6) g").await;
     session

@@ -1,14 +1,12 @@
 //! A statement that a role may not run delays no other session.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use sql::session::{Session, login};
 use sql_parse::Statement;
-use tokio::time::timeout;
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session};
+use super::{engine, new_session, ok, outcome, pause, session};
 
 const SETUP: &str = include_str!("../../testdata/locks/denied-setup.sql");
 const CASES: &str = include_str!("../../testdata/locks/denied.sql");
@@ -45,17 +43,6 @@ fn cases() -> Vec<(&'static str, &'static str)> {
         }
     }
     all
-}
-
-/// Returns the SQLSTATE of a text, or "waits".
-pub(super) async fn outcome(session: &mut Session, text: &str, millis: u64) -> &'static str {
-    match timeout(Duration::from_millis(millis), Box::pin(run(session, text))).await {
-        Ok(result) => result.map_or_else(|error| error.state.0, |_| "00000"),
-        Err(_) => {
-            session.cancelled();
-            "waits"
-        }
-    }
 }
 
 #[test]
@@ -157,14 +144,14 @@ async fn a_denial_keeps_the_locks_that_earlier_work_needs() {
     ok(&mut guest, "begin; select nextval('shared.my_counter')").await;
     assert_eq!(outcome(&mut guest, denied, 2_000).await, "42501");
     ok(&mut root, "alter table shared.mine add y int").await;
-    tokio::time::sleep(Duration::from_secs(30)).await;
+    pause(30_000).await;
     ok(&mut guest, "rollback to s; insert into shared.mine values (2, 2); commit").await;
     assert_eq!(ok(&mut root, "select count(*), max(y) from shared.mine").await[0], "2,2");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_role_without_a_grant_option_revokes_no_column_privilege() {
-    let mut root = session(&engine(&LocalCluster::new()));
+    let mut root = new_session();
     ok(&mut root, SETUP).await;
     ok(&mut root, "grant update (n) on visible to staff").await;
     ok(&mut root, "grant select on visible to guest with grant option").await;

@@ -1,14 +1,8 @@
 //! Enums that change while others use them.
 
-use std::time::Duration;
-
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session};
-
-async fn pause(millis: u64) {
-    tokio::time::sleep(Duration::from_millis(millis)).await;
-}
+use super::{engine, ok, pause, run, session, sessions_on_two_nodes, two_sessions};
 
 /// A renamed label waits for another node's open block, which leases the table. That node can then
 /// write new labels and sees renamed ones.
@@ -44,9 +38,7 @@ async fn labels_change_behind_open_blocks() {
 /// CREATE TABLE and a concurrent enum change serialize, and the table gets all labels.
 #[tokio::test(start_paused = true)]
 async fn an_uncommitted_table_accepts_a_new_label() {
-    let cluster = LocalCluster::new();
-    let (here, there) = (engine(&cluster), engine(&cluster));
-    let (mut one, mut two) = (session(&here), session(&there));
+    let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create type mood as enum ('sad')").await;
     ok(&mut two, "select 'sad'::mood").await;
     pause(10).await;
@@ -68,9 +60,7 @@ async fn an_uncommitted_table_accepts_a_new_label() {
 /// A rolled-back label is invisible to all sessions.
 #[tokio::test(start_paused = true)]
 async fn a_label_that_is_rolled_back_is_gone() {
-    let cluster = LocalCluster::new();
-    let here = engine(&cluster);
-    let (mut one, mut two) = (session(&here), session(&here));
+    let (mut one, mut two) = two_sessions();
     ok(&mut one, "create type mood as enum ('sad')").await;
     ok(&mut one, "create table t (m mood)").await;
     ok(&mut one, "begin; alter type mood add value 'happy'; insert into t values ('happy')").await;

@@ -2,10 +2,9 @@
 
 use sql::session::Session;
 use sql::types::SqlType;
-use txn_testing::LocalCluster;
 
 use super::transcript::Transcript;
-use super::{engine, ok, session, text};
+use super::{first, new_session, ok, text};
 
 /// Returns the value at a path of a JSON plan, or -1 if there is none.
 async fn number(session: &mut Session, plan: &str, path: &str) -> f64 {
@@ -15,7 +14,7 @@ async fn number(session: &mut Session, plan: &str, path: &str) -> f64 {
 
 #[tokio::test(start_paused = true)]
 async fn reads_and_spills_belong_to_the_node_that_made_them() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     ok(&mut one, "create table t (id int primary key, body text)").await;
     ok(
         &mut one,
@@ -51,7 +50,7 @@ async fn reads_and_spills_belong_to_the_node_that_made_them() {
 
 #[tokio::test(start_paused = true)]
 async fn times_follow_the_injected_clock() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     let lines = ok(&mut one, "explain analyze select pg_sleep(2)").await;
     assert!(lines[0].starts_with("Result  (cost="), "{lines:?}");
     assert!(lines[0].ends_with(") (actual time=2000.000..2000.000 rows=1 loops=1)"), "{lines:?}");
@@ -60,8 +59,7 @@ async fn times_follow_the_injected_clock() {
 
 #[tokio::test(start_paused = true)]
 async fn options_add_their_sections_or_are_refused() {
-    let cluster = LocalCluster::new();
-    let mut one = session(&engine(&cluster));
+    let mut one = new_session();
     ok(&mut one, "set enable_seqscan = off; set statement_timeout = '1min'").await;
     let lines = ok(&mut one, "explain (settings, memory, costs off) select 1").await;
     assert_eq!(lines[1..3], ["Settings: enable_seqscan = 'off'", "Planning:"]);
@@ -75,7 +73,7 @@ async fn options_add_their_sections_or_are_refused() {
         assert_eq!(lines[lines.len() - 2], expected);
     }
     let json = "explain (analyze, serialize, settings, memory, format json) select 1";
-    let document = ok(&mut one, json).await.remove(0);
+    let document = first(&mut one, json).await;
     let read =
         "select p->'Settings'->>'enable_seqscan', p->'Serialization'->>'Format', p ? 'Planning'";
     let read = format!("{read} from jsonb_array_elements($${document}$$) p");
@@ -88,8 +86,7 @@ async fn options_add_their_sections_or_are_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn analyze_does_not_see_the_writes_of_arguments() {
-    let cluster = LocalCluster::new();
-    let mut one = session(&engine(&cluster));
+    let mut one = new_session();
     let setup = "create table t (a int primary key, b int); insert into t values (1, 0); \
         create function w() returns int language sql as 'insert into t values (2, 0) returning a'; \
         prepare p (int) as update t set b = $1";

@@ -3,8 +3,7 @@
 use sql::object_store::MemoryStore;
 use txn_testing::LocalCluster;
 
-use super::schema::pause;
-use super::{engine, ok, session, state};
+use super::{engine, first, ok, pause, session, state, two_sessions};
 
 const TABLES: &str = "create table parent (id int primary key);
                       create table child (parent int references parent);
@@ -52,8 +51,7 @@ async fn reads_and_backups_pass_an_idle_writer() {
 
 #[tokio::test(start_paused = true)]
 async fn a_time_before_a_write_was_sent_does_not_contain_it() {
-    let engine = engine(&LocalCluster::new());
-    let (mut writer, mut reader) = (session(&engine), session(&engine));
+    let (mut writer, mut reader) = two_sessions();
     for level in ["serializable", "repeatable read", "read committed"] {
         for write in [
             "delete from t",
@@ -66,7 +64,7 @@ async fn a_time_before_a_write_was_sent_does_not_contain_it() {
             ok(&mut writer, "drop table if exists t; create table t as select 1 as a").await;
             ok(&mut writer, &format!("begin isolation level {level}; select from t")).await;
             pause(10).await;
-            let time = ok(&mut reader, "select now()").await.remove(0);
+            let time = first(&mut reader, "select now()").await;
             pause(260).await;
             ok(&mut writer, write).await;
             ok(&mut writer, "commit").await;

@@ -5,15 +5,13 @@ mod conditions;
 mod partial;
 mod searches;
 
-use txn_testing::LocalCluster;
-
 use super::schema::large;
-use super::{engine, ok, run, session};
+use super::{new_session, ok, run};
 
 /// Index keys normalize equal values with different representations.
 #[tokio::test(start_paused = true)]
 async fn floats_and_padded_strings_are_found_by_their_indexes() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     ok(&mut one, "create table t (c char(3) primary key, f float8, r float4); create index of_f on t (f); create index of_r on t (r desc)").await;
     ok(&mut one, "insert into t values ('a', '-0', '-0'), ('a b', 0, 0), ('b', 'NaN', 'NaN'), ('', '-Infinity', 1.1), (e'a\\t', 1.1, null)").await;
     for (condition, index, expected) in [
@@ -37,7 +35,7 @@ async fn floats_and_padded_strings_are_found_by_their_indexes() {
 
 #[tokio::test(start_paused = true)]
 async fn sizes_are_those_of_keys_and_values() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     large(&mut one).await;
     ok(&mut one, "create index of_b on t (b); create view v as select 1; create table e ()").await;
     let sizes = "select pg_table_size('t') between 20 * 1400 and 40 * 1400, pg_relation_size('of_b') between 8 * 1400 and 20 * 1400, \

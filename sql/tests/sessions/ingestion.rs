@@ -6,7 +6,6 @@ use sql::session::resume_jobs;
 use txn::db::TxnOptions;
 
 use super::jobs::{comes_to, on_mortal_node, youngest};
-use super::schema::pause;
 use super::*;
 
 const TABLES: &str = "create table p (id int primary key); insert into p values (0), (1), (2);
@@ -40,19 +39,15 @@ async fn keys(cluster: &Arc<LocalCluster>) -> usize {
 }
 
 async fn count(session: &mut Session) -> String {
-    ok(session, "select count(*) from t").await.swap_remove(0)
+    first(session, "select count(*) from t").await
 }
 
 /// Runs a statement. `copy` loads 150 rows and then the lines that follow the word.
 async fn step(session: &mut Session, text: &str) -> Result<Vec<String>, SqlError> {
     let Some(more) = text.strip_prefix("copy") else { return run(session, text).await };
-    let mut output = Transcript::default();
-    session.simple_query("copy t from stdin (format csv, header)", &mut output).await?;
     let rows: String = (1..=150).map(|a| format!("{a},-{a},{}\n", a % 3)).collect();
-    session.copy_data(format!("a,b,c\n{rows}").as_bytes()).await?;
-    session.copy_data(more.trim().replace(' ', "\n").as_bytes()).await?;
-    session.copy_done(&mut output).await?;
-    Ok(output.lines)
+    let chunks = [format!("a,b,c\n{rows}"), more.trim().replace(' ', "\n")];
+    Ok(copy_chunks(session, "copy t from stdin (format csv, header)", &chunks).await?.lines)
 }
 
 /// Scripts, with the number of indexes that they leave ingested.

@@ -5,7 +5,7 @@ use sql_schema::jobs::{self, Job, Status, Task};
 use txn::db::TxnOptions;
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, session};
+use super::{engine, new_session, ok};
 
 #[tokio::test(start_paused = true)]
 async fn the_last_backup_of_each_target_outlasts_newer_jobs() {
@@ -36,7 +36,7 @@ async fn the_last_backup_of_each_target_outlasts_newer_jobs() {
 
 #[tokio::test(start_paused = true)]
 async fn the_job_of_a_unique_index_is_listed_as_unique() {
-    let mut root = session(&engine(&LocalCluster::new()));
+    let mut root = new_session();
     ok(&mut root, "create table t (a int); insert into t select generate_series(1, 2000)").await;
     ok(&mut root, "create unique index concurrently u on t (a)").await;
     assert!(ok(&mut root, "show jobs").await[0].contains("CREATE UNIQUE INDEX u ON public.t"));

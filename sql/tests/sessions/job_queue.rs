@@ -8,8 +8,7 @@ use sql::session::Session;
 use tokio::time::Instant;
 use txn_testing::LocalCluster;
 
-use super::schema::pause;
-use super::{engine, ok, session};
+use super::{engine, ok, pause, session};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/locks/queue.sql");
 const ROUNDS: u64 = 20;

@@ -4,26 +4,21 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use sql::error::SqlError;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, resume_jobs};
 use tokio::task::JoinHandle;
-use txn::Env;
-use txn::db::{Config, Db};
 use txn_testing::{CrashableScope, LocalCluster};
 
-use super::schema::{large, lock_row, pause};
-use super::{engine, ok, run, session};
+use super::schema::{large, lock_row};
+use super::{crashable, engine, new_session, ok, pause, rows, run, session};
 
 /// A node that can crash, and a statement that runs there.
 pub(super) fn on_mortal_node(
     cluster: &Arc<LocalCluster>,
     text: &'static str,
 ) -> Arc<CrashableScope> {
-    let life = Arc::new(CrashableScope::default());
-    let env = Env { tasks: life.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut session = session(&SqlEngine::new(db, env.clone(), Memory::new(DEFAULT_NODE_BYTES)));
-    env.tasks.spawn("client", Box::pin(async move { drop(run(&mut session, text).await) }));
+    let (engine, life) = crashable(cluster);
+    let mut session = session(&engine);
+    engine.env.tasks.spawn("client", Box::pin(async move { drop(run(&mut session, text).await) }));
     life
 }
 
@@ -220,16 +215,12 @@ async fn columns_come_go_and_change_beside_writers_and_a_job() {
 
 /// Whether the table has a constraint of this name, and whether that is valid.
 async fn validity(session: &mut Session, name: &str) -> Vec<String> {
-    let mut lines =
-        ok(session, &format!("select convalidated from pg_constraint where conname = '{name}'"))
-            .await;
-    lines.pop();
-    lines
+    rows(session, &format!("select convalidated from pg_constraint where conname = '{name}'")).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_constraint_that_a_row_violates_is_not_added() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     large(&mut one).await;
     ok(&mut one, "create table p as select g as b from generate_series(0, 699) g; alter table p add primary key (b)").await;
     ok(&mut one, "update t set b = 700 where a = 1399; update t set b = null where a = 3").await;

@@ -1,16 +1,10 @@
 //! What the readers and writers of a table see beside a change that admits them.
 
-use std::sync::Arc;
-
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::{Session, SqlEngine};
-use txn::db::{Config, Db};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use sql::session::Session;
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
-use super::denials::outcome;
-use super::schema::pause;
-use super::{engine, ok, session, state};
+use super::{engine, ok, outcome, pause, session, state, unfinalized};
 
 pub(super) const SETUP: &str = include_str!("../../testdata/locks/levels-setup.sql");
 /// Longer than it takes idle nodes to give up their leases, in milliseconds.
@@ -22,15 +16,6 @@ pub(super) async fn pair(setup: &str) -> Box<[Session; 2]> {
     let mut sessions = Box::new([session(&engine(&cluster)), session(&engine(&cluster))]);
     ok(&mut sessions[0], setup).await;
     sessions
-}
-
-/// Returns a node of a cluster whose upgrade from version 2 is not finalized, and its version.
-pub(super) fn unfinalized(cluster: &Arc<LocalCluster>) -> (Arc<SqlEngine>, NodeVersion) {
-    let version = NodeVersion::new(VersionRange::BUILD);
-    version.activate(ClusterVersion(2));
-    let env = txn::Env { version: version.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    (SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)), version)
 }
 
 #[tokio::test(start_paused = true)]
@@ -147,7 +132,7 @@ async fn a_new_partition_leaves_its_siblings_and_referenced_tables_readable() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_index_waits_for_readers_until_the_upgrade_is_finalized() {
-    let (node, version) = unfinalized(&LocalCluster::new());
+    let (node, version) = unfinalized(&LocalCluster::new(), ClusterVersion(2));
     let (mut changer, mut reader) = (session(&node), session(&node));
     ok(&mut changer, SETUP).await;
     ok(&mut reader, "begin; select twice(n) from t").await;

@@ -8,7 +8,6 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use sql::session::Session;
 
-use super::denials::outcome;
 use super::lock_levels::{LONG, SETUP, pair};
 
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/locks/levels.txt");

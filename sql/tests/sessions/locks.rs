@@ -6,7 +6,7 @@ use sql::session::{Session, TxnStatus};
 use tokio::time::{Instant, timeout};
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session};
+use super::{engine, ok, pause, run, session};
 
 /// Three sessions over a table of four rows.
 async fn three() -> [Session; 3] {
@@ -51,7 +51,7 @@ async fn a_wait_ends_with_the_lock_or_with_a_timeout_that_was_asked_for() {
     assert_eq!(began.elapsed().as_secs(), 20);
     let (_, waited) = tokio::join!(
         async {
-            tokio::time::sleep(Duration::from_secs(90)).await;
+            pause(90_000).await;
             ok(&mut holder, "commit").await
         },
         run(&mut two, "update t set n = n + 10 where a = 1 returning n")
@@ -66,7 +66,7 @@ async fn what_a_statement_locked_is_free_when_it_fails() {
     ok(&mut one, "savepoint s; select 1 from t where a = 2 for update").await;
     ok(&mut one, "savepoint s2; update t set n = 1 where a in (1, 3)").await;
     assert_eq!(state_of(&mut one, "select 1 / 0").await, "22012");
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     assert!(!is_free(&mut other, 1).await && !is_free(&mut other, 2).await);
     assert!(is_free(&mut other, 3).await, "locked since the last savepoint");
     ok(&mut one, "rollback to s").await;
@@ -75,7 +75,7 @@ async fn what_a_statement_locked_is_free_when_it_fails() {
     assert_eq!(ok(&mut other, "select n from t order by a").await[..4], ["1", "0", "0", "5"]);
     ok(&mut two, "begin; update t set n = 2 where a = 1").await;
     assert_eq!(state_of(&mut two, "select 1 / 0").await, "22012");
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     assert!(is_free(&mut other, 1).await, "without a savepoint all of it");
     assert_eq!(state_of(&mut two, "rollback to s").await, "3B001");
     assert_eq!(ok(&mut two, "commit").await, ["ROLLBACK"]);
@@ -103,7 +103,7 @@ async fn a_deadlock_ends_one_block_at_once() {
     ok(&mut one, "begin; update t set n = n + 1 where a = 3").await;
     let text = "update t set n = n + 1 where a in (2, 3)";
     let (second, first) = tokio::join!(run(&mut two, text), async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        pause(100).await;
         run(&mut one, "update t set n = n + 1 where a = 2; commit").await
     });
     // The older transaction wins.

@@ -3,20 +3,17 @@
 use std::time::Duration;
 
 use sql::catalog::roles_now;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::{SqlEngine, login};
-use txn::db::{Config, Db};
+use sql::session::login;
+use txn::db::Config;
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, session};
+use super::{configured, engine, ok, session};
 
 #[tokio::test(start_paused = true)]
 async fn a_large_transaction_that_changes_a_password_blocks_no_login() {
     let cluster = LocalCluster::new();
     let config = Config { flush_keys: 20, max_buffer_keys: 50, ..Config::default() };
-    let db = Db::new(cluster.env.clone(), cluster.clone(), config);
-    let mut writer =
-        session(&SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES)));
+    let mut writer = session(&configured(&cluster, config));
     let other = engine(&cluster);
     let has_password = async || {
         let log_in = Box::pin(async {

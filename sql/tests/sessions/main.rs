@@ -53,6 +53,7 @@ mod snapshots;
 mod space;
 mod sql_json;
 mod statistics;
+mod support;
 mod templates;
 mod temporary;
 mod transcript;
@@ -68,55 +69,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql::error::SqlError;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, Step, TxnStatus, Value};
 use sql::types::SqlType;
-use txn::db::{Config, Db};
 use txn_testing::LocalCluster;
 
+use support::*;
 use transcript::Transcript;
 
 /// The server's allocator, with which statements run faster.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-fn db(cluster: &Arc<LocalCluster>) -> Db {
-    cluster.server().set_scan_processor(sql::scan_processor());
-    Db::new(cluster.env.clone(), cluster.clone(), Config::default())
-}
-
-fn engine(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
-    SqlEngine::new(db(cluster), cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES))
-}
-
-fn session(engine: &Arc<SqlEngine>) -> Session {
-    Session::new(engine.clone(), "postgres", "postgres", &[]).expect("opens")
-}
-
-async fn run(session: &mut Session, text: &str) -> Result<Vec<String>, SqlError> {
-    let mut output = Transcript::default();
-    session.simple_query(text, &mut output).await?;
-    Ok(output.lines)
-}
-
-/// Runs a text that must succeed.
-async fn ok(session: &mut Session, text: &str) -> Vec<String> {
-    run(session, text).await.unwrap_or_else(|error| panic!("{text}: {error} {:?}", error.detail))
-}
-
-/// The SQLSTATE of a text that has to fail.
-async fn state(session: &mut Session, text: &str) -> &'static str {
-    run(session, text).await.expect_err(text).state.0
-}
-
-fn text(value: &str) -> Value {
-    Value::Text(value.as_bytes().to_vec().into())
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_portal_returns_its_rows_in_batches() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table t (a int primary key, b text)").await;
     ok(&mut session, "insert into t select g, 'x' || g from generate_series(1, 5) g").await;
     session.parse("s", "select a, b from t where a >= $1 order by a", &[]).await.unwrap();
@@ -142,8 +108,7 @@ async fn a_portal_returns_its_rows_in_batches() {
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_is_one_transaction() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table t (a int primary key)").await;
     session.parse("i", "insert into t values ($1)", &[]).await.unwrap();
     let mut output = Transcript::default();
@@ -164,8 +129,7 @@ async fn a_batch_is_one_transaction() {
 
 #[tokio::test(start_paused = true)]
 async fn copy_takes_and_gives_lines() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table t (a int primary key, b text)").await;
     let mut output = Transcript::default();
     let step = session.simple_query("copy t from stdin; select count(*) from t", &mut output).await;
@@ -259,8 +223,7 @@ async fn a_prepared_statement_is_planned_anew_when_what_it_names_has_changed() {
         session.sync().await?;
         Ok(output.lines)
     }
-    let engine = engine(&LocalCluster::new());
-    let (mut one, mut two) = (session(&engine), session(&engine));
+    let (mut one, mut two) = two_sessions();
     ok(&mut one, "create table t (a int primary key, n int default 1)").await;
     ok(&mut one, "insert into t values (1, 10)").await;
     one.parse("s", "select n from t where a = 1", &[]).await.unwrap();
@@ -295,7 +258,7 @@ async fn a_leased_descriptor_is_not_read() {
     ok(&mut session, "create table t (a int primary key, n int)").await;
     ok(&mut session, "insert into t values (1, 10)").await;
     ok(&mut session, "select n from t where a = 1").await;
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     let before = cluster.sent().len();
     assert_eq!(ok(&mut session, "select n from t where a = 1").await, ["10", "SELECT 1"]);
     assert_eq!(cluster.sent().len() - before, 1);
@@ -304,21 +267,19 @@ async fn a_leased_descriptor_is_not_read() {
 /// A block can outlive its initial leases if its tables do not change.
 #[tokio::test(start_paused = true)]
 async fn a_block_may_stay_open_for_longer_than_a_lease() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table t (a int primary key)").await;
     ok(&mut session, "select * from t").await;
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     ok(&mut session, "begin; insert into t values (1)").await;
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    pause(60_000).await;
     ok(&mut session, "commit").await;
     assert_eq!(ok(&mut session, "select * from t").await, ["1", "SELECT 1"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_statement_fails_its_block() {
-    let engine = engine(&LocalCluster::new());
-    let (mut one, mut two) = (session(&engine), session(&engine));
+    let (mut one, mut two) = two_sessions();
     ok(&mut one, "create table t (a int primary key, n int)").await;
     ok(&mut one, "insert into t values (1, 0)").await;
     ok(&mut one, "begin").await;
@@ -348,11 +309,11 @@ async fn a_cancelled_commit_ends_its_block() {
     let mut session = session(&engine);
     ok(&mut session, "create table t (a int primary key)").await;
     ok(&mut session, "select * from t").await;
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     ok(&mut session, "begin; insert into t values (1)").await;
     // Stall writes until the lease expires, so the commit must renew it first.
     cluster.set_apply_delay(Duration::from_secs(20));
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    pause(60_000).await;
     {
         let commit = run(&mut session, "commit");
         assert!(tokio::time::timeout(Duration::from_millis(100), commit).await.is_err());
@@ -360,13 +321,12 @@ async fn a_cancelled_commit_ends_its_block() {
     assert_eq!(session.cancelled().state.0, "57014");
     assert_eq!(session.status(), TxnStatus::Idle);
     cluster.set_apply_delay(Duration::ZERO);
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    pause(60_000).await;
     assert_eq!(ok(&mut session, "select * from t").await, ["SELECT 0"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_session_knows_the_number_of_its_connection() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine).with_connection_id(7);
+    let mut session = new_session().with_connection_id(7);
     assert_eq!(ok(&mut session, "select pg_backend_pid()").await, ["7", "SELECT 1"]);
 }

@@ -1,14 +1,13 @@
 //! Statement statistics, counters, metrics, table locks and the detail of a 40001, on one node.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use sql::auth::normalize;
 use sql::session::{Session, SqlEngine};
 use txn_testing::LocalCluster;
 
 use super::transcript::Transcript;
-use super::{engine, ok, run, session, state, text};
+use super::{engine, ok, pause, rows, run, session, state, text};
 
 /// Returns an engine with the table `t`, and an internal session, whose statements do not count.
 async fn setup() -> (Arc<SqlEngine>, Session) {
@@ -17,12 +16,6 @@ async fn setup() -> (Arc<SqlEngine>, Session) {
     ok(&mut admin, "CREATE TABLE t (id int PRIMARY KEY, n int); CREATE ROLE guest").await;
     ok(&mut admin, "INSERT INTO t SELECT g, 0 FROM generate_series(1, 100) g").await;
     (engine, admin)
-}
-
-async fn rows(session: &mut Session, query: &str) -> Vec<String> {
-    let mut lines = ok(session, query).await;
-    lines.pop();
-    lines
 }
 
 #[test]
@@ -174,7 +167,7 @@ async fn automatic_retries_are_not_errors() {
         "SELECT sum(n) FROM t; SELECT pg_sleep(2); INSERT INTO t VALUES (0)",
     ] {
         let interfere = async {
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            pause(1_000).await;
             ok(&mut admin, "UPDATE t SET n = (SELECT count(*) FROM t) WHERE id >= 100").await
         };
         tokio::join!(ok(&mut client, retried), interfere);
@@ -192,16 +185,15 @@ async fn a_queue_behind_a_schema_change_is_visible() {
     let (engine, mut admin) = setup().await;
     let [mut holder, mut changer, mut reader] =
         [1, 2, 3].map(|pid| session(&engine).with_connection_id(pid));
-    let pause = |seconds| tokio::time::sleep(Duration::from_secs(seconds));
     ok(&mut holder, "BEGIN; SELECT count(*) FROM t").await;
     let read = async {
-        pause(2).await;
+        pause(2_000).await;
         reader.parse("", "TABLE t", &[]).await.unwrap();
     };
     let locks = "SELECT pid, mode, granted, pg_blocking_pids(pid), wait_event FROM pg_locks
         JOIN pg_stat_activity USING (pid) WHERE relation = 't'::regclass AND NOT granted ORDER BY 1";
     let observe = async {
-        pause(4).await;
+        pause(4_000).await;
         assert_eq!(
             rows(&mut admin, locks).await,
             ["2,AccessExclusiveLock,f,{1},relation", "3,AccessShareLock,f,{2},relation"]

@@ -1,22 +1,14 @@
 //! Virtual columns and the newer forms of MERGE and RETURNING in upgrades and backups.
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::object_store::MemoryStore;
-use sql::session::SqlEngine;
-use txn::Env;
-use txn::db::{Config, Db};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
-use txn_testing::LocalCluster;
+use txn::version::ClusterVersion;
 
-use super::backups::{enter, first, new_cluster};
-use super::{ok, run, session};
+use super::backups::new_cluster;
+use super::{first, ok, run, session_in, unfinalized_session};
 
 #[tokio::test(start_paused = true)]
 async fn stored_definitions_wait_for_the_upgrade_to_be_finalized() {
-    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
-    let env = Env { version: version.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut root = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
+    let (mut root, version) = unfinalized_session(ClusterVersion::BASE);
     ok(&mut root, "create table t (a int); update t set a = 1 returning old.a").await;
     let gated = [
         "create table u (a int, b int generated always as (a))",
@@ -41,10 +33,10 @@ async fn a_virtual_column_survives_a_restore() {
     ok(&mut root, "create database shop").await;
     let table =
         "create table t (a int, b int generated always as (a * 2)); insert into t values (1)";
-    ok(&mut enter(&engine, "shop").await, table).await;
+    ok(&mut session_in(&engine, "shop").await, table).await;
     ok(&mut root, "backup database shop into '/shop'").await;
     ok(&mut root, "restore from '/shop' with new_db_name = store").await;
-    let mut restored = enter(&engine, "store").await;
+    let mut restored = session_in(&engine, "store").await;
     assert_eq!(first(&mut restored, "update t set a = 4 returning old.b, new.b").await, "2,8");
     let kind =
         "select attgenerated from pg_attribute where attrelid = 't'::regclass and attname = 'b'";

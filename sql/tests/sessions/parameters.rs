@@ -16,7 +16,7 @@ async fn call(session: &mut Session, values: &[Value]) -> String {
 async fn prepare(session: &mut Session, query: &str, types: &[&str]) {
     let mut oids = Vec::new();
     for name in types {
-        let oid = ok(session, &format!("select '{name}'::regtype::oid")).await.remove(0);
+        let oid = first(session, &format!("select '{name}'::regtype::oid")).await;
         oids.push(oid.parse().expect("an OID"));
     }
     session.close_statement("s");
@@ -26,7 +26,7 @@ async fn prepare(session: &mut Session, query: &str, types: &[&str]) {
 
 #[tokio::test(start_paused = true)]
 async fn declared_user_types_are_used() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     let schema = "create type size as enum ('small', 'large');
         create domain positive as int not null check (value > 0);
         create type span as range (subtype = float8);
@@ -76,7 +76,7 @@ async fn prepared_statements_follow_alter_type() {
 
 #[tokio::test(start_paused = true)]
 async fn array_parameters_may_have_many_megabytes() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     prepare(&mut session, "select cardinality($1::text[])", &[]).await;
     let element = "x".repeat(1 << 20);
     let array = format!("{{{}}}", [element.as_str(); 4].join(","));
@@ -89,7 +89,7 @@ async fn array_parameters_may_have_many_megabytes() {
 
 #[tokio::test(start_paused = true)]
 async fn signatures_may_name_pseudo_types() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     let query = "select typinput = 'array_in(cstring,oid,integer)'::regprocedure,
         typreceive = 'array_recv(internal,oid,integer)'::regprocedure,
         typoutput::regprocedure::text, 'cstring[]'::regtype::oid
@@ -100,7 +100,7 @@ async fn signatures_may_name_pseudo_types() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cast_gives_a_parameter_its_domain() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     ok(&mut session, "create domain positive as int check (value > 0)").await;
     prepare(&mut session, "select $1::positive + $1", &[]).await;
     let described =
@@ -112,7 +112,7 @@ async fn a_cast_gives_a_parameter_its_domain() {
 
 #[tokio::test(start_paused = true)]
 async fn void_parameters_are_not_arguments() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     let create = "create function twice(a int, out b int) language sql as 'select 2 * a'";
     ok(&mut session, create).await;
     for query in ["select twice($1, $2)", "select * from twice($1, $2) as result"] {
@@ -123,7 +123,7 @@ async fn void_parameters_are_not_arguments() {
 
 #[tokio::test(start_paused = true)]
 async fn binary_rows_declare_their_field_types() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     let rows = "select row(null::int, n::varchar) from generate_series(1, 2) n order by n desc";
     prepare(&mut session, &format!("copy ({rows}) to stdout (format binary)"), &[]).await;
     let mut output = Transcript::default();

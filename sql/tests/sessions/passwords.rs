@@ -1,12 +1,10 @@
 //! Tests of redaction, root's password, the access rules and their version gate.
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::{SqlEngine, set_initial_root_password};
-use txn::db::{Config, Db};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use sql::session::set_initial_root_password;
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session, state};
+use super::{engine, new_session, ok, run, session, state, unfinalized_session};
 
 #[tokio::test(start_paused = true)]
 async fn views_and_errors_do_not_show_passwords() {
@@ -59,7 +57,7 @@ async fn only_one_node_sets_the_initial_root_password() {
 
 #[tokio::test(start_paused = true)]
 async fn only_superusers_reach_rules_and_verifiers() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     let rule = "hostssl a,b +c 10.0.0.0/8 md5";
     ok(&mut session, &format!("ALTER SYSTEM SET hba_rules TO '{rule}'")).await;
     assert_eq!(state(&mut session, "ALTER SYSTEM SET hba_rules = 'host all'").await, "22023");
@@ -84,10 +82,7 @@ async fn only_superusers_reach_rules_and_verifiers() {
 
 #[tokio::test(start_paused = true)]
 async fn login_settings_wait_for_the_upgrade_to_be_finalized() {
-    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
-    let env = txn::Env { version: version.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut session = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
+    let (mut session, version) = unfinalized_session(ClusterVersion::BASE);
     ok(&mut session, "CREATE ROLE a PASSWORD NULL CONNECTION LIMIT -1").await;
     ok(&mut session, "CREATE DATABASE d CONNECTION LIMIT -1").await;
     let gated = [

@@ -1,7 +1,6 @@
 //! Scan pushdown and the column cache.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use sql::memory::Memory;
 use sql::session::{Session, SqlEngine};
@@ -10,7 +9,7 @@ use txn::db::{Config, Db};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session, state};
+use super::{engine, ok, pause, run, session, state};
 
 /// Returns two sessions, and a table `t` with the keys 1 to `rows`.
 async fn numbers(rows: usize) -> (Arc<LocalCluster>, Session, Session) {
@@ -162,10 +161,10 @@ async fn an_idle_cursor_pauses_its_scan_and_closing_it_ends_the_scan() {
     ok(&mut client, "set scan_pushdown = always").await;
     let before = requests(&cluster);
     ok(&mut client, "begin; declare c no scroll cursor for select * from t; move 40 in c").await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    pause(1_000).await;
     let paused = requests(&cluster);
     ok(&mut client, "commit").await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    pause(1_000).await;
     assert_eq!(requests(&cluster), paused);
     assert_eq!(counters(&mut client, "select * from t").await[0], 300);
     let (partial, whole) = (paused - before, requests(&cluster) - paused);

@@ -1,17 +1,12 @@
 //! Tests that sessions with different values of `postgres_version` do not affect each other.
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::SqlEngine;
-use txn::db::{Config, Db};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
-use txn_testing::LocalCluster;
+use txn::version::ClusterVersion;
 
-use super::{engine, ok, session, state};
+use super::{new_session, ok, state, two_sessions, unfinalized_session};
 
 #[tokio::test(start_paused = true)]
 async fn cached_plans_follow_the_version_of_their_session() {
-    let engine = engine(&LocalCluster::new());
-    let (mut old, mut new) = (session(&engine), session(&engine));
+    let (mut old, mut new) = two_sessions();
     ok(&mut new, "SET postgres_version = 18; CREATE TABLE t (a int NOT NULL)").await;
     let constraints = "SELECT count(*) FROM pg_constraint WHERE conrelid = 't'::regclass";
     for _ in 0..3 {
@@ -35,8 +30,7 @@ async fn cached_plans_follow_the_version_of_their_session() {
 
 #[tokio::test(start_paused = true)]
 async fn a_view_keeps_the_version_under_which_it_was_created() {
-    let engine = engine(&LocalCluster::new());
-    let (mut old, mut new) = (session(&engine), session(&engine));
+    let (mut old, mut new) = two_sessions();
     ok(&mut new, "SET postgres_version = 18; CREATE TABLE t (a int PRIMARY KEY)").await;
     for (client, suffix) in [(&mut old, 15), (&mut new, 18)] {
         let query = "SELECT * FROM pg_constraint WHERE conrelid = 't'::regclass";
@@ -59,10 +53,7 @@ async fn a_view_keeps_the_version_under_which_it_was_created() {
 
 #[tokio::test(start_paused = true)]
 async fn a_view_of_newer_columns_waits_for_the_upgrade_to_be_finalized() {
-    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
-    let env = txn::Env { version: version.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut client = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
+    let (mut client, version) = unfinalized_session(ClusterVersion::BASE);
     ok(&mut client, "SET postgres_version = 18; CREATE VIEW same AS TABLE pg_namespace").await;
     let changed = "CREATE VIEW changed AS SELECT relkind FROM pg_class";
     assert_eq!(state(&mut client, changed).await, "55000");
@@ -72,7 +63,7 @@ async fn a_view_of_newer_columns_waits_for_the_upgrade_to_be_finalized() {
 
 #[tokio::test(start_paused = true)]
 async fn a_not_null_constraint_is_dropped_only_by_a_certain_name() {
-    let mut client = session(&engine(&LocalCluster::new()));
+    let mut client = new_session();
     ok(&mut client, "CREATE TABLE t (a int NOT NULL CONSTRAINT t_a_not_null CHECK (a > 0))").await;
     ok(&mut client, "SET postgres_version = 18").await;
     let names = "SELECT conname FROM pg_constraint WHERE contype = 'n'";
@@ -86,7 +77,7 @@ async fn a_not_null_constraint_is_dropped_only_by_a_certain_name() {
 
 #[tokio::test(start_paused = true)]
 async fn membership_options_that_would_be_ignored_are_refused() {
-    let mut client = session(&engine(&LocalCluster::new()));
+    let mut client = new_session();
     ok(&mut client, "CREATE ROLE staff; CREATE ROLE ann; CREATE ROLE bob NOINHERIT").await;
     for rest in ["ann WITH INHERIT FALSE", "bob WITH INHERIT TRUE", "ann WITH SET FALSE"] {
         assert_eq!(state(&mut client, &format!("GRANT staff TO {rest}")).await, "0A000", "{rest}");
@@ -98,8 +89,7 @@ async fn membership_options_that_would_be_ignored_are_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn names_of_not_null_constraints_are_kept_after_the_upgrade() {
-    let (node, version) = super::lock_levels::unfinalized(&LocalCluster::new());
-    let mut client = session(&node);
+    let (mut client, version) = unfinalized_session(ClusterVersion(2));
     let names = |table: &str| {
         format!(
             "SELECT string_agg(conname, ' ' ORDER BY conkey[1]) FROM pg_constraint

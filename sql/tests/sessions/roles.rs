@@ -6,10 +6,7 @@ use sql::session::{Session, SqlEngine};
 use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
-use super::denials::outcome;
-use super::lock_levels::unfinalized;
-use super::schema::pause;
-use super::{engine, ok, run, session, state};
+use super::{engine, ok, outcome, pause, run, session, session_in, state, unfinalized};
 
 const LEVELS: [&str; 2] = ["begin isolation level read committed", "begin"];
 /// Longer than a commit that has to drain the nodes' caches, in milliseconds.
@@ -52,11 +49,6 @@ const CHANGES: [(&str, &str); 13] = [
     ),
     ("drop owned by owner_@; drop role owner_@", "select to_regrole('owner_@') is null"),
 ];
-
-async fn session_in(node: &Arc<SqlEngine>, database: &str) -> Session {
-    let engine = node.of_database(database).await.expect("opens");
-    Session::new(engine, "postgres", database, &[]).expect("opens")
-}
 
 /// Returns sessions on two nodes, in the first database and in `second`.
 async fn pair(nodes: [Arc<SqlEngine>; 2], second: &str) -> Box<[Session; 2]> {
@@ -156,7 +148,10 @@ async fn no_object_refers_to_a_dropped_role() {
         for (opens, drop_is_first) in [0, 1, 2].into_iter().flat_map(|at| [(at, false), (at, true)])
         {
             let cluster = LocalCluster::new();
-            let ((here, version), (there, other)) = (unfinalized(&cluster), unfinalized(&cluster));
+            let ((here, version), (there, other)) = (
+                unfinalized(&cluster, ClusterVersion(2)),
+                unfinalized(&cluster, ClusterVersion(2)),
+            );
             let finalize = |at| {
                 for version in [&version, &other].into_iter().filter(|_| at == opens) {
                     version.activate(ClusterVersion::NEWEST);
@@ -219,7 +214,8 @@ async fn a_transaction_sees_its_own_changes_and_committed_revocations() {
 #[tokio::test(start_paused = true)]
 async fn all_roles_share_one_lock_until_the_upgrade_is_finalized() {
     let cluster = LocalCluster::new();
-    let ((here, version), (there, other)) = (unfinalized(&cluster), unfinalized(&cluster));
+    let ((here, version), (there, other)) =
+        (unfinalized(&cluster, ClusterVersion(2)), unfinalized(&cluster, ClusterVersion(2)));
     let [one, two] = &mut *pair([here, there], "postgres").await;
     for expected in ["waits", "00000"] {
         for (open, other) in [

@@ -1,13 +1,11 @@
 //! Ranges and aliases of `ctid`, and the stability of `xmin`.
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::{Session, SqlEngine};
-use txn::db::{Config, Db};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use sql::session::Session;
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
 use super::work::{analyze, numbers};
-use super::{engine, ok, session, state};
+use super::{engine, first, new_session, ok, session, state, unfinalized_session};
 
 /// A table's name, its key, and the key's value for `n` from 1 to 40.
 const TABLES: [(&str, &str, &str); 7] = [
@@ -28,10 +26,6 @@ async fn tables(client: &mut Session) {
         );
         ok(client, &create).await;
     }
-}
-
-async fn first(client: &mut Session, query: &str) -> String {
-    ok(client, query).await.remove(0)
 }
 
 /// The ways in which copying tools divide the addresses at these blocks.
@@ -62,7 +56,7 @@ fn partitions(blocks: &[u32]) -> [Vec<String>; 4] {
 
 #[tokio::test(start_paused = true)]
 async fn every_partition_of_the_addresses_returns_each_row_once() {
-    let mut client = session(&engine(&LocalCluster::new()));
+    let mut client = new_session();
     tables(&mut client).await;
     for blocks in [&[0][..], &[0, 1, 2, 7, 1000], &[0, 1 << 28, 1 << 30, 1 << 31, u32::MAX - 1]] {
         for ranges in partitions(blocks) {
@@ -80,7 +74,7 @@ async fn every_partition_of_the_addresses_returns_each_row_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_range_reads_only_its_rows() {
-    let mut client = session(&engine(&LocalCluster::new()));
+    let mut client = new_session();
     tables(&mut client).await;
     for (table, ..) in TABLES {
         let mut ranges = partitions(&[0, 3, 1 << 29]).concat();
@@ -147,7 +141,7 @@ async fn six_bytes_find_their_row_and_no_other() {
 
 #[tokio::test(start_paused = true)]
 async fn addresses_that_an_earlier_release_gave_out_stay_valid() {
-    let mut client = session(&engine(&LocalCluster::new()));
+    let mut client = new_session();
     tables(&mut client).await;
     ok(&mut client, "create table saved (address tid primary key)").await;
     ok(&mut client, "insert into saved values ('(0x027878,0)'), ('(1,0)')").await;
@@ -160,12 +154,7 @@ async fn addresses_that_an_earlier_release_gave_out_stay_valid() {
 
 #[tokio::test(start_paused = true)]
 async fn xmin_changes_only_with_a_write() {
-    let cluster = LocalCluster::new();
-    let version = NodeVersion::new(VersionRange::BUILD);
-    version.activate(txn::version::Gate::Extensions.version());
-    let env = txn::Env { version: version.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut client = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
+    let (mut client, version) = unfinalized_session(txn::version::Gate::Extensions.version());
     ok(&mut client, "create table plain (id int primary key); insert into plain values (1)").await;
     // The value that nodes of cluster version 2 compute.
     assert_eq!(first(&mut client, "select xmin from plain").await, "1980025918");

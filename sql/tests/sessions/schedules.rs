@@ -1,13 +1,12 @@
 //! Tests schedules and row-level TTL in simulated time. The simulator's drill adds faults.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use sql::session::{Session, resume_jobs};
 use txn_testing::LocalCluster;
 
 use super::schema::large;
-use super::{engine, ok, session, state};
+use super::{engine, new_session, ok, pause, session, state};
 
 /// Returns sessions on two nodes that both run schedules.
 fn nodes(cluster: &Arc<LocalCluster>) -> [Session; 2] {
@@ -17,15 +16,9 @@ fn nodes(cluster: &Arc<LocalCluster>) -> [Session; 2] {
     })
 }
 
-async fn wait(seconds: u64) {
-    tokio::time::sleep(Duration::from_secs(seconds)).await;
-}
-
 /// Returns a statement's rows, separated by semicolons.
 async fn rows(session: &mut Session, text: &str) -> String {
-    let mut lines = ok(session, text).await;
-    lines.pop();
-    lines.join(";")
+    super::rows(session, text).await.join(";")
 }
 
 async fn shows(session: &mut Session, text: &str, expected: &str) {
@@ -38,17 +31,17 @@ async fn a_schedule_runs_once_per_time_and_keeps_ten_runs() {
     let [mut one, mut two] = nodes(&LocalCluster::new());
     ok(&mut one, "create table t (at timestamptz)").await;
     ok(&mut one, "create schedule s recurring '* * * * *' as insert into t values (now());").await;
-    wait(12 * 60 + 5).await;
+    pause(1_000 * (12 * 60 + 5)).await;
     let count = "select count(*), count(distinct date_trunc('minute', at)) from t";
     ok(&mut two, "pause schedule s").await;
-    wait(180).await;
+    pause(180_000).await;
     assert_eq!(rows(&mut one, count).await, "12,12");
     assert_eq!(rows(&mut one, "show jobs").await.matches("succeeded").count(), 10);
     shows(&mut one, "show schedule s", "paused").await;
     ok(&mut two, "resume schedule s").await;
-    wait(60).await;
+    pause(60_000).await;
     ok(&mut two, "drop schedule s; drop schedule if exists s").await;
-    wait(120).await;
+    pause(120_000).await;
     assert_eq!(rows(&mut one, count).await, "13,13");
 }
 
@@ -59,9 +52,9 @@ async fn a_schedule_that_is_not_due_adds_no_requests() {
     let mut requests = Vec::new();
     for text in ["select 1", "create schedule s recurring '0 0 29 2 *' as select 1"] {
         ok(&mut one, text).await;
-        wait(1_201).await;
+        pause(1_201_000).await;
         let before = cluster.sent().len();
-        wait(120).await;
+        pause(120_000).await;
         requests.push(cluster.sent().len() - before);
     }
     assert_eq!(requests[0], requests[1]);
@@ -73,10 +66,10 @@ async fn runs_do_not_overlap_and_can_be_canceled() {
     ok(&mut one, "create table t (a int)").await;
     let slow = "insert into t select 1 from pg_sleep(300)";
     ok(&mut one, &format!("create schedule s for {slow} recurring '* * * * *'")).await;
-    wait(250).await;
+    pause(250_000).await;
     assert_eq!(rows(&mut one, "show jobs").await.matches("SCHEDULED").count(), 1);
     ok(&mut one, "pause schedule s; cancel job 2000000000").await;
-    wait(200).await;
+    pause(200_000).await;
     shows(&mut one, "show schedules", "canceled").await;
     assert_eq!(rows(&mut one, "select count(*) from t").await, "0");
 }
@@ -93,9 +86,9 @@ async fn a_run_has_its_owners_privileges_and_shows_no_secret() {
     ok(&mut ann, create).await;
     assert_eq!(state(&mut ann, "drop schedule p").await, "42501");
     assert_eq!(rows(&mut ann, "show schedule p").await, "");
-    wait(65).await;
+    pause(65_000).await;
     ok(&mut root, "revoke all on t from ann; revoke all on database postgres from ann").await;
-    wait(60).await;
+    pause(60_000).await;
     assert_eq!(rows(&mut root, "select * from t").await, "ann");
     shows(&mut ann, "show schedules", "failed,permission denied for table t").await;
     shows(&mut root, "show schedule p", "succeeded").await;
@@ -107,7 +100,7 @@ async fn a_run_has_its_owners_privileges_and_shows_no_secret() {
 
 #[tokio::test(start_paused = true)]
 async fn a_statement_is_stored_as_written() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     let text = "select 1 from pg_class as of system time '-1s'";
     ok(&mut one, &format!("create schedule daily for {text} recurring '@daily'")).await;
     ok(&mut one, &format!("create schedule copy recurring '@daily' as {text}")).await;
@@ -116,7 +109,7 @@ async fn a_statement_is_stored_as_written() {
 
 #[tokio::test(start_paused = true)]
 async fn invalid_definitions_are_refused() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     for (rest, expected) in [
         ("'61 * * * *' as select 1", "22023"),
         ("'0 0 30 2 *' as select 1", "22023"),
@@ -158,18 +151,18 @@ async fn ttl_deletes_in_batches_like_delete() {
         insert into t select generate_series(1, 20);
         insert into child values (1), (9)";
     ok(&mut one, setup).await;
-    wait(110).await;
+    pause(110_000).await;
     assert_eq!(rows(&mut one, "select count(*) from t").await, "20");
     ok(&mut one, "update t set ttl_expires_at = null where a = 1").await;
     ok(&mut two, "begin; select from t where a = 2 for update").await;
-    wait(80).await;
+    pause(80_000).await;
     ok(&mut two, "commit").await;
     assert_eq!(rows(&mut one, "select a from t order by a").await, "1;2");
     assert_eq!(rows(&mut one, "select a from child").await, "1");
     assert_eq!(rows(&mut one, "select max(size), sum(size) from batches").await, "4,18");
     shows(&mut one, "show jobs", "ROW LEVEL TTL").await;
     ok(&mut one, "alter table t reset (ttl)").await;
-    wait(120).await;
+    pause(120_000).await;
     assert_eq!(rows(&mut one, "select * from t order by a").await, "1;2");
     assert_eq!(rows(&mut one, "show schedules").await, "");
 }
@@ -191,7 +184,7 @@ async fn ttl_follows_schema_changes_and_covers_partitions() {
     ok(&mut one, "alter table t set (ttl_expire_after = '1 s', ttl_job_cron = '* * * * *')").await;
     ok(&mut one, "alter table t set (ttl_expire_after = '1 day')").await;
     ok(&mut one, "update t set ttl_expires_at = default where a = 7").await;
-    wait(130).await;
+    pause(130_000).await;
     assert_eq!(rows(&mut one, "select a from q union all select a from t").await, "3;7");
     ok(&mut one, "drop table q, t").await;
     assert_eq!(rows(&mut one, "show schedules").await, "");

@@ -7,23 +7,20 @@ use std::time::Duration;
 use sql::catalog::descriptor::database::DatabaseId;
 use sql::catalog::descriptor::{FIRST_INDEX, TableId};
 use sql::error::SqlError;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::row::{encode_key_datum, index_prefix};
-use sql::session::{Session, SqlEngine};
+use sql::session::Session;
 use sql::types::{Datum, SqlType};
 use tokio::time::Instant;
 use txn::Env;
 use txn::db::{Config, Db, Txn, TxnOptions};
 use txn_testing::{CrashableScope, LocalCluster};
 
-use super::{engine, ok, run, session};
+use super::{
+    configured, engine, engine_over, new_session, ok, pause, run, session, sessions_on_two_nodes,
+};
 
 /// Time limit for an unblocked change: schema lock polling and a few requests.
 const SHORT: Duration = Duration::from_secs(2);
-
-pub(super) async fn pause(millis: u64) {
-    tokio::time::sleep(Duration::from_millis(millis)).await;
-}
 
 /// A change waits only for another node's open block, and new statements wait for the change.
 /// Nothing fails, and the index is complete.
@@ -76,7 +73,7 @@ async fn a_reader_outlives_its_lease_only_if_the_table_is_unchanged() {
     let cluster = LocalCluster::new();
     let life = Arc::new(CrashableScope::default());
     let env = Env { tasks: life.clone(), ..cluster.env.clone() };
-    let cut_off = SqlEngine::new(super::db(&cluster), env, Memory::new(DEFAULT_NODE_BYTES));
+    let cut_off = engine_over(super::db(&cluster), &env);
     let (mut changer, mut reader) = (session(&engine(&cluster)), session(&cut_off));
     ok(&mut changer, "create table t (a int primary key, b int); create index t_b on t (b)").await;
     ok(&mut changer, "insert into t values (1, 7)").await;
@@ -176,9 +173,7 @@ async fn changes_under_load_end_and_fail_nobody() {
 /// Mutual waits between multi-table blocks and schema changes always end.
 #[tokio::test(start_paused = true)]
 async fn blocks_and_changes_that_wait_for_each_other_end() {
-    let cluster = LocalCluster::new();
-    let (here, there) = (engine(&cluster), engine(&cluster));
-    let (mut one, mut two) = (session(&here), session(&there));
+    let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create table t (a int primary key); create table u (a int primary key)").await;
     ok(&mut two, "select * from t, u").await;
     pause(10).await;
@@ -201,9 +196,7 @@ async fn blocks_and_changes_that_wait_for_each_other_end() {
 /// A rolled-back change has no effect and stops blocking others.
 #[tokio::test(start_paused = true)]
 async fn a_change_in_a_block_is_rolled_back() {
-    let cluster = LocalCluster::new();
-    let (here, there) = (engine(&cluster), engine(&cluster));
-    let (mut one, mut two) = (session(&here), session(&there));
+    let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create table t (a int primary key, b int)").await;
     ok(&mut two, "insert into t values (1, 1)").await;
     ok(&mut one, "begin; create unique index t_b on t (b); alter table t add c int default 3")
@@ -221,9 +214,7 @@ async fn a_change_in_a_block_is_rolled_back() {
 /// Timeouts bound both waits for a change and waits by it.
 #[tokio::test(start_paused = true)]
 async fn lock_timeout_and_statement_timeout_end_the_waits() {
-    let cluster = LocalCluster::new();
-    let (here, there) = (engine(&cluster), engine(&cluster));
-    let (mut one, mut two) = (session(&here), session(&there));
+    let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create table t (a int primary key)").await;
     ok(&mut two, "select * from t").await;
     pause(10).await;
@@ -279,9 +270,7 @@ pub(super) async fn large(session: &mut Session) {
 /// A failed online unique index reports the usual error and leaves nothing behind.
 #[tokio::test(start_paused = true)]
 async fn a_large_unique_index_with_duplicates_is_refused() {
-    let cluster = LocalCluster::new();
-    let here = engine(&cluster);
-    let mut one = session(&here);
+    let mut one = new_session();
     large(&mut one).await;
     for change in
         ["create unique index t_b on t (b)", "alter table t add constraint t_b unique (b)"]
@@ -337,9 +326,7 @@ async fn writers_maintain_an_index_that_is_being_built() {
 /// As in PostgreSQL, a failed block stops blocking others: it releases its leases and schema locks.
 #[tokio::test(start_paused = true)]
 async fn a_failed_block_is_not_waited_for() {
-    let cluster = LocalCluster::new();
-    let (here, there) = (engine(&cluster), engine(&cluster));
-    let (mut one, mut two) = (session(&here), session(&there));
+    let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create table t (a int primary key)").await;
     ok(&mut two, "begin; select * from t").await;
     assert_eq!(run(&mut two, "select 1 / 0").await.unwrap_err().state.0, "22012");
@@ -406,8 +393,7 @@ async fn existing_rows_keep_the_original_default() {
 async fn a_change_commits_although_new_ids_lie_between_its_reads() {
     let cluster = LocalCluster::new();
     let config = Config { max_read_spans: 1, ..Config::default() };
-    let db = Db::new(cluster.env.clone(), cluster.clone(), config);
-    let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
+    let engine = configured(&cluster, config);
     let (mut one, mut two) = (session(&engine), session(&engine));
     ok(&mut one, "begin").await;
     ok(&mut one, "create table t (a int primary key, b int unique)").await;

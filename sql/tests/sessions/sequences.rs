@@ -1,13 +1,12 @@
 //! Tests sequences with concurrent local and remote sessions.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use sql::session::Session;
 use txn::api::RequestKind;
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session};
+use super::{engine, ok, pause, run, session, two_sessions};
 
 /// The numbers that a statement gives.
 async fn take(session: &mut Session, text: &str) -> Vec<i64> {
@@ -55,8 +54,7 @@ async fn no_value_is_given_twice() {
 /// A statement returns unused values unless another session has advanced the sequence.
 #[tokio::test(start_paused = true)]
 async fn unused_values_of_a_block_are_returned() {
-    let cluster = LocalCluster::new();
-    let engine = engine(&cluster);
+    let engine = engine(&LocalCluster::new());
     let mut one = session(&engine);
     ok(&mut one, "create sequence s; create table t (id int default nextval('s'), v int)").await;
     for (count, next) in [(3, 4), (7, 12), (100, 113), (5_000, 5_114)] {
@@ -83,9 +81,7 @@ async fn unused_values_of_a_block_are_returned() {
 /// A rolled-back `nextval` leaves a gap, unless the sequence change itself is rolled back.
 #[tokio::test(start_paused = true)]
 async fn what_is_rolled_back_leaves_a_gap() {
-    let cluster = LocalCluster::new();
-    let engine = engine(&cluster);
-    let (mut one, mut two) = (session(&engine), session(&engine));
+    let (mut one, mut two) = two_sessions();
     ok(&mut one, "create table t (id serial primary key, v int)").await;
     ok(&mut one, "begin; insert into t (v) values (1)").await;
     // The open block does not block other sessions.
@@ -110,7 +106,7 @@ async fn a_change_voids_what_sessions_have_kept() {
     ok(&mut two, "begin").await;
     assert_eq!(take(&mut two, "select nextval('s')").await, [2]);
     let (_, ()) = futures::join!(ok(&mut one, "alter sequence s restart with 100"), async {
-        tokio::time::sleep(Duration::from_secs(20)).await;
+        pause(20_000).await;
         assert_eq!(take(&mut two, "select nextval('s')").await, [3]);
         ok(&mut two, "commit").await;
     });
@@ -132,7 +128,7 @@ async fn queued_calls_leave_no_gap_and_no_stale_values() {
     assert_eq!(next().await, [1]);
     ok(&mut other, "begin; alter sequence s restart with 2").await;
     let release = async {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        pause(1_000).await;
         ok(&mut other, "rollback").await;
     };
     let calls = futures::future::join_all((0..8).map(|_| next()));
@@ -149,7 +145,7 @@ async fn an_insert_of_known_size_reserves_its_values_at_once() {
     let mut session = session(&engine(&cluster));
     ok(&mut session, "create table t (id serial primary key, v int)").await;
     ok(&mut session, "insert into t (v) values (0)").await;
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     let commits = || {
         let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
         requests.filter(|request| matches!(request.kind, Some(RequestKind::EndTxn(_)))).count()
@@ -182,7 +178,7 @@ async fn values_reserved_ahead_keep_their_order_and_go_back() {
     let last = make_busy(&mut near, 1).await;
     assert_eq!(take(&mut near, last_value).await, [last]);
     assert!(take(&mut far, last_value).await[0] > last, "nothing is reserved ahead");
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    pause(1_000).await;
     assert_eq!(take(&mut far, next).await, [last + 1]);
 
     // A statement that needs a block leaves no gap.

@@ -1,12 +1,11 @@
 //! One role cannot use up a pool that all roles share.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use sql::session::{Session, SqlEngine, login, resume_jobs};
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session, state};
+use super::{engine, ok, pause, run, session, state};
 
 /// Creates a role that may create schedules, and logs it in.
 async fn user(engine: &Arc<SqlEngine>, name: &str, number: u32) -> Session {
@@ -18,10 +17,6 @@ async fn user(engine: &Arc<SqlEngine>, name: &str, number: u32) -> Session {
         .expect("opens")
         .with_connection_id(number)
         .of_role(role)
-}
-
-async fn wait(seconds: u64) {
-    tokio::time::sleep(Duration::from_secs(seconds)).await;
 }
 
 fn schedules(prefix: &str, count: usize, rest: &str) -> String {
@@ -37,19 +32,19 @@ async fn slow_schedules_delay_neither_other_roles_nor_superusers() {
     let slow = "'*/5 * * * * *' as select pg_sleep(3600)";
     let quick = "'*/5 * * * * *' as insert into t values (current_user)";
     ok(&mut user(&engine, "ann", 1).await, &schedules("ann", 20, slow)).await;
-    wait(14).await;
+    pause(14_000).await;
     ok(&mut user(&engine, "bob", 2).await, &schedules("bob", 1, quick)).await;
-    wait(14).await;
+    pause(14_000).await;
     assert_eq!(ok(&mut root, "select distinct who from t").await, ["bob", "SELECT 1"]);
 
     for (name, number) in [("c", 3), ("d", 4), ("e", 5), ("f", 6)] {
         ok(&mut user(&engine, name, number).await, &schedules(name, 5, slow)).await;
     }
-    wait(14).await;
+    pause(14_000).await;
     let jobs = ok(&mut root, "show jobs").await;
     assert_eq!(jobs.iter().filter(|job| job.contains("pg_sleep")).count(), 16);
     ok(&mut root, &schedules("root", 1, quick)).await;
-    wait(14).await;
+    pause(14_000).await;
     assert_eq!(ok(&mut root, "select count(distinct who) from t").await[0], "2");
 }
 
@@ -63,7 +58,7 @@ async fn a_role_has_a_share_of_the_schedules_even_in_open_transactions() {
     ok(&mut second, "set role ann").await;
     let one_more = schedules("b", 1, rare);
     let finish = async {
-        wait(1).await;
+        pause(1_000).await;
         ok(&mut ann, "savepoint s").await;
         assert_eq!(state(&mut ann, &schedules("c", 1, rare)).await, "54000");
         ok(&mut ann, "rollback to s; commit").await;
@@ -119,9 +114,9 @@ async fn one_roles_backlog_of_notifications_disconnects_only_that_role() {
     for _ in 0..9 {
         let flood = "select count(pg_notify('busy', n || repeat('x', 7900))) from generate_series(1, 1000) n";
         ok(&mut sender, flood).await;
-        wait(1).await;
+        pause(1_000).await;
     }
-    wait(5).await;
+    pause(5_000).await;
     assert!(bob.fatal_error().is_some() && ann.fatal_error().is_none());
     assert_eq!(ann.next_notification().unwrap().payload, "kept");
 }

@@ -3,7 +3,7 @@
 use sql::session::Session;
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session, state};
+use super::{engine, first, ok, run, session, state};
 
 const BEGIN: &str = "begin isolation level repeatable read";
 
@@ -15,7 +15,7 @@ async fn exported() -> ([Session; 3], String) {
         .await;
     ok(&mut exporter, "insert into t values (1, 1), (2, 1)").await;
     ok(&mut exporter, BEGIN).await;
-    let name = ok(&mut exporter, "select pg_export_snapshot()").await.remove(0);
+    let name = first(&mut exporter, "select pg_export_snapshot()").await;
     ([exporter, session(&there), session(&there)], format!("set transaction snapshot '{name}'"))
 }
 

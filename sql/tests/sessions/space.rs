@@ -1,13 +1,10 @@
 //! DROP and TRUNCATE of large tables delete by span.
 
-use std::time::Duration;
-
 use kv::keys::Space;
-use tokio::time::sleep;
 use txn::db::{Config, Db, TxnOptions};
 use txn_testing::LocalCluster;
 
-use super::{Session, engine, ok, session};
+use super::{Session, engine, ok, pause, session, two_sessions};
 
 const CREATE: &str = "create table t (a int primary key, b int unique); \
     insert into t select i, i from generate_series(1, 600) i";
@@ -15,10 +12,10 @@ const COUNT: &str = "select count(*) from t";
 
 /// Only a node that holds leases sweeps, so this uses a table after the pause.
 async fn sweep_after(session: &mut Session, seconds: u64) {
-    sleep(Duration::from_secs(seconds)).await;
+    pause(1_000 * seconds).await;
     ok(session, "create table if not exists other (a int)").await;
     ok(session, "begin; select * from other").await;
-    sleep(Duration::from_secs(12)).await;
+    pause(12_000).await;
     ok(session, "commit").await;
 }
 
@@ -30,12 +27,12 @@ async fn truncate_by_span_is_transactional() {
     ok(&mut session, "set ingest_threshold = 100").await;
     ok(&mut session, "begin; truncate t; rollback").await;
     ok(&mut session, "begin; savepoint s; truncate t; rollback to s; commit").await;
-    sleep(Duration::from_secs(20)).await;
+    pause(20_000).await;
     assert_eq!(ok(&mut session, COUNT).await[0], "600");
     assert_eq!(cluster.count(Space::Erased), 0);
     ok(&mut session, "begin; insert into t values (0, 0); truncate t").await;
     ok(&mut session, "insert into t values (1, 2); commit").await;
-    sleep(Duration::from_secs(5)).await;
+    pause(5_000).await;
     assert_eq!(ok(&mut session, "select a from t where b < 9").await, ["1", "SELECT 1"]);
     assert_eq!(ok(&mut session, &format!("{COUNT} as of system time '-15s'")).await[0], "600");
     assert_eq!(cluster.count(Space::Erased), 2);
@@ -44,8 +41,7 @@ async fn truncate_by_span_is_transactional() {
 
 #[tokio::test(start_paused = true)]
 async fn truncate_does_not_wait_for_a_reader() {
-    let engine = engine(&LocalCluster::new());
-    let (mut writer, mut reader) = (session(&engine), session(&engine));
+    let (mut writer, mut reader) = two_sessions();
     ok(&mut writer, CREATE).await;
     ok(&mut reader, &format!("begin; {COUNT}")).await;
     ok(&mut writer, "set ingest_threshold = 100").await;

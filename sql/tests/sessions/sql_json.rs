@@ -1,15 +1,12 @@
 //! The expressions of PostgreSQL 16 to 18 during an upgrade, and where they differ from PostgreSQL.
 
 use txn::version::ClusterVersion;
-use txn_testing::LocalCluster;
 
-use super::lock_levels::unfinalized;
-use super::{engine, ok, session, state};
+use super::{first, new_session, ok, state, unfinalized_session};
 
 #[tokio::test(start_paused = true)]
 async fn newer_expressions_are_stored_once_the_upgrade_is_finalized() {
-    let (node, version) = unfinalized(&LocalCluster::new());
-    let mut root = session(&node);
+    let (mut root, version) = unfinalized_session(ClusterVersion(2));
     ok(&mut root, "create table t (j jsonb, s text, b bytea, id uuid)").await;
     let changes = [
         "create view a as select json_value(j, '$.a') from t",
@@ -41,12 +38,12 @@ async fn newer_expressions_are_stored_once_the_upgrade_is_finalized() {
 
 #[tokio::test(start_paused = true)]
 async fn a_later_function_of_a_user_does_not_change_a_definition() {
-    let mut root = session(&engine(&LocalCluster::new()));
+    let mut root = new_session();
     let setup = "create view v as select json_value('7', '$') || to_bin(2) as a;
         create function json_value(text, text) returns text return 'own';
         create function to_bin(int) returns text return 'own'";
     ok(&mut root, setup).await;
-    let printed = ok(&mut root, "select pg_get_viewdef('v')").await.remove(0);
+    let printed = first(&mut root, "select pg_get_viewdef('v')").await;
     for query in ["select a from v", &printed] {
         assert_eq!(ok(&mut root, query).await[0], "710", "{query}");
     }
@@ -54,7 +51,7 @@ async fn a_later_function_of_a_user_does_not_change_a_definition() {
 
 #[tokio::test(start_paused = true)]
 async fn what_cannot_match_postgresql_is_an_error() {
-    let mut root = session(&engine(&LocalCluster::new()));
+    let mut root = new_session();
     ok(&mut root, "create sequence s; create domain positive as int check (value > 0)").await;
     for (query, expected) in [
         ("select json_value('1', '$' default nextval('s') on empty)", "0A000"),

@@ -1,17 +1,15 @@
 //! Tests sampling, automatic refresh, and the use of statistics across nodes and cached plans.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
+use sql::memory::Memory;
 use sql::session::{Session, SqlEngine};
-use txn::Env;
-use txn::db::{Config, Db, TxnOptions};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn::db::TxnOptions;
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
 use super::transcript::Transcript;
-use super::{db, engine, ok, session};
+use super::{db, engine, first, ok, pause, session, unfinalized};
 
 const CREATE: &str = "create table t (id int primary key, kind int)";
 const RELTUPLES: &str = "select reltuples from pg_class where relname = 't'";
@@ -29,13 +27,9 @@ async fn load(session: &mut Session, first: u32, last: u32) {
         .await;
 }
 
-async fn value(session: &mut Session, query: &str) -> String {
-    ok(session, query).await.remove(0)
-}
-
 /// Reads the row estimate as applications do, from the first line of the plan.
 async fn estimate(session: &mut Session, query: &str) -> u64 {
-    let line = value(session, &format!("explain {query}")).await;
+    let line = first(session, &format!("explain {query}")).await;
     let rows = line.split_once(" rows=").and_then(|(_, rest)| rest.split_once(" width="));
     rows.expect(&line).0.parse().expect(&line)
 }
@@ -44,10 +38,6 @@ async fn stored_keys(cluster: &Arc<LocalCluster>) -> usize {
     let span = sql::row::prefix_span(b"\x02w");
     let mut txn = db(cluster).begin(TxnOptions::default());
     txn.scan(span.start, span.end, 100).await.expect("a scan").len()
-}
-
-async fn sleep(seconds: u64) {
-    tokio::time::sleep(Duration::from_secs(seconds)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -62,34 +52,34 @@ async fn a_loaded_table_is_counted_at_once_and_analyzed_soon() {
     assert_eq!(estimate(&mut one, ALL).await, 800);
     ok(&mut one, "rollback to s; commit").await;
     assert_eq!(estimate(&mut one, ALL).await, 600);
-    assert_eq!(value(&mut two, RELTUPLES).await, "-1");
-    sleep(15).await;
-    assert_eq!(value(&mut two, RELTUPLES).await, "600");
+    assert_eq!(first(&mut two, RELTUPLES).await, "-1");
+    pause(15_000).await;
+    assert_eq!(first(&mut two, RELTUPLES).await, "600");
     assert_eq!(estimate(&mut two, "select * from t where kind = 1").await, 150);
 
     load(&mut one, 601, 700).await;
-    sleep(70).await;
-    assert_eq!(value(&mut one, RELTUPLES).await, "600", "too few rows have changed");
+    pause(70_000).await;
+    assert_eq!(first(&mut one, RELTUPLES).await, "600", "too few rows have changed");
     assert_eq!(estimate(&mut one, ALL).await, 700);
     ok(&mut one, "update t set kind = 1").await;
-    sleep(70).await;
+    pause(70_000).await;
     assert_eq!(estimate(&mut two, "select * from t where kind = 1").await, 700);
 
     ok(&mut one, "alter table t alter kind type text").await;
     ok(&mut one, "select count(*) from t where kind = '1'; explain select * from t").await;
-    sleep(70).await;
+    pause(70_000).await;
     assert_eq!(estimate(&mut one, "select * from t where kind = '1'").await, 700);
 
-    sleep(30).await;
+    pause(30_000).await;
     let sent = cluster.sent().len();
-    sleep(600).await;
+    pause(600_000).await;
     assert_eq!(cluster.sent().len(), sent, "idle nodes send nothing");
     ok(&mut one, "truncate t").await;
     load(&mut one, 1, 550).await;
     assert_eq!(estimate(&mut one, ALL).await, 550);
     assert_eq!(stored_keys(&cluster).await, 1);
     ok(&mut two, "drop table t").await;
-    sleep(15).await;
+    pause(15_000).await;
     assert_eq!(stored_keys(&cluster).await, 0);
 }
 
@@ -101,13 +91,13 @@ async fn tiny_and_excluded_tables_are_not_analyzed() {
     load(&mut one, 1, 200).await;
     for _ in 0..3 {
         ok(&mut one, "update t set kind = kind + 1").await;
-        sleep(6).await;
+        pause(6_000).await;
     }
     assert_eq!(stored_keys(&cluster).await, 0);
     ok(&mut one, "alter table t set (autovacuum_enabled = false)").await;
     load(&mut one, 201, 600).await;
-    sleep(70).await;
-    assert_eq!(value(&mut one, RELTUPLES).await, "-1");
+    pause(70_000).await;
+    assert_eq!(first(&mut one, RELTUPLES).await, "-1");
     assert_eq!(estimate(&mut automatic(&cluster), ALL).await, 600);
 }
 
@@ -119,12 +109,12 @@ async fn an_existing_table_is_analyzed_without_failing_a_writer() {
     ok(&mut writer, "create table other as select 1 as n").await;
     load(&mut writer, 1, 600).await;
     estimate(&mut reader, ALL).await;
-    sleep(3).await;
+    pause(3_000).await;
     // This transaction can commit only if no later read of `t` pushes it.
     ok(&mut writer, "begin; select * from other; update t set kind = 9 where id = 1").await;
     ok(&mut reader, "update other set n = 2").await;
-    sleep(3).await;
-    assert_eq!(value(&mut reader, RELTUPLES).await, "600");
+    pause(3_000).await;
+    assert_eq!(first(&mut reader, RELTUPLES).await, "600");
     ok(&mut writer, "commit").await;
 }
 
@@ -161,7 +151,7 @@ async fn a_sample_shrinks_to_the_available_memory() {
     ok(&mut one, create).await;
     let small = SqlEngine::new(db(&cluster), cluster.env.clone(), Memory::new(3 << 20));
     ok(&mut session(&small), "analyze t").await;
-    assert_eq!(value(&mut one, RELTUPLES).await, "4000");
+    assert_eq!(first(&mut one, RELTUPLES).await, "4000");
     for (column, condition) in [
         ("id", "n_distinct = -1 and histogram_bounds[51]::int between 1700 and 2300"),
         ("skewed", "most_common_vals = '{0}' and most_common_freqs[1] between 0.45 and 0.55"),
@@ -169,7 +159,7 @@ async fn a_sample_shrinks_to_the_available_memory() {
         ("uniform", "n_distinct * -4000 between 450 and 600 and most_common_vals is null"),
     ] {
         let query = format!("select {condition}, * from pg_stats where attname = '{column}'");
-        let row = value(&mut one, &query).await;
+        let row = first(&mut one, &query).await;
         assert!(row.starts_with("t,"), "{row}");
     }
 }
@@ -177,20 +167,18 @@ async fn a_sample_shrinks_to_the_available_memory() {
 #[tokio::test(start_paused = true)]
 async fn statistics_stay_in_memory_until_the_upgrade_is_finalized() {
     let cluster = LocalCluster::new();
-    let env = Env { version: NodeVersion::new(VersionRange::BUILD), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let engine = SqlEngine::new(db, env.clone(), Memory::new(DEFAULT_NODE_BYTES));
+    let (engine, version) = unfinalized(&cluster, ClusterVersion::BASE);
     engine.start_statistics();
     let mut one = session(&engine);
     ok(&mut one, CREATE).await;
     load(&mut one, 1, 600).await;
-    sleep(15).await;
+    pause(15_000).await;
     assert_eq!(estimate(&mut one, "select * from t where kind = 1").await, 150);
     load(&mut one, 601, 700).await;
     ok(&mut one, "analyze t").await;
-    assert_eq!(value(&mut one, RELTUPLES).await, "700");
+    assert_eq!(first(&mut one, RELTUPLES).await, "700");
     assert_eq!(stored_keys(&cluster).await, 0);
-    env.version.activate(ClusterVersion::NEWEST);
+    version.activate(ClusterVersion::NEWEST);
     ok(&mut one, "analyze t").await;
     assert_eq!(stored_keys(&cluster).await, 2);
 }

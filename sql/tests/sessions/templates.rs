@@ -2,7 +2,7 @@
 
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session};
+use super::{engine, new_session, ok, run, session};
 
 const SCHEMA: &str = "create type mood as enum ('a', 'b');
     create domain positive as int check (value > 0);
@@ -16,8 +16,8 @@ const VALUES: &str = "1|2|3|0|-1|99|40000|-2147483648|2147483648|1.25|2.50|-0.0|
 
 #[tokio::test(start_paused = true)]
 async fn shared_statements_have_the_same_results_and_errors() {
-    let mut shared = session(&engine(&LocalCluster::new()));
-    let mut apart = session(&engine(&LocalCluster::new()));
+    let mut shared = new_session();
+    let mut apart = new_session();
     let mut compare = async |text: &str| {
         // A statement with a comment is not shared.
         let expected = Box::pin(run(&mut apart, &format!("{text} -- apart"))).await;
@@ -72,7 +72,7 @@ async fn only_statements_that_read_by_key_share_their_final_plan() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shared_plan_follows_schema_changes_and_privileges() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     ok(&mut session, "create role r; create table t (id int primary key, n int)").await;
     for (change, expected) in [
         ("insert into t values (1, 7)", Ok("1,7")),

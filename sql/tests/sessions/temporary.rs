@@ -1,10 +1,8 @@
 //! Tests temporary objects with concurrent sessions.
 
-use std::time::Duration;
-
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session, state};
+use super::{engine, first, new_session, ok, pause, run, session, state, two_sessions};
 
 /// Two sessions shadow a permanent table, which a third still sees. Temporary tables are dropped
 /// soon after their session ends.
@@ -27,7 +25,7 @@ async fn each_session_has_its_own_temporary_tables() {
     let count = "select count(*) from pg_class where relpersistence = 't'";
     assert_eq!(ok(&mut three, count).await, ["2", "SELECT 1"]);
     one.close();
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    pause(2_000).await;
     assert_eq!(ok(&mut three, count).await, ["1", "SELECT 1"]);
     assert_eq!(ok(&mut two, "select a from t").await, ["2", "SELECT 1"]);
 }
@@ -35,11 +33,9 @@ async fn each_session_has_its_own_temporary_tables() {
 /// No role can use another session's temporary table, but a superuser can drop it.
 #[tokio::test(start_paused = true)]
 async fn temporary_tables_are_closed_to_other_sessions() {
-    let cluster = LocalCluster::new();
-    let node = engine(&cluster);
-    let (mut one, mut two) = (session(&node), session(&node));
+    let (mut one, mut two) = two_sessions();
     ok(&mut one, "create role app; set role app; create temp table t as select 1 as a").await;
-    let schema = ok(&mut one, "select pg_my_temp_schema()::regnamespace").await.remove(0);
+    let schema = first(&mut one, "select pg_my_temp_schema()::regnamespace").await;
     assert_eq!(ok(&mut one, &format!("select a from {schema}.t")).await, ["1", "SELECT 1"]);
     for text in [
         "select a from @.t",
@@ -64,8 +60,7 @@ async fn temporary_tables_are_closed_to_other_sessions() {
 /// Rollback removes a new temporary table, and commit honours ON COMMIT DROP.
 #[tokio::test(start_paused = true)]
 async fn temporary_tables_belong_to_their_transaction() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "begin; create temp table t (a int); insert into t values (1); rollback")
         .await;
     assert_eq!(run(&mut session, "select * from t").await.unwrap_err().state.0, "42P01");

@@ -12,8 +12,7 @@ use txn_testing::LocalCluster;
 
 use super::ingestion::{change_with_writes, ingested};
 use super::jobs::{begin, comes_to, on_mortal_node, youngest};
-use super::schema::pause;
-use super::{db, engine, ok, run, session, state};
+use super::{db, engine, new_session, ok, pause, run, session, state};
 
 /// Returns the setup SQL. A blocked job has processed about two thirds of `t`.
 fn tables(key: &str) -> String {
@@ -270,7 +269,7 @@ async fn a_statement_that_has_come_to_mean_something_else_fails() {
 
 #[tokio::test(start_paused = true)]
 async fn an_index_that_is_built_anew_keeps_its_zone() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     ok(&mut one, &tables("")).await;
     ok(&mut one, "alter index t_c_key configure zone using num_replicas = 5").await;
     let before = ok(&mut one, "show zone configurations").await;
@@ -281,7 +280,7 @@ async fn an_index_that_is_built_anew_keeps_its_zone() {
 
 #[tokio::test(start_paused = true)]
 async fn changes_in_a_block_run_as_jobs_on_request() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     ok(&mut one, &tables("")).await;
     ok(&mut one, "begin; alter table t add primary key (a); rollback").await;
     assert_eq!(ok(&mut one, "show jobs").await.len(), 1);

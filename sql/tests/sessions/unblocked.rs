@@ -1,9 +1,7 @@
 //! What the transactions see that a change of a function, a type or a parent did not wait for.
 
-use super::denials::outcome;
 use super::lock_levels::{LONG, pair};
-use super::schema::pause;
-use super::{ok, run, state};
+use super::{ok, outcome, pause, run, state};
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
 

@@ -1,16 +1,14 @@
 //! Upgrades a catalog whose definitions are unbound text, and holds back newer definitions.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::{Session, SqlEngine, resume_jobs};
-use txn::db::{Config, Db, TxnOptions};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use sql::session::{SqlEngine, resume_jobs};
+use txn::db::TxnOptions;
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
-use super::{db, engine, ok, session, state};
+use super::{db, engine, first, ok, pause, session, state, unfinalized_session};
 
 /// Loads the keys and values that release 9695701 wrote for `version-16.sql`.
 async fn old_store() -> Arc<SqlEngine> {
@@ -28,29 +26,25 @@ async fn old_store() -> Arc<SqlEngine> {
     engine(&cluster)
 }
 
-async fn first_row(session: &mut Session, text: &str) -> String {
-    ok(session, text).await.remove(0)
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_starting_node_binds_old_definitions() {
     let engine = old_store().await;
     resume_jobs(&engine);
-    tokio::time::sleep(Duration::from_secs(120)).await;
+    pause(120_000).await;
     let mut client = session(&engine);
     ok(&mut client, "create function score(int) returns int language sql as 'select 2'").await;
     ok(&mut client, "set timezone = 'Asia/Tokyo'; set datestyle = 'ISO, DMY'").await;
     let insert = "insert into seat default values
         returning n, at = '2024-01-01 00:00+00', day, due(), currency, seen = now()";
-    assert_eq!(first_row(&mut client, insert).await, "1,t,2024-01-02,2024-01-02,USD,t");
-    assert_eq!(first_row(&mut client, "select count(*), max(score) from late").await, "2,1");
+    assert_eq!(first(&mut client, insert).await, "1,t,2024-01-02,2024-01-02,USD,t");
+    assert_eq!(first(&mut client, "select count(*), max(score) from late").await, "2,1");
     // A session in New York had left the row with n = 7 out of the partial index.
     assert_eq!(state(&mut client, "insert into seat (n) values (7)").await, "23505");
     assert_eq!(state(&mut client, "alter table seat drop constraint seat_pkey").await, "2BP01");
-    assert_eq!(first_row(&mut client, "select label from pg_seclabel").await, "gc.ttlseconds = 77");
+    assert_eq!(first(&mut client, "select label from pg_seclabel").await, "gc.ttlseconds = 77");
     // A table whose index cannot be rebuilt keeps its rows and stays usable.
     ok(&mut client, "drop index twice_once").await;
-    assert_eq!(first_row(&mut client, "select count(*) from twice").await, "2");
+    assert_eq!(first(&mut client, "select count(*) from twice").await, "2");
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,8 +58,8 @@ async fn renames_reach_definitions_that_are_not_yet_bound() {
         let mut client = session(&old_store().await);
         ok(&mut client, change).await;
         let insert = "insert into seat default values returning n, m";
-        assert_eq!(first_row(&mut client, insert).await, "1,glad", "{change}");
-        assert_eq!(first_row(&mut client, "select count(mood) from late").await, "2", "{change}");
+        assert_eq!(first(&mut client, insert).await, "1,glad", "{change}");
+        assert_eq!(first(&mut client, "select count(mood) from late").await, "2", "{change}");
     }
     let mut client = session(&old_store().await);
     assert_eq!(state(&mut client, "drop function score").await, "2BP01");
@@ -73,11 +67,7 @@ async fn renames_reach_definitions_that_are_not_yet_bound() {
 
 #[tokio::test(start_paused = true)]
 async fn views_with_newly_accepted_forms_wait_for_the_upgrade() {
-    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
-    version.activate(ClusterVersion(2));
-    let env = txn::Env { version: version.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut root = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
+    let (mut root, version) = unfinalized_session(ClusterVersion(2));
     let queries = [
         "select name from pg_timezone_names()",
         "select * from coalesce(null, 1)",

@@ -2,10 +2,8 @@
 
 use txn_testing::LocalCluster;
 
-use super::denials::outcome;
 use super::jobs::youngest;
-use super::schema::pause;
-use super::{engine, ok, session};
+use super::{engine, ok, outcome, pause, session};
 
 /// How one session holds a resource named after `@`, and how another comes to wait for it.
 const WAITS: [(&str, &str); 9] = [

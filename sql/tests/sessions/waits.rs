@@ -5,7 +5,7 @@ use std::sync::Arc;
 use txn::api::RequestKind;
 use txn_testing::LocalCluster;
 
-use super::{DEFAULT_NODE_BYTES, Memory, Session, SqlEngine, db, engine, ok, session, state};
+use super::{Session, db, engine, engine_over, new_session, ok, session, state};
 
 const BEGIN: &str = "begin isolation level read committed";
 
@@ -13,7 +13,7 @@ const BEGIN: &str = "begin isolation level read committed";
 async fn single_node(cluster: &Arc<LocalCluster>) -> Box<[Session; 2]> {
     let db = db(cluster).beside(cluster.server().local_server());
     db.detect_single_node(|| true);
-    let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
+    let engine = engine_over(db, &cluster.env);
     let mut sessions = Box::new([session(&engine), session(&engine)]);
     ok(&mut sessions[0], "create table t (id int primary key, n int)").await;
     ok(&mut sessions[0], "insert into t values (1, 0), (2, 0)").await;
@@ -105,7 +105,7 @@ async fn a_plan_is_cached_until_a_new_object_shadows_one_of_its_names() {
 
 #[tokio::test(start_paused = true)]
 async fn schema_queries_look_up_columns_and_collations_by_key() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     ok(&mut session, "create collation own from \"C\"").await;
     let columns = "a int, b text collate \"C\", c text collate own, primary key (c, b, a)";
     ok(&mut session, &format!("create table t ({columns})")).await;
@@ -121,7 +121,7 @@ async fn schema_queries_look_up_columns_and_collations_by_key() {
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_update_looks_up_its_batch_by_key() {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     let schema = "create table job (name text, id int, state int, primary key (name, id))
             partition by list (name);
         create table a partition of job for values in ('a');

@@ -4,7 +4,7 @@ use sql::memory::Memory;
 use sql::session::{Session, SqlEngine};
 use txn_testing::LocalCluster;
 
-use super::{db, engine, ok, session};
+use super::{db, new_session, ok, session};
 
 /// Returns the number after each occurrence of `label`.
 pub(super) fn numbers(plan: &str, label: &str) -> Vec<u64> {
@@ -19,7 +19,7 @@ pub(super) async fn analyze(client: &mut Session, query: &str) -> String {
 const ROWS: u64 = 400;
 
 async fn tables() -> Session {
-    let mut client = session(&engine(&LocalCluster::new()));
+    let mut client = new_session();
     let create = format!(
         "create table t (id int primary key, a int, b int, same int, s text);
         insert into t select g, nullif(g, 7), nullif(g % 7, 3), 1, 's' || g

@@ -1,21 +1,12 @@
 //! Tests the version gate of `xml`.
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::SqlEngine;
-use txn::Env;
-use txn::db::{Config, Db};
-use txn::version::{ClusterVersion, NodeVersion, VersionRange};
-use txn_testing::LocalCluster;
+use txn::version::ClusterVersion;
 
-use super::{ok, session, state};
+use super::{ok, state, unfinalized_session};
 
 #[tokio::test(start_paused = true)]
 async fn definitions_may_use_xml_only_after_finalization() {
-    let cluster = LocalCluster::new();
-    let env = Env { version: NodeVersion::new(VersionRange::BUILD), ..cluster.env.clone() };
-    env.version.activate(ClusterVersion(2));
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut one = session(&SqlEngine::new(db, env.clone(), Memory::new(DEFAULT_NODE_BYTES)));
+    let (mut one, version) = unfinalized_session(ClusterVersion(2));
     ok(&mut one, "create table t (xml text, check (xml <> 'xmlagg'))").await;
     let definitions = [
         "create table a (x xml[])",
@@ -32,7 +23,7 @@ async fn definitions_may_use_xml_only_after_finalization() {
     for definition in definitions {
         assert_eq!(state(&mut one, definition).await, "55000", "{definition}");
     }
-    env.version.activate(ClusterVersion::NEWEST);
+    version.activate(ClusterVersion::NEWEST);
     for definition in definitions {
         ok(&mut one, definition).await;
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use txn_testing::LocalCluster;
 
-use crate::{engine, ok, session};
+use crate::{engine, first, new_session, ok, session};
 
 const TABLES: usize = 100;
 
@@ -58,7 +58,7 @@ async fn lookups_by_name_or_oid_read_single_descriptors() {
         assert_eq!(rows, ok(&mut whole, query).await, "{query}");
     }
     // Only a search of all tables finds an index by its OID alone.
-    let oid = ok(&mut keyed, "select 'item_pkey'::regclass::oid").await.remove(0);
+    let oid = first(&mut keyed, "select 'item_pkey'::regclass::oid").await;
     assert_eq!(ok(&mut keyed, &format!("select {oid}::regclass")).await[0], "item_pkey");
 }
 
@@ -81,7 +81,7 @@ async fn a_new_node_binds_statements_over_many_tables() {
 
 #[tokio::test(start_paused = true)]
 async fn correlated_catalog_subqueries() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     ok(&mut one, "create function alone() returns int language sql return 1").await;
     let overloads = "select count(*) from pg_proc p
         where pronamespace in (select oid from pg_namespace where nspname = 'public')

@@ -1,8 +1,6 @@
 //! Tests scans that skip the rows outside a partial index.
 
-use txn_testing::LocalCluster;
-
-use crate::{engine, ok, session};
+use crate::{new_session, ok};
 
 /// Sums the keys that the nodes of an analyzed plan have read.
 fn keys_read(plan: &[String]) -> u64 {
@@ -12,7 +10,7 @@ fn keys_read(plan: &[String]) -> u64 {
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_does_not_read_its_finished_jobs() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     let schema = "create table job (id int primary key, rank int not null, state text);
         create index on job (rank, id) where state = 'todo';
         insert into job select g, 0, 'todo' from generate_series(1, 200) g;
@@ -37,7 +35,7 @@ async fn a_queue_does_not_read_its_finished_jobs() {
 
 #[tokio::test(start_paused = true)]
 async fn partial_indexes_change_no_result() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     ok(&mut one, "create extension citext; create type pair as (a int, b int)").await;
     for (ty, values) in [
         ("int", ["-1", "0", "2"]),

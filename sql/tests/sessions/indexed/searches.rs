@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine};
 use txn_testing::LocalCluster;
 
-use crate::{db, engine, ok, run, session};
+use crate::{db, engine_over, first, new_session, ok, run, session};
 
 const EXTENSIONS: &str = "create extension pg_trgm; create extension hstore; create extension ltree; \
     create extension btree_gin; create extension btree_gist; create extension vector";
@@ -74,7 +73,7 @@ async fn compare(one: &mut Session) {
 
 #[tokio::test(start_paused = true)]
 async fn inverted_indexes_agree_with_table_scans() {
-    let one = &mut session(&engine(&LocalCluster::new()));
+    let one = &mut new_session();
     ok(one, EXTENSIONS).await;
     let columns =
         "n int, j jsonb, a int[], v tsvector, t varchar(30), h hstore, r int4range, p ltree";
@@ -108,13 +107,13 @@ async fn inverted_indexes_agree_with_table_scans() {
 async fn counted(one: &mut Session, query: &str) -> (String, i64) {
     let read = "select sum(idx_tup_read) from pg_stat_user_indexes";
     let before: i64 = ok(one, read).await[0].parse().expect("a count");
-    let row = ok(one, query).await.remove(0);
+    let row = first(one, query).await;
     (row, ok(one, read).await[0].parse::<i64>().expect("a count") - before)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_parameter_decides_between_the_index_and_the_table() {
-    let one = &mut session(&engine(&LocalCluster::new()));
+    let one = &mut new_session();
     ok(one, "create table t (a int[]); create index on t using gin (a)").await;
     ok(one, "insert into t select array[sign(g % 10), -1 - g % 7] from generate_series(1, 1400) g")
         .await;
@@ -130,7 +129,7 @@ async fn a_parameter_decides_between_the_index_and_the_table() {
 /// Returns an engine that reads from its own node directly, as a server does.
 fn local_engine(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
     let db = db(cluster).beside(cluster.server().local_server());
-    SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES))
+    engine_over(db, &cluster.env)
 }
 
 #[tokio::test(start_paused = true)]
@@ -206,7 +205,7 @@ async fn searches_conflict_only_with_writes_that_change_their_result() {
 
 #[tokio::test(start_paused = true)]
 async fn vector_searches_find_the_nearest_rows_that_pass_the_filter() {
-    let one = &mut session(&engine(&LocalCluster::new()));
+    let one = &mut new_session();
     ok(one, EXTENSIONS).await;
     ok(one, "create table t (id int primary key, e vector(36)); set hnsw.ef_search = 1").await;
     let metrics = [("l2", "<->"), ("ip", "<#>"), ("cosine", "<=>"), ("l1", "<+>")];
