@@ -106,9 +106,7 @@ async fn write(node: &Node, args: &Args, progress: &Progress) {
 
 fn measure(node: &Node, store: &Path) -> [u64; 4] {
     let process = Path::new("/proc").join(node.id());
-    let status = fs::read_to_string(process.join("status")).unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-    let peak_kib: u64 = peak.expect("the node has stopped").trim().parse().unwrap();
+    let peak_kib = node.memory_kib("VmHWM");
     let mib = |dir: &str, suffix: &str| {
         let files = fs::read_dir(store.join(dir)).unwrap().flatten();
         let files = files.filter(|file| file.file_name().to_string_lossy().ends_with(suffix));

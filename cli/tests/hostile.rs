@@ -92,13 +92,6 @@ async fn cancel(node: &Node, client: &Client) {
     client.cancel_token().cancel_query_raw(stream, NoTls).await.unwrap();
 }
 
-/// Returns the node's peak resident memory.
-fn resident_kib(node: &Node) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-    line.trim().trim_end_matches(" kB").parse().unwrap()
-}
-
 #[test]
 fn unbounded_statements_do_not_harm_other_sessions() {
     let directory = tempfile::tempdir().unwrap();
@@ -132,7 +125,7 @@ fn unbounded_statements_do_not_harm_other_sessions() {
             assert!(error.as_db_error().unwrap().hint().is_some(), "{text}");
         }
         // One value may use a third of the limit. Its earlier buffers must not stay resident.
-        let resident = resident_kib(&node);
+        let resident = node.memory_kib("VmHWM");
         assert!(resident < MAX_RESIDENT_KIB * 2 / 3, "{resident} KiB");
 
         // All of them at once, several of each.
@@ -165,7 +158,7 @@ fn unbounded_statements_do_not_harm_other_sessions() {
         let n: i32 = client(&node).await.query_one("SELECT n FROM t", &[]).await.unwrap().get(0);
         assert_eq!(n, 10 * MANY_ROWS as i32);
     });
-    let resident = resident_kib(&node);
+    let resident = node.memory_kib("VmHWM");
     assert!(resident < MAX_RESIDENT_KIB, "{resident} KiB");
     assert_eq!(node.terminate(), Some(0));
 }

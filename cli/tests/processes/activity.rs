@@ -5,15 +5,14 @@ use std::process::Command;
 
 use tokio_postgres::error::SqlState;
 
-use crate::harness::{Cluster, Node, connect, eventually, free, text};
+use crate::harness::{Cluster, Node, connect, eventually, free, text, wait_until};
 
 #[test]
 fn sessions_are_visible_and_reachable_from_every_node() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(directory.path());
+    let cluster = Cluster::temporary();
     let observer = cluster.node(2);
     let expect = |query: &str, rows: &str| {
-        eventually(query, || (text(&observer.try_sql(query).stdout) == rows).then_some(()));
+        wait_until(query, || text(&observer.try_sql(query).stdout) == rows);
     };
     observer.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)");
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -7,8 +7,7 @@ use crate::secure::{SecureCluster, path, sql_at, succeeds};
 
 #[test]
 fn padding_hides_nothing() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = SecureCluster::start(directory.path(), 1);
+    let cluster = SecureCluster::temporary(1);
     let paddings = [" ".repeat(17_000), format!("/*{}*/", "x".repeat(40_000))];
     for (index, padding) in paddings.iter().enumerate() {
         cluster.sql(0, &format!("CREATE ROLE {padding} direct{index} SUPERUSER"));
@@ -27,8 +26,7 @@ fn padding_hides_nothing() {
 
 #[test]
 fn changes_are_recorded_whatever_runs_them() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = SecureCluster::start(directory.path(), 1);
+    let cluster = SecureCluster::temporary(1);
     cluster.sql(
         0,
         "CREATE TABLE t (a int); CREATE TABLE old (at timestamptz); INSERT INTO old VALUES (now()); \

@@ -5,7 +5,7 @@ use std::process::{Output, Stdio};
 
 use tokio_postgres::NoTls;
 
-use crate::harness::{Node, eventually, free, meridian, text};
+use crate::harness::{Node, eventually, free, meridian, text, wait_until};
 use crate::secure::SecureCluster;
 
 fn shell(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
@@ -39,8 +39,7 @@ fn certificate_of(cluster: &SecureCluster, role: &str) -> String {
 
 #[test]
 fn wrong_expired_and_missing_passwords_look_alike_and_are_throttled() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = SecureCluster::start(directory.path(), 1);
+    let cluster = SecureCluster::temporary(1);
     let verifier = postgres_protocol::password::scram_sha_256(b"right");
     cluster.sql(
         0,
@@ -65,8 +64,7 @@ fn wrong_expired_and_missing_passwords_look_alike_and_are_throttled() {
 
 #[test]
 fn rules_apply_on_every_node_and_never_lock_out_the_root_certificate() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = SecureCluster::start(directory.path(), 2);
+    let cluster = SecureCluster::temporary(2);
     let (of_root, of_ann) = (certificate_of(&cluster, "root"), certificate_of(&cluster, "ann"));
     cluster.sql(0, "CREATE ROLE staff; CREATE USER ann PASSWORD 'pw' IN ROLE staff");
     let root = cluster.url_as(0, "root", "") + &of_root;
@@ -154,7 +152,7 @@ fn the_shell_reads_variables_and_a_private_password_file_and_cancels_over_tls() 
     let mut sleep = meridian(&["sql", "--url", &cluster.url(0), "-e", "SELECT pg_sleep(120)"]);
     let sleeper = sleep.stderr(Stdio::piped()).spawn().unwrap();
     let running = "SELECT 1 FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'";
-    eventually("the statement runs", || (cluster.sql(0, running) == "1\n").then_some(()));
+    wait_until("the statement runs", || cluster.sql(0, running) == "1\n");
     std::process::Command::new("kill").args(["-INT", &sleeper.id().to_string()]).status().unwrap();
     assert!(text(&sleeper.wait_with_output().unwrap().stderr).contains("57014"));
 }
@@ -171,10 +169,7 @@ fn the_audit_log_is_json_with_outcomes_and_without_secrets() {
     execute(&cluster.url_as(0, "ann", "hunter2"), "DROP TABLE t").unwrap_err();
     let mistyped = execute(&cluster.url(0), "ALTER USER ann PASSWORD hunter2").unwrap_err();
     refused(&cluster.url_as(0, "x%22}%0Aforged", "hunter2"), "28P01");
-    let log = eventually("the last event is written", || {
-        let log = std::fs::read_to_string(cluster.store(0).join("audit.log")).unwrap();
-        (log.contains("unknown role") && log.ends_with('\n')).then_some(log)
-    });
+    let log = cluster.await_audit(0, &["unknown role"]);
     for output in [&log, &cluster.node(0).log(), &mistyped] {
         for forbidden in ["hunter2", "SCRAM-SHA-256$", &cluster.password(), "\nforged"] {
             assert!(!output.contains(forbidden), "{forbidden}");

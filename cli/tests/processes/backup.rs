@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::harness::{Node, eventually, free, meridian, text};
+use crate::harness::{Node, free, meridian, text, wait_until};
 
 /// Runs `meridian backup` in a directory. Returns its output, or its errors if it fails.
 pub(crate) fn backup(node: &Node, directory: &Path, arguments: &[&str]) -> Result<String, String> {
@@ -61,7 +61,7 @@ fn an_increment_whose_history_was_collected_becomes_a_full_backup() {
     run(&["create", "backups"]);
     let time = node.sql("DELETE FROM t WHERE a > 10; SELECT now()");
     let past = format!("SELECT count(*) FROM t AS OF SYSTEM TIME '{}'", time.trim());
-    eventually("collection", || text(&node.try_sql(&past).stderr).contains("72000").then_some(()));
+    wait_until("collection", || text(&node.try_sql(&past).stderr).contains("72000"));
     assert!(run(&["create", "backups", "--incremental"]).contains("\tfull\t"));
     node.sql("DROP TABLE t");
     run(&["restore", "backups"]);

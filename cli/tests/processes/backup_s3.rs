@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::backup::backup;
-use crate::harness::{Cluster, Node, connect, eventually, free};
+use crate::harness::{Cluster, Node, connect, eventually, free, wait_until};
 
 const ACCOUNTS: u64 = 500;
 const SECRET: &str = "local/test+secret";
@@ -68,7 +68,7 @@ fn a_bank_is_restored_from_s3_after_its_cluster_is_destroyed() {
     }
     let let_transfers_run = || {
         let goal = done.load(Ordering::Relaxed) + 20;
-        eventually("transfers", || (done.load(Ordering::Relaxed) >= goal).then_some(()));
+        wait_until("transfers", || done.load(Ordering::Relaxed) >= goal);
     };
     let_transfers_run();
 
@@ -84,7 +84,7 @@ fn a_bank_is_restored_from_s3_after_its_cluster_is_destroyed() {
     assert_eq!(status(cluster.node(1), &job), "running");
     s3.signal("-CONT");
     let node = cluster.node(1);
-    eventually("another node finishes", || (status(node, &job) == "succeeded").then_some(()));
+    wait_until("another node finishes", || status(node, &job) == "succeeded");
 
     let time = node.sql("SELECT now()").trim().to_owned();
     let_transfers_run();

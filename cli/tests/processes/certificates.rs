@@ -5,14 +5,13 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
-use std::sync::Arc;
 use std::time::Duration;
 
-use node::real::pki::{CertificateInfo, provider, read_certificates, unix_now};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use node::real::pki::{CertificateInfo, unix_now};
 use tempfile::tempdir;
 
-use crate::harness::{eventually, meridian, readiness, run, text};
+use crate::harness::{eventually, meridian, readiness, run, text, wait_until};
+use crate::http::encrypt;
 use crate::secure::{SecureCluster, cert, fails, path, sql_at, succeeds};
 
 /// CI installs psql. Without it, these tests use Meridian's shell.
@@ -29,15 +28,7 @@ fn client(url: &str, statement: &str) -> Output {
 
 /// Fetches `/health` over verified TLS, and returns the node's certificate.
 fn https(cluster: &SecureCluster, index: usize) -> io::Result<CertificateInfo> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(read_certificates(&cluster.ca()).unwrap());
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let client = ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap();
-    let mut stream = StreamOwned::new(client, TcpStream::connect(cluster.http_address(index))?);
+    let mut stream = encrypt(TcpStream::connect(cluster.http_address(index))?, &cluster.ca());
     stream.sock.set_read_timeout(Some(Duration::from_secs(60)))?;
     stream.write_all(b"GET /health HTTP/1.1\r\nHost: node\r\n\r\n")?;
     let mut status = [0; 12];
@@ -47,13 +38,12 @@ fn https(cluster: &SecureCluster, index: usize) -> io::Result<CertificateInfo> {
 }
 
 fn await_time_after(seconds: u64) {
-    eventually("the expiry passes", || (unix_now() > seconds).then_some(()));
+    wait_until("the expiry passes", || unix_now() > seconds);
 }
 
 #[test]
 fn three_commands_make_a_cluster_that_outlives_its_first_node() {
-    let directory = tempdir().unwrap();
-    let mut cluster = SecureCluster::start(directory.path(), 3);
+    let mut cluster = SecureCluster::temporary(3);
     let printed = |label: &str| {
         let value = |line: &str| line.strip_prefix(label).map(str::to_owned);
         eventually(label, || cluster.stdout(0).lines().find_map(value))
@@ -79,10 +69,10 @@ fn three_commands_make_a_cluster_that_outlives_its_first_node() {
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
 
-    eventually("every range has a replica on each node", || {
+    wait_until("every range has a replica on each node", || {
         let status = text(&cluster.admin(1, &["status"]).stdout);
         let replicas: Vec<_> = status.lines().map(|line| line.split_whitespace().nth(3)).collect();
-        matches!(replicas[..], [_, a, b, c] if a == b && b == c).then_some(())
+        matches!(replicas[..], [_, a, b, c] if a == b && b == c)
     });
     succeeds(cluster.admin(1, &["drain", "1", "--wait", "60s"]));
     cluster.kill(0);
@@ -261,7 +251,7 @@ fn nodes_use_and_reload_certificates_from_an_operators_ca() {
     let id = log.lines().find_map(|line| line.strip_prefix("  cluster: ")).unwrap();
     issue(1, &["--cluster-id", id, "--node-id", "2"]);
     let bound = [format!("meridian://cluster/{id}/node/2")];
-    eventually("n2 reloads", || (https(&cluster, 1).unwrap().uris == bound).then_some(()));
+    wait_until("n2 reloads", || https(&cluster, 1).unwrap().uris == bound);
     assert!(cert(&certs[1], &["list"]).contains(&format!("node.crt: n2 of cluster {id}")));
 
     await_time_after(expiry);

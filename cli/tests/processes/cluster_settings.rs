@@ -1,6 +1,6 @@
 //! Cluster settings on real processes: flags, limits, logs and events.
 
-use crate::harness::{Node, eventually, free, run, text};
+use crate::harness::{Node, eventually, free, run, text, wait_until};
 
 #[test]
 fn settings_override_flags_and_are_audited() {
@@ -23,7 +23,7 @@ fn settings_override_flags_and_are_audited() {
     assert_eq!(show("log.level"), "info\n");
     set("log.level = debug");
     node.sql("CREATE USER ann");
-    eventually("the node logs more", || node.log().contains("client connected").then_some(()));
+    wait_until("the node logs more", || node.log().contains("client connected"));
 
     let large = "SELECT length(repeat(chr(g), 25000000)) FROM generate_series(65, 65) g";
     set("sql.memory = '16MiB'");

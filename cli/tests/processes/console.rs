@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{Node, eventually, free};
+use crate::harness::{Node, eventually, free, wait_until};
 use crate::http::{Reply, send};
 use crate::secure::{SecureCluster, path, sql_at};
 
@@ -54,18 +54,16 @@ fn a_role_sees_only_its_own_work_and_only_while_it_could_log_in() {
         }
     }
     for page in ["statements", "jobs"] {
-        eventually(page, || get(&cluster, &root, page).body.contains("payroll").then_some(()));
+        wait_until(page, || get(&cluster, &root, page).body.contains("payroll"));
         assert!(!get(&cluster, &app, page).body.contains("payroll"));
     }
-    eventually("own", || get(&cluster, &app, "statements").body.contains("by_app").then_some(()));
+    wait_until("own", || get(&cluster, &app, "statements").body.contains("by_app"));
     eventually("the database counts as backed up", || {
         get(&cluster, &root, "overview").json()["backups"]["databases"][0]["last"].as_f64()
     });
 
     cluster.sql(0, "GRANT pg_monitor TO app");
-    eventually("granted", || {
-        get(&cluster, &app, "statements").body.contains("payroll").then_some(())
-    });
+    wait_until("granted", || get(&cluster, &app, "statements").body.contains("payroll"));
     assert_eq!(
         CLUSTER_PAGES.map(|page| get(&cluster, &app, page).status),
         [200, 200, 403, 403, 403]
@@ -75,7 +73,7 @@ fn a_role_sees_only_its_own_work_and_only_while_it_could_log_in() {
     let renewed = log_in(&cluster, "app", "two").unwrap();
     assert_eq!(get(&cluster, &app, "viewer").status, 401);
     cluster.sql(0, "ALTER ROLE app NOLOGIN");
-    eventually("revoked", || (get(&cluster, &renewed, "viewer").status == 401).then_some(()));
+    wait_until("revoked", || get(&cluster, &renewed, "viewer").status == 401);
     log_in(&cluster, "app", "two").unwrap_err();
     request(&cluster, "POST /api/logout", &[HEADER, &root], "");
     assert_eq!(get(&cluster, &root, "viewer").status, 401);
@@ -89,8 +87,7 @@ fn a_role_sees_only_its_own_work_and_only_while_it_could_log_in() {
 
 #[test]
 fn logins_and_pages_work_without_a_majority() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = SecureCluster::start(directory.path(), 3);
+    let mut cluster = SecureCluster::temporary(3);
     let root = eventually("a login", || log_in(&cluster, "root", &cluster.password()).ok());
     let await_health = |cluster: &SecureCluster, health: &str| {
         eventually(health, || {

@@ -1,6 +1,7 @@
 //! Tests of `meridian debug` on a stopped node's store.
 
 use crate::harness::{Node, free, run, text};
+use crate::secure::succeeds;
 
 #[test]
 fn a_store_shows_its_ranges_logs_and_keys() {
@@ -15,11 +16,7 @@ fn a_store_shows_its_ranges_logs_and_keys() {
     assert!(!debug(&["ranges"]).status.success(), "its node has it for itself");
     assert_eq!(node.terminate(), Some(0));
 
-    let shown = |arguments: &[&str]| {
-        let output = debug(arguments);
-        assert!(output.status.success(), "{}", text(&output.stderr));
-        text(&output.stdout)
-    };
+    let shown = |arguments: &[&str]| succeeds(debug(arguments));
     let ranges = shown(&["ranges"]);
     assert_eq!(ranges.lines().count(), 3, "{ranges}");
     assert!(

@@ -8,7 +8,7 @@ use std::sync::mpsc;
 
 use serde_json::Value;
 
-use crate::harness::{Cluster, Node, eventually, free, run, text};
+use crate::harness::{Cluster, Node, eventually, free, run, text, wait_until};
 
 const SECRET: &str = "zebracorn";
 const SECRET_HEX: &str = "7a65627261636f726e";
@@ -17,7 +17,7 @@ const SECRET_NUMBER: &str = "4111222233334444";
 fn bundle(rpc: &str, directory: &Path) -> BTreeMap<String, String> {
     let path = directory.join("bundle.tar.gz");
     let arguments = ["debug", "bundle", "--insecure", "--rpc-addr", rpc, path.to_str().unwrap()];
-    eventually("a bundle", || run(&arguments).status.success().then_some(()));
+    wait_until("a bundle", || run(&arguments).status.success());
     assert!(text(&run(&arguments).stderr).contains("already exists"));
     let mut archive =
         tar::Archive::new(flate2::read::GzDecoder::new(std::fs::File::open(&path).unwrap()));
@@ -36,9 +36,9 @@ fn a_bundle_covers_all_nodes_and_holds_no_user_data() {
     assert!(!node.log().contains("DEBUG"));
     node.sql("SET CLUSTER SETTING log.level = 'debug'");
     let unknown_role = format!("postgresql://{SECRET}_role@{}/defaultdb", node.sql);
-    eventually("an error with user data in the log", || {
+    wait_until("an error with user data in the log", || {
         run(&["sql", "--url", &unknown_role, "-e", "SELECT 1"]);
-        node.log().contains(&format!("{SECRET}_role")).then_some(())
+        node.log().contains(&format!("{SECRET}_role"))
     });
     let insert = format!(
         "SET log_min_duration_statement = 0;

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::harness::{Cluster, Node, eventually, free};
+use crate::harness::{Cluster, Node, wait_until};
 
 /// Much longer than a statement keeps running after a disconnect.
 const DELAY: Duration = Duration::from_millis(500);
@@ -60,8 +60,7 @@ impl Raw {
 
 #[test]
 fn a_commit_that_takes_long_is_done_without_its_client() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(directory.path());
+    let cluster = Cluster::temporary();
     let node = cluster.node(0);
     node.sql("CREATE TABLE t (a int PRIMARY KEY)");
     // With a Terminate and without.
@@ -84,15 +83,14 @@ fn a_commit_that_takes_long_is_done_without_its_client() {
             cluster.node(other).signal("-CONT");
         }
         let count = format!("{}\n", row * ROWS);
-        eventually("committed", || (node.sql("SELECT count(*) FROM t") == count).then_some(()));
+        wait_until("committed", || node.sql("SELECT count(*) FROM t") == count);
     }
     assert_eq!(cluster.terminate(), [Some(0); 3]);
 }
 
 #[test]
 fn statements_sent_before_a_disconnect_are_executed() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     node.sql("CREATE TABLE t (a int PRIMARY KEY)");
     let slow = "SELECT count(*) FROM generate_series(1, 300000)";
     // First as separate transactions, then in one transaction block.
@@ -102,7 +100,7 @@ fn statements_sent_before_a_disconnect_are_executed() {
     }
     drop(client);
     let done = || node.sql("SELECT a FROM t ORDER BY a") == "1\n2\n";
-    eventually("both rows", || done().then_some(()));
+    wait_until("both rows", done);
     let mut client = Raw::connect(&node);
     for text in ["BEGIN", "INSERT INTO t VALUES (3)", slow, "COMMIT"] {
         client.query(text);

@@ -1,7 +1,7 @@
 //! Large objects through the fast-path protocol, as libpq and JDBC use it.
 
 use crate::disconnect::Raw;
-use crate::harness::{Node, free};
+use crate::harness::Node;
 
 const LO_CREATE: u32 = 715;
 const LO_OPEN: u32 = 952;
@@ -33,8 +33,7 @@ fn response(client: &mut Raw) -> Result<Vec<u8>, String> {
 
 #[test]
 fn fast_path_calls_stream_a_large_object() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     // Waits until the node accepts connections.
     node.sql("SELECT 1");
     let (client, oid) = (&mut Raw::connect(&node), 7u32.to_be_bytes());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::harness::{Node, eventually, free, run, text};
+use crate::harness::{Node, eventually, free, run, text, wait_until};
 use crate::kill::{Written, write};
 
 const WRITERS: i64 = 3;
@@ -28,13 +28,13 @@ fn status(rpc: &str) -> Vec<(String, String, usize)> {
 
 /// Waits until these nodes have replicas of all ranges, and no other has any.
 fn are_placed(rpc: &str, nodes: &[&str]) {
-    eventually(&format!("all ranges are on {nodes:?}"), || {
+    wait_until(&format!("all ranges are on {nodes:?}"), || {
         let shown = status(rpc);
         let is_right = |(id, _, replicas): &(String, String, usize)| {
             *replicas == if nodes.contains(&&id[..]) { RANGES } else { 0 }
         };
         let are_there = nodes.iter().all(|node| shown.iter().any(|(id, ..)| id == node));
-        (are_there && shown.iter().all(is_right)).then_some(())
+        are_there && shown.iter().all(is_right)
     });
 }
 

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::StreamExt;
-use node::real::pki::{provider, read_certificates};
 use postgres_protocol::message::frontend;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::{ClientConfig, ClientConnection};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::harness::text;
+use crate::http::tls_config;
 use crate::secure::SecureCluster;
 
 const SSL_REQUEST: &[u8] = b"\0\0\0\x08\x04\xd2\x16\x2f";
@@ -33,15 +33,9 @@ struct Port {
 
 impl Port {
     fn of(cluster: &SecureCluster) -> Port {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(read_certificates(&cluster.ca()).unwrap());
-        let tls = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls = tls_config(&cluster.ca());
         let name = "localhost".try_into().unwrap();
-        Port { address: cluster.sql_address(0).to_owned(), tls: Arc::new(tls), name }
+        Port { address: cluster.sql_address(0).to_owned(), tls, name }
     }
 
     async fn plain(&self) -> TcpStream {
@@ -126,16 +120,9 @@ async fn send(mut io: impl AsyncRead + AsyncWrite + Unpin, bytes: &[u8], stays: 
     text(&response)
 }
 
-fn heap_kib(cluster: &SecureCluster) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.node(0).id())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-    line.trim_end_matches("kB").trim().parse().unwrap()
-}
-
 #[tokio::test]
 async fn plaintext_behind_ssl_request_and_queries_before_login_are_refused() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = SecureCluster::start(directory.path(), 1);
+    let cluster = SecureCluster::temporary(1);
     cluster.sql(0, "ALTER SYSTEM SET hba_rules = 'host all root all trust\nhost all all all md5'");
     let (port, root) = (Port::of(&cluster), startup("root"));
     assert!(send(port.encrypted().await, &root, false).await.contains("server_version"));
@@ -155,16 +142,15 @@ async fn plaintext_behind_ssl_request_and_queries_before_login_are_refused() {
 #[tokio::test]
 async fn malformed_and_slow_handshakes_cause_no_panic_and_no_memory_growth() {
     let count = std::env::var("MERIDIAN_HANDSHAKES").map_or(200, |count| count.parse().unwrap());
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = SecureCluster::start(directory.path(), 1);
+    let cluster = SecureCluster::temporary(1);
     cluster.sql(0, "SELECT 1");
     let (port, slow) = (Port::of(&cluster), usize::min(count / 20, 200));
     // Warm up to the same number of open connections.
     drop(futures::future::join_all((0..slow).map(|_| port.encrypted())).await);
     port.flood(count / 5, 0).await;
-    let before = heap_kib(&cluster);
+    let before = cluster.node(0).memory_kib("RssAnon");
     port.flood(count, slow).await;
-    let after = heap_kib(&cluster);
+    let after = cluster.node(0).memory_kib("RssAnon");
     eprintln!("{count} handshakes: {before} KiB before, {after} KiB after");
     assert!(after <= before + GROWTH_KIB);
     assert_eq!(cluster.sql(0, "SELECT 1"), "1\n");

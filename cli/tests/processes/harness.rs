@@ -8,6 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use node::real::SparePort;
+use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
 
@@ -55,12 +56,18 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) 
     panic!("{what}: not after {TIMEOUT:?}");
 }
 
+/// Waits until `condition` holds, or panics after `TIMEOUT`.
+pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    eventually(what, || condition().then_some(()));
+}
+
 /// A node process. Killed on drop.
 pub(crate) struct Node {
     process: Child,
     pub(crate) sql: String,
     /// The file that receives its stderr.
     log: PathBuf,
+    _temporary: Option<TempDir>,
 }
 
 impl Drop for Node {
@@ -83,7 +90,15 @@ impl Node {
         let log = store.with_extension("log");
         let stderr = File::options().create(true).append(true).open(&log).unwrap();
         let process = command.stdin(Stdio::null()).stderr(stderr).spawn().unwrap();
-        Node { process, sql: sql.to_owned(), log }
+        Node { process, sql: sql.to_owned(), log, _temporary: None }
+    }
+
+    /// Starts a single node whose store is deleted on drop.
+    pub(crate) fn temporary() -> Node {
+        let directory = tempfile::tempdir().unwrap();
+        let mut node = Node::start_alone(directory.path(), &free());
+        node._temporary = Some(directory);
+        node
     }
 
     pub(crate) fn start_alone(directory: &Path, addresses: &[String; 3]) -> Node {
@@ -161,6 +176,13 @@ impl Node {
         self.process.id().to_string()
     }
 
+    /// Returns a memory figure of the process's status, such as `VmHWM`.
+    pub(crate) fn memory_kib(&self, field: &str) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_suffix("kB"));
+        line.expect("the node has stopped").trim_start_matches(':').trim().parse().unwrap()
+    }
+
     /// Waits for the process to exit and returns its exit code.
     pub(crate) fn ended(&mut self) -> Option<i32> {
         eventually("the process ends", || self.process.try_wait().unwrap()).code()
@@ -212,6 +234,8 @@ pub(crate) struct Cluster {
     rpc: Vec<String>,
     http: Vec<String>,
     nodes: Vec<Option<Node>>,
+    /// Declared after the nodes, which must stop before it is deleted.
+    _temporary: Option<TempDir>,
 }
 
 impl Cluster {
@@ -226,12 +250,20 @@ impl Cluster {
             rpc: rpc.to_vec(),
             http: http.to_vec(),
             nodes: vec![None, None, None],
+            _temporary: None,
         };
         for index in 0..3 {
             cluster.restart(index);
         }
-        eventually("init", || cluster.init().status.success().then_some(()));
+        wait_until("init", || cluster.init().status.success());
         cluster
+    }
+
+    /// Like `start`, in a directory that is deleted on drop.
+    pub(crate) fn temporary() -> Cluster {
+        let directory = tempfile::tempdir().unwrap();
+        let cluster = Cluster::start(directory.path());
+        Cluster { _temporary: Some(directory), ..cluster }
     }
 
     /// `meridian init`, through the last node.

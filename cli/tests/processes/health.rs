@@ -1,6 +1,6 @@
 //! Status output, health checks and logs while nodes are down.
 
-use crate::harness::{Cluster, eventually, health, readiness, run, text};
+use crate::harness::{Cluster, eventually, health, readiness, run, text, wait_until};
 
 /// Runs `meridian node` through the first node. Returns its success and all its output.
 fn admin(cluster: &Cluster, command: &str) -> (bool, String) {
@@ -18,20 +18,19 @@ fn await_replicated(cluster: &Cluster) {
 /// Waits until all nodes are healthy and have reported their addresses.
 fn await_started(cluster: &Cluster) {
     await_replicated(cluster);
-    eventually("all addresses are known", || {
+    wait_until("all addresses are known", || {
         let status = admin(cluster, "status").1;
-        cluster.rpc_addresses().iter().all(|address| status.contains(address)).then_some(())
+        cluster.rpc_addresses().iter().all(|address| status.contains(address))
     });
 }
 
 #[test]
 fn maintenance_waits_for_a_dead_node() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     await_started(&cluster);
     let before = cluster.node(0).log().len();
     cluster.kill(2);
-    eventually("suspect", || admin(&cluster, "status").1.contains("suspect").then_some(()));
+    wait_until("suspect", || admin(&cluster, "status").1.contains("suspect"));
     let (drained, printed) = admin(&cluster, "drain 2 --wait 0s");
     assert!(!drained && printed.contains("n3 is unreachable, so stopping n2"), "{printed}");
     let http = cluster.http_address(0);
@@ -59,15 +58,14 @@ fn maintenance_waits_for_a_dead_node() {
 
 #[test]
 fn a_lost_quorum_is_logged_once_and_named_in_errors() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     await_started(&cluster);
     cluster.node(0).sql("CREATE TABLE t (a int PRIMARY KEY); SELECT * FROM t");
     let before = cluster.node(0).log().len();
     cluster.kill(1);
     cluster.kill(2);
     let logged = || cluster.node(0).log()[before..].matches("lost quorum for").count();
-    eventually("the loss is logged", || (logged() > 0).then_some(()));
+    wait_until("the loss is logged", || logged() > 0);
     let printed = text(&cluster.node(0).try_sql("SELECT * FROM t").stderr);
     let rpc = cluster.rpc_addresses();
     let nodes = format!("cannot reach n2 at {}, n3 at {}", rpc[1], rpc[2]);
@@ -78,9 +76,7 @@ fn a_lost_quorum_is_logged_once_and_named_in_errors() {
     assert_eq!(logged(), 1);
 
     let await_event = |cluster: &Cluster, kind: &str| {
-        eventually(kind, || {
-            text(&cluster.node(0).try_sql("SHOW EVENTS").stdout).contains(kind).then_some(())
-        });
+        wait_until(kind, || text(&cluster.node(0).try_sql("SHOW EVENTS").stdout).contains(kind));
     };
     await_event(&cluster, "quorum_lost");
     cluster.restart(1);

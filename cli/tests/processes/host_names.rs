@@ -1,6 +1,6 @@
 //! Host names in `--join`, `--advertise-addr` and administrative commands.
 
-use crate::harness::{Node, eventually, free, run, text};
+use crate::harness::{Node, run, text, wait_until};
 
 #[test]
 fn a_cluster_forms_and_restarts_with_a_mix_of_names_and_ip_addresses() {
@@ -16,13 +16,13 @@ fn a_cluster_forms_and_restarts_with_a_mix_of_names_and_ip_addresses() {
         Node::start_or_join(&store, &sql[index], &rpc[index], join, flags)
     };
     let nodes = [0, 1, 2].map(|index| start(index, Some(&lists[index])));
-    eventually("the cluster is created", || {
-        run(&["init", "--insecure", "--rpc-addr", &names[2]]).status.success().then_some(())
+    wait_until("the cluster is created", || {
+        run(&["init", "--insecure", "--rpc-addr", &names[2]]).status.success()
     });
     nodes[0].sql("CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1)");
-    eventually("node status shows the advertised addresses", || {
+    wait_until("node status shows the advertised addresses", || {
         let status = text(&run(&["node", "status", "--insecure", "--rpc-addr", &names[0]]).stdout);
-        [&rpc[0], &names[1], &names[2]].iter().all(|at| status.contains(*at)).then_some(())
+        [&rpc[0], &names[1], &names[2]].iter().all(|at| status.contains(*at))
     });
 
     // Without --join, the nodes have only the names in their stores.

@@ -40,6 +40,11 @@ pub(crate) fn send(
     let socket = TcpStream::connect(address).ok()?;
     socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let Some(ca) = ca else { return exchange(socket, &request) };
+    exchange(encrypt(socket, ca), &request)
+}
+
+/// Returns a client configuration that trusts only `ca`.
+pub(crate) fn tls_config(ca: &Path) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(read_certificates(ca).unwrap());
     let config = ClientConfig::builder_with_provider(provider())
@@ -47,8 +52,13 @@ pub(crate) fn send(
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
-    let client = ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap();
-    exchange(StreamOwned::new(client, socket), &request)
+    Arc::new(config)
+}
+
+/// Wraps a connection to the loopback address in verified TLS.
+pub(crate) fn encrypt(socket: TcpStream, ca: &Path) -> StreamOwned<ClientConnection, TcpStream> {
+    let client = ClientConnection::new(tls_config(ca), "127.0.0.1".try_into().unwrap()).unwrap();
+    StreamOwned::new(client, socket)
 }
 
 fn exchange(mut stream: impl Read + Write, request: &str) -> Option<Reply> {

@@ -1,6 +1,6 @@
 //! The choice of the default isolation level, and the reports of serialization failures.
 
-use crate::harness::{Node, eventually, free, meridian, run, text};
+use crate::harness::{Node, free, meridian, run, text, wait_until};
 use crate::http::send;
 use crate::secure::{SecureCluster, fails, path, succeeds};
 
@@ -17,7 +17,7 @@ fn a_single_node_and_the_demo_start_with_the_chosen_level() {
     };
     let node = start("read-committed");
     assert_eq!(node.sql(SHOW), "read committed\n");
-    eventually("named", || node.log().contains("  isolation: read committed (").then_some(()));
+    wait_until("named", || node.log().contains("  isolation: read committed ("));
     drop(node);
     let node = start("serializable");
     assert_eq!(node.sql(SHOW), "read committed\n");
@@ -82,7 +82,7 @@ async fn the_log_the_metrics_and_the_console_name_a_role_whose_commit_fails() {
         send(&addresses[2], None, &format!("GET {page}"), &headers, "").unwrap()
     };
     let remedy = r#"ALTER ROLE "My App" SET default_transaction_isolation = 'read committed'"#;
-    eventually("logged", || node.log().replace('\\', "").contains(remedy).then_some(()));
+    wait_until("logged", || node.log().replace('\\', "").contains(remedy));
     assert!(get("/metrics").body.contains(r#"failure_timestamp_seconds{role="My App"}"#));
     let conflicts = get("/api/overview").json()["nodes"][0]["summary"]["conflicts"].take();
     assert_eq!((conflicts[0]["remedy"].as_str(), conflicts.get(1)), (Some(remedy), None));

@@ -42,8 +42,7 @@ fn log_in(cluster: &SecureCluster, role: &str, token: &str) -> std::process::Out
 
 #[test]
 fn only_a_valid_token_for_the_role_logs_in() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = SecureCluster::start(directory.path(), 1);
+    let cluster = SecureCluster::temporary(1);
     configure(&cluster);
     for [role, expected, token] in cases() {
         let output = log_in(&cluster, role, token);
@@ -77,8 +76,7 @@ fn only_a_valid_token_for_the_role_logs_in() {
 
 #[test]
 fn a_token_opens_the_console_and_admin_commands_while_its_key_is_listed() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = SecureCluster::start(directory.path(), 1);
+    let cluster = SecureCluster::temporary(1);
     configure(&cluster);
     let request = |line: &str, cookie: &str, body: &str| {
         let headers = ["X-Meridian-Console: 1", &format!("Cookie: {cookie}")];

@@ -92,8 +92,7 @@ pub(crate) async fn write(
 
 #[test]
 fn no_acknowledged_insert_is_lost_when_each_node_is_killed_in_turn() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     cluster.node(0).sql("CREATE TABLE t (id bigint PRIMARY KEY, writer bigint NOT NULL)");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let stop = Arc::new(AtomicBool::new(false));

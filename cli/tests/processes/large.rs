@@ -105,12 +105,10 @@ async fn large_things(cluster: &Cluster) {
     all_answer(cluster).await;
 }
 
-#[test]
-fn large_values_succeed_or_fail_without_stopping_a_range() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(directory.path());
+#[tokio::test(flavor = "multi_thread")]
+async fn large_values_succeed_or_fail_without_stopping_a_range() {
+    let cluster = Cluster::temporary();
     cluster.node(0).sql("SELECT 1");
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(large_things(&cluster));
+    large_things(&cluster).await;
     assert_eq!(cluster.terminate(), [Some(0); 3]);
 }

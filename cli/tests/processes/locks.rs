@@ -20,19 +20,15 @@ fn code(error: &Error) -> &SqlState {
     error.code().unwrap_or_else(|| panic!("{error}"))
 }
 
-#[test]
-fn locks_are_waited_for_and_deadlocks_end_through_any_node() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(directory.path());
+#[tokio::test(flavor = "multi_thread")]
+async fn locks_are_waited_for_and_deadlocks_end_through_any_node() {
+    let cluster = Cluster::temporary();
     cluster.node(0).sql("CREATE TABLE t (a int PRIMARY KEY, n int NOT NULL)");
     cluster.node(0).sql("INSERT INTO t SELECT g, 0 FROM generate_series(1, 10) g");
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(async {
-        long_waits(&cluster).await;
-        silence(&cluster).await;
-        one_deadlock(&cluster).await;
-        many_deadlocks(&cluster).await;
-    });
+    long_waits(&cluster).await;
+    silence(&cluster).await;
+    one_deadlock(&cluster).await;
+    many_deadlocks(&cluster).await;
     assert_eq!(cluster.terminate(), [Some(0); 3]);
 }
 

@@ -115,8 +115,7 @@ fn a_node_whose_address_for_clients_is_taken_ends_before_it_joins() {
 
 #[test]
 fn three_processes_become_a_cluster_once_and_end_cleanly() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(directory.path());
+    let cluster = Cluster::temporary();
     assert!(text(&cluster.init().stderr).contains("initialised already"));
     cluster.node(0).sql("CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1)");
     for index in [1, 2] {

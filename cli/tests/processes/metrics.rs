@@ -65,8 +65,7 @@ fn a_fixed_set_of_series_counts_the_work_and_feeds_all_rules_and_panels() {
 
 #[test]
 fn each_range_is_counted_once_while_nodes_fail() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     for (live, expected) in [(3, [1.0, 0.0, 0.0]), (2, [1.0, 1.0, 0.0]), (1, [1.0, 0.0, 1.0])] {
         eventually(&format!("the range counts of {live} nodes"), || {
             let scrape = |index| {

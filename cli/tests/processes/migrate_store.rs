@@ -11,12 +11,13 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::SystemTime;
 
 use tempfile::TempDir;
 
 use crate::harness::{Node, free, meridian, text};
+use crate::released_store::unpack;
 
 const FILES: &str = "tests/fixtures/format1";
 
@@ -29,10 +30,8 @@ struct Fixture(TempDir);
 impl Fixture {
     fn unpack() -> Fixture {
         let fixture = Fixture(tempfile::tempdir().unwrap());
-        fs::copy(format!("{FILES}/stores.tar.gz"), fixture.path("archive")).unwrap();
+        unpack(include_bytes!("../fixtures/format1/stores.tar.gz"), fixture.0.path());
         fs::write(fixture.path("queries.sql"), read("queries.sql")).unwrap();
-        let tar = Command::new("tar").args(["-xzf", "archive"]).current_dir(&fixture.0).status();
-        assert!(tar.unwrap().success());
         fixture
     }
 

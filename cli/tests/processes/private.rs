@@ -39,8 +39,7 @@ fn a_new_store_is_private_and_a_shared_one_gets_a_warning() {
 
 #[test]
 fn control_characters_reach_pipes_but_no_terminal() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     node.sql(r#"CREATE TABLE t (U&"a\001b[2J" text)"#);
     node.sql("INSERT INTO t VALUES (chr(27) || '[2J' || chr(155))");
     assert_eq!(node.sql("TABLE t"), "\u{1b}[2J\u{9b}\n");

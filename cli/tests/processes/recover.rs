@@ -7,7 +7,7 @@ use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::harness::{Cluster, Node, eventually, free, meridian, run};
+use crate::harness::{Cluster, Node, free, meridian, run, wait_until};
 use crate::secure::{SecureCluster, fails, path, succeeds};
 
 const BANK: &str = "CREATE TABLE accounts (id int PRIMARY KEY, balance int);
@@ -27,14 +27,14 @@ fn recover(stores: &[&Path], to: &Path, flags: &[&str]) -> Output {
 /// present as closed.
 fn await_closed(sql: impl Fn(&str) -> String) {
     let due = sql("SELECT now() + interval '3 s'");
-    eventually("the closed timestamp advances", || {
+    wait_until("the closed timestamp advances", || {
         std::thread::sleep(Duration::from_millis(500));
         let query = format!("SELECT (follower_read_timestamp() > '{}')::int", due.trim());
-        (sql(&query) == "1\n").then_some(())
+        sql(&query) == "1\n"
     });
 }
 
-fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
         match path.is_dir() {
@@ -83,7 +83,7 @@ fn one_of_three_stores_yields_a_consistent_cluster_that_grows() {
     let mut command = meridian(&["recover", path(&survivor), "--to", path(&new)]);
     let mut interrupted = command.stdout(Stdio::null()).spawn().unwrap();
     let staging = at(".new.meridian-recovery");
-    eventually("the recovery starts", || (staging.exists() || new.exists()).then_some(()));
+    wait_until("the recovery starts", || staging.exists() || new.exists());
     interrupted.kill().unwrap();
     interrupted.wait().unwrap();
     if !new.exists() {
@@ -105,26 +105,25 @@ fn one_of_three_stores_yields_a_consistent_cluster_that_grows() {
     assert_eq!(first.sql(AUDIT), BALANCED);
     assert_eq!(first.sql(&format!("SELECT sign(nextval('transfers_id_seq') - {last_id})")), "1\n");
     cluster.restart(0);
-    eventually("the former member is refused", || {
+    wait_until("the former member is refused", || {
         let log = cluster.node(0).log();
-        (log.contains("start with an empty store") || log.contains("of cluster")).then_some(())
+        log.contains("start with an empty store") || log.contains("of cluster")
     });
 
     let others = ["second", "third"].map(|name| start(&at(name), Some(&rpc)));
     others.iter().for_each(|node| assert_eq!(node.sql(AUDIT), BALANCED));
-    eventually("the new nodes can take over", || {
+    wait_until("the new nodes can take over", || {
         let drained = run(&["node", "drain", "1", "--insecure", "--rpc-addr", &rpc]);
-        drained.status.success().then_some(())
+        drained.status.success()
     });
     drop(first);
-    eventually("a transfer", || others[0].try_sql(TRANSFER).status.success().then_some(()));
+    wait_until("a transfer", || others[0].try_sql(TRANSFER).status.success());
     assert_eq!(others[1].sql(AUDIT), BALANCED);
 }
 
 #[test]
 fn a_secure_node_with_a_damaged_log_keeps_its_data_and_credentials() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = SecureCluster::start(directory.path(), 1);
+    let mut cluster = SecureCluster::temporary(1);
     cluster.sql(0, BANK);
     cluster.sql(0, TRANSFER);
     await_closed(|query| cluster.sql(0, query));
@@ -162,8 +161,8 @@ fn a_table_without_a_survivor_is_named_and_needs_consent() {
         Node::start_or_join(&far, &far_sql, &far_rpc, Some(&rpc), &["--locality", "zone=far"]);
     second.sql("SELECT a FROM gone");
     let zone = "ALTER TABLE gone CONFIGURE ZONE USING constraints = '[+zone=far]'";
-    eventually("the zone is set", || first.try_sql(zone).status.success().then_some(()));
-    eventually("the table moves", || first.log().contains("data of removed replica").then_some(()));
+    wait_until("the zone is set", || first.try_sql(zone).status.success());
+    wait_until("the table moves", || first.log().contains("data of removed replica"));
     drop((first, second));
 
     fails(recover(&[&far], &new, &["--allow-missing-data"]), "the catalog has no surviving");

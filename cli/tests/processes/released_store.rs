@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::harness::{Node, eventually, free, run, text};
+use crate::harness::{Node, eventually, free, run, text, wait_until};
 use crate::restores::schedules;
 
 const STORE: &[u8] = include_bytes!("../fixtures/format9/store.tar.gz");
@@ -73,15 +73,15 @@ fn assert_whole(node: &Node) {
     let expected = ["daily staff active", "idle root paused", "ttl root active"];
     assert_eq!(schedules(node, "defaultdb"), expected);
     let effects = "SELECT DISTINCT who FROM run; SELECT id FROM visit";
-    eventually("the overdue schedules run", || (node.sql(effects) == "staff\n1\n").then_some(()));
+    wait_until("the overdue schedules run", || node.sql(effects) == "staff\n1\n");
 }
 
 /// Repeats `meridian node COMMAND` until it succeeds and prints `expected`.
 fn expect(command: &str, rpc: &str, expected: &str) {
-    eventually(&format!("{command} prints {expected:?}"), || {
+    wait_until(&format!("{command} prints {expected:?}"), || {
         let output = run(&["node", command, "--insecure", "--rpc-addr", rpc]);
         let printed = text(&output.stdout) + &text(&output.stderr);
-        (output.status.success() && printed.contains(expected)).then_some(())
+        output.status.success() && printed.contains(expected)
     });
 }
 

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::backup::start;
-use crate::harness::{Node, connect, eventually, run, text};
+use crate::harness::{Node, connect, eventually, run, text, wait_until};
 
 /// Runs statements in a database. Returns their output, and their notices or error.
 pub(crate) fn run_in(node: &Node, database: &str, statements: &str) -> (Option<String>, String) {
@@ -167,7 +167,7 @@ fn restored_rows_outlive_their_ttl_until_it_is_resumed() {
     }
     node.sql(&format!("RESTORE FROM {location} WITH into_db = resumed, resume_schedules"));
     let count = |database| sql_in(&node, database, "SELECT count(*) FROM t");
-    eventually("the resumed TTL runs", || (count("resumed") == "0\n").then_some(()));
+    wait_until("the resumed TTL runs", || count("resumed") == "0\n");
     for database in ["paused", "restored", "past"] {
         assert_eq!(schedules(&node, database), ["ttl root paused"], "{database}");
     }
@@ -248,7 +248,7 @@ fn a_cluster_is_restored_with_its_settings_and_paused_schedules() {
     let expected =
         ["chore intern paused", "idle root active", "rotate root paused", "tick clerk paused"];
     assert_eq!(schedules(&node, "defaultdb"), expected);
-    eventually("the setting applies", || (node.sql("SHOW work_mem") == "9MB\n").then_some(()));
+    wait_until("the setting applies", || node.sql("SHOW work_mem") == "9MB\n");
     assert_eq!(node.sql("SHOW CLUSTER SETTING gc.age"), "5h\n");
 
     let (node, _, _store) = node_with_location();
@@ -269,11 +269,7 @@ fn an_oversized_file_is_refused_without_being_read() {
     let (node, location, directory) = node_with_location();
     node.sql("CREATE TABLE t AS SELECT 1 a");
     node.sql(&format!("BACKUP INTO {location}"));
-    let peak_bytes = || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
-    };
+    let peak_bytes = || node.memory_kib("VmHWM") << 10;
     let (before, size) = (peak_bytes(), 700 << 20);
     for path in files(&directory.path().join("backups")) {
         let file = std::fs::File::options().write(true).open(&path).unwrap();

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::harness::{eventually, meridian, run, text};
+use crate::harness::{eventually, meridian, run, text, wait_until};
 use crate::secure::{SecureCluster, cert, fails, path, sql_at, succeeds};
 
 fn serial(file: &Path) -> String {
@@ -55,8 +55,7 @@ fn a_used_or_revoked_token_admits_no_node() {
 
 #[test]
 fn a_revoked_client_certificate_ends_its_sessions_and_stays_revoked() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = SecureCluster::start(directory.path(), 2);
+    let mut cluster = SecureCluster::temporary(2);
     cluster.sql(0, "CREATE USER ann");
     let [(ann, _), (root, _)] = ["ann", "root"].map(|role| cluster.client_certificate(role));
     let (clients, rpc) = (path(ann.parent().unwrap()), cluster.rpc_address(1).to_owned());
@@ -68,7 +67,7 @@ fn a_revoked_client_certificate_ends_its_sessions_and_stays_revoked() {
     let status = || run(&["node", "status", "--rpc-addr", &rpc, "--certs-dir", clients]);
     let open = shell("ann", "SELECT pg_sleep(600)").stderr(Stdio::piped()).spawn().unwrap();
     let running = "SELECT 1 FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'";
-    eventually("the statement runs", || (cluster.sql(0, running) == "1\n").then_some(()));
+    wait_until("the statement runs", || cluster.sql(0, running) == "1\n");
     cluster.await_audit(1, &["login", "ann", &serial(&ann)]);
 
     succeeds(cluster.admin(0, &["revoke-certificate", &serial(&ann).to_lowercase()]));
@@ -77,7 +76,7 @@ fn a_revoked_client_certificate_ends_its_sessions_and_stays_revoked() {
     succeeds(status());
     succeeds(cluster.admin(0, &["revoke-certificate", &serial(&root)]));
     let saved = || std::fs::read_to_string(cluster.store(1).join("revoked")).unwrap_or_default();
-    eventually("the list is saved", || saved().contains(&serial(&root)).then_some(()));
+    wait_until("the list is saved", || saved().contains(&serial(&root)));
     fails(status(), "has been revoked");
     assert_eq!(succeeds(cluster.admin(1, &["revoked-certificates"])).lines().count(), 2);
     cluster.client_certificate("ann");
@@ -86,8 +85,8 @@ fn a_revoked_client_certificate_ends_its_sessions_and_stays_revoked() {
     let own = cluster.certs(0).join("client.root.crt");
     let revoked = serial(&own);
     succeeds(cluster.admin(0, &["revoke-certificate", &revoked]));
-    eventually("the node replaces its operator's certificate", || {
-        (serial(&own) != revoked && cluster.admin(0, &["status"]).status.success()).then_some(())
+    wait_until("the node replaces its operator's certificate", || {
+        serial(&own) != revoked && cluster.admin(0, &["status"]).status.success()
     });
 
     cluster.kill(0);

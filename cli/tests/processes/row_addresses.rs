@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use futures::TryStreamExt;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
-use crate::harness::{Node, connect, free};
+use crate::harness::{Node, connect};
 
 #[derive(Debug)]
 struct Bytes(Vec<u8>);
@@ -34,10 +34,9 @@ impl ToSql for Bytes {
     to_sql_checked!();
 }
 
-#[test]
-fn a_binary_ctid_has_six_bytes_and_a_stored_one_is_copied_whole() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+#[tokio::test(flavor = "multi_thread")]
+async fn a_binary_ctid_has_six_bytes_and_a_stored_one_is_copied_whole() {
+    let node = Node::temporary();
     node.sql(
         "CREATE TABLE t (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), n int);
         INSERT INTO t (n) VALUES (1), (2), (3);
@@ -46,34 +45,31 @@ fn a_binary_ctid_has_six_bytes_and_a_stored_one_is_copied_whole() {
         CREATE VIEW v AS SELECT ctid AS address, n FROM t;
         CREATE TABLE saved AS SELECT ctid AS address FROM t WHERE n = 2",
     );
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = connect(&node.sql).await.unwrap();
-        let mut six_bytes = Vec::new();
-        for (query, length) in [
-            ("SELECT address FROM saved", 23),
-            ("UPDATE t SET n = 2 WHERE n = 2 RETURNING ctid", 6),
-            ("SELECT address FROM v WHERE n = 2", 6),
-            ("SELECT ctid FROM t WHERE n = 2", 6),
-        ] {
-            let address: Bytes = client.query_one(query, &[]).await.unwrap().get(0);
-            assert_eq!(address.0.len(), length, "{query}");
-            for find in ["SELECT n FROM t WHERE ctid = $1", "SELECT n FROM v WHERE address = $1"] {
-                assert_eq!(client.query_one(find, &[&address]).await.unwrap().get::<_, i32>(0), 2);
-            }
-            six_bytes = address.0;
+    let client = connect(&node.sql).await.unwrap();
+    let mut six_bytes = Vec::new();
+    for (query, length) in [
+        ("SELECT address FROM saved", 23),
+        ("UPDATE t SET n = 2 WHERE n = 2 RETURNING ctid", 6),
+        ("SELECT address FROM v WHERE n = 2", 6),
+        ("SELECT ctid FROM t WHERE n = 2", 6),
+    ] {
+        let address: Bytes = client.query_one(query, &[]).await.unwrap().get(0);
+        assert_eq!(address.0.len(), length, "{query}");
+        for find in ["SELECT n FROM t WHERE ctid = $1", "SELECT n FROM v WHERE address = $1"] {
+            assert_eq!(client.query_one(find, &[&address]).await.unwrap().get::<_, i32>(0), 2);
         }
-        let copy = "COPY (SELECT ctid FROM t WHERE n = 2) TO STDOUT (FORMAT binary)";
-        let chunks: Vec<_> = client.copy_out(copy).await.unwrap().try_collect().await.unwrap();
-        assert!(chunks.concat().ends_with(&[&[0, 0, 0, 6][..], &six_bytes, &[0xff; 2]].concat()));
+        six_bytes = address.0;
+    }
+    let copy = "COPY (SELECT ctid FROM t WHERE n = 2) TO STDOUT (FORMAT binary)";
+    let chunks: Vec<_> = client.copy_out(copy).await.unwrap().try_collect().await.unwrap();
+    assert!(chunks.concat().ends_with(&[&[0, 0, 0, 6][..], &six_bytes, &[0xff; 2]].concat()));
 
-        // DuckDB adds a signed offset to the block.
-        let copy = "COPY (SELECT ctid FROM numbered WHERE id > 40000) TO STDOUT (FORMAT binary)";
-        let chunks: Vec<_> = client.copy_out(copy).await.unwrap().try_collect().await.unwrap();
-        let [.., a, b, c, d, e, f, _, _] = chunks.concat()[..] else { panic!("no row") };
-        let (block, offset) = (i32::from_be_bytes([a, b, c, d]), i16::from_be_bytes([e, f]));
-        let row = (i64::from(block) << 16) + i64::from(offset);
-        let find =
-            format!("SELECT id FROM numbered WHERE ctid = '({},{})'", row >> 16, row & 0xffff);
-        assert_eq!(client.query_one(&find, &[]).await.unwrap().get::<_, i32>(0), 105_536);
-    });
+    // DuckDB adds a signed offset to the block.
+    let copy = "COPY (SELECT ctid FROM numbered WHERE id > 40000) TO STDOUT (FORMAT binary)";
+    let chunks: Vec<_> = client.copy_out(copy).await.unwrap().try_collect().await.unwrap();
+    let [.., a, b, c, d, e, f, _, _] = chunks.concat()[..] else { panic!("no row") };
+    let (block, offset) = (i32::from_be_bytes([a, b, c, d]), i16::from_be_bytes([e, f]));
+    let row = (i64::from(block) << 16) + i64::from(offset);
+    let find = format!("SELECT id FROM numbered WHERE ctid = '({},{})'", row >> 16, row & 0xffff);
+    assert_eq!(client.query_one(&find, &[]).await.unwrap().get::<_, i32>(0), 105_536);
 }

@@ -4,7 +4,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use crate::harness::{Node, eventually, free, meridian, run, text};
+use tempfile::TempDir;
+
+use crate::harness::{Node, eventually, free, meridian, run, text, wait_until};
 
 /// The addresses and stores of up to four nodes, and the processes of those that run.
 pub(crate) struct SecureCluster {
@@ -14,6 +16,8 @@ pub(crate) struct SecureCluster {
     nodes: [Option<Node>; 4],
     /// The flags that every node gets.
     flags: Vec<String>,
+    /// Declared after the nodes, which must stop before it is deleted.
+    _temporary: Option<TempDir>,
 }
 
 impl SecureCluster {
@@ -24,12 +28,20 @@ impl SecureCluster {
             addresses: [(); 4].map(|()| free()),
             nodes: [None, None, None, None],
             flags: flags.iter().map(ToString::to_string).collect(),
+            _temporary: None,
         }
     }
 
     /// Starts one node, joins the others with its token, and waits until all are ready.
     pub(crate) fn start(directory: &Path, nodes: usize) -> SecureCluster {
         SecureCluster::start_with(directory, nodes, &[])
+    }
+
+    /// Like `start`, in a directory that is deleted on drop.
+    pub(crate) fn temporary(nodes: usize) -> SecureCluster {
+        let directory = tempfile::tempdir().unwrap();
+        let cluster = SecureCluster::start(directory.path(), nodes);
+        SecureCluster { _temporary: Some(directory), ..cluster }
     }
 
     /// Like `start`, with more flags for every node. Node `index` gets the ID `index + 1`.
@@ -80,7 +92,7 @@ impl SecureCluster {
     }
 
     pub(crate) fn await_log(&self, index: usize, expected: &str) {
-        eventually(expected, || self.node(index).log().contains(expected).then_some(()));
+        wait_until(expected, || self.node(index).log().contains(expected));
     }
 
     /// Checks that a node exits with an error that contains `cause`.
@@ -177,7 +189,7 @@ impl SecureCluster {
 /// Runs statements, retrying until the login succeeds. Returns their output.
 pub(crate) fn sql_at(url: &str, statements: &str) -> String {
     let execute = |statements| run(&["sql", "--url", url, "-e", statements]);
-    eventually("the login succeeds", || execute("SELECT 1").status.success().then_some(()));
+    wait_until("the login succeeds", || execute("SELECT 1").status.success());
     succeeds(execute(statements))
 }
 

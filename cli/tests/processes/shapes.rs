@@ -3,7 +3,7 @@
 
 use tokio_postgres::{Client, Error};
 
-use crate::harness::{Node, connect, free};
+use crate::harness::{Node, connect};
 
 /// Generates a statement of a given size.
 type Shape = fn(usize) -> String;
@@ -68,7 +68,7 @@ const SHAPES: [(&str, Shape, usize, usize); 17] = [
     ),
 ];
 
-async fn ask(client: &Client, text: &str) -> Result<(), Error> {
+async fn submit(client: &Client, text: &str) -> Result<(), Error> {
     client.simple_query(text).await.map(|_| ())
 }
 
@@ -82,32 +82,29 @@ fn state(answer: Result<(), Error>) -> String {
     }
 }
 
-#[test]
-fn deep_wide_and_long_statements_get_an_answer() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut node = Node::start_alone(directory.path(), &free());
+#[tokio::test(flavor = "multi_thread")]
+async fn deep_wide_and_long_statements_get_an_answer() {
+    let mut node = Node::temporary();
     node.sql(
         "CREATE TABLE t (a int PRIMARY KEY, b text, c int); INSERT INTO t VALUES (1, 'x', 1); \
          CREATE TABLE one (x int PRIMARY KEY); INSERT INTO one VALUES (1)",
     );
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(async {
-        let client = connect(&node.sql).await.unwrap();
-        for (name, shape, runs, refused) in SHAPES {
-            assert_eq!(state(ask(&client, &shape(runs)).await), "ok", "{name} {runs}");
-            let explain = format!("EXPLAIN {}", shape(runs));
-            assert_eq!(state(ask(&client, &explain).await), "ok", "EXPLAIN {name} {runs}");
-            assert_eq!(state(ask(&client, &shape(refused)).await), "54001", "{name} {refused}");
-        }
-        let columns = |n: usize| format!("SELECT 1{}", ", 1".repeat(n - 1));
-        assert_eq!(state(ask(&client, &columns(1_600)).await), "ok");
-        assert_eq!(state(ask(&client, &columns(1_700)).await), "54011");
-        // Also prepare, execute and drop a deep statement.
-        let sum = format!("SELECT a{} FROM t", " + 0".repeat(10_000));
-        let prepared = client.prepare(&sum).await.unwrap();
-        let row = client.query_one(&prepared, &[]).await.unwrap();
-        assert_eq!(row.get::<_, i32>(0), 1);
-    });
+    let client = connect(&node.sql).await.unwrap();
+    for (name, shape, runs, refused) in SHAPES {
+        assert_eq!(state(submit(&client, &shape(runs)).await), "ok", "{name} {runs}");
+        let explain = format!("EXPLAIN {}", shape(runs));
+        assert_eq!(state(submit(&client, &explain).await), "ok", "EXPLAIN {name} {runs}");
+        assert_eq!(state(submit(&client, &shape(refused)).await), "54001", "{name} {refused}");
+    }
+    let columns = |n: usize| format!("SELECT 1{}", ", 1".repeat(n - 1));
+    assert_eq!(state(submit(&client, &columns(1_600)).await), "ok");
+    assert_eq!(state(submit(&client, &columns(1_700)).await), "54011");
+    // Also prepare, execute and drop a deep statement.
+    let sum = format!("SELECT a{} FROM t", " + 0".repeat(10_000));
+    let prepared = client.prepare(&sum).await.unwrap();
+    let row = client.query_one(&prepared, &[]).await.unwrap();
+    assert_eq!(row.get::<_, i32>(0), 1);
+    drop((prepared, client));
     assert!(node.is_alive());
     assert_eq!(node.terminate(), Some(0));
 }

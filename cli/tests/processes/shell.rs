@@ -29,8 +29,7 @@ fn nothing_is_sent_in_the_clear_where_encryption_is_asked_for() {
 
 #[test]
 fn there_is_one_user_and_one_database() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     node.sql("CREATE TABLE t (a int PRIMARY KEY)");
     for (who, database, refusal) in [
         ("somebody", "defaultdb", "role \"somebody\" does not exist (SQLSTATE 28000)"),
@@ -59,8 +58,7 @@ fn there_is_one_user_and_one_database() {
 /// Ctrl-C also kills the data's producer. The resulting EOF must not complete the COPY.
 #[test]
 fn ctrl_c_in_the_data_of_a_copy_commits_none_of_them() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     node.sql("CREATE TABLE t (a int PRIMARY KEY, b text)");
     let mut shell = meridian(&["sql", "--url", &node.url()])
         .stdin(Stdio::piped())

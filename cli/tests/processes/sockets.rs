@@ -90,8 +90,7 @@ async fn next_probe(client: &Client) -> u64 {
 
 #[tokio::test]
 async fn keepalive_is_on_and_follows_the_settings() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     node.sql("SELECT 1");
     let client = connect(&node.sql).await.unwrap();
     assert!(next_probe(&client).await <= 60);
@@ -106,8 +105,7 @@ async fn keepalive_is_on_and_follows_the_settings() {
 
 #[tokio::test]
 async fn any_node_delivers_a_cancel_request() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(directory.path());
+    let cluster = Cluster::temporary();
     let client = connect(&cluster.node(0).sql).await.unwrap();
     for address in cluster.sql_addresses() {
         let cancel = async {

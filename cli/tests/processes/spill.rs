@@ -1,6 +1,6 @@
 //! Temporary files in the store directory.
 
-use crate::harness::{Node, connect, eventually, free, text};
+use crate::harness::{Node, connect, free, text, wait_until};
 
 #[test]
 fn temporary_files_obey_their_quota_and_are_deleted() {
@@ -16,7 +16,7 @@ fn temporary_files_obey_their_quota_and_are_deleted() {
 
     let refused = node.try_sql(&format!("SET work_mem = '1MB'; {}", sort(1_000_000)));
     assert!(text(&refused.stderr).contains("--sql-temp-storage"), "{}", text(&refused.stderr));
-    eventually("the failed sort deletes its files", || (files() == 0).then_some(()));
+    wait_until("the failed sort deletes its files", || files() == 0);
 
     // A cursor keeps its file until the process is killed.
     tokio::runtime::Runtime::new().unwrap().block_on(async {

@@ -1,6 +1,6 @@
 //! Start-up errors name their cause, and the path or address.
 
-use crate::harness::{Node, eventually, free, run, text};
+use crate::harness::{Node, free, run, text, wait_until};
 
 #[test]
 fn an_unusable_store_is_named() {
@@ -41,7 +41,7 @@ fn wrong_and_unreachable_addresses_are_named() {
     }
     let mut node = join(&nobody);
     let expected = format!("cannot reach --join address {nobody}: Connection refused");
-    eventually("a warning", || node.log().contains(&expected).then_some(()));
+    wait_until("a warning", || node.log().contains(&expected));
     assert!(node.is_alive(), "the other node may yet start");
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use crate::harness::{Cluster, Node, eventually, free, run, text};
+use crate::harness::{Cluster, Node, free, run, text, wait_until};
 
 /// Twice the time in which a store's progress becomes durable on its peers.
 const STAMP_DELAY: Duration = Duration::from_secs(3);
@@ -20,7 +20,7 @@ fn debug(store: &Path, arguments: &[&str]) -> Output {
 
 fn insert(node: &Node, key: u32) {
     let statement = format!("INSERT INTO t VALUES ({key}) ON CONFLICT DO NOTHING");
-    eventually("the insert succeeds", || node.try_sql(&statement).status.success().then_some(()));
+    wait_until("the insert succeeds", || node.try_sql(&statement).status.success());
 }
 
 fn assert_refused(node: &mut Node, phrases: &[&str]) {
@@ -66,7 +66,7 @@ fn copies_of_a_store_are_refused_and_the_original_continues() {
 
     // The copy starts alone, so the lagging node must refuse its links.
     let mut restored = start_copy();
-    eventually("the copy starts", || restored.log().contains("is ready").then_some(()));
+    wait_until("the copy starts", || restored.log().contains("is ready"));
     cluster.restart(2);
     assert_refused(&mut restored, &["outdated", "empty store"]);
     assert_refused(&mut start_copy(), &["outdated", "empty store"]);
@@ -101,8 +101,7 @@ fn a_damaged_log_is_kept_and_can_be_reset() {
 
 #[test]
 fn resetting_a_replicated_log_needs_force() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     cluster.node(0).sql("CREATE TABLE t (a int PRIMARY KEY)");
     insert(cluster.node(1), 1);
     cluster.kill(1);
@@ -129,11 +128,11 @@ fn commits_without_fsync_survive_a_killed_process() {
     let synced = || fs::read(directory.path().join("alone/log/SYNCED")).unwrap();
     let mut last = 0;
     // Housekeeping may still sync now and then.
-    eventually("a commit without a sync", || {
+    wait_until("a commit without a sync", || {
         let before = synced();
         last += 1;
         node.sql(&format!("INSERT INTO t VALUES ({last})"));
-        (synced() == before).then_some(())
+        synced() == before
     });
     assert!(node.log().contains("fsync is off"));
     node.signal("-KILL");

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::harness::{Cluster, eventually, free, health, meridian, text};
+use crate::harness::{Cluster, free, health, meridian, text, wait_until};
 
 struct Terminal {
     directory: PathBuf,
@@ -33,7 +33,7 @@ impl Terminal {
     }
 
     fn shows(&self, expected: &str) {
-        eventually(expected, || self.screen().contains(expected).then_some(()));
+        wait_until(expected, || self.screen().contains(expected));
     }
 
     fn keys(&self, keys: &str) {
@@ -44,9 +44,9 @@ impl Terminal {
 
     /// Waits for an empty prompt, clears the screen, and types.
     fn begin(&self, input: &str) {
-        eventually("a prompt", || self.screen().trim_end().ends_with('>').then_some(()));
+        wait_until("a prompt", || self.screen().trim_end().ends_with('>'));
         self.keys("C-l");
-        eventually("a clear screen", || (self.screen().trim().lines().count() == 1).then_some(()));
+        wait_until("a clear screen", || self.screen().trim().lines().count() == 1);
         self.keys(input);
         self.shows(input);
     }
@@ -59,7 +59,7 @@ impl Terminal {
 
     fn quit(&self) {
         self.enter("quit", "");
-        eventually("the shell ends", || self.tmux(&["has-session"]).is_none().then_some(()));
+        wait_until("the shell ends", || self.tmux(&["has-session"]).is_none());
     }
 }
 
@@ -110,7 +110,7 @@ fn the_shell_completes_copies_pages_cancels_and_reconnects() {
     shell.keys("C-c");
     shell.shows("Ctrl-C again quits");
     cluster.node(0).signal("-CONT");
-    eventually("the status is erased", || (!shell.screen().contains("Ctrl-C")).then_some(()));
+    wait_until("the status is erased", || !shell.screen().contains("Ctrl-C"));
     shell.shows("SQLSTATE: 57014");
     shell.enter("\\copy shop.orders (id) from program 'sleep 1; seq 10 20000; sleep 600'", "");
     shell.shows("sent 64.00 KiB");
@@ -142,12 +142,12 @@ fn the_demo_follows_its_guide() {
     shell.enter("\\demo workload on", "Transfers between");
     shell.enter("\\demo kill 1", "Reconnected to");
     shell.enter("select now() as killed \\gset", "");
-    eventually("a transfer after the kill", || {
+    wait_until("a transfer after the kill", || {
         shell.enter(
             "select 'n=' || count(*) from bank.transfers where created > :'killed';",
             "(1 row)",
         );
-        (!shell.screen().contains("n=0")).then_some(())
+        !shell.screen().contains("n=0")
     });
     shell.enter("SELECT sum(balance) FROM bank.accounts;", " 1000000");
     assert_eq!(health(&http, "ready=1").unwrap().0, 200);

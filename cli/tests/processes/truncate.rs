@@ -1,11 +1,10 @@
 //! TRUNCATE on a node with real ranges.
 
-use crate::harness::{Node, free};
+use crate::harness::Node;
 
 #[test]
 fn truncate_keeps_manual_splits() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     node.sql("CREATE TABLE t (k int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 300)");
     node.sql("ALTER TABLE t SPLIT AT VALUES (100), (200)");
     node.sql("SET ingest_threshold = 10; TRUNCATE t");

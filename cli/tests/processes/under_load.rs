@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-use crate::harness::{Node, connect, eventually, free, text};
+use crate::harness::{Node, connect, free, text, wait_until};
 
 const TABLE: &str = "CREATE TABLE t (k int PRIMARY KEY, v int NOT NULL)";
 
@@ -35,9 +35,9 @@ fn start(directory: &Path, schema: &str) -> [Node; 3] {
     });
     nodes[0].sql(schema);
     nodes[0].sql("INSERT INTO t SELECT g, 100 FROM generate_series(0, 999) g");
-    eventually("three voters", || {
+    wait_until("three voters", || {
         let ranges = nodes[0].sql("SHOW RANGES");
-        ranges.lines().all(|range| range.ends_with("{1,2,3}")).then_some(())
+        ranges.lines().all(|range| range.ends_with("{1,2,3}"))
     });
     nodes
 }
@@ -56,7 +56,7 @@ fn move_leases(node: &Node, moves: &[(&str, usize)]) {
         node.sql(&format!("ALTER TABLE {table} CONFIGURE ZONE USING {preference}"));
     }
     for (table, to) in moves {
-        eventually("the leases move", || (leases_elsewhere(node, table, *to) == 0).then_some(()));
+        wait_until("the leases move", || leases_elsewhere(node, table, *to) == 0);
     }
 }
 

@@ -84,8 +84,7 @@ fn fall_silent(
 
 #[test]
 fn frozen_node_stalls_clients_only_briefly() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     fall_silent(&mut cluster, ("stopped", MAX_STALL), |cluster, index, silent| {
         cluster.node(index).signal(if silent { "-STOP" } else { "-CONT" });
     });
@@ -95,8 +94,7 @@ fn frozen_node_stalls_clients_only_briefly() {
 /// The node transfers its leases and Raft leadership first, so no failure detection is needed.
 #[test]
 fn graceful_shutdown_barely_stalls_clients() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     fall_silent(
         &mut cluster,
         ("told to end", MAX_HANDOVER),
@@ -110,8 +108,7 @@ fn graceful_shutdown_barely_stalls_clients() {
 
 #[test]
 fn partitioned_node_stalls_clients_only_briefly() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     let links = Links::between(&mut cluster);
     fall_silent(&mut cluster, ("cut off", MAX_STALL), |_, index, silent| {
         links.cut_off(index, silent);
@@ -121,8 +118,7 @@ fn partitioned_node_stalls_clients_only_briefly() {
 
 #[test]
 fn node_reports_a_lost_majority() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     let http = cluster.http_address(0).to_owned();
     eventually("ready", || readiness(&http).filter(|(status, _)| *status == 200));
     cluster.kill(1);

@@ -2,8 +2,8 @@
 //!
 //! `cargo xtask upgrade` runs the same steps under pgbench, and bounds the stalls.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::harness::{Node, connect, eventually, free, health, run, text};
+use crate::harness::{Node, connect, eventually, free, health, run, text, wait_until};
+use crate::recover::contents;
 
 const PREVIOUS: &[&str] = &["--max-cluster-version", "1"];
 const CURRENT: &[&str] = &[];
@@ -37,7 +38,7 @@ impl MixedCluster {
             cluster.nodes[index] = Some(cluster.spawn(index, binary));
         }
         let init = ["init", "--insecure", "--rpc-addr", &cluster.rpc[0]];
-        eventually("init", || run(&init).status.success().then_some(()));
+        wait_until("init", || run(&init).status.success());
         cluster
     }
 
@@ -68,10 +69,10 @@ impl MixedCluster {
 
     /// Repeats `meridian node COMMAND` until it has the given outcome and prints `expected`.
     fn expect(&self, command: &str, succeeds: bool, expected: &str) {
-        eventually(&format!("{command} prints {expected:?}"), || {
+        wait_until(&format!("{command} prints {expected:?}"), || {
             let output = run(&["node", command, "--insecure", "--rpc-addr", &self.rpc[0]]);
             let printed = text(&output.stdout) + &text(&output.stderr);
-            (output.status.success() == succeeds && printed.contains(expected)).then_some(())
+            output.status.success() == succeeds && printed.contains(expected)
         });
     }
 }
@@ -105,20 +106,11 @@ impl Writer {
     fn await_progress(&self) {
         let count = || self.acknowledged.lock().unwrap().len();
         let before = count();
-        eventually("a write succeeds", || (count() > before).then_some(()));
+        wait_until("a write succeeds", || count() > before);
     }
 }
 
 /// The contents of every file below `directory`.
-fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let paths = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let read = |path: PathBuf| match path.is_dir() {
-        true => contents(&path),
-        false => BTreeMap::from([(path.clone(), std::fs::read(&path).unwrap())]),
-    };
-    paths.flat_map(read).collect()
-}
-
 #[test]
 fn three_nodes_roll_forward_back_and_forward_and_finalize_under_load() {
     let (mut cluster, runtime) = (MixedCluster::found([PREVIOUS; 3]), Runtime::new().unwrap());

@@ -1,6 +1,6 @@
 //! Tests of `meridian workload`.
 
-use crate::harness::{Node, free, run, text};
+use crate::harness::{Node, run, text};
 
 /// Returns the output of a command that succeeds, or everything that a failed one printed.
 fn workload(node: &Node, arguments: &str) -> Result<String, String> {
@@ -19,8 +19,7 @@ fn report(node: &Node, arguments: &str) -> serde_json::Value {
 
 #[test]
 fn mixes_report_the_operations_that_they_ran() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     assert!(workload(&node, "run kv").unwrap_err().contains("meridian workload init"));
     workload(&node, "init kv --scale 0.01").unwrap();
     assert!(workload(&node, "init kv").unwrap_err().contains("--drop"));
@@ -35,8 +34,7 @@ fn mixes_report_the_operations_that_they_ran() {
 
 #[test]
 fn tpcc_stays_consistent_and_its_checks_find_damage() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     workload(&node, "init tpcc --scale 0.01").unwrap();
     workload(&node, "run tpcc --seconds 2 --clients 2").unwrap();
     node.sql("DELETE FROM workload_tpcc.order_line WHERE ol_o_id = 1 AND ol_number = 1");
@@ -46,8 +44,7 @@ fn tpcc_stays_consistent_and_its_checks_find_damage() {
 
 #[test]
 fn a_comparison_fails_when_answers_differ() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     node.sql("CREATE DATABASE peer");
     let orm = format!("orm --compare {}", node.url().replace("defaultdb", "peer"));
     workload(&node, &format!("init {orm} --scale 0.01")).unwrap();
@@ -61,8 +58,7 @@ fn a_comparison_fails_when_answers_differ() {
 
 #[test]
 fn oltp_runs_on_split_tables_and_counts_background_work_apart() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     workload(&node, "init oltp --scale 0.01 --split 4").unwrap();
     assert_eq!(node.sql("SHOW RANGES FROM TABLE workload_oltp.accounts").lines().count(), 4);
     let tpcb = report(&node, "oltp --operation tpcb --seconds 1 --clients 2 --churn 1");
@@ -73,8 +69,7 @@ fn oltp_runs_on_split_tables_and_counts_background_work_apart() {
 
 #[test]
 fn a_bulk_load_receives_the_rows_that_its_preparation_exported() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let node = Node::temporary();
     workload(&node, "init bulk --scale 0.01").unwrap();
     workload(&node, "run bulk --queries copy-among").unwrap();
     assert_eq!(node.sql("SELECT count(*) FROM workload_bulk.t"), "10000\n");

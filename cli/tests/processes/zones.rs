@@ -1,10 +1,10 @@
 //! Tests of localities and zone configurations.
 
-use crate::harness::{Node, eventually, free};
+use crate::harness::{Node, free, wait_until};
 
 /// Waits until all of the table's ranges have this leaseholder and these replicas.
 fn lives(node: &Node, holder: &str, replicas: &str) {
-    eventually(&format!("t is served by {holder} and on {replicas}"), || {
+    wait_until(&format!("t is served by {holder} and on {replicas}"), || {
         let shown = node.sql("SHOW RANGES FROM TABLE t");
         let ranges: Vec<Vec<&str>> = shown.lines().map(|line| line.split('\t').collect()).collect();
         let is_there = |range: &Vec<&str>| match range[..] {
@@ -13,7 +13,7 @@ fn lives(node: &Node, holder: &str, replicas: &str) {
             }
             _ => false,
         };
-        (!ranges.is_empty() && ranges.iter().all(is_there)).then_some(())
+        !ranges.is_empty() && ranges.iter().all(is_there)
     });
 }
 
@@ -33,8 +33,8 @@ fn table_placement_follows_its_zone_config() {
     let mut others = Vec::new();
     for (index, locality) in [(1, "region=eu,zone=b"), (2, "region=us,zone=a")] {
         others.push(start(index, locality));
-        eventually(&format!("{locality} is there"), || {
-            first.sql("SHOW CLUSTER").contains(locality).then_some(())
+        wait_until(&format!("{locality} is there"), || {
+            first.sql("SHOW CLUSTER").contains(locality)
         });
     }
     for (preferred, holder) in [("+region=us", "3"), ("+region=eu,+zone=b", "2")] {

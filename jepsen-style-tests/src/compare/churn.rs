@@ -56,7 +56,7 @@ impl Churn {
     pub(super) async fn write(&self, tables: &[Table]) -> Option<String> {
         let (table, part) = (&self.rng.pick(tables).name, self.rng.below(5));
         let text = format!("UPDATE {table} SET c1 = c1 WHERE id % 5 = {part}");
-        match self.session.ask(&text).await {
+        match self.session.submit(&text).await {
             Response::Rows(_) => None,
             // The compared query may lock the rows.
             Response::Refused(state, _) if state.starts_with("40") || state == "57014" => None,

@@ -212,7 +212,7 @@ impl Pair {
 
     async fn both(&self, text: &str) -> (Response, Response) {
         let [ours, theirs] = oracle::questions(text);
-        tokio::join!(self.ours.ask(&ours), self.theirs.ask(&theirs))
+        tokio::join!(self.ours.submit(&ours), self.theirs.submit(&theirs))
     }
 
     /// Shrinks a differing statement. Returns its text and the difference.

@@ -54,7 +54,7 @@ impl Session {
     }
 
     /// Sends a statement, or several.
-    pub(super) async fn ask(&self, text: &str) -> Response {
+    pub(super) async fn submit(&self, text: &str) -> Response {
         let answer = match tokio::time::timeout(TIMEOUT, self.client.simple_query(text)).await {
             Ok(answer) => answer,
             Err(_) => return Response::Nothing("no answer in time".into()),
@@ -92,11 +92,11 @@ impl Session {
         Ok(rows.collect())
     }
 
-    /// Like [`Session::ask`], but must succeed and has no statement timeout. Call it outside a
+    /// Like [`Session::submit`], but must succeed and has no statement timeout. Call it outside a
     /// transaction.
     pub(super) async fn must(&self, text: &str) -> anyhow::Result<()> {
         self.client.batch_execute("SET statement_timeout = 0").await?;
-        let response = self.ask(text).await;
+        let response = self.submit(text).await;
         self.client.batch_execute(&format!("SET statement_timeout = {STATEMENT_MS}")).await?;
         match response {
             Response::Rows(_) => Ok(()),

@@ -141,11 +141,11 @@ impl Writer {
     async fn check(&mut self, client: &Client) -> anyhow::Result<Result<bool, ledger::Lost>> {
         let id = self.id;
         let heads = format!("SELECT last FROM crash_heads WHERE writer = {id}");
-        let last = ask(client, &heads).await?.first().map_or(Ok(0), |row| number(row, 0))?;
+        let last = query_rows(client, &heads).await?.first().map_or(Ok(0), |row| number(row, 0))?;
         let rows = format!(
             "SELECT number, part, text FROM crash_rows WHERE writer = {id} ORDER BY number, part"
         );
-        let rows = ask(client, &rows).await?;
+        let rows = query_rows(client, &rows).await?;
         let row = |row: &SimpleQueryRow| -> anyhow::Result<Row> {
             Ok((number(row, 0)?, number(row, 1)?, row.get(2).unwrap_or("NULL").to_owned()))
         };
@@ -155,7 +155,7 @@ impl Writer {
             && let Some((set, rows)) = self.ledger.newest()
         {
             let by_index = format!("SELECT part FROM crash_rows WHERE name = '{id}.{set}'");
-            let found = ask(client, &by_index).await?.len() as u64;
+            let found = query_rows(client, &by_index).await?.len() as u64;
             if found != rows {
                 let lost =
                     format!("writer {id}: set {set} has {rows} rows, and {found} by its index");
@@ -175,7 +175,7 @@ async fn connect(config: &Config, address: &str) -> anyhow::Result<Client> {
     Ok(client)
 }
 
-async fn ask(client: &Client, text: &str) -> anyhow::Result<Vec<SimpleQueryRow>> {
+async fn query_rows(client: &Client, text: &str) -> anyhow::Result<Vec<SimpleQueryRow>> {
     let messages = client.simple_query(text).await.with_context(|| text.to_owned())?;
     let row = |message| match message {
         SimpleQueryMessage::Row(row) => Some(row),
@@ -291,7 +291,7 @@ async fn answers(server: &mut Server, config: &Config, began: Instant) -> anyhow
         server.start()?;
         let asked = async {
             let client = connect(config, server.address()).await?;
-            ask(&client, "SELECT count(*) FROM pg_class").await?;
+            query_rows(&client, "SELECT count(*) FROM pg_class").await?;
             anyhow::Ok(client)
         };
         match asked.await {

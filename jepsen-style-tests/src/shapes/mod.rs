@@ -119,7 +119,7 @@ pub fn run(
         }
         let Some(connected) = &mut client else { continue };
         let begin = now();
-        let answered = ask(connected, &shape, run.limits.answer);
+        let answered = run_shape(connected, &shape, run.limits.answer);
         let took = begin.elapsed();
         let mut wrong = Vec::new();
         match answered {
@@ -169,7 +169,11 @@ pub fn run(
 }
 
 /// Sends one statement and undoes its effects.
-fn ask(client: &mut Client, shape: &grammar::Statement, limit: Duration) -> io::Result<Answer> {
+fn run_shape(
+    client: &mut Client,
+    shape: &grammar::Statement,
+    limit: Duration,
+) -> io::Result<Answer> {
     if shape.writes {
         client.query("BEGIN", limit)?;
     }

@@ -115,7 +115,7 @@ impl Watch {
         for node in NODES {
             let count = self.clone().count(node, rng("present count", node), end);
             let hold = self.clone().hold(node, rng("present hold", node), end);
-            let look = self.clone().look(node, rng("present look", node), end);
+            let look = self.clone().read_counters(node, rng("present look", node), end);
             tasks.extend([
                 tokio::task::spawn_local(count),
                 tokio::task::spawn_local(hold),
@@ -201,7 +201,7 @@ impl Watch {
         }
     }
 
-    async fn look(self, at: NodeId, rng: SeedRng, end: Instant) {
+    async fn read_counters(self, at: NodeId, rng: SeedRng, end: Instant) {
         while Instant::now() < end {
             tokio::time::sleep(rng.duration_between(Duration::ZERO, THINK)).await;
             self.read(at, NODES.map(|node| key(FAST, node)).to_vec(), LOOK, None).await;

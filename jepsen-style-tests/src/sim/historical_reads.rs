@@ -101,11 +101,11 @@ impl HistoricalReads {
         while Instant::now() < end {
             tokio::time::sleep(rng.duration_between(Duration::ZERO, THINK)).await;
             let back = rng.duration_between(Duration::ZERO, BACK);
-            let first = self.look(&rng, move |now| now.saturating_sub(back)).await;
+            let first = self.read_snapshot(&rng, move |now| now.saturating_sub(back)).await;
             let Some((ts, seen)) = first else { continue };
             self.history.borrow_mut().reads.push((ts, seen));
             tokio::time::sleep(rng.duration_between(Duration::ZERO, BACK)).await;
-            if let Some((_, again)) = self.look(&rng, move |_| ts).await
+            if let Some((_, again)) = self.read_snapshot(&rng, move |_| ts).await
                 && again != seen
             {
                 self.report_violation(format!(
@@ -116,7 +116,7 @@ impl HistoricalReads {
     }
 
     /// Reads at the timestamp that `when` derives from the gateway's clock. `None` if unanswered.
-    async fn look(
+    async fn read_snapshot(
         &self,
         rng: &SeedRng,
         when: impl FnOnce(Timestamp) -> Timestamp + Send + 'static,

@@ -125,7 +125,7 @@ impl Library {
             ),
             12 | 13 => return self.take(link).await,
             14..18 => ("INSERT INTO ticket (id, seat) VALUES ($1, $2)", ticket),
-            _ => return look(link).await,
+            _ => return check_state(link).await,
         };
         let is_unique = ["INSERT INTO reader", "INSERT INTO ticket", "UPDATE"];
         let may_be_taken = is_unique.iter().any(|begin| text.starts_with(begin));
@@ -179,7 +179,7 @@ impl Library {
             tokio::time::sleep(Duration::from_millis(100)).await;
             let Some(mut link) = client.link(*client.rng.pick(&NODES)).await else { continue };
             let work = async {
-                look(&mut link).await?;
+                check_state(&mut link).await?;
                 link.run("SELECT id FROM task", &[]).await
             };
             match tokio::time::timeout(OP_TIMEOUT, work).await {
@@ -207,7 +207,7 @@ impl Library {
 }
 
 /// Checks that the constraints hold (K1).
-async fn look(link: &mut Link) -> Result<(), AttemptError> {
+async fn check_state(link: &mut Link) -> Result<(), AttemptError> {
     link.begin_at(MinIsolation::RepeatableRead).await?;
     for text in BROKEN {
         let found = link.run(text, &[]).await?.rows;

@@ -50,7 +50,7 @@ impl Cluster {
         let mut places: Vec<ReplicaTarget> =
             nodes.into_iter().map(ReplicaTarget::first_of).collect();
         places.iter_mut().skip(NODES.len()).for_each(|place| place.follows = true);
-        self.ask_to_move(self.moves.pick(&ranges), places);
+        self.request_move(self.moves.pick(&ranges), places);
     }
 
     /// Starts moving one displaced range back. Returns true if all are on their original nodes.
@@ -60,7 +60,7 @@ impl Cluster {
         if self.growth.is_some() {
             self.restore_membership();
         } else if let Some(away) = away {
-            self.ask_to_move(away, NODES.into_iter().map(ReplicaTarget::first_of).collect());
+            self.request_move(away, NODES.into_iter().map(ReplicaTarget::first_of).collect());
         }
         away.is_none() && self.strays().is_empty()
     }
@@ -111,7 +111,7 @@ impl Cluster {
     }
 
     /// Asks through some node that runs, unless another range is being moved.
-    fn ask_to_move(&self, range: &RangeDescriptor, places: Vec<ReplicaTarget>) {
+    fn request_move(&self, range: &RangeDescriptor, places: Vec<ReplicaTarget>) {
         let Some((node, scope)) = self.node(*self.moves.pick(&NODES)) else { return };
         if self.is_moving.swap(true, Ordering::SeqCst) {
             return;

@@ -57,7 +57,7 @@ pub(super) async fn pass(
         if ok * 2 <= all {
             found.push(format!("{ok} of {all} operations succeeded in a calm of {calm:?}"));
         }
-        found.extend(look(cluster));
+        found.extend(find_violations(cluster));
         if !found.is_empty() || cluster.age() >= morning {
             return found;
         }
@@ -71,7 +71,7 @@ pub(super) async fn pass(
 }
 
 /// Checks task counts (N2) and GC (N3).
-fn look(cluster: &Cluster) -> Vec<String> {
+fn find_violations(cluster: &Cluster) -> Vec<String> {
     let mut found = Vec::new();
     for id in ALL {
         let Some((node, scope)) = cluster.node(id) else {

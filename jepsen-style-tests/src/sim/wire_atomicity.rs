@@ -173,7 +173,7 @@ impl Parcels {
             id += 1;
             kept = self.send(client, &rng, id).await;
             if rng.percent(60) {
-                self.look(id, *rng.pick(&NODES)).await;
+                self.inspect_rows(id, *rng.pick(&NODES)).await;
             }
         }
     }
@@ -241,7 +241,7 @@ impl Parcels {
     }
 
     /// Checks that a later read matches the recorded outcome (P1).
-    async fn look(&self, id: u64, at: kv::ids::NodeId) {
+    async fn inspect_rows(&self, id: u64, at: kv::ids::NodeId) {
         let Some(mut client) = self.open(at).await else { return };
         let count = format!("SELECT count(*) FROM parcel WHERE id = {id}");
         let found = tokio::time::timeout(OP_TIMEOUT, client.query(&count)).await;

@@ -30,6 +30,7 @@ mod object_stores;
 pub mod pki;
 mod ports;
 pub mod process;
+mod rebuild_error;
 pub mod recover;
 pub mod repair;
 mod revocation;
@@ -46,6 +47,7 @@ mod unsynced_log;
 
 pub use object_stores::object_stores;
 pub use ports::SparePort;
+pub use rebuild_error::RebuildError;
 pub use rng::os_rng;
 pub use tasks::RealScope;
 use tasks::WorkRuntime;

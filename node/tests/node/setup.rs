@@ -8,7 +8,8 @@ use kv::env::Rng;
 use kv::ids::NodeId;
 use node::real::rpc::Address;
 use node::real::setup::{
-    Access, Membership, SetupError, StoreFile, StoreState, Waiting, ask_init, wait_for_membership,
+    Access, Membership, SetupError, StoreFile, StoreState, Waiting, request_init,
+    wait_for_membership,
 };
 use node::real::{SparePort, os_rng};
 use tokio::net::TcpListener;
@@ -52,7 +53,7 @@ async fn waiting_nodes_become_members_and_remember_it() {
     // The last node forwards the request to the first.
     let asked = *join.last().unwrap();
     let membership = loop {
-        match ask_init(asked, false, None).await {
+        match request_init(asked, false, None).await {
             Ok(membership) => break membership,
             // One of them has not begun to listen.
             Err(why) => assert_ne!(why.code(), tonic::Code::AlreadyExists, "{why}"),
@@ -84,7 +85,7 @@ async fn init_needs_every_node() {
     let (address, listener) = bind(1).await.pop().unwrap();
     let join = BTreeSet::from([address, missing]);
     let node = start(directory.path(), address, listener, &join);
-    let why = ask_init(address, false, None).await.unwrap_err();
+    let why = request_init(address, false, None).await.unwrap_err();
     assert!(why.message().contains(&missing.to_string()), "{why}");
     node.abort();
 }
@@ -100,7 +101,7 @@ async fn init_refuses_lists_that_name_different_nodes() {
         start(directory.path(), address, listener, &names[..listed].iter().copied().collect());
     }
     for name in names {
-        let why = ask_init(name, false, None).await.unwrap_err();
+        let why = request_init(name, false, None).await.unwrap_err();
         assert!(why.message().contains("was told to join"), "{why}");
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio_postgres::SimpleQueryMessage;
 
-use crate::harness::{Cluster, Node, connect, eventually, free, meridian, run, text};
+use crate::harness::{Cluster, Node, connect, eventually, free, meridian, run, text, wait_until};
 use crate::http;
 
 const ROWS: u64 = 6_000;
@@ -34,7 +34,7 @@ fn load(node: &Node) {
 
 /// Damages the manifests. The check replaces them by a flush, which puts all rows in a table file.
 fn flush(stores: &[PathBuf], rpc: &str) {
-    eventually("a clean check", || check(rpc).status.success().then_some(()));
+    wait_until("a clean check", || check(rpc).status.success());
     for store in stores {
         flip(&store.join("data/keyspaces/1/current"), 10, 1).unwrap();
     }
@@ -139,7 +139,7 @@ fn flipped_bits_on_all_nodes_under_load_are_repaired() {
         });
         if node == 2 || number + 1 == flips {
             check(&rpc);
-            eventually("the repair", || (total("meridian_replicas_damaged") == 0).then_some(()));
+            wait_until("the repair", || total("meridian_replicas_damaged") == 0);
         }
     }
     stop.store(true, Ordering::Relaxed);

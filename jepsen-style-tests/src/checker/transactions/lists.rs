@@ -28,7 +28,7 @@ pub(super) struct Lists {
 
 impl Lists {
     /// Reports non-cycle anomalies and collects dependency edges.
-    pub(super) fn look(
+    pub(super) fn analyze(
         txns: &Txns,
         findings: &mut Findings,
         edges: &mut Vec<(usize, usize, Kinds)>,

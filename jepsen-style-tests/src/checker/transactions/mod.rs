@@ -76,11 +76,11 @@ pub fn analyse(history: &History) -> Result<Analysis, String> {
     let txns = Txns::of(history)?;
     let mut findings = Findings::new(&txns);
     let mut edges = Vec::new();
-    order::look(&txns, &mut edges);
+    order::analyze(&txns, &mut edges);
     let lists = match txns.objects {
-        Objects::Lists => Some(Lists::look(&txns, &mut findings, &mut edges)),
+        Objects::Lists => Some(Lists::analyze(&txns, &mut findings, &mut edges)),
         Objects::Registers => {
-            registers::look(&txns, &mut findings, &mut edges);
+            registers::analyze(&txns, &mut findings, &mut edges);
             None
         }
     };

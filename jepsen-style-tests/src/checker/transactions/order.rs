@@ -8,7 +8,7 @@ use crate::history::Kind;
 
 /// Adds process and real-time edges, omitting transitive ones. An indeterminate transaction has no
 /// end time, so it gets no outgoing edge.
-pub(super) fn look(txns: &Txns, edges: &mut Vec<(usize, usize, Kinds)>) {
+pub(super) fn analyze(txns: &Txns, edges: &mut Vec<(usize, usize, Kinds)>) {
     let mut last = BTreeMap::new();
     let mut events: Vec<(u64, usize, bool)> = Vec::new();
     for (number, txn) in txns.txns.iter().enumerate() {

@@ -27,7 +27,11 @@ struct Touch {
 }
 
 /// Reports non-cycle anomalies and collects dependency edges.
-pub(super) fn look(txns: &Txns, findings: &mut Findings, edges: &mut Vec<(usize, usize, Kinds)>) {
+pub(super) fn analyze(
+    txns: &Txns,
+    findings: &mut Findings,
+    edges: &mut Vec<(usize, usize, Kinds)>,
+) {
     let mut readers: BTreeMap<(usize, Version), Vec<usize>> = BTreeMap::new();
     // Versions that follow on others.
     let mut follows: Vec<(usize, Version, i64, Kinds)> = Vec::new();

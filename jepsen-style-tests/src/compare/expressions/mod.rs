@@ -369,7 +369,7 @@ impl ServerPair {
     /// Returns PostgreSQL's result for each row.
     async fn expected(&self, expression: &str) -> Option<Vec<Answer>> {
         let question = format!("SELECT tried('{}')", expression.replace('\'', "''"));
-        match self.theirs.ask(&question).await {
+        match self.theirs.submit(&question).await {
             Response::Rows(mut answers) => {
                 let mut rows = answers.pop()?;
                 rows.pop();
@@ -412,7 +412,7 @@ impl ServerPair {
         let (constant, point, batch) =
             tokio::join!(self.given(&constant), self.given(&point), self.given(&batch));
         let mut judge = |how, row: usize, given: Option<&Answer>| {
-            judged.look(expression, (how, row), given, &expected[row]);
+            judged.check_value(expression, (how, row), given, &expected[row]);
             judged.different.is_some()
         };
         judge("as a constant", row, constant.first());
@@ -431,7 +431,7 @@ impl ServerPair {
             }
         }
         if let Some(row) = answered.first().filter(|_| judged.aside == 0) {
-            judged.look(expression, ("in a batch", *row), batch.first(), &expected[*row]);
+            judged.check_value(expression, ("in a batch", *row), batch.first(), &expected[*row]);
         }
         Some(judged)
     }
@@ -478,7 +478,7 @@ struct Comparison {
 
 impl Comparison {
     /// Compares one row's result in one execution mode with PostgreSQL's.
-    fn look(
+    fn check_value(
         &mut self,
         of: &Expression,
         (how, row): (&'static str, usize),

@@ -79,7 +79,7 @@ impl Pair {
     /// Runs a statement on both servers or on neither.
     async fn step(&self, text: &str, outcome: &mut Outcome) -> anyhow::Result<()> {
         self.theirs.rows("BEGIN").await?;
-        let expected = self.theirs.ask(text).await;
+        let expected = self.theirs.submit(text).await;
         let is_skipped = matches!(expected, Response::Rows(_))
             && (text.contains("(LIKE ") || text.contains(" PARTITION "))
             && !self.theirs.rows(INDEXES_WITH_FORMER_NAMES).await?.is_empty();
@@ -89,7 +89,7 @@ impl Pair {
             Response::Nothing(why) => anyhow::bail!("PostgreSQL did not answer: {why}"),
             // Meridian must enforce constraints and dependencies. Other errors are the generator's.
             Response::Refused(state, _) if !state.starts_with("23") && state != "2BP01" => {}
-            _ => match (&expected, self.ours.ask(text).await) {
+            _ => match (&expected, self.ours.submit(text).await) {
                 (Response::Rows(_), Response::Refused(state, message)) if state == "0A000" => {
                     outcome.unsupported.push(message);
                 }
@@ -112,7 +112,7 @@ impl Pair {
     /// Compares all rows and the schema dumps.
     async fn difference(&self, setup: &Setup) -> anyhow::Result<Option<String>> {
         for query in schema::queries(&self.theirs).await? {
-            let mut answers = [self.theirs.ask(&query).await, self.ours.ask(&query).await];
+            let mut answers = [self.theirs.submit(&query).await, self.ours.submit(&query).await];
             for answer in &mut answers {
                 match answer {
                     Response::Rows(results) => results.iter_mut().for_each(|rows| rows.sort()),

@@ -24,7 +24,7 @@ const NAMES_MAX_AGE: Duration = Duration::from_secs(15);
 /// The most tables that are named for one range.
 const TABLES_PER_RANGE: usize = 4;
 
-async fn ask(
+async fn gather(
     console: &Console,
     name: &str,
     argument: Bytes,
@@ -43,7 +43,7 @@ async fn names(console: &Console) -> Reading<KeyNames> {
 }
 
 pub(super) async fn overview(console: &Console) -> Value {
-    let (answers, backups) = tokio::join!(ask(console, SUMMARY, Bytes::new()), backups(console));
+    let (answers, backups) = tokio::join!(gather(console, SUMMARY, Bytes::new()), backups(console));
     let store = console.monitor.node.store();
     let (known, up) = (store.nodes(), stats::reachable(store));
     let nodes = answers.iter().map(|(id, answer)| {
@@ -77,13 +77,13 @@ async fn backups(console: &Console) -> Value {
 }
 
 pub(super) async fn series(console: &Console, seconds: u64) -> Value {
-    let answers = ask(console, SERIES, seconds.to_string().into()).await;
+    let answers = gather(console, SERIES, seconds.to_string().into()).await;
     let nodes = answers.iter().map(|(id, answer)| json!({ "id": id.0, "points": parse(answer) }));
     json!({ "nodes": Value::from_iter(nodes) })
 }
 
 pub(super) async fn ranges(console: &Console) -> Value {
-    let (answers, names) = tokio::join!(ask(console, RANGES, Bytes::new()), names(console));
+    let (answers, names) = tokio::join!(gather(console, RANGES, Bytes::new()), names(console));
     let (problem, names) = (names.problem, names.value.unwrap_or_default());
     let (mut all, mut missing) = (RangesReport::default(), Vec::new());
     for (id, answer) in answers {

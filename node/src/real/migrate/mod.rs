@@ -12,59 +12,12 @@ mod committed;
 mod source;
 mod target;
 
-use std::io;
 use std::path::{Path, PathBuf};
 
-use kv::engine::EngineError;
-use kv::log::LogError;
-use sql::error::SqlError;
-
-use crate::real::setup::SetupError;
+use crate::real::rebuild_error::{Result, within};
 use crate::real::staging::{Staging, find_stores};
 use committed::CommittedState;
 use source::OldStore;
-
-/// Why a migration failed. The old stores are unchanged, and no new store exists.
-#[derive(Debug, thiserror::Error)]
-pub enum MigrateError {
-    /// The given directories cannot be used.
-    #[error("{0}")]
-    Refused(String),
-    /// A failure that concerns one directory.
-    #[error("{}: {}", .0.display(), .1)]
-    In(PathBuf, Box<MigrateError>),
-    /// A descriptor or row cannot be converted.
-    #[error("cannot convert {}: {}", .0, .1)]
-    Convert(String, String),
-    /// An engine failed.
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    /// A Raft log failed.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// A store's identity file is unusable.
-    #[error(transparent)]
-    Setup(#[from] SetupError),
-    /// A file operation failed.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
-
-impl MigrateError {
-    fn within(self, directory: &Path) -> Self {
-        MigrateError::In(directory.to_owned(), Box::new(self))
-    }
-
-    fn convert(what: String, error: &SqlError) -> Self {
-        MigrateError::Convert(what, error.message.clone())
-    }
-}
-
-type Result<T> = std::result::Result<T, MigrateError>;
-
-fn refuse<T>(reason: impl Into<String>) -> Result<T> {
-    Err(MigrateError::Refused(reason.into()))
-}
 
 /// What a migration did.
 #[derive(Debug, Default)]
@@ -91,14 +44,13 @@ pub struct Report {
 pub async fn migrate(old: &[PathBuf], new: &Path) -> Result<Report> {
     let mut paths = Vec::new();
     for path in old {
-        paths.extend(find_stores(path).map_err(|error| MigrateError::Io(error).within(path))?);
+        paths.extend(find_stores(path).map_err(within(path))?);
     }
-    let staging = Staging::create(new, old, "migration")
-        .map_err(|error| MigrateError::Io(error).within(new))?;
+    let staging = Staging::create(new, old, "migration").map_err(within(new))?;
     let mut stores = Vec::new();
     for (index, path) in paths.iter().enumerate() {
         let store = OldStore::open(path, &staging.scratch(&format!("old{index}")));
-        stores.push(store.map_err(|error| error.within(path))?);
+        stores.push(store.map_err(within(path))?);
     }
     let membership = source::majority_membership(&stores)?;
 
@@ -118,6 +70,6 @@ pub async fn migrate(old: &[PathBuf], new: &Path) -> Result<Report> {
     }
     let output = staging.output();
     target::write_stores(&engine, cluster_id, membership, |node| place(&output, node)).await?;
-    staging.publish().map_err(|error| MigrateError::Io(error).within(new))?;
+    staging.publish().map_err(within(new))?;
     Ok(report)
 }

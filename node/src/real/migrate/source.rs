@@ -12,8 +12,9 @@ use kv::log::{INITIAL_INDEX, INITIAL_TERM, LogError, RaftLog};
 use kv::range::bootstrap::{IdentError, read_ident};
 use kv::range::state::RangeState;
 
-use super::{Report, Result, refuse};
+use super::Report;
 use crate::real::os_rng;
+use crate::real::rebuild_error::{Result, refuse, within};
 use crate::real::setup::{Membership, StoreFile, StoreState};
 use crate::real::staging::{IDENTITY_FILE, copy_tree, lock_store};
 
@@ -145,10 +146,10 @@ pub(super) fn recover_range(
 ) -> Result<Arc<dyn EngineSnapshot>> {
     let mut replicas = Vec::new();
     for store in stores {
-        replicas.push(store.replica(range).map_err(|error| error.within(&store.path))?);
+        replicas.push(store.replica(range).map_err(within(&store.path))?);
     }
     let best = replicas.into_iter().max_by_key(|replica| replica.last);
     let mut best = best.expect("a majority is not empty");
-    best.replay(report).map_err(|error| error.within(&best.store.path))?;
+    best.replay(report).map_err(within(&best.store.path))?;
     Ok(best.store.engine.snapshot())
 }

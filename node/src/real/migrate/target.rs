@@ -21,10 +21,10 @@ use sql::row;
 use txn::mvcc::Version;
 
 use super::committed::CommittedState;
-use super::{MigrateError, Report, Result};
-use crate::real::os_rng;
+use super::{Report, Result};
 use crate::real::setup::{Membership, StoreFile};
 use crate::real::staging::copy_tree;
+use crate::real::{RebuildError, os_rng};
 
 const DESCRIPTORS: u8 = b'd';
 /// Descriptors, names and the ID counter. The other catalog keys hold schema locks and leases.
@@ -105,7 +105,7 @@ impl Writer<'_> {
                 self.newest = self.newest.max(version.ts);
                 let Some(value) = version.value else { return Ok(()) };
                 if kind == DESCRIPTORS {
-                    let failed = |error| MigrateError::convert("a table definition".into(), &error);
+                    let failed = |error| cannot_convert("a table definition".into(), &error);
                     tables.extend(decode_table(&value).map_err(failed)?.into_relation());
                 }
                 self.put(&key, version.ts, value)
@@ -122,7 +122,7 @@ impl Writer<'_> {
         state.scan(&old_prefix, |_, version| {
             self.newest = self.newest.max(version.ts);
             let Some(value) = version.value else { return Ok(()) };
-            let failed = |error| MigrateError::convert(format!("table {:?}", table.name), &error);
+            let failed = |error| cannot_convert(format!("table {:?}", table.name), &error);
             for (key, value) in index_entries(table, &value).map_err(failed)? {
                 self.put(&key, version.ts, value)?;
             }
@@ -165,4 +165,8 @@ fn index_entries(table: &TableDescriptor, value: &Bytes) -> SqlResult<Vec<(Bytes
         _ => row::index_entry(table, index, &columns),
     });
     entries.collect()
+}
+
+fn cannot_convert(what: String, error: &SqlError) -> RebuildError {
+    RebuildError::Convert(what, error.message.clone())
 }

@@ -12,21 +12,19 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kv::engine::EngineError;
 use kv::engine::fjall::FjallEngine;
 use kv::ids::NodeId;
-use kv::log::LogError;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::{SYSTEM_PREFIX, StoreIdent};
-use kv::store::OpenError;
 use kv::store::salvage::{NewStore, Survey};
 use sql::catalog::salvage::{SalvagedCatalog, is_needed};
 pub use txn::salvage::Mode;
 use txn::salvage::{Copied, Cut};
 
 use crate::real::os_rng;
-use crate::real::setup::{Membership, SetupError, StoreFile};
+use crate::real::rebuild_error::{Result, refuse, within};
+use crate::real::setup::{Membership, StoreFile};
 use crate::real::staging::Staging;
 use plan::Plan;
 use source::Sources;
@@ -61,42 +59,6 @@ pub struct Recovered {
     pub is_secure: bool,
     /// What it holds.
     pub copied: Copied,
-}
-
-/// Why a recovery failed. The survivors are unchanged, and no new store exists.
-#[derive(Debug, thiserror::Error)]
-pub enum RecoverError {
-    /// The given stores do not allow the requested recovery.
-    #[error("{0}")]
-    Refused(String),
-    /// A failure that concerns one directory.
-    #[error("{}: {}", .0.display(), .1)]
-    In(PathBuf, Box<RecoverError>),
-    /// A store's replicas cannot be read.
-    #[error(transparent)]
-    Open(#[from] OpenError),
-    /// An engine failed.
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    /// The new Raft log failed.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// A store's identity file is unusable.
-    #[error(transparent)]
-    Setup(#[from] SetupError),
-    /// A file operation failed.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
-
-type Result<T> = std::result::Result<T, RecoverError>;
-
-fn refuse<T>(reason: impl Into<String>) -> Result<T> {
-    Err(RecoverError::Refused(reason.into()))
-}
-
-fn within<E: Into<RecoverError>>(directory: &Path) -> impl FnOnce(E) -> RecoverError {
-    move |error| RecoverError::In(directory.to_owned(), Box::new(error.into()))
 }
 
 /// Passes the plan to `show` and carries it out. Returns `None` after a dry run.

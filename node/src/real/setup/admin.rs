@@ -9,7 +9,9 @@ use kv::rpc::{MembershipChange, NodeOperation, NodesRequest};
 pub use kv::rpc::{Obstacles, UpgradeStatus};
 use tonic::Status;
 
-use super::client::{ask_credentials, ask_isolation, ask_token, diagnose, nodes, too_old};
+use super::client::{
+    diagnose, nodes, request_credentials, request_isolation, request_token, too_old,
+};
 pub use super::proto::credentials_request::Revoke;
 use super::proto::{CredentialsReply, CredentialsRequest, DiagnoseReply};
 use crate::real::RealTime;
@@ -78,8 +80,9 @@ pub async fn create_token(
     single_use: bool,
     tls: Option<&Connector>,
 ) -> Result<String, AdminError> {
-    let text =
-        ask_token(address, ttl, single_use, tls).await.map_err(|why| rpc_error(address, &why))?;
+    let text = request_token(address, ttl, single_use, tls)
+        .await
+        .map_err(|why| rpc_error(address, &why))?;
     let id = text.parse::<Token>().ok().and_then(|token| token.issued_id());
     match single_use && !id.is_some_and(|id| id.is_single_use) {
         true => Err(rpc_error(address, &too_old())),
@@ -94,7 +97,7 @@ pub async fn credentials(
     tls: Option<&Connector>,
 ) -> Result<CredentialsReply, AdminError> {
     let request = CredentialsRequest { revoke };
-    ask_credentials(address, request, tls).await.map_err(|why| rpc_error(address, &why))
+    request_credentials(address, request, tls).await.map_err(|why| rpc_error(address, &why))
 }
 
 /// Gives a new cluster its default isolation level, and applies it on the node at `address`.
@@ -103,7 +106,7 @@ pub async fn set_isolation(
     level: &str,
     tls: Option<&Connector>,
 ) -> Result<(), AdminError> {
-    ask_isolation(address, level, tls).await.map_err(|why| rpc_error(address, &why))
+    request_isolation(address, level, tls).await.map_err(|why| rpc_error(address, &why))
 }
 
 /// Lists the nodes, and fetches the debug bundle files of `node`, through the node at `address`.

@@ -55,13 +55,14 @@ pub enum InitError {
 
 /// Creates the cluster that the node at `address` waits for, and returns when all members serve.
 pub async fn init(address: Address, tls: Option<&Connector>) -> Result<Membership, InitError> {
-    let membership = ask_init(address, false, tls).await.map_err(|status| match status.code() {
-        Code::AlreadyExists => InitError::Exists(status.message().to_owned()),
-        Code::Unavailable | WRONG_PORT => {
-            InitError::Unreachable(address, status.message().to_owned())
-        }
-        _ => InitError::Refused(status.message().to_owned()),
-    })?;
+    let membership =
+        request_init(address, false, tls).await.map_err(|status| match status.code() {
+            Code::AlreadyExists => InitError::Exists(status.message().to_owned()),
+            Code::Unavailable | WRONG_PORT => {
+                InitError::Unreachable(address, status.message().to_owned())
+            }
+            _ => InitError::Refused(status.message().to_owned()),
+        })?;
     let (begun, members) = (Instant::now(), tls.map(Connector::for_members));
     for address in membership.addresses().into_values() {
         while !probe(address, members.as_ref()).await.is_ok_and(|reply| reply.serving) {
@@ -86,7 +87,7 @@ pub(super) async fn nodes(
 }
 
 /// Asks a node to create the cluster.
-pub async fn ask_init(
+pub async fn request_init(
     address: Address,
     forwarded: bool,
     tls: Option<&Connector>,
@@ -116,7 +117,7 @@ pub(super) async fn enroll(
 }
 
 /// Asks a member for a join token.
-pub(super) async fn ask_token(
+pub(super) async fn request_token(
     address: Address,
     ttl: Duration,
     single_use: bool,
@@ -128,7 +129,7 @@ pub(super) async fn ask_token(
 }
 
 /// Asks a member for the tokens and revoked certificates, and possibly to revoke one.
-pub(super) async fn ask_credentials(
+pub(super) async fn request_credentials(
     address: Address,
     request: CredentialsRequest,
     tls: Option<&Connector>,
@@ -138,7 +139,7 @@ pub(super) async fn ask_credentials(
 }
 
 /// Asks a member to give its cluster a default isolation level.
-pub(super) async fn ask_isolation(
+pub(super) async fn request_isolation(
     address: Address,
     level: &str,
     tls: Option<&Connector>,

@@ -58,7 +58,7 @@ pub use admin::{
     check_stop, create_token, diagnostics, finalize_upgrade, node_infos, upgrade_status,
 };
 pub use admin::{Revoke, credentials, set_isolation};
-pub use client::{InitError, ask_init, init};
+pub use client::{InitError, init, request_init};
 pub use file::{StoreFile, StoreState};
 pub use secrets::StoreSecrets;
 pub use security::Security;

@@ -122,7 +122,7 @@ impl Security {
                 ));
             }
         };
-        match peers.ask(&Connector::with_token(&token)?).await {
+        match peers.try_enroll(&Connector::with_token(&token)?).await {
             Err(why) if why.code() == Code::PermissionDenied => refuse(
                 "another node of this cluster is already secure: start this one with its token \
                  instead of --convert-to-secure",
@@ -154,7 +154,7 @@ struct Peers {
 
 impl Peers {
     /// Asks the peers in turn. If all fail, a denial takes precedence over other errors.
-    async fn ask(&self, token: &Connector) -> Result<EnrollReply, Status> {
+    async fn try_enroll(&self, token: &Connector) -> Result<EnrollReply, Status> {
         let mut failure = Status::unavailable("no other node is known");
         for &peer in &self.addresses {
             match enroll(peer, self.request, token).await {
@@ -175,7 +175,7 @@ impl Peers {
         }
         let mut warned: Option<Instant> = None;
         loop {
-            let why = match self.ask(token).await {
+            let why = match self.try_enroll(token).await {
                 Ok(reply) => return Ok(reply),
                 Err(why) => why,
             };

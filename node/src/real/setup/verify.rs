@@ -29,10 +29,10 @@ pub(in crate::real) async fn verify_store(
 ) -> Result<(), Failure> {
     let mut peers = membership.addresses();
     let own = peers.remove(&node);
-    let replies = ask(peers.into_values().collect(), membership.cluster_id, tls).await;
+    let replies = query_peers(peers.into_values().collect(), membership.cluster_id, tls).await;
     let known_at = replies.iter().filter_map(|(_, theirs)| Some(theirs.get(node)?.address));
     let elsewhere = known_at.filter(|address| Some(*address) != own).collect();
-    for (reply, theirs) in ask(elsewhere, membership.cluster_id, tls).await {
+    for (reply, theirs) in query_peers(elsewhere, membership.cluster_id, tls).await {
         if let Some(original) = theirs.get(node).filter(|_| reply.node_id == node.0) {
             let what =
                 format!("the store is a clone: {node} is already running at {}", original.address);
@@ -49,7 +49,7 @@ pub(in crate::real) async fn verify_store(
 }
 
 /// The replies from those addresses where a member of the cluster answers in time.
-async fn ask(
+async fn query_peers(
     addresses: BTreeSet<Address>,
     cluster_id: u64,
     tls: Option<&Connector>,

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tonic::{Request, Response, Status};
 
 use super::access::Access;
-use super::client::{WRONG_PORT, ask_init};
+use super::client::{WRONG_PORT, request_init};
 use super::file::StoreFile;
 use super::founders::{Founders, exists, unreachable_peer};
 use super::join::enter;
@@ -145,7 +145,7 @@ impl SetupHandler for Service {
                 format!("{} was told of {founder}, which its peers do not know", self.address);
             return Err(Status::failed_precondition(what));
         } else {
-            ask_init(founder, true, self.connector.as_ref()).await.map_err(|why| {
+            request_init(founder, true, self.connector.as_ref()).await.map_err(|why| {
                 match why.code() {
                     tonic::Code::Unavailable | WRONG_PORT => unreachable_peer(founder, &why),
                     _ => why,
