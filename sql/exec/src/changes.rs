@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sql_catalog::descriptor::foreign_key::ReferenceDescriptor;
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::statistics::RowChanges;
@@ -297,6 +298,23 @@ impl ChangeLog {
         Ok(())
     }
 
+    fn note_referenced(
+        &self,
+        reference: &ReferenceDescriptor,
+        before: Box<[Datum]>,
+        after: Option<Box<[Datum]>>,
+    ) -> SqlResult<()> {
+        // A key that contains NULL cannot be referenced.
+        if before.iter().any(Datum::is_null) || is_unchanged(&before, after.as_deref()) {
+            return Ok(());
+        }
+        let (side, oid, table) = (Side::Referenced, reference.oid, reference.table);
+        self.note(
+            AffectedConstraint { side, oid, table },
+            KeyChange { old: Some(before), new: after },
+        )
+    }
+
     /// Records a row's move between partitions. Foreign keys that reference it treat this as an
     /// update.
     pub(crate) fn moved(
@@ -308,15 +326,7 @@ impl ChangeLog {
             let before = key_of(from, old, &reference.columns);
             let there = to.references.iter().find(|other| other.oid == reference.oid);
             let after = there.map(|there| key_of(to, new, &there.columns));
-            if before.iter().any(Datum::is_null) || is_unchanged(&before, after.as_deref()) {
-                continue;
-            }
-            let concern = AffectedConstraint {
-                side: Side::Referenced,
-                oid: reference.oid,
-                table: reference.table,
-            };
-            self.note(concern, KeyChange { old: Some(before), new: after })?;
+            self.note_referenced(reference, before, after)?;
         }
         Ok(())
     }
@@ -335,16 +345,7 @@ impl ChangeLog {
         for reference in table.references.iter().filter(|key| self.enforces(table, key.oid)) {
             let Some(before) = old.map(|row| key_of(row, &reference.columns)) else { break };
             let after = new.map(|row| key_of(row, &reference.columns));
-            // A key that contains NULL cannot be referenced.
-            if before.iter().any(Datum::is_null) || is_unchanged(&before, after.as_deref()) {
-                continue;
-            }
-            let concern = AffectedConstraint {
-                side: Side::Referenced,
-                oid: reference.oid,
-                table: reference.table,
-            };
-            self.note(concern, KeyChange { old: Some(before), new: after })?;
+            self.note_referenced(reference, before, after)?;
         }
         let Some(new) = new else { return Ok(()) };
         let note_new = |side, oid, columns: &[ColumnId], counts: &dyn Fn(&[Datum]) -> bool| {

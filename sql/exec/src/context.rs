@@ -50,10 +50,10 @@ pub trait VirtualTables: Send + Sync {
     ) -> SqlResult<Vec<Row>>;
 }
 
-/// A stub for contexts without virtual tables.
-pub struct NoVirtualTables;
+/// Fails every request, in contexts without a session.
+struct Unavailable;
 
-impl VirtualTables for NoVirtualTables {
+impl VirtualTables for Unavailable {
     fn rows(
         &self,
         table: &TableDescriptor,
@@ -85,10 +85,7 @@ pub trait Sequences: Send + Sync {
     ) -> BoxFuture<'f, SqlResult<SequenceState>>;
 }
 
-/// A stub for contexts without sequences.
-pub struct NoSequences;
-
-impl Sequences for NoSequences {
+impl Sequences for Unavailable {
     fn ask<'f>(&'f self, _: &'f mut Txn, _: SequenceRequest) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async { Err(SqlError::internal("sequences are not available in this context")) })
     }
@@ -108,10 +105,7 @@ pub trait AdvisoryLocks: Send + Sync {
     ) -> BoxFuture<'f, SqlResult<Datum>>;
 }
 
-/// A stub for contexts without advisory locks.
-pub struct NoAdvisoryLocks;
-
-impl AdvisoryLocks for NoAdvisoryLocks {
+impl AdvisoryLocks for Unavailable {
     fn ask<'f>(&'f self, _: &'f mut Txn, _: AdvisoryRequest) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async {
             Err(SqlError::internal("advisory locks are not available in this context"))
@@ -170,10 +164,7 @@ pub trait Routines: Send + Sync {
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>>;
 }
 
-/// A stub for contexts without user-defined functions.
-pub struct NoRoutines;
-
-impl Routines for NoRoutines {
+impl Routines for Unavailable {
     fn call<'f>(
         &'f self,
         _: &'f mut Txn,
@@ -214,6 +205,22 @@ pub struct ExecContext<'a> {
     /// True on the first attempt of a single-statement transaction that will be retried after a
     /// serialization failure.
     pub may_repeat: bool,
+}
+
+impl<'a> ExecContext<'a> {
+    /// Creates a context without parameters, virtual tables, sequences, locks or routines.
+    pub fn without_session(eval: EvalContext<'a>, changes: &'a ChangeLog) -> Self {
+        ExecContext {
+            eval,
+            params: &[],
+            virtual_tables: &Unavailable,
+            sequences: &Unavailable,
+            locks: &Unavailable,
+            routines: &Unavailable,
+            changes,
+            may_repeat: false,
+        }
+    }
 }
 
 /// A running subquery. This trait keeps expression evaluation independent of the operators.

@@ -82,10 +82,7 @@ use txn::db::Txn;
 use crate::sink::ResultSink;
 pub use authorized::{Authorized, PrivilegeCheck};
 pub use batch::{Batch, MAX_ROWS};
-pub use context::{
-    AdvisoryLocks, ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables,
-    Routines, ScanHints, Sequences, VirtualTables,
-};
+pub use context::{AdvisoryLocks, ExecContext, Routines, ScanHints, Sequences, VirtualTables};
 use context::{Run, Shared};
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
@@ -215,6 +212,10 @@ pub fn tag(plan: &Plan, affected: u64) -> String {
     }
 }
 
+fn has_modification(plan: &Plan) -> bool {
+    plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&Node::is_modification))
+}
+
 /// How a statement is run.
 enum State {
     /// In one step, without batches.
@@ -287,7 +288,7 @@ impl Execution {
     /// Prepares for a run under a pin that hides earlier writes of the transaction. Unique checks
     /// still see them, and changing such a row again fails with 27000.
     pub fn expect_hidden_writes(&mut self, plan: &Plan, txn: &mut Txn) -> SqlResult<()> {
-        if plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&Node::is_modification)) {
+        if has_modification(plan) {
             self.shared.pending.expect_hidden_writes(txn)?;
         }
         Ok(())
@@ -328,12 +329,7 @@ impl Execution {
         ctx: &ExecContext<'_>,
         max: usize,
     ) -> SqlResult<Vec<Row>> {
-        let modifies = plan.writes
-            && plan
-                .ctes
-                .iter()
-                .chain([&plan.root])
-                .any(|node| node.contains(&Node::is_modification));
+        let modifies = plan.writes && has_modification(plan);
         // Once a function has written to the query's tables, the query cannot pause: the snapshot
         // that hides those writes ends with this call.
         while !matches!(self.state, State::Ended)
@@ -397,20 +393,13 @@ impl Execution {
         txn: &'f mut Txn,
         ctx: &'f ExecContext<'_>,
     ) -> GrowStack<'f, SqlResult<Output>> {
-        GrowStack::new(self.advance_here(plan, txn, ctx))
-    }
-
-    async fn advance_here(
-        &mut self,
-        plan: &Plan,
-        txn: &mut Txn,
-        ctx: &ExecContext<'_>,
-    ) -> SqlResult<Output> {
-        let rows = self.make_rows(plan, txn, ctx).await;
-        if rows.is_err() {
-            self.shared.pending.abandon(txn);
-        }
-        rows
+        GrowStack::new(async move {
+            let rows = self.make_rows(plan, txn, ctx).await;
+            if rows.is_err() {
+                self.shared.pending.abandon(txn);
+            }
+            rows
+        })
     }
 
     async fn make_rows(

@@ -7,7 +7,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use crate::changes::ChangeLog;
-use crate::context::{ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables};
+use crate::context::ExecContext;
 use crate::eval::Evaluator;
 
 /// Returns the plan's only expression, if it depends on nothing but the parameters.
@@ -37,15 +37,6 @@ fn only_row(node: &Node) -> Option<&[Expr]> {
 /// Evaluates a result of [`expression`].
 pub fn evaluate(expr: &Expr, eval: EvalContext<'_>, params: &[Datum]) -> SqlResult<Datum> {
     let changes = ChangeLog::new(eval.memory);
-    let context = ExecContext {
-        eval,
-        params,
-        virtual_tables: &NoVirtualTables,
-        sequences: &NoSequences,
-        locks: &NoAdvisoryLocks,
-        routines: &NoRoutines,
-        changes: &changes,
-        may_repeat: false,
-    };
+    let context = ExecContext { params, ..ExecContext::without_session(eval, &changes) };
     Evaluator::new(&context, &[]).value(expr, &[])
 }

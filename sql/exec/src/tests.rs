@@ -12,9 +12,9 @@ use crate::accumulators::group_states;
 use crate::batch::column::{self, ColumnBuilder};
 use crate::batch::{Batch, next_batch};
 use crate::changes::ChangeLog;
+use crate::context::ExecContext;
 use crate::key_encoder::KeyEncoder;
 use crate::keys::compare;
-use crate::{ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables};
 
 /// Owns what an [`ExecContext`] borrows.
 pub(crate) struct Session(TestCatalog, Interrupt, Pool, ChangeLog);
@@ -44,16 +44,7 @@ impl Session {
             interrupt,
             memory,
         };
-        ExecContext {
-            eval,
-            params: &[],
-            virtual_tables: &NoVirtualTables,
-            sequences: &NoSequences,
-            routines: &NoRoutines,
-            locks: &NoAdvisoryLocks,
-            changes,
-            may_repeat: false,
-        }
+        ExecContext::without_session(eval, changes)
     }
 }
 

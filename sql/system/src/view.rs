@@ -197,17 +197,6 @@ impl<'a> StatementCatalog<'a> {
         })
     }
 
-    /// Returns the binding environment for deparsing.
-    fn for_printing(&self) -> Environment<'_> {
-        Environment {
-            catalog: self,
-            functions: func::registry(),
-            parameters: &[],
-            arguments: None,
-            keeps_calls: true,
-        }
-    }
-
     fn miss(&self, what: Missing) {
         let is_loaded =
             matches!(what, Missing::Whole | Missing::Owner(_)) && self.catalog.is_whole();
@@ -455,13 +444,8 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
         if system::is_virtual_schema(schema) {
-            return Ok(self
-                .identity
-                .version
-                .tables(schema)
-                .into_iter()
-                .map(Descriptor::from)
-                .collect());
+            let tables = self.identity.version.tables(schema);
+            return Ok(tables.into_iter().map(Descriptor::from).collect());
         }
         self.miss(Missing::Whole);
         let tables = self.by_name().values().filter(|table| table.schema == schema);
@@ -620,7 +604,7 @@ impl CatalogView for StatementCatalog<'_> {
         let Some(definition) = view.view() else { return Ok(None) };
         // The stored text is all there is to show of a query that does not bind. That is also the
         // state while the session has yet to load the objects that it uses.
-        let printed = sql_planner::deparse_view(view, pretty, &self.for_printing());
+        let printed = sql_planner::deparse_view(view, pretty, &for_definitions(self));
         let text = printed.unwrap_or_else(|_| format!(" {};", definition.query.trim()));
         Ok(Some(self.with_names(&text)))
     }
@@ -635,7 +619,7 @@ impl CatalogView for StatementCatalog<'_> {
             Provider::Core => Some(label.to_owned()),
             Provider::Extension(extension) => self.member_called(Some(extension), label).ok(),
         });
-        sql_planner::bind::with_object_names(&text, &self.for_printing())
+        sql_planner::bind::with_object_names(&text, &for_definitions(self))
     }
 
     fn shown_expression(&self, text: &str) -> SqlResult<String> {
@@ -648,11 +632,11 @@ impl CatalogView for StatementCatalog<'_> {
             owner.relation().and_then(|table| table.row_security.condition_of(text))
         {
             let printed =
-                sql_planner::bind::deparse_policy(condition, pretty, &self.for_printing());
+                sql_planner::bind::deparse_policy(condition, pretty, &for_definitions(self));
             // Never NULL, which would read as a policy without a condition.
             return Some(self.with_names(printed.as_ref().unwrap_or(&condition.query)));
         }
-        let shown = sql_planner::deparse_expression(owner, text, pretty, &self.for_printing());
+        let shown = sql_planner::deparse_expression(owner, text, pretty, &for_definitions(self));
         Some(self.with_names(&shown.ok()?))
     }
 
@@ -671,4 +655,10 @@ impl CatalogView for StatementCatalog<'_> {
             }
         }
     }
+}
+
+/// Returns an environment that keeps function calls, for deparsing or inspecting a definition.
+pub fn for_definitions(catalog: &dyn CatalogView) -> Environment<'_> {
+    let functions = sql_functions::registry();
+    Environment { catalog, functions, parameters: &[], arguments: None, keeps_calls: true }
 }

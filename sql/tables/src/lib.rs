@@ -86,17 +86,23 @@ mod oids {
     pub(super) const TABLESPACE: u32 = 1_663;
 }
 
+/// Returns the user-defined objects of all schemas.
+fn user_objects(ctx: &EvalContext<'_>) -> SqlResult<Vec<Descriptor>> {
+    let mut all = Vec::new();
+    for (schema, _) in ctx.catalog.schemas() {
+        if !is_virtual_schema(&schema) {
+            all.extend(ctx.catalog.descriptors(&schema)?);
+        }
+    }
+    Ok(all)
+}
+
 /// Returns all relations, including system tables.
 fn all_tables(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     let version = ctx.catalog.postgres_version();
     let mut all = version.tables("pg_catalog");
     all.extend(version.tables("information_schema"));
-    for (schema, _) in ctx.catalog.schemas() {
-        if !is_virtual_schema(&schema) {
-            let stored = ctx.catalog.descriptors(&schema)?.into_iter();
-            all.extend(stored.filter_map(Descriptor::into_relation));
-        }
-    }
+    all.extend(user_objects(ctx)?.into_iter().filter_map(Descriptor::into_relation));
     Ok(all)
 }
 
@@ -114,14 +120,7 @@ fn without_others_temporary(
 
 /// Returns all user-defined types.
 fn all_types(ctx: &EvalContext<'_>) -> SqlResult<Vec<UserType>> {
-    let mut all = Vec::new();
-    for (schema, _) in ctx.catalog.schemas() {
-        if !is_virtual_schema(&schema) {
-            let tables = ctx.catalog.descriptors(&schema)?;
-            all.extend(tables.iter().filter_map(|table| table.user_type()));
-        }
-    }
-    Ok(all)
+    Ok(user_objects(ctx)?.iter().filter_map(Descriptor::user_type).collect())
 }
 
 /// Builds rows from named values in any order. The first value per name wins; omitted columns get

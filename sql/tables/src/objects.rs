@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableDescriptor, TableId};
-use sql_catalog::function::{Body, CastContext, CastMethod, EvalContext, Function};
+use sql_catalog::function::{Body, CastMethod, EvalContext, Function};
 use sql_catalog::system::{ZONE_LABEL, is_view};
 use sql_functions::{io, registry};
 use sql_schema::comments::PG_DATABASE;
@@ -269,31 +269,16 @@ impl SystemTables<'_> {
         let mut namespaces = Namespaces::default();
         // Casts have no stored OIDs, so number them from PostgreSQL's first one.
         for (cast, oid) in registry().all_casts().into_iter().zip(10_000..) {
-            if namespaces
-                .of(ctx, cast.from.oid())?
-                .and(namespaces.of(ctx, cast.to.oid())?)
-                .is_none()
-            {
+            let (from, to) = (cast.from.oid(), cast.to.oid());
+            if namespaces.of(ctx, from)?.and(namespaces.of(ctx, to)?).is_none() {
                 continue;
             }
-            let (function, method) = match cast.method {
+            let conversion = match cast.method {
                 CastMethod::Function(oid) => (oid, 'f'),
                 CastMethod::Binary => (0, 'b'),
                 CastMethod::InOut => (0, 'i'),
             };
-            let context = match cast.context {
-                CastContext::Implicit => 'i',
-                CastContext::Assignment => 'a',
-                CastContext::Explicit => 'e',
-            };
-            rows.add(&[
-                ("oid", Datum::Oid(oid)),
-                ("castsource", Datum::Oid(cast.from.oid())),
-                ("casttarget", Datum::Oid(cast.to.oid())),
-                ("castfunc", Datum::Oid(function)),
-                ("castcontext", letter(context)),
-                ("castmethod", letter(method)),
-            ]);
+            super::user_casts::add(rows, oid, [from, to], conversion, cast.context);
         }
         Ok(())
     }
@@ -456,15 +441,35 @@ fn built_in_functions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
         schema.into_iter().for_each(|schema| function(rows, own, schema));
     }
     for own in io::functions() {
-        if !routines::is_wanted(rows, own.oid, own.name) {
-            continue;
+        if routines::is_wanted(rows, own.oid, own.name)
+            && let Some(schema) = namespaces.of(ctx, own.oid)?
+        {
+            type_function(rows, own, schema);
         }
-        namespaces
-            .of(ctx, own.oid)?
-            .into_iter()
-            .for_each(|schema| type_function(rows, own, schema));
     }
     Ok(())
+}
+
+/// Returns the `pg_proc` columns that all built-in functions fill in the same way.
+fn built_in_columns(
+    oid: u32,
+    name: &str,
+    schema: u32,
+    args: Vec<Datum>,
+) -> Vec<(&'static str, Datum)> {
+    vec![
+        ("oid", Datum::Oid(oid)),
+        ("proname", text(name)),
+        ("pronamespace", Datum::Oid(schema)),
+        ("proowner", Datum::Oid(oids::OWNER)),
+        ("prolang", Datum::Oid(oids::INTERNAL)),
+        ("procost", Datum::Float4(1.0)),
+        ("proleakproof", Datum::Bool(false)),
+        ("proparallel", letter('s')),
+        ("pronargs", Datum::Int2(args.len() as i16)),
+        ("proargtypes", Datum::Array(args.into())),
+        ("prosrc", text(name)),
+    ]
 }
 
 fn function(rows: &mut Builder<'_>, function: &Function, schema: u32) {
@@ -475,49 +480,31 @@ fn function(rows: &mut Builder<'_>, function: &Function, schema: u32) {
         Body::Scalar(_) | Body::Set(..) | Body::Request(_) | Body::UserFunction(_) => 'f',
     };
     let variadic = function.args.last().filter(|_| function.variadic);
-    rows.add(&[
-        ("oid", Datum::Oid(function.oid)),
-        ("proname", text(function.name)),
-        ("pronamespace", Datum::Oid(schema)),
-        ("proowner", Datum::Oid(oids::OWNER)),
-        ("prolang", Datum::Oid(12)),
-        ("procost", Datum::Float4(1.0)),
+    let mut values = built_in_columns(function.oid, function.name, schema, args);
+    values.extend([
         ("provariadic", Datum::Oid(variadic.map_or(0, |ty| ty.oid()))),
         ("prokind", letter(kind)),
-        ("proleakproof", Datum::Bool(false)),
         ("proisstrict", Datum::Bool(function.strict)),
         ("proretset", Datum::Bool(matches!(function.body, Body::Set(..)))),
         ("provolatile", letter(volatility(function.volatility))),
-        ("proparallel", letter('s')),
-        ("pronargs", Datum::Int2(args.len() as i16)),
         ("prorettype", Datum::Oid(function.result.oid())),
-        ("proargtypes", Datum::Array(args.into())),
-        ("prosrc", text(function.name)),
     ]);
+    rows.add(&values);
 }
 
 /// Adds a type's I/O function, which exists only by name.
 fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction, schema: u32) {
     let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(*ty)).collect();
-    rows.add(&[
-        ("oid", Datum::Oid(function.oid)),
-        ("proname", text(function.name)),
-        ("pronamespace", Datum::Oid(schema)),
-        ("proowner", Datum::Oid(oids::OWNER)),
-        ("prolang", Datum::Oid(12)),
-        ("procost", Datum::Float4(1.0)),
+    let mut values = built_in_columns(function.oid, function.name, schema, args);
+    values.extend([
         ("provariadic", Datum::Oid(0)),
         ("prokind", letter('f')),
-        ("proleakproof", Datum::Bool(false)),
         ("proisstrict", Datum::Bool(true)),
         ("proretset", Datum::Bool(false)),
         ("provolatile", letter('i')),
-        ("proparallel", letter('s')),
-        ("pronargs", Datum::Int2(args.len() as i16)),
         ("prorettype", Datum::Oid(function.result)),
-        ("proargtypes", Datum::Array(args.into())),
-        ("prosrc", text(function.name)),
     ]);
+    rows.add(&values);
 }
 
 /// Comments: those on databases, which are `shared`, or all others.

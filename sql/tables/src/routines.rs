@@ -5,23 +5,18 @@ use sql_catalog::descriptor::routine::{
     BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor,
 };
 use sql_catalog::function::{EvalContext, ParamType, Volatility};
-use sql_catalog::system::is_virtual_schema;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use super::{Builder, letter, oids, text};
+use super::{Builder, letter, oids, text, user_objects};
 
 /// Visits each user-defined routine with its descriptor.
 pub(super) fn each(
     ctx: &EvalContext<'_>,
     mut show: impl FnMut(&Descriptor, &RoutineDescriptor),
 ) -> SqlResult<()> {
-    for (schema, _) in ctx.catalog.schemas() {
-        if !is_virtual_schema(&schema) {
-            for group in ctx.catalog.descriptors(&schema)? {
-                group.routines().iter().for_each(|own| show(&group, own));
-            }
-        }
+    for group in user_objects(ctx)? {
+        group.routines().iter().for_each(|own| show(&group, own));
     }
     Ok(())
 }

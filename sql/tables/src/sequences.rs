@@ -6,12 +6,11 @@ use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, relations_in};
 use sql_catalog::descriptor::{ColumnDescriptor, Identity, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
-use sql_catalog::system::is_virtual_schema;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
 use super::dependencies::dependencies;
-use super::{Builder, SystemTables, all_tables, text};
+use super::{Builder, SystemTables, all_tables, text, user_objects};
 
 /// Every sequence.
 fn sequences(ctx: &EvalContext<'_>) -> SqlResult<Vec<(Arc<TableDescriptor>, SequenceDescriptor)>> {
@@ -137,12 +136,7 @@ impl SystemTables<'_> {
                 for cast in ctx.catalog.descriptors(sql_catalog::descriptor::unscoped::NO_SCHEMA)? {
                     dependencies(rows, &cast, ctx)?;
                 }
-                for (schema, _) in ctx.catalog.schemas() {
-                    if !is_virtual_schema(&schema) {
-                        let all = ctx.catalog.descriptors(&schema)?;
-                        all.iter().try_for_each(|table| dependencies(rows, table, ctx))?;
-                    }
-                }
+                user_objects(ctx)?.iter().try_for_each(|object| dependencies(rows, object, ctx))?;
             }
             _ => return Ok(false),
         }

@@ -1,29 +1,17 @@
 //! The system tables of text search.
 
-use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::text_search::{SearchDictionary, SearchObject, TEMPLATES};
 use sql_catalog::function::EvalContext;
-use sql_catalog::system::is_virtual_schema;
 use sql_functions::{built_in_dictionary, search_mappings};
 use sql_values::error::SqlResult;
 use sql_values::types::regconfig::{self, DEFAULT_PARSER};
 use sql_values::types::{Datum, SqlType};
 
 use super::extensions::Namespaces;
-use super::{Builder, oids, text};
+use super::{Builder, oids, text, user_objects};
 
 /// An object's OID, name, schema and owner.
 type Identity<'n> = (u32, &'n str, Datum, u32);
-
-fn user_objects(ctx: &EvalContext<'_>) -> SqlResult<Vec<Descriptor>> {
-    let mut all = Vec::new();
-    for (schema, _) in ctx.catalog.schemas().iter().filter(|(it, _)| !is_virtual_schema(it)) {
-        all.extend(
-            ctx.catalog.descriptors(schema)?.into_iter().filter(|it| it.search_object().is_some()),
-        );
-    }
-    Ok(all)
-}
 
 fn shown_options(dictionary: &SearchDictionary) -> Datum {
     let shown =

@@ -11,24 +11,35 @@ use super::{Builder, letter};
 pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for table in ctx.catalog.descriptors(NO_SCHEMA)? {
         let Some(cast) = table.cast() else { continue };
-        let (function, method) = match cast.conversion {
+        let conversion = match cast.conversion {
             Conversion::Function(function) => (function.oid, 'f'),
             Conversion::InOut => (0, 'i'),
             Conversion::Binary => (0, 'b'),
         };
-        let context = match cast.context {
-            CastContext::Implicit => 'i',
-            CastContext::Assignment => 'a',
-            CastContext::Explicit => 'e',
-        };
-        rows.add(&[
-            ("oid", Datum::Oid(table.id.0)),
-            ("castsource", Datum::Oid(cast.types[0])),
-            ("casttarget", Datum::Oid(cast.types[1])),
-            ("castfunc", Datum::Oid(function)),
-            ("castcontext", letter(context)),
-            ("castmethod", letter(method)),
-        ]);
+        add(rows, table.id.0, cast.types, conversion, cast.context);
     }
     Ok(())
+}
+
+/// Adds the row of a built-in or user-defined cast.
+pub(super) fn add(
+    rows: &mut Builder<'_>,
+    oid: u32,
+    [source, target]: [u32; 2],
+    (function, method): (u32, char),
+    context: CastContext,
+) {
+    let context = match context {
+        CastContext::Implicit => 'i',
+        CastContext::Assignment => 'a',
+        CastContext::Explicit => 'e',
+    };
+    rows.add(&[
+        ("oid", Datum::Oid(oid)),
+        ("castsource", Datum::Oid(source)),
+        ("casttarget", Datum::Oid(target)),
+        ("castfunc", Datum::Oid(function)),
+        ("castcontext", letter(context)),
+        ("castmethod", letter(method)),
+    ]);
 }

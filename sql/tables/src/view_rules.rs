@@ -5,7 +5,8 @@ use std::sync::Arc;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::rule_oid;
-use sql_planner::bind::{Environment, view_column_sources};
+use sql_planner::bind::view_column_sources;
+use sql_system::view::for_definitions;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
@@ -32,15 +33,8 @@ pub(super) fn rules(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<
 /// Returns the part of PostgreSQL's query tree that names the source of each column. PostgREST
 /// parses it to find the keys of views.
 fn action(view: &Arc<TableDescriptor>, ctx: &EvalContext<'_>) -> String {
-    let environment = Environment {
-        catalog: ctx.catalog,
-        functions: sql_functions::registry(),
-        parameters: &[],
-        arguments: None,
-        keeps_calls: true,
-    };
     // One view that no longer binds must not make the catalog unreadable.
-    let sources = view_column_sources(view, &environment).unwrap_or_default();
+    let sources = view_column_sources(view, &for_definitions(ctx.catalog)).unwrap_or_default();
     let columns = view.columns.iter().filter(|column| !column.hidden);
     let entries = columns.zip(sources).map(|(own, source)| {
         let (table, column) = source.map_or((0, 0), |(table, column)| (table.0, column.0));

@@ -43,7 +43,7 @@ pub(crate) enum Stop<'e> {
     /// This subquery must be run first.
     Subquery(&'e Expr),
     /// This call needs the result of an asynchronous request.
-    Question(&'e Expr, ExecutorRequest),
+    Request(&'e Expr, ExecutorRequest),
 }
 
 impl From<SqlError> for Stop<'_> {
@@ -79,7 +79,7 @@ impl<'a> Evaluator<'a> {
     pub(crate) fn value(&self, expr: &Expr, row: &[Datum]) -> SqlResult<Datum> {
         self.eval(expr, row).map_err(|stop| match stop {
             Stop::Error(error) => error,
-            Stop::Subquery(_) | Stop::Question(..) => {
+            Stop::Subquery(_) | Stop::Request(..) => {
                 SqlError::internal("asynchronous expression in a synchronous context")
             }
         })
@@ -111,7 +111,7 @@ impl<'a> Evaluator<'a> {
     fn eval_parts<'e>(&self, expr: &'e Expr, row: &[Datum]) -> Value<'e> {
         match expr {
             Expr::Call { function, args, ty } => match function.body {
-                Body::Request(body) => self.question(expr, function, body, args, row),
+                Body::Request(body) => self.request(expr, function, body, args, row),
                 Body::UserFunction(_) => self.written(expr, function, args, *ty, row),
                 _ if function.volatility == Volatility::Volatile
                     || function.name == "current_setting" =>

@@ -26,7 +26,7 @@ pub(super) fn address(call: &Expr) -> usize {
 
 impl Evaluator<'_> {
     /// Returns a call's cached result, or stops with the request to execute.
-    pub(super) fn question<'e>(
+    pub(super) fn request<'e>(
         &self,
         call: &'e Expr,
         function: &Function,
@@ -45,7 +45,7 @@ impl Evaluator<'_> {
         if function.strict && args.iter().any(Datum::is_null) {
             return Ok(Datum::Null);
         }
-        Err(Stop::Question(call, body(&self.ctx.eval, &args)?))
+        Err(Stop::Request(call, body(&self.ctx.eval, &args)?))
     }
 
     /// Evaluates a built-in call whose value may change between two evaluations. An expression
@@ -85,7 +85,7 @@ impl Evaluator<'_> {
             return Ok(Datum::Null);
         }
         let call_of = UserFunctionCall { function, args, types, result: vec![ty] };
-        Err(Stop::Question(call, ExecutorRequest::Written(Box::new(call_of))))
+        Err(Stop::Request(call, ExecutorRequest::Written(Box::new(call_of))))
     }
 }
 
@@ -123,8 +123,8 @@ impl Run<'_> {
     }
 
     /// Executes an asynchronous request.
-    pub(super) async fn ask(&mut self, question: ExecutorRequest) -> SqlResult<Datum> {
-        match question {
+    pub(super) async fn execute_request(&mut self, request: ExecutorRequest) -> SqlResult<Datum> {
+        match request {
             ExecutorRequest::Sequence(request) => {
                 // A sequence that this transaction created keeps its state among its writes.
                 let pin = self.txn.lift_pin();

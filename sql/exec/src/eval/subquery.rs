@@ -63,8 +63,11 @@ impl Run<'_> {
                 Ok(value) => return Ok(value),
                 Err(Stop::Error(error)) => return Err(error),
                 Err(Stop::Subquery(needed)) => needed,
-                Err(Stop::Question(call, request)) => {
-                    calls.insert(request::address(call), Box::pin(self.ask(request)).await?);
+                Err(Stop::Request(call, request)) => {
+                    calls.insert(
+                        request::address(call),
+                        Box::pin(self.execute_request(request)).await?,
+                    );
                     // Charge for re-evaluating the expression up to this call.
                     interrupt.spend(u32::try_from(calls.len()).unwrap_or(u32::MAX))?;
                     if interrupt.is_due() {

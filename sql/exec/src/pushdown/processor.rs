@@ -26,7 +26,7 @@ use super::program::{Aggregation, VERSION, WireProgram};
 use crate::batch::column::variable_bytes;
 use crate::batch::{Batch, MAX_ROWS, RowBuffer};
 use crate::changes::ChangeLog;
-use crate::context::{ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables};
+use crate::context::ExecContext;
 use crate::eval::Evaluator;
 use crate::lookup_cache::{LookupCache, ValueSet};
 
@@ -163,29 +163,22 @@ impl TaskContext {
     /// Runs one bounded step, without a session. Any error declines (D2 of `pushdown`).
     fn run<T>(&self, step: impl FnOnce(&Evaluator<'_>) -> SqlResult<T>) -> Option<T> {
         self.pool.set_scratch(0);
-        let ctx = ExecContext {
-            eval: EvalContext {
-                statement_time: 0,
-                transaction_time: 0,
-                clock: &|| 0,
-                random: &|| 0,
-                time_zone: "UTC",
-                style: TextStyle::DEFAULT,
-                catalog: &NoCatalog,
-                functions: self.functions,
-                session: &NoSession,
-                backend_pid: 0,
-                interrupt: &Interrupt::bounded(CHUNK_WORK),
-                memory: &self.pool,
-            },
-            params: &[],
-            virtual_tables: &NoVirtualTables,
-            sequences: &NoSequences,
-            locks: &NoAdvisoryLocks,
-            routines: &NoRoutines,
-            changes: &ChangeLog::new(&self.pool),
-            may_repeat: false,
+        let eval = EvalContext {
+            statement_time: 0,
+            transaction_time: 0,
+            clock: &|| 0,
+            random: &|| 0,
+            time_zone: "UTC",
+            style: TextStyle::DEFAULT,
+            catalog: &NoCatalog,
+            functions: self.functions,
+            session: &NoSession,
+            backend_pid: 0,
+            interrupt: &Interrupt::bounded(CHUNK_WORK),
+            memory: &self.pool,
         };
+        let changes = ChangeLog::new(&self.pool);
+        let ctx = ExecContext::without_session(eval, &changes);
         let mut evaluator = Evaluator::new(&ctx, &[]);
         evaluator.sets = Some(&self.sets);
         step(&evaluator).ok()

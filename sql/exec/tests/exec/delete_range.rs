@@ -35,13 +35,7 @@ async fn run(txn: &mut Txn, node: Node, may_repeat: bool) -> (Vec<Row>, u64) {
 }
 
 fn delete(input: Node) -> Node {
-    Node::Delete(node::Delete {
-        table: table(),
-        input: Box::new(input),
-        rules: WriteRules::default(),
-        leaves: None,
-        returning: None,
-    })
+    delete_from(table(), input, None)
 }
 
 /// Builds a DELETE on the table without its secondary indexes. `change` modifies the scan.
@@ -52,13 +46,7 @@ fn plain(input: Node, change: impl FnOnce(&mut node::Scan)) -> Node {
     let table = Arc::new(table);
     scan.table = table.clone();
     change(&mut scan);
-    Node::Delete(node::Delete {
-        table,
-        input: Box::new(Node::Scan(scan)),
-        rules: WriteRules::default(),
-        leaves: None,
-        returning: None,
-    })
+    delete_from(table, Node::Scan(scan), None)
 }
 
 fn above(id: i32) -> Node {

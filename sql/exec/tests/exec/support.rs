@@ -10,10 +10,7 @@ use sql_catalog::descriptor::{
 };
 use sql_catalog::function::{EvalContext, Function, NoSession};
 use sql_exec::changes::ChangeLog;
-use sql_exec::{
-    Authorized, ExecContext, Execution, NoAdvisoryLocks, NoSequences, NoVirtualTables,
-    PrivilegeCheck,
-};
+use sql_exec::{Authorized, ExecContext, Execution, PrivilegeCheck};
 use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RequiredPrivilege, WriteRules, node};
 use sql_rows::Row;
 use sql_values::error::SqlResult;
@@ -97,29 +94,22 @@ impl Default for Session {
 
 impl Session {
     pub(crate) fn context(&self) -> ExecContext<'_> {
-        ExecContext {
-            eval: EvalContext {
-                statement_time: 0,
-                transaction_time: 0,
-                clock: &|| 0,
-                random: &|| 4,
-                time_zone: "UTC",
-                style: sql_values::types::TextStyle::DEFAULT,
-                catalog: &NoCatalog,
-                functions: sql_functions::registry(),
-                session: &NoSession,
-                backend_pid: 0,
-                interrupt: &self.interrupt,
-                memory: &self.memory,
-            },
-            params: &self.params,
-            virtual_tables: &NoVirtualTables,
-            sequences: &NoSequences,
-            routines: &sql_exec::NoRoutines,
-            locks: &NoAdvisoryLocks,
-            changes: &self.changes,
-            may_repeat: self.may_repeat,
-        }
+        let eval = EvalContext {
+            statement_time: 0,
+            transaction_time: 0,
+            clock: &|| 0,
+            random: &|| 4,
+            time_zone: "UTC",
+            style: sql_values::types::TextStyle::DEFAULT,
+            catalog: &NoCatalog,
+            functions: sql_functions::registry(),
+            session: &NoSession,
+            backend_pid: 0,
+            interrupt: &self.interrupt,
+            memory: &self.memory,
+        };
+        let context = ExecContext::without_session(eval, &self.changes);
+        ExecContext { params: &self.params, may_repeat: self.may_repeat, ..context }
     }
 
     /// Runs a plan and returns its rows and affected row count.
@@ -268,6 +258,15 @@ pub(crate) fn insert(rows: &[T]) -> Node {
         on_conflict: None,
         returning: None,
     })
+}
+
+pub(crate) fn delete_from(
+    table: Arc<TableDescriptor>,
+    input: Node,
+    returning: Option<Vec<Expr>>,
+) -> Node {
+    let (input, rules) = (Box::new(input), WriteRules::default());
+    Node::Delete(node::Delete { table, input, rules, leaves: None, returning })
 }
 
 pub(crate) fn scan(index: IndexId, spans: Vec<IndexSpan>) -> Node {

@@ -37,7 +37,7 @@ pub(super) fn planned_by(
 }
 
 /// The rows as lines of text, NULL as a dot; an error as its code and message.
-async fn ask_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String> {
+async fn output_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String> {
     let catalog = TestCatalog::new();
     let run = async |txn: &mut Txn, by_operators: bool| -> SqlResult<Vec<String>> {
         let mut plan = planned(text)?;
@@ -70,8 +70,8 @@ async fn ask_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String> {
     second.unwrap_or_else(|error| vec![format!("{} {}", error.state.0, error.message)])
 }
 
-async fn ask(txn: &mut Txn, text: &str) -> Vec<String> {
-    ask_with(txn, text, &[]).await
+async fn output(txn: &mut Txn, text: &str) -> Vec<String> {
+    output_with(txn, text, &[]).await
 }
 
 async fn filled() -> Txn {
@@ -81,7 +81,7 @@ async fn filled() -> Txn {
         "INSERT INTO w VALUES (10, 'ten', 1.5), (30, 'thirty', 'NaN'), (40, 'forty', -0.0)",
         "INSERT INTO t (a, b, c, f, g) VALUES (1, 'x', 100, 'var', true), (2, 'y', NULL, NULL, false)",
     ] {
-        let lines = ask(&mut txn, text).await;
+        let lines = output(&mut txn, text).await;
         assert!(lines[0].starts_with("INSERT 0 "), "{text}: {lines:?}");
     }
     txn
@@ -90,7 +90,7 @@ async fn filled() -> Txn {
 /// Runs each statement and checks its output lines.
 async fn check(txn: &mut Txn, cases: &[(&str, &[&str])]) {
     for (text, expected) in cases {
-        assert_eq!(ask(txn, text).await, *expected, "{text}");
+        assert_eq!(output(txn, text).await, *expected, "{text}");
     }
 }
 
@@ -210,6 +210,6 @@ async fn parameters() {
     let mut txn = filled().await;
     let params = [Datum::Int4(2), Datum::text("zwei")];
     let text = "UPDATE u SET v = $2 WHERE k = $1 RETURNING v";
-    assert_eq!(ask_with(&mut txn, text, &params).await, ["zwei"]);
-    assert_eq!(ask_with(&mut txn, "SELECT v FROM u WHERE k = $1", &params).await, ["zwei"]);
+    assert_eq!(output_with(&mut txn, text, &params).await, ["zwei"]);
+    assert_eq!(output_with(&mut txn, "SELECT v FROM u WHERE k = $1", &params).await, ["zwei"]);
 }

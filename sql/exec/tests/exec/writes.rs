@@ -20,14 +20,7 @@ fn update(input: Node, assignments: Vec<(usize, Expr)>) -> Node {
 }
 
 fn delete(input: Node) -> Node {
-    let returning = Some(vec![slot(0)]);
-    Node::Delete(node::Delete {
-        table: table(),
-        input: Box::new(input),
-        rules: WriteRules::default(),
-        leaves: None,
-        returning,
-    })
+    delete_from(table(), input, Some(vec![slot(0)]))
 }
 
 fn on_conflict(rows: &[T], index: Option<u32>, update: Option<Vec<(usize, Expr)>>) -> Node {

@@ -9,7 +9,8 @@ use sql_catalog::descriptor::sequence::relations_in;
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
 use sql_catalog::function::EvalContext;
 use sql_functions::specific_name;
-use sql_planner::bind::{ConstantMode, Environment, bind_body};
+use sql_planner::bind::{ConstantMode, bind_body};
+use sql_system::view::for_definitions;
 use sql_values::error::SqlResult;
 use sql_values::types::UserType;
 
@@ -109,13 +110,7 @@ fn of_routine(
     let caller = [specific, named!("routine", ctx, group.schema, name)].concat();
     let mut columns = BTreeSet::new();
     if rows.table.name == "routine_column_usage" && routine.is_bound {
-        let environment = Environment {
-            catalog: ctx.catalog,
-            functions: sql_functions::registry(),
-            parameters: &[],
-            arguments: None,
-            keeps_calls: true,
-        };
+        let environment = for_definitions(ctx.catalog);
         // A body that no longer binds uses no column.
         let bound = bind_body(name, routine, &ConstantMode::Stored(None), None, &environment);
         columns = bound.map(|bound| bound.columns).unwrap_or_default();
