@@ -34,6 +34,10 @@ pub type FoundCollation = (&'static NamedCollation, Option<Descriptor>);
 pub trait CatalogView: Send + Sync {
     /// Looks up a table, including system tables, in `schema` or along the search path.
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>>;
+    /// Reports units of planning work. Fails if the statement was cancelled or has timed out.
+    fn report_work(&self, _units: u32) -> SqlResult<()> {
+        Ok(())
+    }
     /// Looks up a user-defined type in a schema or along the search path.
     fn type_descriptor(&self, _schema: Option<&str>, _name: &str) -> SqlResult<Option<Descriptor>> {
         Ok(None)

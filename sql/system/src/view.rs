@@ -29,6 +29,7 @@ use sql_schema::store::{Missing, QualifiedName, TxnCatalog};
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
+use sql_values::interrupt::Interrupt;
 use sql_values::types::{SqlType, TextStyle, UserType};
 
 /// The session context for catalog lookups.
@@ -103,6 +104,7 @@ pub struct StatementCatalog<'a> {
     absent_overloads: Mutex<BTreeSet<QualifiedName>>,
     statistics: Mutex<UsedStatistics>,
     policies: Option<&'a PolicyDecisions>,
+    interrupt: Option<&'a Interrupt>,
 }
 
 impl<'a> StatementCatalog<'a> {
@@ -127,7 +129,13 @@ impl<'a> StatementCatalog<'a> {
             absent_overloads: Mutex::default(),
             statistics: Mutex::default(),
             policies: None,
+            interrupt: None,
         }
+    }
+
+    /// Lets `interrupt` cancel the planner.
+    pub fn with_interrupt(self, interrupt: &'a Interrupt) -> Self {
+        StatementCatalog { interrupt: Some(interrupt), ..self }
     }
 
     /// Supplies row security decisions. Without them, a protected table appears empty.
@@ -318,6 +326,11 @@ fn holds_visible_functions(schema: &str) -> bool {
 }
 
 impl CatalogView for StatementCatalog<'_> {
+    fn report_work(&self, units: u32) -> SqlResult<()> {
+        // The plan cache may save this work.
+        self.interrupt.map_or(Ok(()), |interrupt| interrupt.spend_on_cache(units))
+    }
+
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
         let relation =
             |schema: &str| self.wanted_in(schema, name, Descriptor::is_relation)?.into_relation();

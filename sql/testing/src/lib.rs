@@ -9,12 +9,15 @@ use sql_catalog::CatalogView;
 use sql_catalog::descriptor::*;
 use sql_catalog::statistics::TableStatistics;
 use sql_values::error::SqlResult;
+use sql_values::interrupt::Interrupt;
 use sql_values::types::SqlType;
 
 /// A catalog that never changes.
 pub struct TestCatalog {
     tables: Vec<Arc<TableDescriptor>>,
     statistics: BTreeMap<TableId, Arc<TableStatistics>>,
+    /// Receives the planner's work.
+    pub interrupt: Option<Interrupt>,
 }
 
 /// Describes a table: columns with types (`!` after a name is NOT NULL), then keys.
@@ -171,7 +174,7 @@ impl TestCatalog {
             statistics.insert(table.id, Arc::new(collected));
             tables.push(Arc::new(table));
         }
-        TestCatalog { tables, statistics }
+        TestCatalog { tables, statistics, interrupt: None }
     }
 }
 
@@ -182,6 +185,10 @@ impl Default for TestCatalog {
 }
 
 impl CatalogView for TestCatalog {
+    fn report_work(&self, units: u32) -> SqlResult<()> {
+        self.interrupt.as_ref().map_or(Ok(()), |interrupt| interrupt.spend(units))
+    }
+
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
         let fits = |table: &&Arc<TableDescriptor>| {
             table.name == name && schema.is_none_or(|schema| table.schema == schema)

@@ -203,3 +203,14 @@ async fn a_queue_behind_a_schema_change_is_visible() {
     tokio::join!(ok(&mut changer, "ALTER TABLE t ADD c int"), read, observe);
     assert!(rows(&mut admin, locks).await.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_printed_view_keeps_the_built_in_reset_function() {
+    let (_engine, mut admin) = setup().await;
+    ok(&mut admin, "CREATE FUNCTION pg_stat_statements_reset() RETURNS int LANGUAGE sql RETURN 7")
+        .await;
+    ok(&mut admin, "CREATE VIEW v AS SELECT pg_catalog.pg_stat_statements_reset()::text AS r")
+        .await;
+    let printed = rows(&mut admin, "SELECT pg_get_viewdef('v')").await.concat();
+    assert!(printed.contains("pg_catalog.pg_stat_statements_reset()"), "{printed}");
+}

@@ -71,6 +71,10 @@ async fn views_with_newly_accepted_forms_wait_for_the_upgrade() {
     let queries = [
         "select name from pg_timezone_names()",
         "select * from coalesce(null, 1)",
+        "with recursive r(n) as (select 1 union all select k from (r join (select 2 k) s on k > n)) \
+         search depth first by n set o select n from r",
+        "with recursive r(n) as (select 1 union all select k from (r join (select 2 k) s on k > n)) \
+         cycle n set seen using way select n from r",
         "select j from (select 2 j) b full join lateral (select 1 k) c on true",
         "select '{a}'::text[] = '{a}' collate \"C\" as same",
         "select case when pg_is_in_recovery() then pg_is_wal_replay_paused() end as paused",

@@ -245,13 +245,29 @@ pub(super) fn is_hidden(
     call: Signature<'_>,
 ) -> SqlResult<bool> {
     let name = function.name;
-    if resolver.functions.functions(name).is_empty() || !resolver.catalog.has_routines(None, name) {
+    let is_core = !resolver.functions.functions(name).is_empty();
+    let is_provided = is_core || !resolver.functions.extension_functions(name).is_empty();
+    if !is_provided || !resolver.catalog.has_routines(None, name) {
         return Ok(false);
     }
-    if let Some(older) = around_newer(resolver, &Callee::bare(name), call)? {
+    // Some built-in functions yield to a user's, wherever that is on the search path.
+    let bare = Callee::bare(name);
+    if !extension::follows_search_path(resolver, &bare)
+        && let Some(all) = extension::overloads(resolver, &bare, call.types)?
+    {
+        let older = extension::older_overloads(&bare, &all, call.types);
+        let found = best(resolver, &older, call).or_else(|| best(resolver, &all, call));
+        if found.is_none_or(|found| found.oid != function.oid) {
+            return Ok(true);
+        }
+    }
+    if !is_core {
+        return Ok(false);
+    }
+    if let Some(older) = around_newer(resolver, &bare, call)? {
         return Ok(best(resolver, &older, call).is_none_or(|found| found.oid != function.oid));
     }
-    let all = on_search_path(resolver, &Callee::bare(name))?;
+    let all = on_search_path(resolver, &bare)?;
     Ok(best(resolver, &all, call).is_none_or(|found| found.oid != function.oid))
 }
 

@@ -1,6 +1,6 @@
 //! Expression analysis shared by the optimizer rules.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::OnceLock;
@@ -10,6 +10,7 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::{Function, ParamType};
 pub(crate) use sql_plan::conjuncts;
 use sql_plan::{Expr, Node, Plan, SubqueryKind, node};
+use sql_values::error::SqlError;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
@@ -40,6 +41,8 @@ pub(crate) struct Facts<'a> {
     /// The results of `bind::indexed`, which parses a stored expression.
     pub(super) indexed: RefCell<IndexedExpressions>,
     budget: Cell<usize>,
+    /// Set once the statement is cancelled. The remaining choices are then made without a search.
+    pub(super) interruption: OnceCell<SqlError>,
 }
 
 type IndexedExpressions = BTreeMap<(TableId, ColumnId), Option<(Expr, bool)>>;
@@ -97,6 +100,7 @@ impl<'a> Facts<'a> {
             tables: RefCell::default(),
             indexed: RefCell::default(),
             budget: Cell::new(PLANNING_BUDGET),
+            interruption: OnceCell::new(),
         }
     }
 
@@ -117,6 +121,15 @@ impl<'a> Facts<'a> {
     pub(super) fn spend(&self, size: usize) -> bool {
         let rest = self.budget.get().checked_sub(size.max(MIN_ALTERNATIVE));
         rest.inspect(|rest| self.budget.set(*rest)).is_some()
+    }
+
+    /// Reports work to the session. False if the statement was cancelled.
+    pub(super) fn may_continue(&self, units: usize) -> bool {
+        if let Err(error) = self.catalog.report_work(u32::try_from(units).unwrap_or(u32::MAX)) {
+            self.interruption.get_or_init(|| error);
+            self.budget.set(0);
+        }
+        self.interruption.get().is_none()
     }
 
     /// Returns the slot that an expression reads, also under a cast that keeps values distinct.

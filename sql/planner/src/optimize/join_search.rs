@@ -16,6 +16,8 @@ use super::join_lookup::{Lookup, Lookups};
 const MAX_EXHAUSTIVE: usize = 8;
 /// The number of first relations that the greedy search tries.
 const GREEDY_STARTS: usize = 4;
+/// The most relations for several starts, each of which takes cubic time.
+const MAX_RESTARTED: usize = 32;
 /// Added for a departure from the written order, so that small inputs keep their row order.
 const REORDERING: f64 = 5.0;
 
@@ -47,6 +49,7 @@ impl Search<'_> {
     pub(super) fn best(&mut self) -> Rc<Candidate> {
         let count = self.graph.relations.len();
         let is_small = count <= MAX_EXHAUSTIVE
+            && self.facts.may_continue(1 << count)
             && self.facts.spend((1 << count) * self.graph.predicates.len().max(1));
         is_small.then(|| self.exhaustive()).flatten().unwrap_or_else(|| self.greedy())
     }
@@ -101,7 +104,8 @@ impl Search<'_> {
             None => self.graph.dependent(one.set).is_none(),
         });
         starts.sort_by(|a, b| self.outlook(a).total_cmp(&self.outlook(b)));
-        starts.truncate(if self.facts.spend(all.len().pow(2)) { GREEDY_STARTS } else { 1 });
+        let restarts = self.facts.spend(all.len().pow(2)) && all.len() <= MAX_RESTARTED;
+        starts.truncate(if restarts { GREEDY_STARTS } else { 1 });
         let plans: Vec<_> = starts.into_iter().map(|start| self.extend(start, &all)).collect();
         let best = plans.into_iter().min_by(|a, b| self.price(a).total_cmp(&self.price(b)));
         best.expect("the first relation is independent")
@@ -116,10 +120,14 @@ impl Search<'_> {
     fn extend(&mut self, mut joined: Rc<Candidate>, all: &[Rc<Candidate>]) -> Rc<Candidate> {
         for _ in 1..all.len() {
             let mut found = Vec::new();
+            let is_cancelled = !self.facts.may_continue(all.len() + self.graph.predicates.len());
             for allow_product in [false, true] {
                 for next in all.iter().filter(|next| !is_subset(next.set, joined.set)) {
                     self.joins(&joined, next, allow_product, &mut found);
                     self.joins(next, &joined, allow_product, &mut found);
+                    if is_cancelled && !found.is_empty() {
+                        break;
+                    }
                 }
                 if !found.is_empty() {
                     break;

@@ -19,8 +19,9 @@ pub(super) fn choose(node: &mut Node, facts: &Facts<'_>) {
         grow_stack(|| choose(input, facts));
     }
     if let Node::Join(join) = &*node
-        && let Some(method) = method(join, facts)
+        // This comes first, because it bounds the number of joins that `method` walks through.
         && is_reorderable(node, facts)
+        && let Some(method) = method(join, facts)
         && let Node::Join(join) = node
     {
         join.method = method;

@@ -95,6 +95,9 @@ pub(crate) fn optimize_with(
         plan.root = whole(take(&mut plan.root), &facts);
         plan.ctes.iter_mut().chain([&mut plan.root]).for_each(memoize::once);
     });
+    if let Some(error) = facts.interruption.take() {
+        return Err(error);
+    }
     plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)
 }
 

@@ -1,5 +1,9 @@
 //! Tests that no statement overflows the stack or panics.
 
+use sql_planner::bind::Environment;
+use sql_testing::TestCatalog;
+use sql_values::interrupt::{Interrupt, Reason};
+
 use crate::golden::outcome;
 
 fn state(text: &str) -> &'static str {
@@ -101,6 +105,27 @@ fn deep_statements_are_bound_or_refused() {
     let columns = |n: usize| format!("select 1{}", ", 1".repeat(n - 1));
     assert_eq!(state(&columns(1_664)), "ok");
     assert_eq!(state(&columns(1_665)), "54011");
+}
+
+#[test]
+fn the_join_search_notices_cancellation() {
+    for joins in [2, 20] {
+        let (mut catalog, interrupt) = (TestCatalog::new(), Interrupt::bounded(u32::MAX));
+        catalog.interrupt = Some(interrupt.clone());
+        let environment = Environment {
+            catalog: &catalog,
+            functions: sql_functions::registry(),
+            parameters: &[],
+            arguments: None,
+            keeps_calls: false,
+        };
+        let more: String = (1..=joins).map(|i| format!(" join u u{i} using (k)")).collect();
+        let query = sql_parse::parse_query(&format!("select k from u{more}")).unwrap();
+        let failure = || sql_planner::plan(&query, &environment).err().map(|error| error.state.0);
+        assert_eq!(failure(), None);
+        interrupt.raise(Reason::User);
+        assert_eq!(failure(), Some("57014"));
+    }
 }
 
 /// Nesting a form that duplicates its operand would create 2^40 nodes.

@@ -55,7 +55,8 @@ pub(crate) async fn bind<T>(
     policies.is_historical = cx.open.past().is_some();
     while repeated < MAX_REPEATED_ROUNDS {
         let (missing, failure) = {
-            let view = cx.view(&absent).with_policies(&policies);
+            let view =
+                cx.view(&absent).with_policies(&policies).with_interrupt(cx.session.interrupt);
             let bound = bind(&Environment {
                 catalog: &view,
                 functions: sql_functions::registry(),

@@ -2,6 +2,7 @@
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::ObjectRef;
+use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::function::{Body, Function, ParamType};
 use sql_parse::{FrameExclude, name, syntax};
 use sql_plan::Expr;
@@ -140,8 +141,9 @@ impl Printer<'_, '_> {
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
                     let (function, _, ty) =
                         self.binder.any_function(&callee, Vec::new().into(), None)?;
-                    let text = format!("{}(*)", self.function_name(&callee, function)?);
-                    return Ok(Fragment::new(text, ty, Shape::Call));
+                    let name =
+                        self.resolving_name(&callee, function, Signature::positional(&[]))?;
+                    return Ok(Fragment::new(format!("{name}(*)"), ty, Shape::Call));
                 }
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
                     has_star = true;
@@ -241,8 +243,47 @@ impl Printer<'_, '_> {
             }
         }
         let texts: Vec<&str> = pieces.iter().map(|piece| piece.text.as_str()).collect();
+        let is_users =
+            matches!(&bound, Some(Expr::Call { function, .. }) if origin(function).is_some());
+        let qualified = if is_users { None } else { self.contested_name(name)? };
+        let name = qualified.unwrap_or_else(|| name.to_string());
         let text = format!("{name}({first}{}{last})", texts.join(", "));
         Ok(Fragment::new(text, bound.map_or(SqlType::Record, |bound| bound.ty()), Shape::Call))
+    }
+
+    /// Returns the qualified name of a built-in or extension function, if a user's function on the
+    /// search path has its name. With named or omitted arguments, any such function may take a call.
+    fn contested_name(&self, name: &ast::ObjectName) -> SqlResult<Option<String>> {
+        let (catalog, functions) = (self.binder.resolver.catalog, self.binder.resolver.functions);
+        let callee = function_name(name, catalog.database())?;
+        let provided = match callee.schema.as_deref().map(Provider::parse) {
+            None | Some(Some(Provider::Core)) => functions.functions(&callee.name).first(),
+            Some(Some(Provider::Extension(_))) => {
+                functions.extension_functions(&callee.name).first()
+            }
+            Some(None) => None,
+        };
+        let Some(function) = provided.filter(|_| catalog.has_routines(None, &callee.name)) else {
+            return Ok(None);
+        };
+        Ok(Some(format!("{}.{}", self.schema_of(function)?, quoted_identifier(&callee.name))))
+    }
+
+    /// Returns a function's name, qualified if the bare name would resolve to something else.
+    pub(super) fn resolving_name(
+        &mut self,
+        callee: &Callee,
+        function: &Function,
+        call: Signature<'_>,
+    ) -> SqlResult<String> {
+        let name = self.function_name(callee, function)?;
+        if name == quoted_identifier(function.name)
+            && !matches!(function.body, Body::OrderedSet(_))
+            && is_hidden(&mut self.binder.resolver, function, call)?
+        {
+            return Ok(format!("{}.{name}", self.schema_of(function)?));
+        }
+        Ok(name)
     }
 
     /// A built-in function with arguments that are printed already.
@@ -293,18 +334,9 @@ impl Printer<'_, '_> {
         if let Some(text) = super::xml::spelled(function, &args).filter(|_| !is_variadic) {
             return Ok(Fragment::new(text, ty, Shape::Plain));
         }
-        let mut name = self.function_name(callee, function)?;
         let types: Vec<SqlType> = args.iter().map(|arg| arg.stand.ty()).collect();
-        if name == quoted_identifier(function.name)
-            && !matches!(function.body, Body::OrderedSet(_))
-            && is_hidden(
-                &mut self.binder.resolver,
-                function,
-                Signature { types: &types, names: &[], is_variadic },
-            )?
-        {
-            name = format!("{}.{name}", self.schema_of(function)?);
-        }
+        let call = Signature { types: &types, names: &[], is_variadic };
+        let name = self.resolving_name(callee, function, call)?;
         let mut texts: Vec<String> = args.into_iter().map(|arg| arg.text).collect();
         if is_variadic && let Some(last) = texts.last_mut() {
             last.insert_str(0, "VARIADIC ");

@@ -15,6 +15,7 @@ use sql_values::types::SqlType;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::{Enclosing, Fragment, ITEM, Printer, Shape, bare, unknown};
+use crate::bind::overloads::Signature;
 use crate::bind::resolve::operator_name;
 use crate::bind::scope::{Entry, Scope};
 use crate::bind::system_column::is_system_column;
@@ -160,7 +161,10 @@ impl Printer<'_, '_> {
     /// Returns the name of the function that `table.name` calls.
     fn computed_name(&mut self, expr: &ast::Expr, name: &str) -> SqlResult<String> {
         match self.binder.expr(expr)? {
-            Expr::Call { function, .. } => self.function_name(&Callee::bare(name), function),
+            Expr::Call { function, args, .. } => {
+                let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
+                self.resolving_name(&Callee::bare(name), function, Signature::positional(&types))
+            }
             _ => Ok(quoted_identifier(name)),
         }
     }
@@ -308,22 +312,24 @@ impl Printer<'_, '_> {
         right: &ast::Expr,
     ) -> SqlResult<Fragment> {
         let (mut all, mut first) = (vec![right], left);
-        loop {
-            match first {
-                ast::Expr::Nested(inner) if matches!(&**inner, ast::Expr::BinaryOp { op: own, .. } if own == op) =>
-                {
-                    first = inner;
-                }
-                ast::Expr::BinaryOp { left, op: own, right } if own == op => {
-                    all.push(right);
-                    first = left;
-                }
-                _ => break,
-            }
+        while let ast::Expr::BinaryOp { left, op: own, right } = bare(first)
+            && own == op
+        {
+            all.push(right);
+            first = left;
         }
         all.push(first);
         let parts = all.into_iter().rev().map(|part| self.expr(part));
-        let parts = parts.collect::<SqlResult<Vec<_>>>()?;
+        let mut parts = parts.collect::<SqlResult<Vec<_>>>()?;
+        // An operand that merged into the chain would no longer match its group key. Parentheses
+        // do not keep the first one apart, but a cast to its own type does.
+        for (at, part) in parts.iter_mut().enumerate() {
+            if self.has_logic_key && part.shape == Shape::Logic(word) {
+                let text = self.within(part, Enclosing::Other);
+                let cast = if at == 0 { "::boolean" } else { "" };
+                *part = Fragment::new(text + cast, SqlType::Bool, Shape::Plain);
+            }
+        }
         Ok(self.logic(word, &parts))
     }
 

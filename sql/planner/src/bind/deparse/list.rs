@@ -185,6 +185,28 @@ impl Printer<'_, '_> {
 
 const SETS: &str = "GROUPING SETS ";
 
+/// Returns whether a GROUP BY item has a key that may print as a chain of AND or OR.
+pub(super) fn has_logic_key(items: &[SelectItem], item: &ast::Expr) -> bool {
+    use ast::BinaryOperator::{And, Or};
+    use ast::Expr as E;
+    let is_row = |expr: &E| match bare(expr) {
+        E::Function(call) => call.name.to_string().eq_ignore_ascii_case("row"),
+        expr => matches!(expr, E::Tuple(_)),
+    };
+    let nested = syntax::nested_grouping(item);
+    match nested.as_ref().unwrap_or(bare(item)) {
+        E::Rollup(sets) | E::Cube(sets) | E::GroupingSets(sets) => {
+            sets.iter().flatten().any(|key| has_logic_key(items, key))
+        }
+        E::Tuple(fields) => fields.iter().any(|key| has_logic_key(items, key)),
+        key => match bare(output_expression(items, key)) {
+            E::BinaryOp { op: And | Or, .. } | E::Between { .. } | E::InList { .. } => true,
+            E::BinaryOp { left, .. } | E::IsDistinctFrom(left, _) => is_row(left),
+            _ => false,
+        },
+    }
+}
+
 /// Resolves an output name or ordinal to its select list expression.
 pub(super) fn output_expression<'s>(items: &'s [SelectItem], key: &'s ast::Expr) -> &'s ast::Expr {
     let mut outputs = items.iter().filter_map(|item| match item {

@@ -140,6 +140,8 @@ struct Printer<'b, 'a> {
     is_bare: bool,
     /// True for a policy's condition, whose columns print unqualified outside its subqueries.
     is_policy: bool,
+    /// True if a group key of the current SELECT may print as a chain of AND or OR.
+    has_logic_key: bool,
     /// The format of constants.
     format: TextFormat,
     /// The column types of the set operation that the current SELECT is an operand of.
@@ -188,6 +190,7 @@ impl<'b, 'a> Printer<'b, 'a> {
             visible: true,
             is_bare: false,
             is_policy: false,
+            has_logic_key: false,
             result_types: Vec::new(),
         }
     }

@@ -7,7 +7,7 @@ use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, Distinct, GroupByExpr, OrderByKind, SetExpr, SetOperator};
 
 use super::from::keep_column_names;
-use super::list::output_expression;
+use super::list::{has_logic_key, output_expression};
 use super::{CLAUSE, Fragment, ITEM, Printer, Shape, identifiers, own_name, unknown};
 use crate::bind::level::{Clause, Level};
 
@@ -342,11 +342,13 @@ impl Printer<'_, '_> {
         text: &mut String,
     ) -> SqlResult<()> {
         let next = std::mem::take(&mut self.next);
+        let outer = self.has_logic_key;
         let level = Level::new(scope, Clause::Select);
         let printed = self.at(level, |printer| {
             printer.binder.define_windows(&select.named_window)?;
             printer.parts(select, tail, names, text)
         });
+        self.has_logic_key = outer;
         self.next = next;
         printed
     }
@@ -361,6 +363,8 @@ impl Printer<'_, '_> {
         self.indent += CLAUSE;
         text.push_str(" SELECT");
         let items = &*self.without_stars(&select.projection)?;
+        self.has_logic_key = matches!(&select.group_by,
+            GroupByExpr::Expressions(by, _) if by.iter().any(|key| has_logic_key(items, key)));
         let key = &mut |printer: &mut Self, expr: &ast::Expr| {
             let piece = printer.expr(output_expression(items, expr))?;
             Ok(printer.key(&piece))
