@@ -16,7 +16,7 @@ use kv::range::state::RangeState;
 use kv::version::ClusterVersion;
 use sql::catalog::decode_table;
 use sql::catalog::descriptor::TableDescriptor;
-use sql::error::SqlResult;
+use sql::error::{SqlError, SqlResult};
 use sql::row;
 use txn::mvcc::Version;
 
