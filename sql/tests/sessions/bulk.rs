@@ -9,7 +9,7 @@ use txn::db::Config;
 use txn_testing::LocalCluster;
 
 use crate::transcript::Transcript;
-use crate::{configured, copy_chunks, engine, ok, pause, run, session};
+use crate::{configured, copy_chunks, engine, ok, pause, session};
 
 struct World {
     cluster: Arc<LocalCluster>,
@@ -21,10 +21,6 @@ impl World {
         let cluster = LocalCluster::new();
         let session = session(&engine(&cluster));
         World { cluster, session }
-    }
-
-    async fn run(&mut self, text: &str) -> Result<Vec<String>, SqlError> {
-        run(&mut self.session, text).await
     }
 
     async fn ok(&mut self, text: &str) -> Vec<String> {

@@ -9,6 +9,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use sql::session::Session;
 
 use super::lock_levels::{LONG, SETUP, pair};
+use super::outcome;
 
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/locks/levels.txt");
 
