@@ -1,6 +1,6 @@
 //! Host names in `--join`, `--advertise-addr` and administrative commands.
 
-use crate::harness::{Node, run, text, wait_until};
+use crate::harness::{Node, free, run, text, wait_until};
 
 #[test]
 fn a_cluster_forms_and_restarts_with_a_mix_of_names_and_ip_addresses() {
