@@ -63,7 +63,7 @@ pub use sql_schema::credentials;
 pub use sql_statement::admission::AdmissionStats;
 pub use sql_system::settings::cluster as cluster_settings;
 pub use sql_values::{
-    encoding, error, interner, interrupt, loaded, memory, recode, stack, temp, types,
+    accounts, encoding, error, interrupt, loaded, memory, recode, stack, temp, types,
 };
 
 /// Creates the processor that runs pushed-down scans in a node's transaction server.

@@ -173,12 +173,17 @@ impl Runner {
             ["statement", "error", state, text @ ..] => match result {
                 Ok(_) => Some("completed".into()),
                 Err((_, error)) => {
-                    let fits = error.state.0 == *state && error.message.contains(&text.join(" "));
+                    let fits =
+                        error.state.as_str() == *state && error.message.contains(&text.join(" "));
                     (!fits).then(|| format!("failed: {error}"))
                 }
             },
             ["statement", "notice", state] => match result {
-                Ok(output) if output.notices.iter().any(|notice| notice.state.0 == *state) => None,
+                Ok(output)
+                    if output.notices.iter().any(|notice| notice.state.as_str() == *state) =>
+                {
+                    None
+                }
                 Ok(output) => Some(format!("notices {:?}", output.notices)),
                 Err((_, error)) => Some(format!("failed: {error}")),
             },

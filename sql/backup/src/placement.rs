@@ -318,7 +318,7 @@ fn reuse(
     let partitionings = selection::relations(restored).flat_map(|table| &table.family.partitioning);
     let hashed = partitionings.filter(|by| by.strategy == Strategy::Hash).flat_map(|by| &by.key);
     let order = |table: &Descriptor| {
-        table.collation().map(|by| (&by.def.locale, by.def.is_icu, by.def.is_deterministic))
+        table.collation().map(|by| (by.def.locale.clone(), by.def.is_icu, by.def.is_deterministic))
     };
     for (old, new) in pairs {
         let is_compatible = match (old.user_type(), new.user_type()) {

@@ -32,7 +32,7 @@ use sql_catalog::system::checked_table;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{
     CollationDef, CompositeType, Datum, Derivation, DomainCheck, DomainType, EnumType, Handle,
-    Identity, NamedCollation, RangeType, SqlType, UserType,
+    Identity, Loaded, NamedCollation, RangeType, SqlType, UserType,
 };
 
 /// Returns the allocated ID behind an OID, and the number of bits by which it is shifted there.
@@ -474,8 +474,11 @@ impl Rewriter {
     fn ty(&mut self, ty: SqlType) -> SqlResult<SqlType> {
         match (ty, UserType::of(ty)) {
             (SqlType::Collated(collated), _) => {
-                let collation = collated.derivation.collation().map(|old| self.collation(old));
-                self.ty(collated.over)?.collated(collation.transpose()?.map(Derivation::Implicit))
+                let collated = collated.get();
+                let collation = collated.derivation.collation().map(|old| self.collation(&old));
+                let collation = collation.transpose()?;
+                let derivation = collation.as_ref().map(|new| Derivation::Implicit(new.handle()));
+                self.ty(collated.over)?.collated(derivation)
             }
             (SqlType::Array(element), _) if UserType::of(element.scalar()).is_some() => {
                 let array = self.ty(element.scalar())?.array();
@@ -486,7 +489,7 @@ impl Rewriter {
         }
     }
 
-    fn collation(&mut self, old: &NamedCollation) -> SqlResult<&'static NamedCollation> {
+    fn collation(&mut self, old: &NamedCollation) -> SqlResult<Loaded<NamedCollation>> {
         let mut new = old.def.clone();
         let CollationDef { oid, schema, name: _, locale: _, is_icu: _, is_deterministic: _ } =
             &mut new;

@@ -29,7 +29,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use sql_values::extension::Extension;
-use sql_values::types::{Held, NamedCollation, UserType};
+use sql_values::types::{Held, Loaded, NamedCollation, UserType};
 
 pub use column::{CheckDescriptor, ColumnDescriptor, Identity};
 use database::{DatabaseId, QualifiedTableId};
@@ -122,7 +122,7 @@ pub enum ObjectDefinition {
     /// All functions and procedures that share a name, in OID order.
     Routines(Vec<RoutineDescriptor>),
     /// A collation.
-    Collation(&'static NamedCollation),
+    Collation(Loaded<NamedCollation>),
     /// An installed extension.
     Extension(Extension),
     /// A user-defined cast.
@@ -327,9 +327,9 @@ impl Descriptor {
     }
 
     /// Returns the collation, if this describes one.
-    pub fn collation(&self) -> Option<&'static NamedCollation> {
+    pub fn collation(&self) -> Option<&Loaded<NamedCollation>> {
         match self.definition()? {
-            ObjectDefinition::Collation(collation) => Some(*collation),
+            ObjectDefinition::Collation(collation) => Some(collation),
             _ => None,
         }
     }

@@ -7,16 +7,19 @@
 mod large_object;
 pub mod newer;
 mod polymorphic;
+mod reference;
 mod registry;
 pub mod sql_json;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 pub use large_object::LargeObjectRequest;
+pub use reference::FunctionRef;
 pub use registry::{Builtins, CastValue, Defaults, Output, Registry};
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -354,7 +357,7 @@ pub struct UserAggregate {
 #[derive(Clone, Debug, PartialEq)]
 pub struct UserFunctionCall {
     /// The function.
-    pub function: &'static Function,
+    pub function: FunctionRef,
     /// The values of its arguments.
     pub args: Vec<Datum>,
     /// The argument types.
@@ -478,7 +481,7 @@ pub trait WindowRows {
 pub type WindowFn = Box<dyn FnMut(&dyn WindowRows) -> SqlResult<Datum> + Send + Sync>;
 
 /// A function's implementation.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub enum Body {
     /// One value.
     Scalar(ScalarFn),
@@ -487,11 +490,11 @@ pub enum Body {
     /// A scalar that the executor supplies. Always volatile.
     Request(RequestFn),
     /// A user-defined function.
-    UserFunction(&'static UserFunction),
+    UserFunction(Arc<UserFunction>),
     /// A built-in aggregate.
     Aggregate(fn() -> Box<dyn Accumulator>),
     /// A user-defined aggregate.
-    UserAggregate(&'static UserAggregate),
+    UserAggregate(Arc<UserAggregate>),
     /// An ordered-set aggregate, fed in WITHIN GROUP order. The trailing arguments are the sort
     /// keys.
     OrderedSet(fn() -> Box<dyn Accumulator>),
@@ -531,20 +534,20 @@ pub enum ParamType {
 }
 
 /// A function or aggregate.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Function {
     /// Its oid in `pg_proc`.
     pub oid: u32,
     /// Its name.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// Types of its arguments.
-    pub args: &'static [ParamType],
+    pub args: Cow<'static, [ParamType]>,
     /// The last argument may be repeated.
     pub variadic: bool,
     /// The result type. For a set, the column's type, or `record` if there are several.
     pub result: ParamType,
     /// The column types of a multi-column set.
-    pub columns: &'static [SqlType],
+    pub columns: Cow<'static, [SqlType]>,
     /// The call receives an extra array argument with all values of its enum.
     pub with_values: bool,
     /// The call receives its result type as an extra numeric argument ([`SqlType::numbered`]).
@@ -602,38 +605,46 @@ impl fmt::Debug for Function {
 
 impl Function {
     /// Sets the vectorized kernel.
-    pub const fn kernel(self, kernel: Kernel) -> Self {
-        Function { kernel: Some(kernel), ..self }
+    pub const fn kernel(mut self, kernel: Kernel) -> Self {
+        self.kernel = Some(kernel);
+        self
     }
 
     /// Marks the function STABLE.
-    pub const fn stable(self) -> Self {
-        Function { volatility: Volatility::Stable, ..self }
+    pub const fn stable(mut self) -> Self {
+        self.volatility = Volatility::Stable;
+        self
     }
 
     /// Marks the function VOLATILE.
-    pub const fn volatile(self) -> Self {
-        Function { volatility: Volatility::Volatile, ..self }
+    pub const fn volatile(mut self) -> Self {
+        self.volatility = Volatility::Volatile;
+        self
     }
 
     /// Marks the function CALLED ON NULL INPUT.
-    pub const fn lenient(self) -> Self {
-        Function { strict: false, ..self }
+    pub const fn lenient(mut self) -> Self {
+        self.strict = false;
+        self
     }
 
     /// Sets the column types of a multi-column result.
-    pub const fn columns(self, columns: &'static [SqlType]) -> Self {
-        Function { columns, ..self }
+    pub const fn columns(mut self, columns: &'static [SqlType]) -> Self {
+        // A `const fn` cannot drop the old list, which is borrowed in a built-in function.
+        std::mem::forget(std::mem::replace(&mut self.columns, Cow::Borrowed(columns)));
+        self
     }
 
     /// See [`Function::with_values`].
-    pub const fn with_values(self) -> Self {
-        Function { with_values: true, ..self }
+    pub const fn with_values(mut self) -> Self {
+        self.with_values = true;
+        self
     }
 
     /// See [`Function::with_type`].
-    pub const fn with_type(self) -> Self {
-        Function { with_type: true, ..self }
+    pub const fn with_type(mut self) -> Self {
+        self.with_type = true;
+        self
     }
 
     /// True for a built-in function that reads `default_text_search_config`.
@@ -647,12 +658,13 @@ impl Function {
         self.volatility == Volatility::Stable
             && !matches!(self.body, Body::UserFunction(_))
             && (self.args.iter().chain([&self.result]).any(is_search)
-                || matches!(self.name, "ts_debug" | "ts_match_tt"))
+                || matches!(&*self.name, "ts_debug" | "ts_match_tt"))
     }
 
     /// Makes the last argument variadic.
-    pub const fn variadic(self) -> Self {
-        Function { variadic: true, ..self }
+    pub const fn variadic(mut self) -> Self {
+        self.variadic = true;
+        self
     }
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{CollationDef, NamedCollation, SqlType, TextStyle};
+use sql_values::types::{CollationDef, Loaded, NamedCollation, SqlType, TextStyle};
 
 use descriptor::database::{Database, DatabaseId};
 use descriptor::policy::{AppliedPolicies, TableAccess};
@@ -27,7 +27,7 @@ use statistics::{StatisticsStamp, TableStatistics};
 use system::PostgresVersion;
 
 /// A collation, with its descriptor if user-defined.
-pub type FoundCollation = (&'static NamedCollation, Option<Descriptor>);
+pub type FoundCollation = (Loaded<NamedCollation>, Option<Descriptor>);
 
 /// A statement's view of the catalog: a snapshot at the transaction's timestamp plus the
 /// transaction's own changes. The binder resolves all catalog objects through it.
@@ -110,7 +110,7 @@ pub trait CatalogView: Send + Sync {
         }
         Ok(self
             .collation_descriptor(schema, name)?
-            .and_then(|found| Some((found.collation()?, Some(found)))))
+            .and_then(|found| Some((found.collation()?.clone(), Some(found)))))
     }
     /// Every collation, with its owner.
     fn collations(&self) -> SqlResult<Vec<(CollationDef, u32)>> {

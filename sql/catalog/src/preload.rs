@@ -56,7 +56,7 @@ impl CatalogPreload {
 
     /// Returns the level needed to call a function. May overestimate.
     pub fn of_call(function: &Function) -> CatalogPreload {
-        match function.name {
+        match &*function.name {
             "current_schema" | "current_schemas" => CatalogPreload::Schemas,
             "has_database_privilege" | "pg_database_size" => CatalogPreload::Databases,
             name if ABOUT_SOME.contains(&name) => CatalogPreload::Objects,

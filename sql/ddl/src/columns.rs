@@ -59,7 +59,9 @@ pub(crate) fn of_column(ty: SqlType, what: impl FnOnce() -> String) -> SqlResult
     if ty.derivation().is_none_or(|known| known.collation().is_some()) {
         return match ty {
             // A domain column may specify the database's collation.
-            SqlType::Collated(known) if matches!(known.derivation, Derivation::Implicit(_)) => {
+            SqlType::Collated(known)
+                if matches!(known.get().derivation, Derivation::Implicit(_)) =>
+            {
                 Ok(ty)
             }
             _ => ty.of_column(),

@@ -218,7 +218,9 @@ fn bind_at(
 
 /// True if an error is caused by a definition's text or by rows, so a retry would fail too.
 pub fn is_permanent(error: &SqlError) -> bool {
-    ["0A", "22", "23", "3F", "42", "54", "P0"].iter().any(|class| error.state.0.starts_with(class))
+    ["0A", "22", "23", "3F", "42", "54", "P0"]
+        .iter()
+        .any(|class| error.state.as_str().starts_with(class))
 }
 
 /// Returns the definitions that apply a user-defined cast, each with its descriptor.

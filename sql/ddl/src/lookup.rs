@@ -54,7 +54,8 @@ pub(crate) async fn collated(
     }
     // Naming the type's own collation has no effect.
     ty.collated(
-        (ty.collation_oid() != collation.def.oid).then_some(Derivation::Implicit(collation)),
+        (ty.collation_oid() != collation.def.oid)
+            .then_some(Derivation::Implicit(collation.handle())),
     )
 }
 

@@ -222,7 +222,7 @@ pub(crate) fn values_of_rows(old: &TableDescriptor, new: &TableDescriptor) -> Sq
     let uuid = uuid.ok_or_else(|| SqlError::internal("row ID function not found"))?;
     let value = |column: &ColumnDescriptor| match old.position(column.id) {
         Some(at) => Expr::Slot(at, old.columns[at].ty),
-        None => Expr::Call { function: uuid, args: Vec::new(), ty: SqlType::Uuid },
+        None => Expr::Call { function: uuid.into(), args: Vec::new(), ty: SqlType::Uuid },
     };
     Ok(new.columns.iter().map(value).collect())
 }

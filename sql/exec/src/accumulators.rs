@@ -33,7 +33,7 @@ pub(crate) fn group_states(
     argument: Option<SqlType>,
 ) -> SqlResult<Box<dyn GroupStates>> {
     let general = General::new(function)?;
-    let (name, ty) = (function.name, argument.unwrap_or(SqlType::Unknown));
+    let (name, ty) = (&*function.name, argument.unwrap_or(SqlType::Unknown));
     let is_mean = name == "avg";
     Ok(match (name, ty.form()) {
         ("count", _) => Box::new(Count(Vec::new())),

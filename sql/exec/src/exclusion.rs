@@ -30,7 +30,7 @@ use crate::search::interval::{Interval, bounds};
 use crate::search::key::{RowKey, TermSpace, suffix};
 
 /// The SQLSTATE of a conflict.
-pub const EXCLUSION_VIOLATION: SqlState = SqlState("23P01");
+pub const EXCLUSION_VIOLATION: SqlState = SqlState::new("23P01");
 /// Entries of each span, or rows, that one request reads.
 const PAGE: usize = 256;
 /// Keys of one group are checked by one read of the interval that covers them if there are this

@@ -88,7 +88,7 @@ fn normalize(values: &ArrayRef, ty: SqlType, ctx: &EvalContext<'_>) -> SqlResult
     if let Some(texts) = values.as_string_opt::<i32>() {
         let order = ty.text_order();
         for text in texts {
-            match (text.map(|text| ty.unpadded(text)), order) {
+            match (text.map(|text| ty.unpadded(text)), &order) {
                 (Some(text), Some(order)) => {
                     ctx.interrupt.spend(1)?;
                     keys.append_value(order.key(text));

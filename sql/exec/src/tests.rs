@@ -137,7 +137,7 @@ fn flat_accumulators_match_the_row_accumulators() {
     let ctx = &session.context().eval;
     for function in sql_functions::registry().all_functions() {
         let ("sum" | "avg" | "min" | "max", Body::Aggregate(make), [ParamType::Exact(ty)]) =
-            (function.name, function.body, function.args)
+            (&*function.name, &function.body, &*function.args)
         else {
             continue;
         };

@@ -202,7 +202,7 @@ fn routine(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<Object>> {
             (Some(known), _) => (
                 "function",
                 "pg_catalog".to_owned(),
-                known.name.to_owned(),
+                known.name.to_string(),
                 known.args.iter().map(|ty| ty.oid()).collect(),
             ),
             (None, Some((group, oid))) => {

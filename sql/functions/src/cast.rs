@@ -44,7 +44,7 @@ pub fn cast(
     let found = ctx.functions.cast(from, target).map(|cast| cast.method);
     let converted = match (found, from.element(), target.element()) {
         (Some(CastMethod::Function(oid)), ..) => {
-            match ctx.functions.function(oid).map(|f| (f.body, f.args.len())) {
+            match ctx.functions.function(oid).map(|f| (&f.body, f.args.len())) {
                 // A `smallint` becomes an oid by way of `integer`, so relabel the result.
                 Some((Body::Scalar(body), 1)) => relabel(body(ctx, &[value])?, target)?,
                 // The function also takes the type modifier.

@@ -36,7 +36,7 @@ fn order(args: &[Datum]) -> Ordering {
 }
 
 fn call<const FUNCTION: u32>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    match ctx.functions.function(FUNCTION).map(|function| function.body) {
+    match ctx.functions.function(FUNCTION).map(|function| &function.body) {
         Some(Body::Scalar(body)) => body(ctx, args),
         _ => Err(SqlError::internal(format!("no scalar function {FUNCTION}"))),
     }
@@ -55,7 +55,7 @@ fn regexp<const FUNCTION: u32>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResu
 }
 
 fn regexp_rows<const FUNCTION: u32>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
-    match ctx.functions.function(FUNCTION).map(|function| function.body) {
+    match ctx.functions.function(FUNCTION).map(|function| &function.body) {
         Some(Body::Set(body, _)) => body(ctx, &ignoring_case(args, 2)?),
         _ => Err(SqlError::internal(format!("no set-returning function {FUNCTION}"))),
     }

@@ -34,7 +34,7 @@ fn levenshtein(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         }
         row[to]
     };
-    let overflow = |_| SqlError::new(SqlState("22003"), "integer out of range");
+    let overflow = |_| SqlError::new(SqlState::new("22003"), "integer out of range");
     i32::try_from(distance).map(Datum::Int4).map_err(overflow)
 }
 

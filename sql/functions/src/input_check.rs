@@ -32,7 +32,7 @@ fn input_error(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<SqlErr
         }
         Ok(_) => Ok(None),
         Err(error)
-            if ["22", "3F", "42"].iter().any(|class| error.state.0.starts_with(class))
+            if ["22", "3F", "42"].iter().any(|class| error.state.as_str().starts_with(class))
                 && error.state != SqlState::INSUFFICIENT_PRIVILEGE =>
         {
             // The message may quote the input.
@@ -49,7 +49,7 @@ fn is_valid(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn error_info(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let fields = input_error(ctx, args)?.map_or_else(Default::default, |error| {
-        [Some(error.message), error.detail, error.hint, Some(error.state.0.to_owned())]
+        [Some(error.message), error.detail, error.hint, Some(error.state.as_str().to_owned())]
     });
     let row = fields.map(|field| field.map_or(Datum::Null, Datum::text));
     Ok(Box::new(std::iter::once(Ok(row.to_vec()))))

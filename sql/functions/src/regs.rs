@@ -253,7 +253,7 @@ pub(super) fn visible_members(
     ctx: &EvalContext<'_>,
     schema: Option<&str>,
     name: &str,
-) -> SqlResult<&'static [&'static Function]> {
+) -> SqlResult<&'static [sql_catalog::function::FunctionRef]> {
     let members = ctx.functions.extension_functions(name);
     match members.first().and_then(|member| Extension::of_oid(member.oid)) {
         Some(extension) if ctx.catalog.extension(schema, extension)?.is_some() => Ok(members),

@@ -1,5 +1,7 @@
 //! Helpers for declaring functions and reading their arguments.
 
+use std::borrow::Cow;
+
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Array, Datum, Interval, Numeric, SqlType, TypeId};
 
@@ -77,21 +79,21 @@ pub(super) const fn function(
     body: Body,
 ) -> Function {
     let volatility = Volatility::Immutable;
-    let (columns, kernel): (&[SqlType], _) = (&[], None);
+
     let (variadic, with_values, with_type, strict) = (false, false, false, true);
     Function {
         oid,
-        name,
-        args,
+        name: Cow::Borrowed(name),
+        args: Cow::Borrowed(args),
         variadic,
         result,
-        columns,
+        columns: Cow::Borrowed(&[]),
         with_values,
         with_type,
         strict,
         volatility,
         body,
-        kernel,
+        kernel: None,
     }
 }
 

@@ -99,7 +99,7 @@ fn substring_similar(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
 /// Functions of SIMILAR TO, by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    Function { strict: false, ..scalar(1623, "similar_escape", &[TEXT, TEXT], TEXT, similar_escape) },
+    scalar(1623, "similar_escape", &[TEXT, TEXT], TEXT, similar_escape).lenient(),
     scalar(1986, "similar_to_escape", &[TEXT, TEXT], TEXT, similar_to_escape),
     scalar(1987, "similar_to_escape", &[TEXT], TEXT, similar_to_escape),
     scalar(2074, "substring", &[TEXT, TEXT, TEXT], TEXT, substring_similar),

@@ -95,7 +95,7 @@ pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResul
             None => Ok(None),
         },
         SqlType::RegProc => {
-            let name = ctx.functions.function(oid).map(|function| function.name);
+            let name = ctx.functions.function(oid).map(|function| &*function.name);
             if let Some(name) = name.or_else(|| io::name_of(oid)) {
                 // PostgreSQL schema-qualifies overloaded names.
                 let schema =
@@ -376,7 +376,7 @@ fn function_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
     let written = written_function(ctx, oid)?;
     let (name, own) = match (&written, ctx.functions.function(oid)) {
         (Some((group, _)), _) => (group.routine_name(), group.routine(oid).map(takes)),
-        (None, Some(function)) => (function.name, Some(types(function))),
+        (None, Some(function)) => (&*function.name, Some(types(function))),
         (None, None) => return Ok(Datum::Null),
     };
     let mut built_in = ctx.functions.functions(name).iter();

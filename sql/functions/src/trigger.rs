@@ -19,7 +19,7 @@ fn call(ctx: &EvalContext<'_>, trigger: &TriggerDescriptor) -> SqlResult<String>
         Some(group) if function.group != 0 => routine_called(ctx, &group)?,
         _ => {
             let known = ctx.functions.function(function.oid);
-            known.map_or("", |function| function.name).to_owned()
+            known.map_or("", |function| &*function.name).to_owned()
         }
     };
     let quoted = |text: &String| {
@@ -130,7 +130,7 @@ fn get_triggerdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn refused(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     let text = "suppress_redundant_updates_trigger: must be called as trigger";
-    Err(SqlError::new(SqlState("39P01"), text))
+    Err(SqlError::new(SqlState::new("39P01"), text))
 }
 
 /// Functions to register, listed by oid.

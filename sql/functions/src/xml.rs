@@ -53,7 +53,7 @@ fn to_text(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn serialize(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if boolean(args, 1)? && xml::parse(text_of(packed(args, 0)?), true).is_err() {
-        return Err(SqlError::new(SqlState("2200L"), "not an XML document"));
+        return Err(SqlError::new(SqlState::new("2200L"), "not an XML document"));
     }
     to_text(ctx, args)
 }
@@ -61,7 +61,7 @@ fn serialize(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn comment(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let text = text(args, 0)?;
     if text.contains("--") || text.ends_with('-') {
-        return Err(SqlError::new(SqlState("2200S"), "invalid XML comment"));
+        return Err(SqlError::new(SqlState::new("2200S"), "invalid XML comment"));
     }
     ctx.reserve(text.len())?;
     Ok(of_checked(&format!("<!--{text}-->")))
@@ -126,7 +126,7 @@ fn plain(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
             let text = json::construct::time(ctx, value);
             if text.ends_with("infinity") {
                 let ty = if matches!(value, Datum::Date(_)) { "date" } else { "timestamp" };
-                return Err(SqlError::new(SqlState("22008"), format!("{ty} out of range"))
+                return Err(SqlError::new(SqlState::new("22008"), format!("{ty} out of range"))
                     .detail(format!("XML does not support infinite {ty} values.")));
             }
             text

@@ -24,7 +24,8 @@ const ERROR_CLASSES: [(&str, &[&str]); 9] = [
 
 /// Returns the position of an error in [`SqlMetrics::errors`].
 pub(crate) fn error_class(state: SqlState) -> usize {
-    let matches = |prefixes: &[&str]| prefixes.iter().any(|prefix| state.0.starts_with(prefix));
+    let matches =
+        |prefixes: &[&str]| prefixes.iter().any(|prefix| state.as_str().starts_with(prefix));
     ERROR_CLASSES.iter().take_while(|(_, prefixes)| !matches(prefixes)).count()
 }
 

@@ -289,7 +289,7 @@ impl Recorder {
             database = self.identity.database.as_str(),
             rows = running.rows,
             retries = running.retries,
-            sqlstate = error.map(|state| state.0),
+            sqlstate = error.as_ref().map(|state| state.as_str()),
             statement = &*redact::with_keys_masked(&self.text),
             "slow statement"
         );

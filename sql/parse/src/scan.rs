@@ -80,7 +80,7 @@ pub fn forbid_backslash_quote(text: &str) -> SqlResult<()> {
         while has_escapes && bytes.any(|byte| *byte == b'\\') {
             if bytes.next() == Some(&b'\'') {
                 let error =
-                    SqlError::new(SqlState("22P06"), "unsafe use of \\' in a string literal");
+                    SqlError::new(SqlState::new("22P06"), "unsafe use of \\' in a string literal");
                 let position = text[..at].chars().count() as u32 + 1;
                 return Err(error.hint("Use '' to write quotes in strings.").at_if(Some(position)));
             }

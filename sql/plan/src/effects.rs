@@ -24,7 +24,7 @@ impl Effects {
         if function.volatility != Volatility::Volatile {
             return Effects::None;
         }
-        match (&function.body, function.name) {
+        match (&function.body, &*function.name) {
             (Body::UserFunction(_), _) => Effects::Tables,
             (_, "pg_blocking_pids" | "pg_isolation_test_session_is_blocked") => Effects::None,
             (_, "nextval") => Effects::Sequence,
@@ -58,7 +58,7 @@ impl Node {
     pub fn effects(&self) -> Effects {
         let mut found = Effects::None;
         if let Node::TableFunction(node) = self {
-            found = node.calls.iter().map(|call| Effects::of(call.function)).fold(found, Ord::max);
+            found = node.calls.iter().map(|call| Effects::of(&call.function)).fold(found, Ord::max);
         }
         grow_stack(|| {
             self.exprs(&mut |expr| found = found.max(expr.effects()));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::function::Function;
+use sql_catalog::function::{Function, FunctionRef};
 use sql_values::types::{Datum, Names, SqlType};
 
 use crate::{DomainConstraints, Node, RequiredPrivilege};
@@ -28,7 +28,7 @@ pub enum Expr {
     /// A function or operator call.
     Call {
         /// The function.
-        function: &'static Function,
+        function: FunctionRef,
         /// Its arguments, cast as needed.
         args: Vec<Expr>,
         /// The type of the result.
@@ -178,7 +178,7 @@ pub enum SubqueryKind {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AggregateCall {
     /// The aggregate.
-    pub function: &'static Function,
+    pub function: FunctionRef,
     /// Arguments over the input's slots; none for `count(*)`.
     pub args: Vec<Expr>,
     /// Each distinct argument once.

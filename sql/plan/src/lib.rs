@@ -102,7 +102,7 @@ impl Plan {
                 *part = std::mem::replace(&mut **input, Expr::Const(Datum::Null, SqlType::Unknown));
             }
             if let Expr::Call { function, .. } = part
-                && let Body::UserFunction(written) = function.body
+                && let Body::UserFunction(ref written) = function.body
             {
                 let mut need =
                     RequiredPrivilege::new(TableId(written.group), Some(function.oid), None);

@@ -1,5 +1,7 @@
 //! Stack safety tests for maximally deep plans.
 
+use std::borrow::Cow;
+
 use sql_catalog::function::{Body, Function, ParamType, Volatility};
 use sql_plan::{Expr, Node, node};
 use sql_values::stack::{Tree, grow_stack};
@@ -18,11 +20,11 @@ const DEEPEST: usize = 40_000;
 
 static SUM: Function = Function {
     oid: 177,
-    name: "int4pl",
-    args: &[],
+    name: Cow::Borrowed("int4pl"),
+    args: Cow::Borrowed(&[]),
     variadic: false,
     result: ParamType::Exact(SqlType::Int4),
-    columns: &[],
+    columns: Cow::Borrowed(&[]),
     with_values: false,
     with_type: false,
     strict: true,
@@ -39,7 +41,7 @@ fn deepest_plans_do_not_overflow_the_stack() {
     let nothing = || Node::Values(node::Values { rows: Vec::new(), types: Vec::new() });
     on_small_stack(|| {
         let sum = (0..DEEPEST).fold(one(), |left, _| Expr::Call {
-            function: &SUM,
+            function: (&SUM).into(),
             args: vec![left, one()],
             ty: SqlType::Int4,
         });

@@ -75,12 +75,12 @@ pub fn from_txn(error: TxnError) -> SqlError {
         TxnError::RowTooLarge { .. } | TxnError::KeyTooLarge { .. } => {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, error.to_string())
         }
-        TxnError::DiskFull(ref message) => SqlError::new(SqlState(error.sqlstate()), message).hint(
+        TxnError::DiskFull(ref message) => SqlError::new(SqlState::new(error.sqlstate()), message).hint(
             "Free space on that disk, decommission the node, or drop tables after lowering gc.ttlseconds.",
         ),
         TxnError::Invalid(message) => SqlError::internal(message),
         TxnError::Stopped(ref failure) => {
-            SqlError::new(SqlState(failure.sqlstate()), error.to_string()).hint(failure.remedy())
+            SqlError::new(SqlState::new(failure.sqlstate()), error.to_string()).hint(failure.remedy())
         }
     }
 }

@@ -515,7 +515,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         disabled_foreign_keys: table.disabled_foreign_keys.clone(),
         rights,
         roles,
-        collation: descriptor.collation().map(encode_collation),
+        collation: descriptor.collation().map(|collation| encode_collation(collation)),
         cast: descriptor.cast().map(cast::encode),
         search_object: descriptor.search_object().map(|(_, it)| text_search::encode(it)),
         is_marker: matches!(descriptor.definition(), Some(ObjectDefinition::Marker)),

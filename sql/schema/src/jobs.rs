@@ -26,7 +26,7 @@ use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::BOOTSTRAP_NAME;
 use sql_rows::OrSql;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
-use sql_values::types::{cut_bytes, kept};
+use sql_values::types::cut_bytes;
 use txn::db::{Db, Txn, TxnError, TxnMeta, TxnOptions};
 use txn::version::Gate;
 
@@ -323,8 +323,7 @@ impl Job {
     pub fn error(&self) -> Option<SqlError> {
         let Failure { state, message, detail, hint, schema, table, constraint, column } =
             self.error.clone()?;
-        let state = kept(format!("the state {state}"), state);
-        let state = state.map_or(SqlState::INTERNAL_ERROR, |state| SqlState(state));
+        let state = SqlState::new(&state);
         let object = ErrorObject { schema, table, constraint, column, ..ErrorObject::default() };
         let object = (object != ErrorObject::default()).then(|| Box::new(object));
         Some(SqlError { detail, hint, object, ..SqlError::new(state, message) })
@@ -337,7 +336,7 @@ impl Job {
             error.object.as_deref().cloned().unwrap_or_default();
         self.set_status(Status::Reverting);
         self.error = Some(Failure {
-            state: error.state.0.to_owned(),
+            state: error.state.as_str().to_owned(),
             message: cut(&error.message),
             detail: error.detail.as_ref().map(cut),
             hint: error.hint.as_ref().map(cut),
@@ -355,8 +354,10 @@ impl Job {
 
     /// Sets the final status after a revert.
     pub fn reverted(&mut self) {
-        let is_canceled =
-            self.error.as_ref().is_some_and(|error| error.state == SqlState::QUERY_CANCELED.0);
+        let is_canceled = self
+            .error
+            .as_ref()
+            .is_some_and(|error| error.state == SqlState::QUERY_CANCELED.as_str());
         self.set_status(if is_canceled { Status::Canceled } else { Status::Failed });
     }
 }

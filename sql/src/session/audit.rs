@@ -57,7 +57,7 @@ impl SessionLog {
     pub(super) fn record_failure(&self, event: AuditEvent, text: &str, state: SqlState) {
         if self.log.admits_failure(Source::User(event.user().to_owned()), self.clock.monotonic()) {
             let event = event.with_failed_statement(text).with("outcome", "failure");
-            self.log.record(event.with("sqlstate", state.0));
+            self.log.record(event.with("sqlstate", state.as_str()));
         }
     }
 
@@ -185,7 +185,7 @@ impl SessionAudit {
             _ if has_committed => "failure",
             state => return self.log.record_failure(event, &text, state),
         };
-        let outcome = [("outcome", outcome), ("sqlstate", error.state.0)];
+        let outcome = [("outcome", outcome), ("sqlstate", error.state.as_str())];
         self.log.record_statement(&event, &text, &outcome);
     }
 

@@ -4,8 +4,8 @@ use sql_auth::redact;
 use sql_statement::boxed::pin_in_place;
 use sql_statement::context::conflict;
 use sql_statement::context::transaction::State;
+use sql_values::accounts;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::interner;
 
 use super::cursor::plpgsql;
 use super::reply::report_parameters;
@@ -23,7 +23,7 @@ impl Session {
     pub(super) fn failed(&mut self, error: SqlError) -> SqlError {
         let error = self.with_transaction_timeout(error);
         let error = self.with_conflict(redact::error(error, ""));
-        if interner::is_full(&error) {
+        if accounts::is_full(&error) {
             self.engine.forget_typed_plans(&|_| true);
         }
         self.audit.failed(&error);

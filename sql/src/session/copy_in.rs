@@ -424,7 +424,7 @@ impl Session {
         self.interrupt.set_timeout(None);
         if copy.stored_bom {
             let text = "the first value of the COPY data begins with a byte order mark";
-            sink.notice(SqlError::new(SqlState("01000"), text).hint(diagnosis::BOM_HINT))?;
+            sink.notice(SqlError::new(SqlState::new("01000"), text).hint(diagnosis::BOM_HINT))?;
         }
         for notice in copy.skipped.take().map(Skipped::into_notices).unwrap_or_default() {
             sink.notice(notice)?;

@@ -73,7 +73,7 @@ pub fn traced<'a, T: 'a>(
     }
     Box::pin(async move {
         call.instrument(span.clone()).await.inspect_err(|error| {
-            span.record("error.type", error.state.0);
+            span.record("error.type", error.state.as_str());
         })
     })
 }

@@ -20,7 +20,7 @@ pub(super) struct TransactionTimer {
 const TOLERANCE: i64 = 1_000;
 
 fn expired() -> SqlError {
-    SqlError::new(SqlState("25P04"), "terminating connection due to transaction timeout")
+    SqlError::new(SqlState::new("25P04"), "terminating connection due to transaction timeout")
 }
 
 impl Session {

@@ -294,7 +294,7 @@ impl StatementCatalog<'_> {
                 let first =
                     groups.find(|group| group.routines().iter().any(|other| inputs(other) == own));
                 let built_in = func::registry().functions(name);
-                let is_free = built_in.iter().all(|function| function.args != own);
+                let is_free = built_in.iter().all(|function| *function.args != *own);
                 (name, first.filter(|_| is_free || sql_values::types::geometry::has_name(name)))
             }
             // A user's type hides a geometric one.

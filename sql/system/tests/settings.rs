@@ -27,7 +27,7 @@ fn changes_end_with_a_rolled_back_transaction() {
 #[test]
 fn what_is_set_is_checked() {
     let mut settings = settings();
-    let state = |result: SqlResult<Option<Change>>| result.unwrap_err().state.0;
+    let state = |result: SqlResult<Option<Change>>| result.unwrap_err().state.as_str().to_owned();
     assert_eq!(state(settings.set("nonsense", Some("1"), false)), "42704");
     assert_eq!(state(settings.set("statement_timeout", Some("soon"), false)), "22023");
     assert_eq!(state(settings.set("server_version", Some("16"), false)), "55P02");

@@ -431,7 +431,7 @@ pub(super) fn schema_of_built_in(function: &Function) -> &'static str {
 fn built_in_functions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     let mut namespaces = Namespaces::default();
     for own in registry().all_functions() {
-        if !routines::is_wanted(rows, own.oid, own.name) {
+        if !routines::is_wanted(rows, own.oid, &own.name) {
             continue;
         }
         let schema = match namespaces.of(ctx, own.oid)? {
@@ -480,7 +480,7 @@ fn function(rows: &mut Builder<'_>, function: &Function, schema: u32) {
         Body::Scalar(_) | Body::Set(..) | Body::Request(_) | Body::UserFunction(_) => 'f',
     };
     let variadic = function.args.last().filter(|_| function.variadic);
-    let mut values = built_in_columns(function.oid, function.name, schema, args);
+    let mut values = built_in_columns(function.oid, &function.name, schema, args);
     values.extend([
         ("provariadic", Datum::Oid(variadic.map_or(0, |ty| ty.oid()))),
         ("prokind", letter(kind)),

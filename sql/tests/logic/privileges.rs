@@ -84,7 +84,7 @@ async fn run_on_meridian(steps: &[Step]) -> Vec<String> {
                 let rows: Vec<String> = output.rows.iter().map(|row| row.join("|")).collect();
                 outcome(step, "00000", &rows)
             }
-            Err((_, error)) => outcome(step, error.state.0, &[]),
+            Err((_, error)) => outcome(step, error.state.as_str(), &[]),
         });
     }
     outcomes

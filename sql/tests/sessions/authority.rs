@@ -6,7 +6,7 @@ use sql::session::{Session, SqlEngine, login, resume_jobs};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use txn_testing::LocalCluster;
 
-use super::{engine, engine_in, first, ok, pause, session, state, unfinalized};
+use super::{code_of, engine, engine_in, first, ok, pause, session, state, unfinalized};
 
 async fn connect(engine: &Arc<SqlEngine>, role: &str, database: &str) -> Session {
     let (login, engine) = login(engine, role, database).await.expect("logs in");
@@ -232,7 +232,7 @@ async fn force_ends_only_the_sessions_that_the_role_may_signal() {
     drop(admin);
     let leaves = async move {
         pause(2_000).await;
-        other.fatal_error().map(|error| error.state.0)
+        other.fatal_error().map(|error| code_of(error.state))
     };
     assert_eq!(tokio::join!(Box::pin(ok(&mut app, DROP)), Box::pin(leaves)).1, Some("57P01"));
 }

@@ -11,7 +11,9 @@ use txn_testing::{CrashableScope, LocalCluster};
 use super::backups::{TABLE, attach, kinds, mark_time, new_cluster, stored};
 use super::jobs::{comes_to, youngest};
 use super::transcript::Transcript;
-use super::{engine, engine_in, first, ok, pause, session, session_in, state, unfinalized};
+use super::{
+    code_of, engine, engine_in, first, ok, pause, session, session_in, state, unfinalized,
+};
 
 fn node(cluster: &Arc<LocalCluster>, env: Env, store: &MemoryStore) -> Arc<SqlEngine> {
     attach(engine_in(cluster, env), store)
@@ -63,7 +65,7 @@ async fn a_restore_pauses_ttl_during_and_after_the_upgrade() {
         let restore = format!("restore from '/b' with new_table_name = {name}");
         root.simple_query(&restore, &mut output).await.unwrap();
         let about_ttl = output.notices.iter().find(|it| it.message.contains("TTL is paused"));
-        assert_eq!(about_ttl.map(|it| it.state.0), Some("00000"));
+        assert_eq!(about_ttl.map(|it| code_of(it.state)), Some("00000"));
         version.activate(ClusterVersion::NEWEST);
     }
 }

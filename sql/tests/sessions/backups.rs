@@ -227,7 +227,7 @@ async fn encryption_hides_the_data_and_no_record_keeps_a_secret() {
         ("restore from '/plain' with encryption_passphrase = 'zzz'".to_owned(), "55000"),
     ] {
         let error = run(&mut root, &text).await.expect_err(&text);
-        assert!(error.state.0 == code && !format!("{error:?}").contains("zzz"), "{error:?}");
+        assert!(error.state.as_str() == code && !format!("{error:?}").contains("zzz"), "{error:?}");
     }
     assert_eq!(kinds(&mut root, &format!("verify backup in {url}")).await.len(), 2);
     ok(&mut root, &format!("{restore}, encryption_passphrase = 'zzz'")).await;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql::interner::{MAX_ROLE_BYTES, Payer};
+use sql::accounts::{Charge, MAX_ROLE_BYTES, Payer};
 use sql::memory::Memory;
 use sql::session::{Session, SqlEngine, login};
 use txn_testing::LocalCluster;
@@ -100,7 +100,7 @@ async fn small_pieces_of_session_state_add_up_and_are_freed() {
             }
             assert!(at < 500, "{:.60} is not charged", statement(at));
         };
-        assert_eq!(error.state.0, "53200", "{:.60}", statement(at));
+        assert_eq!(error.state.as_str(), "53200", "{:.60}", statement(at));
         assert!((BUDGET / 4..=BUDGET / 2).contains(&memory.used()), "{:.60}", statement(at));
         ok(&mut super::session(&engine), "SELECT length(repeat('x', 5000000))").await;
         ok(&mut session, "DISCARD ALL").await;
@@ -161,7 +161,7 @@ async fn a_role_that_loads_too_many_types_fails_alone() {
     assert!((1..64 << 10).contains(&account.used()), "nested rows reuse a few shapes");
     // Filling the account through SQL takes some hundred thousand shapes.
     let filler = MAX_ROLE_BYTES - account.used() - (64 << 10);
-    account.within(|| sql::interner::intern("filler", || Ok(((), filler)))).unwrap();
+    let _filler = account.within(|| Charge::new(filler)).unwrap();
     let shapes = looped("r record;", 1_000, "EXECUTE 'SELECT 1 greedy' || i INTO r");
     assert_eq!(state(&mut greedy, &shapes).await, "54000");
     let labels: Vec<_> = (0..1_000).map(|at| format!("'greed{at}'")).collect();

@@ -9,7 +9,7 @@ use txn::db::Config;
 use txn_testing::LocalCluster;
 
 use crate::transcript::Transcript;
-use crate::{configured, copy_chunks, engine, ok, pause, session};
+use crate::{code_of, configured, copy_chunks, engine, ok, pause, session};
 
 struct World {
     cluster: Arc<LocalCluster>,
@@ -117,7 +117,7 @@ async fn copy_inserts_in_batches_and_names_the_failing_line() {
         let error = world.copy("copy t from stdin", lines).await.unwrap_err();
         world.session.copy_fail(error.clone());
         let context = error.object.and_then(|object| object.context).unwrap_or_default();
-        (error.state.0, error.detail.unwrap_or_default(), context)
+        (code_of(error.state), error.detail.unwrap_or_default(), context)
     };
     // Duplicate an existing row, then a row of the input.
     let (state, detail, context) = failure(&mut world, &lines((3_001..4_200).chain([7]))).await;

@@ -11,7 +11,7 @@ use txn::Env;
 use txn_testing::{FaultTrigger, LocalCluster, MAX_OFFSET, SendFault};
 
 use super::jobs::youngest;
-use super::{engine, engine_in, ok, pause, run, session, state};
+use super::{code_of, engine, engine_in, ok, pause, run, session, state};
 
 /// Four fifths of the maximum offset behind another clock.
 struct Behind(Clock);
@@ -183,7 +183,7 @@ async fn change_beside(commit: impl AsyncFn(&Arc<LocalCluster>, LocalBoxFuture<'
             let (mut changer, mut refusal) = (behind(&cluster), None);
             ok(&mut changer, &format!("set default_transaction_isolation = '{level}'")).await;
             let changed = async {
-                refusal = run(&mut changer, change).await.err().map(|error| error.state.0)
+                refusal = run(&mut changer, change).await.err().map(|error| code_of(error.state))
             };
             let made = commit(&cluster, Box::pin(changed)).await;
             let (condition, expected) = match outcome {

@@ -141,7 +141,7 @@ async fn a_concurrent_view_prevents_a_type_change() {
     pause(1_000).await;
     ok(&mut one, "create view v as select b + 1 as n from t").await;
     drop(lock);
-    assert_eq!(client.await.unwrap().unwrap_err().state.0, "0A000");
+    assert_eq!(client.await.unwrap().unwrap_err().state.as_str(), "0A000");
     assert_eq!(first(&mut one, "select max(n) from v").await, "700");
 }
 

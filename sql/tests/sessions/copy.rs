@@ -71,7 +71,7 @@ async fn a_header_must_match_where_it_is_asked_for() {
     ] {
         let text = format!("copy cf from stdin (format csv, header match{options})");
         let error = copy_in(&mut session, &text, &format!("{header}\n9,2,3\n")).await.unwrap_err();
-        assert_eq!((error.state.0, error.message), ("22P04", message));
+        assert_eq!((error.state.as_str(), error.message), ("22P04", message));
     }
 }
 
@@ -128,11 +128,14 @@ async fn options_that_do_not_fit_are_refused() {
         ),
     ] {
         let error = run(&mut session, &format!("copy cf {text}")).await.unwrap_err();
-        assert_eq!((error.state.0, error.message.as_str()), (state, message), "{text}");
+        assert_eq!((error.state.as_str(), error.message.as_str()), (state, message), "{text}");
     }
     let query = "copy (select 1 as x) to stdout (format csv, force_quote (y))";
     let error = run(&mut session, query).await.unwrap_err();
-    assert_eq!((error.state.0, error.message.as_str()), ("42703", "column \"y\" does not exist"));
+    assert_eq!(
+        (error.state.as_str(), error.message.as_str()),
+        ("42703", "column \"y\" does not exist")
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,7 +154,7 @@ async fn names_are_looked_up() {
     let error =
         copy_in(&mut session, "copy names from stdin", "3\tno_such\t{}\n").await.unwrap_err();
     assert_eq!(
-        (error.state.0, error.message.as_str()),
+        (error.state.as_str(), error.message.as_str()),
         ("42P01", "relation \"no_such\" does not exist")
     );
 }
@@ -199,12 +202,12 @@ async fn the_binary_form_is_postgresqls_however_it_is_cut() {
             Ok(()) => session.copy_done(&mut output).await.map(|_| ()),
             error => error,
         };
-        assert_eq!(error.unwrap_err().state.0, state);
+        assert_eq!(error.unwrap_err().state.as_str(), state);
     }
     let error = session
         .simple_query("copy cb to stdout (format binary, null 'x')", &mut Transcript::default())
         .await;
-    assert_eq!(error.map(|_| ()).unwrap_err().state.0, "42601");
+    assert_eq!(error.map(|_| ()).unwrap_err().state.as_str(), "42601");
 }
 
 #[tokio::test(start_paused = true)]
@@ -220,7 +223,7 @@ async fn only_rows_that_satisfy_a_condition_are_taken() {
     let copy = "copy cf (a) from stdin where 10 / a < 1";
     for (data, state, line) in [("20\n0\n", "22012", 2), ("1\n2\n11\n", "23505", 3)] {
         let error = copy_in(&mut session, copy, data).await.unwrap_err();
-        assert_eq!(error.state.0, state);
+        assert_eq!(error.state.as_str(), state);
         assert!(format!("{error:?}").contains(&format!("COPY cf, line {line}")), "{error:?}");
     }
 }
@@ -237,6 +240,6 @@ async fn lines_use_the_specified_encoding() {
     for (encoding, state) in [("latin1", "22P05"), ("sjis", "0A000"), ("none", "22023")] {
         let copy = format!("copy (select '€') to stdout (encoding '{encoding}')");
         let error = session.simple_query(&copy, &mut Transcript::default()).await.unwrap_err();
-        assert_eq!(error.state.0, state);
+        assert_eq!(error.state.as_str(), state);
     }
 }

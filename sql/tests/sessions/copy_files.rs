@@ -57,10 +57,13 @@ async fn an_error_names_the_line_the_column_and_the_likely_cause() {
         let error = load(&mut session, options, data).await.unwrap_err();
         assert!(error.hint.as_deref().unwrap_or("").contains(hint), "{error:?}");
         let context = error.object.and_then(|object| object.context).unwrap();
-        assert_eq!((error.state.0, context), (state, format!("COPY people, line {position}")));
+        assert_eq!(
+            (error.state.as_str(), context),
+            (state, format!("COPY people, line {position}"))
+        );
     }
     for data in [&b""[..], b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\xff\xffmore"] {
-        assert_eq!(load(&mut session, "binary", data).await.unwrap_err().state.0, "22P04");
+        assert_eq!(load(&mut session, "binary", data).await.unwrap_err().state.as_str(), "22P04");
     }
     assert_eq!(ok(&mut session, "select count(*) from people").await[0], "0");
 }

@@ -68,7 +68,7 @@ async fn other_errors_and_wrong_options_stop_the_copy() {
         ("(default 'D') where a > 0", "", "0A000"),
     ] {
         assert_eq!(
-            copy(&mut session, options, data).await.unwrap_err().state.0,
+            copy(&mut session, options, data).await.unwrap_err().state.as_str(),
             state,
             "{options}"
         );

@@ -29,7 +29,7 @@ fn text_has_numeric_escapes() {
     let wanted = ["AA\u{4}g", "xg8", "äö"].map(|value| Some(value.to_owned()));
     assert_eq!(values.unwrap(), wanted);
     for text in ["\\xff", "\\0", "\\xc3"] {
-        assert_eq!(split(text, &dialect("text")).unwrap_err().state.0, "22021");
+        assert_eq!(split(text, &dialect("text")).unwrap_err().state.as_str(), "22021");
     }
 }
 
@@ -48,5 +48,5 @@ fn csv_has_quotes_and_nulls() {
     let values = split("1,,\"\",\"a \"\"b\"\", c\"", &dialect("csv")).unwrap();
     let wanted = [Some("1"), None, Some(""), Some("a \"b\", c")];
     assert_eq!(values, wanted.map(|value| value.map(str::to_owned)));
-    assert_eq!(split("\"a", &dialect("csv")).unwrap_err().state.0, "22P04");
+    assert_eq!(split("\"a", &dialect("csv")).unwrap_err().state.as_str(), "22P04");
 }

@@ -182,7 +182,7 @@ async fn renaming_a_column_changes_the_result_type() {
     let by_protocol = session.execute("", 0, true, &mut output).await.unwrap_err();
     session.sync().await.unwrap();
     for error in [run(&mut session, "execute p").await.unwrap_err(), by_protocol] {
-        assert_eq!(error.state.0, "0A000");
+        assert_eq!(error.state.as_str(), "0A000");
         assert_eq!(error.message, "cached plan must not change result type");
         let routine = error.object.and_then(|object| object.routine);
         assert_eq!(routine.as_deref(), Some("RevalidateCachedQuery"));

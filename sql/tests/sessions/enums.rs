@@ -67,7 +67,7 @@ async fn a_label_that_is_rolled_back_is_gone() {
     ok(&mut one, "rollback").await;
     for session in [&mut one, &mut two] {
         let error = run(session, "insert into t values ('happy')").await.unwrap_err();
-        assert_eq!(error.state.0, "22P02");
+        assert_eq!(error.state.as_str(), "22P02");
     }
     assert_eq!(ok(&mut two, "select enum_range(null::mood)").await, ["{sad}", "SELECT 1"]);
 }

@@ -48,6 +48,9 @@ async fn sizes_are_those_of_keys_and_values() {
     for (wrong, state) in
         [("pg_database_size('none')", "3D000"), ("pg_relation_size('t', 'x')", "22023")]
     {
-        assert_eq!(run(&mut one, &format!("select {wrong}")).await.unwrap_err().state.0, state);
+        assert_eq!(
+            run(&mut one, &format!("select {wrong}")).await.unwrap_err().state.as_str(),
+            state
+        );
     }
 }

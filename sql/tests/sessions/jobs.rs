@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use txn_testing::{CrashableScope, LocalCluster};
 
 use super::schema::{large, lock_row};
-use super::{crashable, engine, new_session, ok, pause, rows, run, session};
+use super::{code_of, crashable, engine, new_session, ok, pause, rows, run, session};
 
 /// A node that can crash, and a statement that runs there.
 pub(super) fn on_mortal_node(
@@ -148,19 +148,22 @@ async fn a_job_is_paused_resumed_and_canceled() {
             paused.1 == "paused" && youngest(&mut one).await == paused && !client.is_finished()
         );
         ok(&mut one, &format!("{end} job {id}")).await;
-        let output = client.await.unwrap().map_err(|error| error.state.0);
+        let output = client.await.unwrap().map_err(|error| code_of(error.state));
         let (status, expected) = match end {
             "resume" => ("succeeded", Ok(vec!["CREATE INDEX".to_owned()])),
             _ => ("canceled", Err("57014")),
         };
         assert_eq!((output, youngest(&mut one).await.1.as_str()), (expected, status));
-        assert_eq!(run(&mut one, &format!("pause job {id}")).await.unwrap_err().state.0, "55000");
+        assert_eq!(
+            run(&mut one, &format!("pause job {id}")).await.unwrap_err().state.as_str(),
+            "55000"
+        );
         assert_eq!(ok(&mut one, &format!("show job {id}")).await.len(), 2);
     }
     agrees(&mut one, "b between 0 and 9999", "b + 0 >= 0").await;
     ok(&mut one, "create table j (); create role other; set role other").await;
     assert_eq!(ok(&mut one, "show jobs").await, ["SHOW"]);
-    assert_eq!(run(&mut one, "cancel job 1").await.unwrap_err().state.0, "42704");
+    assert_eq!(run(&mut one, "cancel job 1").await.unwrap_err().state.as_str(), "42704");
 }
 
 /// Deleting a duplicate ahead of the backfill must keep the already indexed row's entry.
@@ -175,7 +178,7 @@ async fn deleting_a_duplicate_keeps_the_other_rows_index_entry() {
     let client = begin(&here, "create unique index by_job on t (c)");
     pause(1_000).await;
     assert_eq!(
-        run(&mut one, "update t set a = -1 where a = 1393").await.unwrap_err().state.0,
+        run(&mut one, "update t set a = -1 where a = 1393").await.unwrap_err().state.as_str(),
         "23505"
     );
     ok(&mut one, "delete from t where a in (1391, 1393); update t set c = 'x' where a = 1392")
@@ -200,7 +203,7 @@ async fn columns_come_go_and_change_beside_writers_and_a_job() {
         ok(&mut one, "alter table t add e text not null default 'e'").await;
         ok(&mut one, "alter table t drop d").await;
         assert_eq!(
-            run(&mut one, "alter table t alter b type bigint").await.unwrap_err().state.0,
+            run(&mut one, "alter table t alter b type bigint").await.unwrap_err().state.as_str(),
             "55006"
         );
         drop(lock);
@@ -228,13 +231,13 @@ async fn a_constraint_that_a_row_violates_is_not_added() {
         let error =
             run(&mut one, &format!("alter table t add constraint k {what}")).await.unwrap_err();
         assert_eq!(
-            (error.state.0, error.object.and_then(|of| of.constraint).as_deref()),
+            (error.state.as_str(), error.object.and_then(|of| of.constraint).as_deref()),
             (state, Some("k"))
         );
         assert!(validity(&mut one, "k").await.is_empty() && youngest(&mut one).await.1 == "failed");
         ok(&mut one, &format!("alter table t add constraint k {what} not valid")).await;
         assert_eq!(
-            run(&mut one, "alter table t validate constraint k").await.unwrap_err().state.0,
+            run(&mut one, "alter table t validate constraint k").await.unwrap_err().state.as_str(),
             state
         );
         assert_eq!(validity(&mut one, "k").await, ["f"]);
@@ -262,9 +265,12 @@ async fn a_validation_goes_on_after_a_crash_and_keeps_its_table_as_it_is() {
     validator.crash();
     let (_, status, rows) = youngest(&mut one).await;
     assert_eq!((status.as_str(), rows), ("running", 500));
-    assert_eq!(run(&mut one, "insert into t values (0, -1)").await.unwrap_err().state.0, "23514");
     assert_eq!(
-        run(&mut one, "alter table t drop constraint k").await.unwrap_err().state.0,
+        run(&mut one, "insert into t values (0, -1)").await.unwrap_err().state.as_str(),
+        "23514"
+    );
+    assert_eq!(
+        run(&mut one, "alter table t drop constraint k").await.unwrap_err().state.as_str(),
         "55006"
     );
     comes_to(&mut one, "succeeded").await;
@@ -296,7 +302,7 @@ async fn a_foreign_key_is_added_under_deletes() {
             }
             pause(20).await;
         }
-        let added = client.await.unwrap().map(|_| ()).map_err(|error| error.state.0);
+        let added = client.await.unwrap().map(|_| ()).map_err(|error| code_of(error.state));
         let orphans =
             ok(&mut one, "select count(*) > 0 from t left join p using (b) where p.b is null")
                 .await;

@@ -1,9 +1,9 @@
-//! Tests that the definitions of types stay in memory exactly while something uses them.
+//! Tests that loaded definitions stay in memory exactly while something uses them.
 
 use std::pin::pin;
 
+use sql::accounts::{Charge, MAX_ROLE_BYTES, Payer};
 use sql::error::SqlError;
-use sql::interner::{MAX_ROLE_BYTES, Payer};
 use sql::loaded::Holder;
 use sql::types::{CompositeType, SqlType};
 use txn_testing::LocalCluster;
@@ -53,11 +53,43 @@ async fn dropped_types_are_freed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn dropped_functions_and_collations_are_freed() {
+    let engine = engine(&LocalCluster::new());
+    let (mut client, account) = new_role(&engine, "definer", 500).await;
+    // This leaves room for a few rounds, since a cached plan outlives the objects that it uses.
+    let _filler = account.within(|| Charge::new(MAX_ROLE_BYTES - (24 << 10))).unwrap();
+    let baseline = account.used();
+    for round in 0..40 {
+        let default = format!("{round:x<1000}");
+        for statement in [
+            format!(
+                "CREATE FUNCTION f(v text DEFAULT '{default}') RETURNS text
+                LANGUAGE plpgsql AS 'BEGIN RETURN v; END'"
+            ),
+            "CREATE COLLATION digits (provider = icu, locale = 'en-u-kn-true')".to_owned(),
+            "CREATE TABLE t (id int PRIMARY KEY, v text COLLATE digits)".to_owned(),
+            "INSERT INTO t VALUES (1, 'a10'), (2, 'a9')".to_owned(),
+        ] {
+            ok(&mut client, &statement).await;
+        }
+        assert_eq!(ok(&mut client, "SELECT min(v) FROM t").await[0], "a9");
+        assert_eq!(ok(&mut client, "SELECT f()").await[0], default);
+        assert!(account.used() > baseline + 1_000, "definitions are charged while in use");
+        ok(&mut client, "DROP TABLE t; DROP COLLATION digits; DROP FUNCTION f").await;
+        for statement in FORGET {
+            ok(&mut client, statement).await;
+        }
+        // A full account would evict the cached plans, and so hide a slow leak.
+        assert!(account.used() < baseline + (16 << 10), "round {round}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_share_recovers_when_the_statement_ends() {
     let engine = engine(&LocalCluster::new());
     let (mut client, account) = new_role(&engine, "shapes", 300).await;
     let filler = MAX_ROLE_BYTES - (64 << 10);
-    account.within(|| sql::interner::intern("shapes", || Ok(((), filler)))).unwrap();
+    let _filler = account.within(|| Charge::new(filler)).unwrap();
     let baseline = account.used();
     // Each shape also becomes a parameter of a cached plan.
     let shapes = |count: usize| {
@@ -105,7 +137,10 @@ async fn a_freed_type_gives_an_error_until_it_is_loaded_again() {
     holder.release();
     assert_eq!(payer.used(), 0);
     holder.scope(payer).charge(pin!(load("another"))).await.unwrap();
-    assert_eq!(holder.scope(payer).charge(pin!(field())).await.unwrap_err().state.0, "XX000");
+    assert_eq!(
+        holder.scope(payer).charge(pin!(field())).await.unwrap_err().state.as_str(),
+        "XX000"
+    );
     holder.scope(payer).charge(pin!(load("freed"))).await.unwrap();
     assert_eq!(holder.scope(payer).charge(pin!(field())).await.unwrap(), "freed");
 }

@@ -20,7 +20,7 @@ async fn three() -> [Session; 3] {
 async fn state_of(session: &mut Session, text: &str) -> String {
     match run(session, text).await {
         Ok(_) => "00000".into(),
-        Err(error) => error.state.0.into(),
+        Err(error) => error.state.as_str().into(),
     }
 }
 
@@ -41,7 +41,7 @@ async fn a_wait_ends_with_the_lock_or_with_a_timeout_that_was_asked_for() {
     let began = Instant::now();
     let error = run(&mut one, "update t set n = 2 where a = 1").await.unwrap_err();
     assert_eq!(
-        (error.state.0, &error.message[..]),
+        (error.state.as_str(), &error.message[..]),
         ("55P03", "canceling statement due to lock timeout")
     );
     assert!((1_500..1_600).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
@@ -93,7 +93,7 @@ async fn a_deadlock_ends_one_block_at_once() {
     );
     first.unwrap();
     let error = second.unwrap_err();
-    assert_eq!((error.state.0, &error.message[..]), ("40P01", "deadlock detected"));
+    assert_eq!((error.state.as_str(), &error.message[..]), ("40P01", "deadlock detected"));
     assert_eq!(error.detail.unwrap().lines().count(), 2);
     assert!(began.elapsed() < Duration::from_millis(200), "{:?}", began.elapsed());
     assert_eq!(two.status(), TxnStatus::Failed);

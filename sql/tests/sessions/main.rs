@@ -99,7 +99,10 @@ async fn a_portal_returns_its_rows_in_batches() {
     session.sync().await.unwrap();
     assert_eq!(session.status(), TxnStatus::Idle);
     // The portal ended with its transaction, the statement lives on.
-    assert_eq!(session.execute("p", 0, false, &mut output).await.unwrap_err().state.0, "34000");
+    assert_eq!(
+        session.execute("p", 0, false, &mut output).await.unwrap_err().state.as_str(),
+        "34000"
+    );
     session.bind("", "s", &[Value::Binary(vec![0, 0, 0, 5].into())]).await.unwrap();
     let mut output = Transcript::default();
     session.execute("", 0, false, &mut output).await.unwrap();
@@ -115,7 +118,7 @@ async fn a_batch_is_one_transaction() {
     for value in ["1", "2", "2"] {
         session.bind("", "i", &[text(value)]).await.unwrap();
         if let Err(error) = session.execute("", 0, false, &mut output).await {
-            assert_eq!((value, error.state.0), ("2", "23505"));
+            assert_eq!((value, error.state.as_str()), ("2", "23505"));
         }
     }
     session.sync().await.unwrap();
@@ -151,7 +154,10 @@ async fn copy_takes_and_gives_lines() {
     session.simple_query("copy t from stdin", &mut output).await.unwrap();
     let error = session.copy_data(b"4\tx\ty\n").await.unwrap_err();
     let context = error.object.and_then(|object| object.context);
-    assert_eq!((error.state.0, context.as_deref()), ("22P04", Some("COPY t, line 1: \"4\tx\ty\"")));
+    assert_eq!(
+        (error.state.as_str(), context.as_deref()),
+        ("22P04", Some("COPY t, line 1: \"4\tx\ty\""))
+    );
     assert_eq!(ok(&mut session, "select count(*) from t").await, ["3", "SELECT 1"]);
 }
 
@@ -170,7 +176,7 @@ async fn conflicts_are_retried_while_nobody_has_seen_anything() {
     ok(&mut one, "insert into t values (3, 1)").await;
     ok(&mut two, "insert into t values (4, 1)").await;
     ok(&mut one, "commit").await;
-    assert_eq!(run(&mut two, "commit").await.unwrap_err().state.0, "40001");
+    assert_eq!(run(&mut two, "commit").await.unwrap_err().state.as_str(), "40001");
     assert_eq!(two.status(), TxnStatus::Idle);
     // Increments of one row from many sessions all count.
     let tasks = (0..10).map(|_| {
@@ -238,15 +244,15 @@ async fn a_prepared_statement_is_planned_anew_when_what_it_names_has_changed() {
     assert_eq!(execute(&mut one, "s").await.unwrap(), ["10", "SELECT 1"]);
     ok(&mut one, "rollback").await;
     ok(&mut two, "alter table t drop column n").await;
-    assert_eq!(execute(&mut one, "s").await.unwrap_err().state.0, "42703");
+    assert_eq!(execute(&mut one, "s").await.unwrap_err().state.as_str(), "42703");
     ok(&mut two, "alter table t add column n text default 'x'").await;
-    assert_eq!(execute(&mut one, "s").await.unwrap_err().state.0, "0A000");
+    assert_eq!(execute(&mut one, "s").await.unwrap_err().state.as_str(), "0A000");
     // Names resolve with the current search path.
     ok(&mut one, "set search_path to information_schema").await;
     one.parse("p", "select count(*) > 0 from schemata", &[]).await.unwrap();
     assert_eq!(execute(&mut one, "p").await.unwrap(), ["t", "SELECT 1"]);
     ok(&mut one, "set search_path to public").await;
-    assert_eq!(execute(&mut one, "p").await.unwrap_err().state.0, "42P01");
+    assert_eq!(execute(&mut one, "p").await.unwrap_err().state.as_str(), "42P01");
 }
 
 /// A point read in the steady state is one request: its table's descriptor is leased.
@@ -290,14 +296,14 @@ async fn a_cancelled_statement_fails_its_block() {
         let timeout = tokio::time::timeout(Duration::from_millis(100), waits).await;
         assert!(timeout.is_err(), "it waits for the other's lock");
     }
-    assert_eq!(two.cancelled().state.0, "57014");
+    assert_eq!(two.cancelled().state.as_str(), "57014");
     assert_eq!(two.status(), TxnStatus::Failed);
     ok(&mut two, "rollback").await;
     ok(&mut one, "commit").await;
     ok(&mut two, "set statement_timeout = '50ms'").await;
     ok(&mut one, "begin; update t set n = 3 where a = 1").await;
     let error = run(&mut two, "update t set n = 2 where a = 1").await.unwrap_err();
-    assert_eq!(error.state.0, "57014");
+    assert_eq!(error.state.as_str(), "57014");
     assert_eq!(two.status(), TxnStatus::Idle);
 }
 
@@ -318,7 +324,7 @@ async fn a_cancelled_commit_ends_its_block() {
         let commit = run(&mut session, "commit");
         assert!(tokio::time::timeout(Duration::from_millis(100), commit).await.is_err());
     }
-    assert_eq!(session.cancelled().state.0, "57014");
+    assert_eq!(session.cancelled().state.as_str(), "57014");
     assert_eq!(session.status(), TxnStatus::Idle);
     cluster.set_apply_delay(Duration::ZERO);
     pause(60_000).await;

@@ -151,7 +151,7 @@ async fn a_conflict_names_what_the_role_may_read() {
         ok(&mut admin, "UPDATE t SET n = (SELECT count(*) FROM t) WHERE id = 7").await;
         let error = run(&mut client, "INSERT INTO t VALUES (0); COMMIT").await.unwrap_err();
         let expected = format!("a concurrent transaction changed data that was read{shown}");
-        assert_eq!((error.state.0, error.detail), ("40001", Some(expected)));
+        assert_eq!((error.state.as_str(), error.detail), ("40001", Some(expected)));
         assert_eq!(error.object.unwrap().table.is_none(), shown.is_empty());
         ok(&mut client, "ROLLBACK").await;
     }

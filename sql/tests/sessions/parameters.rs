@@ -10,7 +10,7 @@ async fn call(session: &mut Session, values: &[Value]) -> String {
         error => error,
     };
     session.sync().await.expect("syncs");
-    result.map_or_else(|error| error.state.0.to_owned(), |()| output.lines.remove(0))
+    result.map_or_else(|error| error.state.as_str().to_owned(), |()| output.lines.remove(0))
 }
 
 async fn prepare(session: &mut Session, query: &str, types: &[&str]) {
@@ -49,7 +49,10 @@ async fn declared_user_types_are_used() {
         prepare(&mut session, query, &[ty]).await;
         assert_eq!(call(&mut session, &[text(value)]).await, expected, "{ty}: {query}");
     }
-    assert_eq!(session.parse("", "select $1", &[999_999]).await.unwrap_err().state.0, "42704");
+    assert_eq!(
+        session.parse("", "select $1", &[999_999]).await.unwrap_err().state.as_str(),
+        "42704"
+    );
 }
 
 #[tokio::test(start_paused = true)]

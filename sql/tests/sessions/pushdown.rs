@@ -9,7 +9,7 @@ use txn::db::{Config, Db};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, pause, run, session, state};
+use super::{code_of, engine, ok, pause, run, session, state};
 
 /// Returns two sessions, and a table `t` with the keys 1 to `rows`.
 async fn numbers(rows: usize) -> (Arc<LocalCluster>, Session, Session) {
@@ -37,7 +37,7 @@ async fn check(client: &mut Session, query: &str) {
     let mut results = Vec::new();
     for mode in ["off", "always", "always"] {
         ok(client, &format!("set scan_pushdown = {mode}")).await;
-        results.push(run(client, query).await.map_err(|error| error.state.0));
+        results.push(run(client, query).await.map_err(|error| code_of(error.state)));
     }
     assert!(results.iter().all(|result| *result == results[0]), "{query}: {results:?}");
     assert!(matches!(results[0], Ok(_) | Err("22012" | "22003")), "{query}: {results:?}");

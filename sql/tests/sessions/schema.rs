@@ -16,7 +16,8 @@ use txn::db::{Config, Db, Txn, TxnOptions};
 use txn_testing::{CrashableScope, LocalCluster};
 
 use super::{
-    configured, engine, engine_over, new_session, ok, pause, run, session, sessions_on_two_nodes,
+    code_of, configured, engine, engine_over, new_session, ok, pause, run, session,
+    sessions_on_two_nodes,
 };
 
 /// Time limit for an unblocked change: schema lock polling and a few requests.
@@ -86,7 +87,7 @@ async fn a_reader_outlives_its_lease_only_if_the_table_is_unchanged() {
     assert_eq!(ok(&mut reader, query).await, ["1", "SELECT 1"]);
     ok(&mut changer, "drop index t_b").await;
     ok(&mut changer, "insert into t values (2, 7)").await;
-    assert_eq!(run(&mut reader, query).await.map_err(|error| error.state.0), Err("40001"));
+    assert_eq!(run(&mut reader, query).await.map_err(|error| code_of(error.state)), Err("40001"));
 }
 
 /// Every node holds an idle lease on the table.
@@ -208,7 +209,7 @@ async fn a_change_in_a_block_is_rolled_back() {
     });
     waited.unwrap();
     assert_eq!(ok(&mut one, "select a, b from t where b = 1 order by a").await.len(), 3);
-    assert_eq!(run(&mut one, "select c from t").await.unwrap_err().state.0, "42703");
+    assert_eq!(run(&mut one, "select c from t").await.unwrap_err().state.as_str(), "42703");
 }
 
 /// Timeouts bound both waits for a change and waits by it.
@@ -223,7 +224,7 @@ async fn lock_timeout_and_statement_timeout_end_the_waits() {
         ok(&mut one, &format!("set {setting} = '1s'")).await;
         let begun = Instant::now();
         let error = run(&mut one, "alter table t add b int").await.unwrap_err();
-        assert_eq!(error.state.0, state);
+        assert_eq!(error.state.as_str(), state);
         assert!(begun.elapsed() >= Duration::from_secs(1) && begun.elapsed() < SHORT);
         ok(&mut one, &format!("reset {setting}")).await;
     }
@@ -231,7 +232,7 @@ async fn lock_timeout_and_statement_timeout_end_the_waits() {
     ok(&mut one, "begin; alter table t add b int").await;
     for (setting, state) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
         ok(&mut two, &format!("set {setting} = '1s'")).await;
-        assert_eq!(run(&mut two, "select * from t").await.unwrap_err().state.0, state);
+        assert_eq!(run(&mut two, "select * from t").await.unwrap_err().state.as_str(), state);
         ok(&mut two, &format!("reset {setting}")).await;
     }
     ok(&mut one, "commit").await;
@@ -276,14 +277,14 @@ async fn a_large_unique_index_with_duplicates_is_refused() {
         ["create unique index t_b on t (b)", "alter table t add constraint t_b unique (b)"]
     {
         let error = run(&mut one, change).await.unwrap_err();
-        assert_eq!(error.state.0, "23505");
+        assert_eq!(error.state.as_str(), "23505");
         assert_eq!(error.message, "could not create unique index \"t_b\"");
         assert!(error.detail.is_some_and(|detail| detail.ends_with(" is duplicated.")));
     }
     ok(&mut one, "create index t_b on t (b)").await;
     ok(&mut one, "alter table t add constraint t_c unique (c)").await;
     let error = run(&mut one, "insert into t values (0, 0, 'x7')").await.unwrap_err();
-    assert_eq!(error.state.0, "23505");
+    assert_eq!(error.state.as_str(), "23505");
     assert_eq!(ok(&mut one, "select count(*) from t where b = 5").await, ["2", "SELECT 1"]);
 }
 
@@ -300,7 +301,7 @@ async fn writers_maintain_an_index_that_is_being_built() {
         pause(1_000).await;
         let mut three = session(&there);
         let taken = run(&mut three, "insert into t values (0, 0, 'x7')").await.unwrap_err();
-        assert_eq!(taken.state.0, "23505");
+        assert_eq!(taken.state.as_str(), "23505");
         let lines =
             ok(&mut three, "insert into t values (0, 0, 'x7') on conflict do nothing").await;
         assert_eq!(lines, ["INSERT 0 0"]);
@@ -329,11 +330,11 @@ async fn a_failed_block_is_not_waited_for() {
     let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create table t (a int primary key)").await;
     ok(&mut two, "begin; select * from t").await;
-    assert_eq!(run(&mut two, "select 1 / 0").await.unwrap_err().state.0, "22012");
+    assert_eq!(run(&mut two, "select 1 / 0").await.unwrap_err().state.as_str(), "22012");
     let begun = Instant::now();
     ok(&mut one, "alter table t add b int").await;
     ok(&mut one, "begin; alter table t add c int").await;
-    assert_eq!(run(&mut one, "select 1 / 0").await.unwrap_err().state.0, "22012");
+    assert_eq!(run(&mut one, "select 1 / 0").await.unwrap_err().state.as_str(), "22012");
     ok(&mut two, "rollback; alter table t add c int").await;
     assert!(begun.elapsed() < SHORT, "{:?}", begun.elapsed());
     ok(&mut one, "rollback").await;
@@ -354,7 +355,7 @@ async fn a_build_that_is_cancelled_is_undone() {
         pause(1_000).await;
         ok(&mut two, "commit").await;
     });
-    assert_eq!(built.unwrap_err().state.0, "57014");
+    assert_eq!(built.unwrap_err().state.as_str(), "57014");
     drop(lock);
     pause(1_000).await;
     ok(&mut one, "create index t_b on t (c)").await;

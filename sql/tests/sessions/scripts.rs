@@ -36,14 +36,14 @@ async fn submit(session: Arc<Mutex<Session>>, text: String) -> String {
     let result = session.simple_query(&text, &mut output).await;
     let mut lines = output.lines;
     if let Err(error) = result {
-        lines.push(format!("ERROR {}: {}", error.state.0, error.message));
+        lines.push(format!("ERROR {}: {}", error.state.as_str(), error.message));
     }
     // As a connection does it before ReadyForQuery.
     session.wait_for_own_notifications().await;
     while let Some(Notification { channel, payload, .. }) = session.next_notification() {
         lines.push(format!("told on {channel}: {payload}"));
     }
-    lines.extend(session.fatal_error().map(|error| format!("FATAL {}", error.state.0)));
+    lines.extend(session.fatal_error().map(|error| format!("FATAL {}", error.state.as_str())));
     lines.join("\n")
 }
 
@@ -91,7 +91,7 @@ impl World {
                 let session = self.runtime.block_on(session.with_stored_defaults());
                 drop(self.sessions.insert(name.to_owned(), Arc::new(Mutex::new(session))))
             }
-            Err(error) => return format!("FATAL {}: {}", error.state.0, error.message),
+            Err(error) => return format!("FATAL {}: {}", error.state.as_str(), error.message),
         }
         String::new()
     }

@@ -82,7 +82,7 @@ async fn a_role_and_its_databases_have_one_share_of_the_stored_settings() {
         let scope = ["role ann", "database own"][number % 2];
         match run(&mut ann, &set(scope, &format!("s{number}"), 2)).await {
             Ok(_) => stored += 1,
-            Err(error) => assert_eq!(error.state.0, "54000"),
+            Err(error) => assert_eq!(error.state.as_str(), "54000"),
         }
     }
     assert_eq!(stored, 31);

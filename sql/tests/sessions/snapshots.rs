@@ -47,7 +47,7 @@ async fn an_importer_writes_only_rows_that_have_not_changed() {
         .await;
     ok(&mut importer, &format!("{BEGIN}; {import}")).await;
     let error = run(&mut importer, "update t set n = n + 1 where a = 1").await.unwrap_err();
-    assert_eq!(error.state.0, "40001");
+    assert_eq!(error.state.as_str(), "40001");
     let hint = error.hint.unwrap();
     assert!(hint.contains("retried") && hint.contains("default_transaction_isolation"), "{hint}");
     assert_eq!(ok(&mut writer, "select n from t order by a").await[..2], ["10", "2"]);

@@ -97,7 +97,12 @@ pub(crate) async fn ok(session: &mut Session, text: &str) -> Vec<String> {
 
 /// The SQLSTATE of a text that has to fail.
 pub(crate) async fn state(session: &mut Session, text: &str) -> &'static str {
-    run(session, text).await.expect_err(text).state.0
+    code_of(run(session, text).await.expect_err(text).state)
+}
+
+/// Returns a state's code in a form that compares with literals, also within an `Option` or `Result`.
+pub(crate) fn code_of(state: sql::error::SqlState) -> &'static str {
+    state.as_str().to_owned().leak()
 }
 
 /// Returns the first line of a text's output.
@@ -115,7 +120,7 @@ pub(crate) async fn rows(session: &mut Session, query: &str) -> Vec<String> {
 /// Returns the SQLSTATE of a text, or "waits".
 pub(crate) async fn outcome(session: &mut Session, text: &str, millis: u64) -> &'static str {
     match tokio::time::timeout(Duration::from_millis(millis), Box::pin(run(session, text))).await {
-        Ok(result) => result.map_or_else(|error| error.state.0, |_| "00000"),
+        Ok(result) => result.map_or_else(|error| code_of(error.state), |_| "00000"),
         Err(_) => {
             session.cancelled();
             "waits"

@@ -2,7 +2,7 @@
 
 use txn_testing::LocalCluster;
 
-use super::{engine, new_session, ok, run, session};
+use super::{code_of, engine, new_session, ok, run, session};
 
 const SCHEMA: &str = "create type mood as enum ('a', 'b');
     create domain positive as int check (value > 0);
@@ -85,7 +85,7 @@ async fn a_shared_plan_follows_schema_changes_and_privileges() {
         for _ in 0..3 {
             let rows = run(&mut session, "select * from t where id = 1").await;
             let first = rows.as_ref().map(|rows| rows[0].as_str());
-            assert_eq!(first.map_err(|error| error.state.0), expected, "{change}");
+            assert_eq!(first.map_err(|error| code_of(error.state)), expected, "{change}");
         }
     }
 }

@@ -63,9 +63,9 @@ async fn temporary_tables_belong_to_their_transaction() {
     let mut session = new_session();
     ok(&mut session, "begin; create temp table t (a int); insert into t values (1); rollback")
         .await;
-    assert_eq!(run(&mut session, "select * from t").await.unwrap_err().state.0, "42P01");
+    assert_eq!(run(&mut session, "select * from t").await.unwrap_err().state.as_str(), "42P01");
     ok(&mut session, "begin; create temp table t (a int) on commit drop; commit").await;
-    assert_eq!(run(&mut session, "select * from t").await.unwrap_err().state.0, "42P01");
+    assert_eq!(run(&mut session, "select * from t").await.unwrap_err().state.as_str(), "42P01");
     ok(&mut session, "create temp table t (a int) on commit delete rows").await;
     for level in ["read committed", "repeatable read", "serializable"] {
         ok(&mut session, &format!("begin isolation level {level}; insert into t values (1)")).await;

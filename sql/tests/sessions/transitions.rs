@@ -211,7 +211,7 @@ async fn writers_obey_both_forms_and_see_the_first() {
     ] {
         let error = run(&mut one, text).await.expect_err(text);
         assert!(
-            error.state.0 == expected && !format!("{error:?}").contains("\\0"),
+            error.state.as_str() == expected && !format!("{error:?}").contains("\\0"),
             "{text}: {error:?}"
         );
     }
@@ -241,7 +241,7 @@ async fn a_job_makes_no_row_refer_to_a_key_that_is_being_deleted() {
     drop(lock);
     pause(4_000).await;
     ok(&mut one, "commit").await;
-    assert_eq!(client.await.unwrap().unwrap_err().state.0, "23503");
+    assert_eq!(client.await.unwrap().unwrap_err().state.as_str(), "23503");
 }
 
 #[tokio::test(start_paused = true)]

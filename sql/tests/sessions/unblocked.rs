@@ -1,7 +1,7 @@
 //! What the transactions see that a change of a function, a type or a parent did not wait for.
 
 use super::lock_levels::{LONG, pair};
-use super::{ok, outcome, pause, run, state};
+use super::{code_of, ok, outcome, pause, run, state};
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
 
@@ -196,7 +196,7 @@ async fn a_new_child_is_no_phantom() {
         ok(reader, "begin; select count(*) from t").await;
         ok(changer, &format!("begin; select count(*) from log; {add}; commit")).await;
         let end = run(reader, "insert into log values (1); commit").await;
-        assert_eq!(end.map_err(|error| error.state.0), Err("40001"), "{add}");
+        assert_eq!(end.map_err(|error| code_of(error.state)), Err("40001"), "{add}");
     }
 }
 

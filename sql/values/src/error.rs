@@ -3,12 +3,33 @@
 use std::fmt;
 
 /// A five-character SQLSTATE.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SqlState(pub &'static str);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SqlState([u8; 5]);
+
+impl SqlState {
+    /// Returns the state with this code, or XX000 unless the code is five ASCII characters.
+    pub const fn new(code: &str) -> SqlState {
+        match *code.as_bytes() {
+            [a, b, c, d, e] if code.is_ascii() => SqlState([a, b, c, d, e]),
+            _ => SqlState(*b"XX000"),
+        }
+    }
+
+    /// Returns the code.
+    pub fn as_str(&self) -> &str {
+        std::str::from_utf8(&self.0).unwrap_or("XX000")
+    }
+}
+
+impl fmt::Debug for SqlState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SqlState").field(&self.as_str()).finish()
+    }
+}
 
 macro_rules! states {
     ($($(#[$doc:meta])* $name:ident = $code:literal;)*) => {
-        impl SqlState { $($(#[$doc])* pub const $name: SqlState = SqlState($code);)* }
+        impl SqlState { $($(#[$doc])* pub const $name: SqlState = SqlState::new($code);)* }
     };
 }
 
@@ -426,7 +447,7 @@ impl SqlError {
         if let Some(severity) = self.object.as_ref().and_then(|object| object.severity) {
             return severity == "WARNING";
         }
-        !self.state.0.starts_with("00") && !self.state.0.starts_with("42")
+        !self.state.as_str().starts_with("00") && !self.state.as_str().starts_with("42")
     }
 
     /// Creates an internal error, which indicates a bug.
@@ -437,7 +458,7 @@ impl SqlError {
 
 impl fmt::Display for SqlError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.message, self.state.0)
+        write!(f, "{} ({})", self.message, self.state.as_str())
     }
 }
 

@@ -10,8 +10,8 @@ pub mod identifier;
 pub mod secret;
 pub mod stack;
 
+pub mod accounts;
 pub mod encoding;
-pub mod interner;
 pub mod interrupt;
 pub mod loaded;
 pub mod temp;

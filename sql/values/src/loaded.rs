@@ -1,4 +1,4 @@
-//! Definitions of user-defined types, which are freed when nothing uses them.
+//! Definitions of types, collations and function signatures, which are freed when nothing uses them.
 //!
 //! A type is `Copy`, so it cannot own its definition. It has a [`Handle`], and whatever keeps the
 //! type also keeps the definition:
@@ -9,10 +9,11 @@
 //! | A descriptor, plan or prepared statement, in a [`Held`] | What was used to make it |
 //! | A definition | The types in it |
 //! | A value of an enum | Its type |
+//! | A call of a user-defined function, in a [`Loaded`] | Its signature |
 //!
 //! - H1. A handle contains the fingerprint of its definition. It never leads to another one, and is
-//!   valid again when an equal definition is loaded. Function signatures and collated types rely on
-//!   that: they own nothing, and are used only beside a descriptor that does.
+//!   valid again when an equal definition is loaded. Function signatures rely on that: they own
+//!   no types, and are used only beside a descriptor that does.
 //! - H2. Using a handle without an owner is a bug. It unwinds to [`Scope::charge`], which fails the
 //!   statement. No code continues with a substitute.
 //! - H3. No definition is dropped under the table's lock.
@@ -22,16 +23,16 @@ use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::Poll;
 
+use crate::accounts::{Charge, Payer};
 use crate::error::{SqlError, SqlResult};
-use crate::interner::{Charge, Payer, fingerprint};
 
 /// The first OID of an anonymous row type. Real objects never get OIDs in this range.
 pub(crate) const FIRST_ANONYMOUS_OID: u32 = 0xff00_0000;
@@ -61,9 +62,15 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The definition of a kind of user-defined type.
+/// Returns a 128-bit hash under secret keys, so clients cannot construct a collision.
+pub(crate) fn fingerprint(content: impl Hash) -> [u64; 2] {
+    static HASHERS: LazyLock<[RandomState; 2]> = LazyLock::new(Default::default);
+    HASHERS.each_ref().map(|hasher| hasher.hash_one(&content))
+}
+
+/// A definition that a [`Handle`] can refer to.
 pub trait Definition: Any + Send + Sync + Clone + fmt::Debug {
-    /// The OID in `pg_type`.
+    /// The OID of the type or collation.
     fn type_oid(&self) -> u32;
 
     /// The definition of this kind's pseudo-type, such as `anyenum`.
@@ -121,22 +128,22 @@ pub(crate) fn hold(key: Key) {
     }
 }
 
-/// Returns false outside a scope.
-fn give_to_scope(key: Key, entry: &Arc<Erased>) -> bool {
+/// Does nothing outside a scope.
+fn give_to_scope(key: Key, entry: &Arc<Erased>) {
     HOLDER.with_borrow(|holder| {
-        let Some(holder) = holder else { return false };
-        lock(&holder.0).entry(key).or_insert_with(|| Arc::clone(entry));
-        true
-    })
+        if let Some(holder) = holder {
+            lock(&holder.0).entry(key).or_insert_with(|| Arc::clone(entry));
+        }
+    });
 }
 
 /// Returns the definition that `content` identifies, and makes the current scope an owner. If it is
 /// new, `make` returns it and its heap size, and must hold the types in it. Fails with 54000 if the
 /// current account is full.
-pub(crate) fn load<T: Definition>(
+pub fn share<T: Any + Send + Sync>(
     content: impl Hash,
     make: impl FnOnce() -> SqlResult<(T, usize)>,
-) -> SqlResult<Handle<T>> {
+) -> SqlResult<Loaded<T>> {
     let [half, check] = fingerprint((TypeId::of::<T>(), content));
     // The lowest bit distinguishes every key from `PSEUDO`.
     let key = [half as u32 | 1, (half >> 32) as u32];
@@ -151,12 +158,23 @@ pub(crate) fn load<T: Definition>(
             list(key, Arc::new(entry))
         }
     };
-    let found = (*entry).downcast_ref::<Entry<T>>().filter(|found| found.check == check);
-    let found = found.ok_or_else(|| SqlError::internal("two types have the same fingerprint"))?;
-    if !give_to_scope(key, &entry) {
-        lock(&UNSCOPED).entry(key).or_insert_with(|| Arc::clone(&entry));
+    give_to_scope(key, &entry);
+    let found = entry.downcast::<Entry<T>>().ok().filter(|found| found.check == check);
+    found.map(Loaded).ok_or_else(|| SqlError::internal("two definitions have the same fingerprint"))
+}
+
+/// Like [`share`], but returns a handle, which relies on the scope to own the definition.
+pub(crate) fn load<T: Definition>(
+    content: impl Hash,
+    make: impl FnOnce() -> SqlResult<(T, usize)>,
+) -> SqlResult<Handle<T>> {
+    let loaded = share(content, make)?;
+    let handle = loaded.handle();
+    if HOLDER.with_borrow(Option::is_none) {
+        let entry: Arc<Erased> = loaded.0;
+        lock(&UNSCOPED).entry(handle.key).or_insert_with(|| Arc::clone(&entry));
     }
-    Ok(Handle { key, oid: found.definition.type_oid(), kind: PhantomData })
+    Ok(handle)
 }
 
 /// Adds a definition to the table, or returns the equal one that another thread has added.
@@ -186,6 +204,11 @@ impl<T> Handle<T> {
     /// Refers to [`Definition::pseudo`].
     pub(crate) const fn pseudo(oid: u32) -> Self {
         Handle { key: PSEUDO, oid, kind: PhantomData }
+    }
+
+    /// Refers to a definition that has no OID.
+    pub(crate) fn of_key(key: Key) -> Self {
+        Handle { key, oid: 0, kind: PhantomData }
     }
 
     /// The type's OID.
@@ -281,6 +304,19 @@ impl<T: Definition> Loaded<T> {
     /// Returns the handle of the definition.
     pub fn handle(&self) -> Handle<T> {
         Handle { key: self.0.key, oid: self.0.definition.type_oid(), kind: PhantomData }
+    }
+}
+
+impl<T> Loaded<T> {
+    /// Identifies the definition within this process.
+    pub fn fingerprint(&self) -> impl Hash + use<T> {
+        (self.0.key, self.0.check)
+    }
+}
+
+impl<T: PartialEq> PartialEq for Loaded<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.definition == other.0.definition
     }
 }
 

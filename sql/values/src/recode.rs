@@ -41,7 +41,7 @@ pub fn read_binary(ty: SqlType, bytes: &[u8], encoding: Encoding) -> SqlResult<D
 }
 
 fn malformed() -> SqlError {
-    SqlError::new(SqlState("22P03"), "incorrect binary data format")
+    SqlError::new(SqlState::new("22P03"), "incorrect binary data format")
 }
 
 /// Copies a 32-bit word and returns it.

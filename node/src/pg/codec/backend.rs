@@ -235,7 +235,7 @@ fn report(out: &mut BytesMut, tag: u8, severity: &str, error: &SqlError) {
         };
         field(b'S', severity);
         field(b'V', severity);
-        field(b'C', error.state.0);
+        field(b'C', error.state.as_str());
         field(b'M', &error.message);
         let object = error.object.as_deref();
         let optional = [

@@ -157,7 +157,7 @@ impl LoginAudit {
         event = event.with("tls", arrival.tls.as_ref().map_or("none", |tls| tls.version));
         self.log.record(match result {
             Ok(session) => event.with("session", session).with("outcome", "success"),
-            Err(error) => event.with("outcome", "failure").with("sqlstate", error.state.0),
+            Err(error) => event.with("outcome", "failure").with("sqlstate", error.state.as_str()),
         });
     }
 

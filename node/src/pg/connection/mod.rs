@@ -313,7 +313,7 @@ impl From<std::io::Error> for End {
 async fn send_fatal<T: AsyncRead + AsyncWrite + Unpin + Send>(wire: &mut Wire<T>, end: End) {
     let End::Fatal(error) = end else { return };
     // The message may quote a client's text, so it is escaped.
-    tracing::debug!(state = error.state.0, error = ?error.message, "connection ended");
+    tracing::debug!(state = error.state.as_str(), error = ?error.message, "connection ended");
     backend::error_response(&mut wire.writer.out, Severity::Fatal, &error);
     // It may be gone already.
     let _ = wire.shutdown().await;
@@ -420,7 +420,7 @@ where
         let clock = self.clock.clone();
         let (state, text) = match self.session.status() {
             sql::session::TxnStatus::Idle => {
-                (SqlState("57P05"), "terminating connection due to idle-session timeout")
+                (SqlState::new("57P05"), "terminating connection due to idle-session timeout")
             }
             _ => (
                 SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,

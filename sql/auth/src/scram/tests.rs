@@ -37,14 +37,14 @@ fn only_the_normalized_password_is_accepted() {
 #[test]
 fn channel_binding_detects_another_certificate_and_a_downgrade() {
     let attempt = |mechanism, binding| {
-        log_in(verifier(), "pa\u{df}wort IX", mechanism, binding).map_err(|error| error.state.0)
+        log_in(verifier(), "pa\u{df}wort IX", mechanism, binding).map_err(|error| error.state)
     };
     let bound = |data: &[u8]| ChannelBinding::tls_server_end_point(data.to_vec());
     assert_eq!(attempt(PLUS, bound(CERTIFICATE)), Ok(true));
-    assert_eq!(attempt(PLUS, bound(b"another")), Err("28000"));
-    assert_eq!(attempt(PLAIN, ChannelBinding::unrequested()), Err("28000"));
-    assert_eq!(attempt(PLUS, ChannelBinding::unsupported()), Err("08P01"));
-    assert_eq!(attempt(PLAIN, bound(CERTIFICATE)), Err("08P01"));
+    assert_eq!(attempt(PLUS, bound(b"another")), Err(SqlState::new("28000")));
+    assert_eq!(attempt(PLAIN, ChannelBinding::unrequested()), Err(SqlState::new("28000")));
+    assert_eq!(attempt(PLUS, ChannelBinding::unsupported()), Err(SqlState::new("08P01")));
+    assert_eq!(attempt(PLAIN, bound(CERTIFICATE)), Err(SqlState::new("08P01")));
 }
 
 #[test]

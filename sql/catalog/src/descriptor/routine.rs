@@ -4,13 +4,14 @@
 //!   invalidated when one is added.
 //! - G2. Callers see a routine as a [`Function`], like a built-in one.
 
+use std::sync::Arc;
+
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::interner::intern;
 use sql_values::types::SqlType;
 
 use super::{Descriptor, ObjectDefinition};
 use crate::function::{
-    Body, Callable, Function, ParamType, UserAggregate, UserFunction, Volatility,
+    Body, Callable, Function, FunctionRef, ParamType, UserAggregate, UserFunction, Volatility,
 };
 
 /// A function, or a procedure.
@@ -150,14 +151,6 @@ pub fn group_name(function: &str) -> String {
     format!("{function}\0")
 }
 
-/// Owned data that an interned `Function` borrows.
-struct Parts {
-    name: String,
-    args: Vec<ParamType>,
-    columns: Vec<SqlType>,
-    written: UserFunction,
-}
-
 impl RoutineDescriptor {
     /// Returns the parameters that a call supplies. A procedure also takes ignored values for its
     /// OUT parameters.
@@ -190,29 +183,22 @@ impl RoutineDescriptor {
         })
     }
 
-    /// Returns the interned `Function` for this routine. `group` is its descriptor.
-    pub fn function(&self, group: &Descriptor) -> SqlResult<&'static Function> {
-        /// The heap size of a parameter's name and types.
-        const PARAMETER_BYTES: usize = 160;
-        // Interned values are never freed, so the key leaves out the body and the options.
+    /// Returns the signature of this routine. `group` is its descriptor.
+    pub fn function(&self, group: &Descriptor) -> SqlResult<FunctionRef> {
+        // Versions that differ only in the body or the options share a signature.
         let signature = (self.oid, &self.parameters, self.result, &self.aggregate);
         let flags = (self.is_set, self.is_procedure, self.writes, self.strict, self.volatility);
         let content = format!("function {} {} {signature:?} {flags:?}", group.id.0, group.name);
+        FunctionRef::define(content, || self.signature(group))
+    }
+
+    fn signature(&self, group: &Descriptor) -> Function {
         let outputs: Vec<&Parameter> = self.outputs().collect();
         // A function's only OUT parameter is the result itself, and names it.
         let has_fields = outputs.len() > 1 || self.is_procedure;
         let fields = if has_fields { outputs.as_slice() } else { &[] };
-        let parts = Parts {
-            name: group.routine_name().to_owned(),
-            args: self.inputs().map(|parameter| parameter.ty).collect(),
-            columns: fields
-                .iter()
-                .map(|column| match column.ty {
-                    ParamType::Exact(ty) => ty,
-                    _ => SqlType::Unknown,
-                })
-                .collect(),
-            written: UserFunction {
+        let body = match &self.aggregate {
+            None => Body::UserFunction(Arc::new(UserFunction {
                 group: group.id.0,
                 names: self.inputs().map(|parameter| parameter.name.clone()).collect(),
                 defaults: self.inputs().filter_map(|input| input.default.clone()).collect(),
@@ -228,38 +214,33 @@ impl RoutineDescriptor {
                 is_set: self.is_set,
                 is_procedure: self.is_procedure,
                 writes: self.writes,
-            },
-        };
-        // The content spells out row types, which the signature only refers to.
-        let texts = parts.written.defaults.iter().map(String::len).sum::<usize>();
-        let bytes = texts + parts.name.len() + PARAMETER_BYTES * (1 + self.parameters.len());
-        let parts = intern(&content, || Ok((parts, bytes)))?;
-        let body = match &self.aggregate {
-            None => Body::UserFunction(&parts.written),
+            })),
             Some(aggregate) => {
                 let AggregateDescriptor { state, start, step, end, end_takes_all } =
                     aggregate.clone();
                 let group = group.id.0;
                 let folded = UserAggregate { group, state, start, step, end, end_takes_all };
-                let bytes = folded.start.as_ref().map_or(0, String::len);
-                Body::UserAggregate(intern(&content, || Ok((folded, bytes)))?)
+                Body::UserAggregate(Arc::new(folded))
             }
         };
-        let function = Function {
+        let column_type = |column: &&Parameter| match column.ty {
+            ParamType::Exact(ty) => ty,
+            _ => SqlType::Unknown,
+        };
+        Function {
             oid: self.oid,
-            name: &parts.name,
-            args: &parts.args,
+            name: group.routine_name().to_owned().into(),
+            args: self.inputs().map(|parameter| parameter.ty).collect(),
             variadic: self.inputs().any(|input| input.mode == ParameterMode::Variadic),
             result: self.result,
-            columns: &parts.columns,
+            columns: fields.iter().map(column_type).collect(),
             with_values: false,
             with_type: false,
             strict: self.strict,
             volatility: self.volatility,
             body,
             kernel: None,
-        };
-        intern(&content, || Ok((function, 0)))
+        }
     }
 }
 
@@ -310,7 +291,7 @@ mod tests {
     use crate::descriptor::TableId;
 
     #[test]
-    fn replacing_a_body_interns_no_new_function() {
+    fn replacing_a_body_makes_no_new_signature() {
         let group = Descriptor::object(
             TableId(20_000),
             "public",
@@ -337,7 +318,7 @@ mod tests {
             };
             routine.function(&group).unwrap()
         };
-        assert!(std::ptr::eq(function("select 1", false), function("select 2", false)));
+        assert!(std::ptr::eq(&*function("select 1", false), &*function("select 2", false)));
         assert!(function("select 1", true).strict);
     }
 }

@@ -6,7 +6,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;
 use sql_values::types::{Datum, SqlType};
 
-use super::{Cast, EvalContext, Function, Operator};
+use super::{Cast, EvalContext, Function, FunctionRef, Operator};
 
 /// Casts a value, given the source type, the target type and whether the cast is explicit.
 pub type CastValue = fn(&EvalContext<'_>, Datum, SqlType, SqlType, bool) -> SqlResult<Datum>;
@@ -38,8 +38,8 @@ pub struct Builtins {
 /// Functions, operators and casts. Built once; lookups by name give all overloads.
 pub struct Registry {
     functions: BTreeMap<u32, &'static Function>,
-    functions_by_name: BTreeMap<&'static str, Vec<&'static Function>>,
-    members_by_name: BTreeMap<&'static str, Vec<&'static Function>>,
+    functions_by_name: BTreeMap<&'static str, Vec<FunctionRef>>,
+    members_by_name: BTreeMap<&'static str, Vec<FunctionRef>>,
     operators_by_name: BTreeMap<&'static str, Vec<Operator>>,
     casts: BTreeMap<(SqlType, SqlType), Cast>,
     builtins: Builtins,
@@ -53,10 +53,10 @@ impl Registry {
             families.map(|function| (function.oid, function)).collect();
         let mut functions_by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut members_by_name = BTreeMap::new();
-        for function in functions.values() {
+        for &function in functions.values() {
             let is_member = Extension::of_oid(function.oid).is_some();
             let by_name = if is_member { &mut members_by_name } else { &mut functions_by_name };
-            by_name.entry(function.name).or_default().push(*function);
+            by_name.entry(&*function.name).or_default().push(FunctionRef::from(function));
         }
         let mut operators_by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for operator in builtins.operators.iter().copied().flatten() {
@@ -75,12 +75,12 @@ impl Registry {
     }
 
     /// Functions and aggregates of a name, in order of oid, except those of extensions.
-    pub fn functions(&self, name: &str) -> &[&'static Function] {
+    pub fn functions(&self, name: &str) -> &[FunctionRef] {
         self.functions_by_name.get(name).map_or(&[], Vec::as_slice)
     }
 
     /// The functions of a name that belong to an extension. No two extensions share a name.
-    pub fn extension_functions(&self, name: &str) -> &[&'static Function] {
+    pub fn extension_functions(&self, name: &str) -> &[FunctionRef] {
         self.members_by_name.get(name).map_or(&[], Vec::as_slice)
     }
 

@@ -245,7 +245,7 @@ pub async fn validate_batch(
     {
         match validate_at_once(cx, job, &table, constraint).await {
             // Batches need neither much memory nor temporary files.
-            Err(error) if error.state.0.starts_with("53") => {}
+            Err(error) if error.state.as_str().starts_with("53") => {}
             validated => return validated,
         }
     }

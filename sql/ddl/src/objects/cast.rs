@@ -7,7 +7,9 @@ use sql_catalog::descriptor::cast::{Conversion, UserCast, descriptor_name};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights};
 use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId, table_of_row_type};
-use sql_catalog::function::{Body, Callable, CastContext, CastMethod, Function, ParamType};
+use sql_catalog::function::{
+    Body, Callable, CastContext, CastMethod, Function, FunctionRef, ParamType,
+};
 use sql_catalog::system;
 use sql_parse::{CastMethodSpec, CastTypes, CreateCast, DropCast, RoutineKind, RoutineName};
 use sql_statement::context::StatementContext;
@@ -102,7 +104,7 @@ pub(super) async fn find_own(
 async fn find_function(
     cx: &mut StatementContext<'_>,
     wanted: &RoutineName,
-) -> SqlResult<(Callable, &'static Function)> {
+) -> SqlResult<(Callable, FunctionRef)> {
     if let Some((group, oid)) = lookup::find_routine(cx, RoutineKind::Any, wanted).await?
         && let Some(routine) = group.routine(oid)
     {
@@ -117,7 +119,9 @@ async fn find_function(
         all.retain(|function| function.args == types);
     }
     match (all.as_slice(), wanted.name.schema.as_deref()) {
-        (&[only], None | Some("pg_catalog")) => Ok((Callable { group: 0, oid: only.oid }, only)),
+        ([only], None | Some("pg_catalog")) => {
+            Ok((Callable { group: 0, oid: only.oid }, only.clone()))
+        }
         _ => Err(lookup::no_routine(cx, RoutineKind::Function, wanted).await),
     }
 }
@@ -134,7 +138,7 @@ fn is_binary_coercible(from: SqlType, to: SqlType) -> bool {
 
 fn check_function(function: &Function, [source, target]: [SqlType; 2]) -> SqlResult<()> {
     let (is_normal, is_set) = match function.body {
-        Body::UserFunction(written) => (!written.is_procedure, written.is_set),
+        Body::UserFunction(ref written) => (!written.is_procedure, written.is_set),
         Body::Scalar(_) => (true, false),
         Body::Set(..) => (true, true),
         _ => (false, false),
@@ -226,7 +230,7 @@ impl Run for CreateCast {
             CastMethodSpec::Binary => check_binary(cx, types).map(|()| (Conversion::Binary, 0))?,
             CastMethodSpec::Function(name) => {
                 let (callable, function) = find_function(cx, name).await?;
-                check_function(function, types)?;
+                check_function(&function, types)?;
                 (Conversion::Function(callable), function.args.len())
             }
         };

@@ -90,7 +90,7 @@ async fn check_difference(
 ) -> SqlResult<()> {
     let wanted = [ParamType::Exact(subtype); 2];
     let known = sql_functions::registry().functions(&name.name);
-    let mut is_there = known.iter().any(|function| function.args == wanted);
+    let mut is_there = known.iter().any(|function| *function.args == wanted);
     for schema in cx.session.settings.present().schemas_of(name) {
         if let Some(group) = Catalog::of(cx).group(&schema, &name.name).await? {
             let mut own = group.routines().iter();

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{IndexId, TableId};
-use sql_catalog::function::{ExecutorRequest, Function, RequestFn, SizeTarget, UserFunctionCall};
+use sql_catalog::function::{
+    ExecutorRequest, Function, FunctionRef, RequestFn, SizeTarget, UserFunctionCall,
+};
 use sql_plan::Expr;
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
@@ -71,7 +73,7 @@ impl Evaluator<'_> {
     pub(super) fn written<'e>(
         &self,
         call: &'e Expr,
-        function: &'static Function,
+        function: &FunctionRef,
         args: &'e [Expr],
         ty: SqlType,
         row: &[Datum],
@@ -84,7 +86,8 @@ impl Evaluator<'_> {
         if function.strict && args.iter().any(Datum::is_null) {
             return Ok(Datum::Null);
         }
-        let call_of = UserFunctionCall { function, args, types, result: vec![ty] };
+        let call_of =
+            UserFunctionCall { function: function.clone(), args, types, result: vec![ty] };
         Err(Stop::Request(call, ExecutorRequest::Written(Box::new(call_of))))
     }
 }

@@ -122,7 +122,7 @@ pub(super) fn announce_nextval(mut expr: &Expr, rows: usize, run: &Run<'_>) {
     while let Expr::Call { function, args, .. } = expr
         && let [argument] = args.as_slice()
     {
-        if let ("nextval", Expr::Const(Datum::Oid(id), _)) = (function.name, argument) {
+        if let ("nextval", Expr::Const(Datum::Oid(id), _)) = (&*function.name, argument) {
             run.ctx.sequences.announce(TableId(*id), rows as u64);
         }
         expr = argument;

@@ -41,7 +41,12 @@ impl TableFunction {
                 before += slots;
                 self.rows.push(Some(match function.body {
                     Body::UserFunction(_) => {
-                        let call = UserFunctionCall { function, args, types: given, result };
+                        let call = UserFunctionCall {
+                            function: function.clone(),
+                            args,
+                            types: given,
+                            result,
+                        };
                         written(call, run).await?
                     }
                     _ if unnests_one_field(function, &given, &result) => {
@@ -112,7 +117,8 @@ fn only_field(row: Row) -> Row {
 async fn written(call: UserFunctionCall, run: &mut Run<'_>) -> SqlResult<SetRows> {
     if call.function.strict && call.args.iter().any(Datum::is_null) {
         // A set-returning function yields no rows. Any other yields one NULL.
-        let is_set = matches!(call.function.body, Body::UserFunction(written) if written.is_set);
+        let is_set =
+            matches!(call.function.body, Body::UserFunction(ref written) if written.is_set);
         return Ok(Box::new((!is_set).then(|| Ok(vec![Datum::Null])).into_iter()));
     }
     let values = run.call_function(call).await?;

@@ -164,7 +164,7 @@ impl WireExpr {
         Some(match Kind::try_from(self.kind).ok()? {
             Kind::Const => Expr::Const(ty.adopt(decode_datum(&self.value).ok()?), ty),
             Kind::Slot => Expr::Slot(self.number as usize, ty),
-            Kind::Call => Expr::Call { function: function()?, args: args.collect(), ty },
+            Kind::Call => Expr::Call { function: function()?.into(), args: args.collect(), ty },
             Kind::Cast => Expr::Cast { input: args.next()?.into(), ty, explicit: self.number == 1 },
             Kind::And => Expr::And(args.collect()),
             Kind::Or => Expr::Or(args.collect()),

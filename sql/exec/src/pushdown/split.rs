@@ -91,8 +91,9 @@ impl Splitter<'_> {
             return None;
         }
         let (functions, ty) = (self.functions, call.ty);
-        let apply = |oid, args| Some(Expr::Call { function: functions.function(oid)?, args, ty });
-        match call.function.name {
+        let apply =
+            |oid, args| Some(Expr::Call { function: functions.function(oid)?.into(), args, ty });
+        match &*call.function.name {
             "count" => {
                 let total = self.total(call, call.function.oid, SqlType::Int8)?;
                 let zero = Expr::Const(Datum::Int8(0), ty);
@@ -104,8 +105,7 @@ impl Splitter<'_> {
                 apply(NUMERIC_DIV, vec![self.sum(call)?, self.total(call, COUNT, SqlType::Int8)?])
             }
             "min" | "max" | "bool_and" | "bool_or" | "every" => {
-                let registered = functions.function(call.function.oid);
-                let function = registered.filter(|it| std::ptr::eq(*it, call.function))?;
+                let function = call.function.built_in()?;
                 self.add(call, (function.oid, ty), (function, ty))
             }
             _ => None,
@@ -150,7 +150,13 @@ impl Splitter<'_> {
         if known.is_none() {
             let args = vec![Expr::Slot(slot, partial_ty)];
             self.wire.calls.push(wire);
-            self.merges.push(AggregateCall { function, args, filter: None, ty, ..call.clone() });
+            self.merges.push(AggregateCall {
+                function: function.into(),
+                args,
+                filter: None,
+                ty,
+                ..call.clone()
+            });
         }
         Some(Expr::Slot(slot, ty))
     }

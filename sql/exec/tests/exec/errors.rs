@@ -29,7 +29,7 @@ fn errors_of_the_transaction_keep_their_codes() {
         TxnError::Invalid("a bug".into()),
         TxnError::Stopped(kv::failure::Failure::new(kv::failure::FailureKind::DiskFull, "full")),
     ] {
-        assert_eq!(from_txn(error.clone()).state.0, error.sqlstate());
+        assert_eq!(from_txn(error.clone()).state.as_str(), error.sqlstate());
     }
 }
 

@@ -7,7 +7,7 @@ use super::support::*;
 
 pub(super) fn aggregate(oid: u32, args: Vec<Expr>) -> AggregateCall {
     let (distinct, filter, order, ty) = (false, None, vec![], SqlType::Int8);
-    AggregateCall { function: function(oid), args, distinct, filter, order, ty, fold: None }
+    AggregateCall { function: function(oid).into(), args, distinct, filter, order, ty, fold: None }
 }
 
 const LEFT: &[&[Option<i32>]] =

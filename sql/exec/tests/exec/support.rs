@@ -215,7 +215,7 @@ pub(crate) fn call(oid: u32, left: Expr, right: Expr) -> Expr {
         ADD | DIV | 141 | 181 => SqlType::Int4,
         _ => SqlType::Bool,
     };
-    Expr::Call { function: function(oid), args: vec![left, right], ty }
+    Expr::Call { function: function(oid).into(), args: vec![left, right], ty }
 }
 
 /// Builds a Values node of integers. `None` is NULL.

@@ -67,7 +67,7 @@ async fn output_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String>
     let second = run(txn, false).await;
     txn.release(savepoint).unwrap();
     assert_eq!(first, second, "by operators, then directly: {text}");
-    second.unwrap_or_else(|error| vec![format!("{} {}", error.state.0, error.message)])
+    second.unwrap_or_else(|error| vec![format!("{} {}", error.state.as_str(), error.message)])
 }
 
 async fn output(txn: &mut Txn, text: &str) -> Vec<String> {

@@ -85,7 +85,7 @@ fn error(state: SqlState, text: impl Into<String>) -> SqlError {
 
 /// True for data exceptions, which make a predicate unknown and are suppressed in silent mode.
 pub(super) fn is_of_data(error: &SqlError) -> bool {
-    error.state.0.starts_with("22")
+    error.state.as_str().starts_with("22")
 }
 
 fn document(write: impl FnOnce(&mut Writer)) -> SqlResult<Document> {

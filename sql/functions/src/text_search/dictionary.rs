@@ -163,7 +163,7 @@ fn invalid(text: String) -> SqlError {
 }
 
 fn no_file(kind: &str, name: &str) -> SqlError {
-    SqlError::new(SqlState("F0000"), format!("{kind} file \"{name}\" does not exist"))
+    SqlError::new(SqlState::new("F0000"), format!("{kind} file \"{name}\" does not exist"))
         .hint("Only the built-in files are available.")
 }
 

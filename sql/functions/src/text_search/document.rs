@@ -219,7 +219,7 @@ fn of_array(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     for word in array(args, 0)?.iter().map(optional_text) {
         match word {
             None => return refused(SqlState::NULL_VALUE_NOT_ALLOWED, "nulls"),
-            Some("") => return refused(SqlState("2200F"), "empty strings"),
+            Some("") => return refused(SqlState::new("2200F"), "empty strings"),
             Some(word) => {
                 ctx.reserve_piece(3 * word.len() + 2 * GROWTH)?;
                 builder.add(word.as_bytes(), None);
@@ -276,5 +276,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
 
 /// `sql-statement` runs the triggers, so this body is reached only by a direct call.
 fn not_a_trigger(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    Err(SqlError::new(SqlState("39P01"), "tsvector_update_trigger: must be called as trigger"))
+    Err(SqlError::new(SqlState::new("39P01"), "tsvector_update_trigger: must be called as trigger"))
 }

@@ -178,7 +178,7 @@ fn values_are_postgresqls() {
         *counts.entry(fields[0].to_owned()).or_insert(0) += 1;
         let found = match answer(&ctx, fields) {
             Ok(text) => text,
-            Err(SqlError { state, message, .. }) => format!("!{} {message}", state.0),
+            Err(SqlError { state, message, .. }) => format!("!{} {message}", state.as_str()),
         };
         if found != *expected {
             wrong.push(format!("{fields:?}\n  expected {expected}\n  found    {found}"));

@@ -13,7 +13,7 @@ fn no_two_functions_share_an_oid() {
     for function in families().into_iter().flatten() {
         assert!(seen.insert(function.oid), "{} {}", function.oid, function.name);
         let args = format!("{:?}", function.args);
-        assert!(signatures.insert((function.name, args)), "{} twice", function.name);
+        assert!(signatures.insert((&*function.name, args)), "{} twice", function.name);
     }
     assert_eq!(seen.len(), registry().all_functions().len());
 }
@@ -24,7 +24,7 @@ fn operators_fit_their_functions() {
     for operator in &operators {
         let function = registry().function(operator.function).expect(operator.name);
         let args: Vec<ParamType> = operator.left.into_iter().chain([operator.right]).collect();
-        assert_eq!(function.args, args, "{} {}", operator.name, operator.oid);
+        assert_eq!(*function.args, args, "{} {}", operator.name, operator.oid);
         assert_eq!(function.result, operator.result);
         assert!(matches!(function.body, Body::Scalar(_)));
         for other in [operator.commutator, operator.negator] {

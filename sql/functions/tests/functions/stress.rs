@@ -144,8 +144,8 @@ fn no_function_exceeds_its_memory_or_outlasts_its_timeout() {
 #[test]
 fn the_check_detects_unreported_memory_and_work() {
     fn fault(body: sql_catalog::function::ScalarFn) -> String {
-        let version = registry().functions("version")[0];
-        check(&Function { body: Body::Scalar(body), ..*version }, &[]).unwrap_or_default()
+        let version = Function::clone(&registry().functions("version")[0]);
+        check(&Function { body: Body::Scalar(body), ..version }, &[]).unwrap_or_default()
     }
     assert!(fault(|_, _| Ok(Datum::text("a".repeat(1 << 20)))).starts_with("made"));
     let spins = fault(|_, _| {

@@ -47,5 +47,5 @@ fn syntax_errors_name_the_offending_token() {
         assert_eq!(Block::read(text).unwrap_err().message, at, "{text}");
     }
     let deep = format!("{}null;{}", "begin ".repeat(200), " end;".repeat(200));
-    assert_eq!(Block::read(&deep).unwrap_err().state.0, "54001");
+    assert_eq!(Block::read(&deep).unwrap_err().state.as_str(), "54001");
 }

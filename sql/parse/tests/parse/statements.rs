@@ -7,7 +7,7 @@ use sql_values::stack::grow_stack;
 
 fn error(text: &str) -> (String, Option<u32>, &'static str) {
     let error = parse(text).expect_err(text);
-    (error.message, error.position, error.state.0)
+    (error.message, error.position, error.state.as_str().to_owned().leak())
 }
 
 #[test]

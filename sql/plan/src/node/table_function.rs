@@ -1,6 +1,6 @@
 //! Set-returning functions.
 
-use sql_catalog::function::Function;
+use sql_catalog::function::FunctionRef;
 use sql_values::types::SqlType;
 
 use crate::Expr;
@@ -21,7 +21,7 @@ pub struct TableFunction {
 #[derive(Clone, Debug, PartialEq)]
 pub struct SetCall {
     /// The function.
-    pub function: &'static Function,
+    pub function: FunctionRef,
     /// Its arguments.
     pub args: Vec<Expr>,
     /// How many slots it gives: one for each of its columns, or a single one with the whole row.

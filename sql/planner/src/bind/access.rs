@@ -378,9 +378,9 @@ pub(super) fn row_fields(levels: &Levels, row: &Expr) -> Option<Vec<Field>> {
             let set = levels.last()?.sets.get(slot - SETS)?;
             let names = match set.function.body {
                 Body::Set(_, names) => names,
-                _ => return fields_of(set.function),
+                _ => return fields_of(&set.function),
             };
-            let types = set_types(set.function, names.len(), &set.args);
+            let types = set_types(&set.function, names.len(), &set.args);
             Some(names.iter().map(|name| (*name).to_owned()).zip(types).collect())
         }
         Expr::Call { function, ty: SqlType::Record, .. } => fields_of(function),
@@ -444,7 +444,7 @@ fn wrong_part(name: &str, wanted: SqlType, from: SqlType, position: Option<u32>)
 
 /// Returns a user-defined function's declared result fields, if any.
 fn fields_of(function: &Function) -> Option<Vec<Field>> {
-    let Body::UserFunction(written) = function.body else { return None };
+    let Body::UserFunction(ref written) = function.body else { return None };
     let fields = written.columns.iter().cloned().zip(function.columns.iter().copied());
     // A single OUT parameter is not a field.
     Some(fields.collect()).filter(|fields: &Vec<Field>| !fields.is_empty())

@@ -1,7 +1,9 @@
 //! Binding of function calls, aggregates and function-like syntax.
 
 use sql_catalog::descriptor::extension::is_recent;
-use sql_catalog::function::{Body, CastContext, CastMethod, Function, ParamType, Registry};
+use sql_catalog::function::{
+    Body, CastContext, CastMethod, Function, FunctionRef, ParamType, Registry,
+};
 use sql_catalog::system;
 use sql_parse::{name, syntax};
 use sql_plan::walk::own_slot;
@@ -328,29 +330,31 @@ impl Binder<'_> {
         }
         let (function, args, ty) = self.any_function(callee, given, position)?;
         match function.body {
-            Body::UserFunction(written) => {
-                self.record_user_call(function, written, false, position)?;
+            Body::UserFunction(ref written) => {
+                self.record_user_call(&function, written, false, position)?;
                 let ty = refresh_row_type(&mut self.resolver, ty)?;
                 if written.is_set {
                     return register_set_call(&mut self.levels, function, args, ty, position);
                 }
-                let inlined = self.inline_scalar(function, written, &args, ty);
+                let inlined = self.inline_scalar(&function, written, &args, ty);
                 let derivation = args.iter().find_map(derivation_of);
                 with_collation(inlined.unwrap_or(Expr::Call { function, args, ty }), derivation)
             }
             Body::Scalar(_) | Body::Request(_) => {
                 let (function, args) = in_collation(&self.resolver, function, args)?;
+                let with_type = function.with_type;
                 let call =
                     fold_constant(&self.resolver, Expr::Call { function, args, ty }, position)?;
-                if function.with_type { self.with_domain_checks(call, ty) } else { Ok(call) }
+                if with_type { self.with_domain_checks(call, ty) } else { Ok(call) }
             }
             Body::Aggregate(_) | Body::UserAggregate(_) => {
                 Err(SqlError::internal("unexpected aggregate in a scalar call"))
             }
-            Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(function, position)),
+            Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(&function, position)),
             Body::Set(..) => {
+                let with_type = function.with_type;
                 let call = register_set_call(&mut self.levels, function, args, ty, position)?;
-                if function.with_type { self.with_domain_checks(call, ty) } else { Ok(call) }
+                if with_type { self.with_domain_checks(call, ty) } else { Ok(call) }
             }
         }
     }
@@ -387,7 +391,7 @@ impl Binder<'_> {
         if SqlType::from_name(name).is_some()
             && self.has_rivals(callee)
             && user_functions(&mut self.resolver, callee)?.iter().any(|own| {
-                [arg.ty(), arg.ty().base()].iter().any(|ty| own.args == [ParamType::Exact(*ty)])
+                [arg.ty(), arg.ty().base()].iter().any(|ty| *own.args == [ParamType::Exact(*ty)])
             })
         {
             return Ok(None);
@@ -494,7 +498,11 @@ impl Binder<'_> {
             }
             None => fold_constant(
                 &self.resolver,
-                Expr::Call { function: equals, args: self.normalize_operands(equals, sides)?, ty },
+                Expr::Call {
+                    function: equals.into(),
+                    args: self.normalize_operands(equals, sides)?,
+                    ty,
+                },
                 position,
             )?,
         };
@@ -531,7 +539,7 @@ impl Binder<'_> {
 
     /// Returns the error for a missing WITHIN GROUP or OVER clause.
     fn incomplete(&self, function: &Function, position: Option<u32>) -> SqlError {
-        let name = function.name;
+        let name = &function.name;
         let text = match function.body {
             Body::OrderedSet(_) => {
                 format!("WITHIN GROUP is required for ordered-set aggregate {name}")
@@ -570,7 +578,7 @@ impl Binder<'_> {
         }
         let distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
         let (function, args, ty) = self.any_function(callee, given, position)?;
-        let fold = self.bind_user_aggregate(function, &args)?;
+        let fold = self.bind_user_aggregate(&function, &args)?;
         for (key, place) in order.iter_mut().zip(places).filter(|_| distinct) {
             // Ignore implicit casts when matching. A polymorphic argument also loses its modifier.
             let own = key.expr.ty();
@@ -589,7 +597,7 @@ impl Binder<'_> {
             };
             key.expr = arg.clone();
         }
-        if distinct && shows_order(function, &args) {
+        if distinct && shows_order(&function, &args) {
             // Feed DISTINCT values in sorted order.
             for arg in args.iter().filter(|arg| !arg.is_volatile()) {
                 if !matches!(arg, Expr::Const(..)) && order.iter().all(|key| key.expr != *arg) {
@@ -648,14 +656,14 @@ impl Binder<'_> {
             };
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
         }
-        if let Body::UserFunction(of_user) = function.body {
+        if let Body::UserFunction(ref of_user) = function.body {
             let is_call = std::mem::take(&mut self.mode.is_call);
-            self.record_user_call(function, of_user, is_call, position)?;
-            let columns = user_function_columns(function, of_user, *row, written);
+            self.record_user_call(&function, of_user, is_call, position)?;
+            let columns = user_function_columns(&function, of_user, *row, written);
             return Ok((Some(function), args, columns.map_err(|error| error.at_if(position))?));
         }
         if let (SqlType::Composite(composite), Body::Set(..) | Body::Scalar(_)) =
-            (ty, function.body)
+            (ty, &function.body)
         {
             let field = |field: &Field| (field.name.to_string(), field.ty);
             let columns: Vec<_> = composite.get().fields.iter().map(field).collect();
@@ -684,7 +692,7 @@ impl Binder<'_> {
                     // A named OUT parameter names the column.
                     [only] => vec![((*only).to_owned(), ty)],
                     names => {
-                        let types = set_types(function, names.len(), &args);
+                        let types = set_types(&function, names.len(), &args);
                         names.iter().map(|n| (*n).to_owned()).zip(types).collect()
                     }
                 };
@@ -705,7 +713,7 @@ impl Binder<'_> {
                 "aggregate functions are not allowed in functions in FROM",
             )
             .at_if(position)),
-            Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(function, position)),
+            Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(&function, position)),
             Body::UserFunction(_) => Err(SqlError::internal("unexpected user-defined function")),
         }
     }
@@ -713,17 +721,17 @@ impl Binder<'_> {
     /// Binds a built-in function in FROM that returns rows with these columns.
     fn function_of_rows(
         &mut self,
-        function: &'static Function,
+        function: FunctionRef,
         args: Vec<Expr>,
         ty: SqlType,
         columns: Vec<(String, SqlType)>,
     ) -> SqlResult<TableFunction> {
-        let ([(_, only)], Body::Scalar(_)) = (columns.as_slice(), function.body) else {
+        let ([(_, only)], Body::Scalar(_)) = (columns.as_slice(), &function.body) else {
             return Ok((Some(function), args, columns));
         };
+        let has_checks = reads_rows(&function);
         let field = Expr::Field(Box::new(Expr::Call { function, args, ty }), 0, *only);
-        let field =
-            if reads_rows(function) { self.with_domain_checks(field, *only)? } else { field };
+        let field = if has_checks { self.with_domain_checks(field, *only)? } else { field };
         Ok((None, vec![field], columns))
     }
 }
@@ -813,7 +821,7 @@ impl Resolver<'_> {
     /// `name(row)` if no such column exists.
     pub(crate) fn is_computed(&mut self, rows: u32, name: &str) -> SqlResult<bool> {
         let callee = Callee::bare(name);
-        let takes_row = |function: &&Function| match function.args {
+        let takes_row = |function: &FunctionRef| match &*function.args {
             [ParamType::Exact(SqlType::Composite(ty))] => ty.oid() == rows,
             _ => false,
         };
@@ -832,7 +840,7 @@ fn is_plain_cast(resolver: &Resolver<'_>, name: &str, from: SqlType, to: SqlType
     // `"char"(x)` names another type than SQL's `char`.
     needs_no_function
         && name != "char"
-        && resolver.functions.functions(name).iter().all(|it| it.args != [ParamType::Exact(from)])
+        && resolver.functions.functions(name).iter().all(|it| *it.args != [ParamType::Exact(from)])
 }
 
 fn star_without_aggregate(name: &str, position: Option<u32>) -> SqlError {
@@ -863,7 +871,7 @@ fn shows_order(function: &Function, args: &[Expr]) -> bool {
 }
 
 /// A call in FROM: the function (unless scalar), its arguments and its columns.
-type TableFunction = (Option<&'static Function>, Vec<Expr>, Vec<(String, SqlType)>);
+type TableFunction = (Option<FunctionRef>, Vec<Expr>, Vec<(String, SqlType)>);
 
 /// Splits a function name into schema and name.
 pub(crate) fn function_name(name: &ast::ObjectName, database: &str) -> SqlResult<Callee> {

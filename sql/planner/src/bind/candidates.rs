@@ -1,6 +1,6 @@
 //! Selects candidate overloads by argument count and names. [`super::resolve`] then matches types.
 
-use sql_catalog::function::{Body, Function, ParamType};
+use sql_catalog::function::{Body, Function, FunctionRef, ParamType};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
@@ -62,7 +62,7 @@ impl CallArguments {
 
 /// A candidate overload.
 pub(crate) struct Candidate {
-    pub(crate) function: &'static Function,
+    pub(crate) function: FunctionRef,
     /// The parameter type for each argument.
     pub(crate) params: Vec<ParamType>,
     /// The parameter position for each argument. Variadic arguments count up from the array's
@@ -88,7 +88,7 @@ pub(crate) fn repeated(function: &Function) -> Option<ParamType> {
 /// argument is missing.
 fn places(function: &Function, count: usize, names: &[String]) -> Option<Vec<usize>> {
     let (known, defaults) = match function.body {
-        Body::UserFunction(written) => (written.names.as_slice(), written.defaults.len()),
+        Body::UserFunction(ref written) => (written.names.as_slice(), written.defaults.len()),
         _ => (&[][..], 0),
     };
     let first = count - names.len();
@@ -105,7 +105,7 @@ fn places(function: &Function, count: usize, names: &[String]) -> Option<Vec<usi
 }
 
 fn candidate(
-    function: &'static Function,
+    function: &FunctionRef,
     count: usize,
     names: &[String],
     is_variadic: bool,
@@ -115,7 +115,7 @@ fn candidate(
     if is_variadic && !function.variadic || !names.is_empty() && element.is_some() {
         return None;
     }
-    let own = function.args;
+    let own = &*function.args;
     // Variadic arguments are either packed into an array or passed individually.
     let more = match element {
         // Variadic expansion does not apply to named arguments.
@@ -130,18 +130,18 @@ fn candidate(
         let mut params = fixed.to_vec();
         params.resize(count, element);
         let (places, repeats) = ((0..count).collect(), repeated(function).is_some());
-        return Some(Candidate { function, params, places, repeats, is_doubled });
+        return Some(Candidate { function: function.clone(), params, places, repeats, is_doubled });
     }
     let places = places(function, count, names)?;
     let params = places.iter().map(|at| own[*at]).collect();
-    Some(Candidate { function, params, places, repeats, is_doubled })
+    Some(Candidate { function: function.clone(), params, places, repeats, is_doubled })
 }
 
 /// Returns a function's descriptor ID, or `None` if it is built in.
 pub(crate) fn origin(function: &Function) -> Option<u32> {
     match function.body {
-        Body::UserFunction(written) => Some(written.group),
-        Body::UserAggregate(folded) => Some(folded.group),
+        Body::UserFunction(ref written) => Some(written.group),
+        Body::UserAggregate(ref folded) => Some(folded.group),
         _ => None,
     }
 }
@@ -149,7 +149,7 @@ pub(crate) fn origin(function: &Function) -> Option<u32> {
 /// Filters `all`, in search path order, to overloads that accept `count` arguments. Among equal
 /// signatures the earlier schema wins, then the non-variadic function.
 pub(crate) fn candidates(
-    all: &[&'static Function],
+    all: &[FunctionRef],
     count: usize,
     names: &[String],
     is_variadic: bool,
@@ -161,7 +161,7 @@ pub(crate) fn candidates(
             found.push(new);
             continue;
         };
-        if origin(old.function) != origin(function) {
+        if origin(&old.function) != origin(function) {
             continue;
         }
         match (old.function.variadic && !is_variadic, function.variadic && !is_variadic) {

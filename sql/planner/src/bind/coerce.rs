@@ -129,7 +129,7 @@ impl Binder<'_> {
                         }
                         fold_constant(
                             &self.resolver,
-                            Expr::Call { function, args, ty: to_base },
+                            Expr::Call { function: function.into(), args, ty: to_base },
                             position,
                         )?
                     }

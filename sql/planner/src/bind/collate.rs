@@ -5,13 +5,13 @@
 //! compare sort keys, and so does equality if the collation is nondeterministic. Expressions
 //! without a collation are unchanged, except that comparisons of `citext` also use sort keys.
 
-use sql_catalog::function::{Body, Function, ParamType};
+use sql_catalog::function::{Body, Function, FunctionRef, ParamType};
 use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::case::CaseRules;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::pattern::pattern_of;
-use sql_values::types::{DEFAULT_COLLATION, Datum, Derivation, IcuOrder, SqlType, TypeId};
+use sql_values::types::{DEFAULT_COLLATION, Datum, Derivation, SqlType, TextOrder, TypeId};
 use sqlparser::ast;
 
 use super::comparable::{constant, internal_function};
@@ -135,13 +135,13 @@ pub(super) fn check_searchable(name: &str, derivation: Option<Derivation>) -> Sq
 }
 
 /// Returns the ICU order if the operator must compare sort keys.
-fn order_for(operator: &str, derivation: Derivation) -> SqlResult<Option<&'static IcuOrder>> {
+fn order_for(operator: &str, derivation: Derivation) -> SqlResult<Option<TextOrder>> {
     let orders = matches!(operator, "<" | "<=" | ">" | ">=");
     if !orders && !matches!(operator, "=" | "<>") {
         return Ok(None);
     }
     let collation = derivation.collation().ok_or_else(|| indeterminate("string comparison"))?;
-    Ok(collation.order.as_ref().filter(|order| orders || !order.is_deterministic))
+    Ok(collation.order.clone().filter(|order| orders || !order.is_deterministic))
 }
 
 fn order_argument(order: &str) -> Expr {
@@ -167,7 +167,7 @@ impl Binder<'_> {
         if let Some(made) = made {
             self.resolver.depend(&made);
         }
-        with_collation(value, Some(Derivation::Explicit(collation)))
+        with_collation(value, Some(Derivation::Explicit(collation.handle())))
     }
 
     /// Reads `'…' COLLATE name` as an array if the context calls for one. The constant has no type
@@ -244,7 +244,7 @@ impl Binder<'_> {
             let function =
                 internal_function(&self.resolver, if is_array { "collation_keys" } else { KEY })?;
             let call = Expr::Call {
-                function,
+                function: function.into(),
                 args: vec![expr, order_argument(order.text())],
                 ty: of(TypeId::Bytea),
             };
@@ -274,7 +274,8 @@ pub(super) fn bind_collation_for(resolver: &mut Resolver<'_>, expr: &Expr) -> Sq
 pub(super) fn case_rules(operands: &[LocatedExpr]) -> CaseRules {
     let types = operands.iter().map(|(expr, _)| expr.ty());
     let is_name = |ty: SqlType| ty.element().unwrap_or(ty).underlying() == SqlType::Name;
-    match types.clone().find_map(SqlType::collation).map(|collation| &collation.def) {
+    let collation = types.clone().find_map(SqlType::collation);
+    match collation.as_ref().map(|collation| &collation.def) {
         Some(def) if def.is_icu => CaseRules::of_icu_locale(&def.locale),
         Some(def) if matches!(def.locale.as_str(), "C" | "POSIX") => CaseRules::Ascii,
         None if types.clone().any(is_name) => CaseRules::Ascii,
@@ -289,7 +290,7 @@ pub(super) fn case_argument(
     rules: CaseRules,
 ) -> SqlResult<Option<Expr>> {
     let text = ParamType::Exact(SqlType::Text);
-    let what = match (function.name, function.args) {
+    let what = match (&*function.name, &*function.args) {
         _ if !matches!(function.body, Body::Scalar(_) | Body::Set(..)) => return Ok(None),
         (name @ ("lower" | "upper" | "initcap" | "casefold"), [only]) if *only == text => {
             format!("{name}() function")
@@ -313,7 +314,7 @@ pub(super) fn matching_function(
     rules: CaseRules,
     pattern: Option<&Expr>,
 ) -> SqlResult<&'static Function> {
-    let name = function.name;
+    let name = &*function.name;
     let operation = ["text", "name", "bpchar"].iter().find_map(|ty| name.strip_prefix(ty));
     let Some(operation) = operation.filter(|_| matches!(function.body, Body::Scalar(_))) else {
         return Ok(function);
@@ -344,16 +345,16 @@ pub(super) fn matching_function(
 /// Substitutes a built-in function's collation-aware variant if its argument needs one.
 pub(super) fn in_collation(
     resolver: &Resolver<'_>,
-    function: &'static Function,
+    function: FunctionRef,
     mut args: Vec<Expr>,
-) -> SqlResult<(&'static Function, Vec<Expr>)> {
+) -> SqlResult<(FunctionRef, Vec<Expr>)> {
     let (ty, name) = match args.as_slice() {
         [only] if only.ty().derivation().is_some() || only.ty().ignores_case() => {
-            (only.ty(), function.name)
+            (only.ty(), &*function.name)
         }
         _ => return Ok((function, args)),
     };
-    let more = match (name, function.body, ty.collation()) {
+    let more = match (name, &function.body, ty.collation()) {
         ("min" | "max", Body::Aggregate(_), None) if !ty.ignores_case() => {
             return Err(indeterminate("string comparison"));
         }
@@ -363,7 +364,7 @@ pub(super) fn in_collation(
         _ => return Ok((function, args)),
     };
     args.push(more);
-    Ok((internal_function(resolver, &format!("collated_{name}"))?, args))
+    Ok((internal_function(resolver, &format!("collated_{name}"))?.into(), args))
 }
 
 /// GREATEST or LEAST of values of one type, if its collation matters.
@@ -382,5 +383,5 @@ pub(super) fn collated_min_max(
     }
     args.insert(0, constant(pattern));
     let function = internal_function(resolver, &format!("collated_{name}"))?;
-    Ok(Some(Expr::Call { function, args: std::mem::take(args), ty }))
+    Ok(Some(Expr::Call { function: function.into(), args: std::mem::take(args), ty }))
 }

@@ -3,7 +3,7 @@
 //! Array and row comparisons see no types, so the binder inserts a call that normalizes such text
 //! first. A [pattern](sql_values::types::pattern) locates it.
 
-use sql_catalog::function::{Function, ParamType};
+use sql_catalog::function::{Function, FunctionRef, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::pattern::{of_fields, pattern_of};
@@ -83,7 +83,7 @@ pub(super) fn internal_function(
     resolver: &Resolver<'_>,
     name: &str,
 ) -> SqlResult<&'static Function> {
-    let found = resolver.functions.functions(name).first().copied();
+    let found = resolver.functions.functions(name).first().and_then(FunctionRef::built_in);
     found.ok_or_else(|| SqlError::internal(format!("no function {name}")))
 }
 
@@ -99,7 +99,11 @@ impl Binder<'_> {
             let ty = expr.ty().base();
             fold_constant(
                 &self.resolver,
-                Expr::Call { function, args: vec![expr, constant(pattern.clone())], ty },
+                Expr::Call {
+                    function: function.into(),
+                    args: vec![expr, constant(pattern.clone())],
+                    ty,
+                },
                 None,
             )
         };
@@ -113,7 +117,7 @@ impl Binder<'_> {
         exprs: Vec<Expr>,
     ) -> SqlResult<Vec<Expr>> {
         let takes_parts = matches!(
-            function.args,
+            *function.args,
             [ParamType::AnyArray, ParamType::AnyArray]
                 | [ParamType::Exact(SqlType::Record), ParamType::Exact(SqlType::Record)]
         );
@@ -131,7 +135,7 @@ impl Binder<'_> {
         let Some(marks) = marks else { return Ok(exprs) };
         let function = internal_function(&self.resolver, "comparable_form")?;
         let marked = |(expr, mark): (Expr, Datum)| Expr::Call {
-            function,
+            function: function.into(),
             args: vec![expr, constant(mark)],
             ty: SqlType::Record,
         };
@@ -147,10 +151,10 @@ impl Binder<'_> {
         if self.resolver.functions.function(function.oid).is_none() {
             return Ok(args);
         }
-        if SEARCHES.contains(&function.name) {
+        if SEARCHES.contains(&&*function.name) {
             return self.normalize_values(args);
         }
-        if CHANGES.contains(&function.name) {
+        if CHANGES.contains(&&*function.name) {
             let pattern = common_pattern(&self.levels, &args);
             args.extend((!pattern.is_null()).then(|| constant(pattern)));
         }

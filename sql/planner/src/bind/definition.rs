@@ -113,8 +113,8 @@ impl Binder<'_> {
     /// because a bare name in bound SQL means them.
     pub(crate) fn record_call(&mut self, position: Option<u32>, name: &str, function: &Function) {
         let group = match function.body {
-            Body::UserFunction(written) => written.group,
-            Body::UserAggregate(folded) => folded.group,
+            Body::UserFunction(ref written) => written.group,
+            Body::UserAggregate(ref folded) => folded.group,
             _ if self.origin.recorder.is_none() => return,
             // The constructor of a user's range type, which `record_syntax` qualifies.
             _ if function.oid >= FIRST_USER_OID && geometry::has_name(name) => return,

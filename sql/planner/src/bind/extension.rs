@@ -8,7 +8,7 @@
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::extension::{Provider, is_recent};
-use sql_catalog::function::{Body, Function, LargeObjectRequest, Operator, ParamType};
+use sql_catalog::function::{Body, Function, FunctionRef, LargeObjectRequest, Operator, ParamType};
 use sql_parse::types::NamedType;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
@@ -97,7 +97,7 @@ fn has_type_of(extension: Extension, types: &[SqlType]) -> bool {
 }
 
 /// Returns whether all built-in functions of a name belong to text search.
-pub(super) fn are_text_search(functions: &[&'static Function]) -> bool {
+pub(super) fn are_text_search(functions: &[FunctionRef]) -> bool {
     let is_search_type = |param: &ParamType| {
         matches!(param, ParamType::Exact(SqlType::TsVector | SqlType::TsQuery | SqlType::RegConfig))
     };
@@ -152,10 +152,7 @@ pub(super) fn has_built_in_arguments(resolver: &Resolver<'_>, callee: &Callee) -
     }
 }
 
-fn yielding_overloads(
-    resolver: &mut Resolver<'_>,
-    callee: &Callee,
-) -> SqlResult<Vec<&'static Function>> {
+fn yielding_overloads(resolver: &mut Resolver<'_>, callee: &Callee) -> SqlResult<Vec<FunctionRef>> {
     let mut all = resolver.functions.functions(&callee.name).to_vec();
     if geometry::has_name(&callee.name) {
         if callee.is_built_in {
@@ -183,11 +180,11 @@ fn yielding_overloads(
 /// the same name. A call that fits one of them keeps its meaning, even if a built-in fits better.
 pub(super) fn older_overloads(
     callee: &Callee,
-    all: &[&'static Function],
+    all: &[FunctionRef],
     types: &[SqlType],
-) -> Vec<&'static Function> {
-    let (mut own, core): (Vec<&'static Function>, Vec<&'static Function>) =
-        all.iter().copied().partition(|function| matches!(function.body, Body::UserFunction(_)));
+) -> Vec<FunctionRef> {
+    let (mut own, core): (Vec<FunctionRef>, Vec<FunctionRef>) =
+        all.iter().cloned().partition(|function| matches!(function.body, Body::UserFunction(_)));
     let applies = (yields_to_users(&callee.name) || are_text_search(&core))
         && !types.iter().any(|ty| is_recent(*ty));
     let is_new = |param: &ParamType| matches!(param, ParamType::Exact(ty) if is_recent(*ty));
@@ -205,7 +202,7 @@ pub(super) fn overloads(
     resolver: &mut Resolver<'_>,
     callee: &Callee,
     types: &[SqlType],
-) -> SqlResult<Option<Vec<&'static Function>>> {
+) -> SqlResult<Option<Vec<FunctionRef>>> {
     if yields_to_users(&callee.name) {
         return yielding_overloads(resolver, callee).map(Some);
     }
@@ -235,7 +232,7 @@ pub(super) fn overloads(
         _ => return Ok(None),
     };
     // An exact match on a recent type competes with no older function of a user.
-    let is_exact = |function: &&Function| {
+    let is_exact = |function: &FunctionRef| {
         function.args.iter().copied().eq(types.iter().map(|ty| ParamType::Exact(ty.base())))
     };
     let is_decided = types.iter().any(|ty| is_recent(*ty)) && all.iter().any(is_exact);
@@ -247,7 +244,7 @@ pub(super) fn overloads(
         let mut own = user_functions(resolver, callee)?;
         // A wrapper around the function in `pg_catalog` must not call itself.
         own.retain(|own| {
-            core.iter().all(|core| (core.args, core.result) != (own.args, own.result))
+            core.iter().all(|core| (&core.args, core.result) != (&own.args, own.result))
         });
         all.retain(|function| own.iter().all(|own| own.args != function.args));
         all.extend(own);

@@ -484,7 +484,7 @@ impl Binder<'_> {
         let mut args = bound.iter().flat_map(|(_, _, args, _)| args);
         let lateral = args.any(|arg| !arg.slots().is_empty());
         let is_scalar = matches!(bound.as_slice(), [(_, function, args, columns)]
-            if !ordinality && columns.len() == 1 && !returns_rows(*function, args));
+            if !ordinality && columns.len() == 1 && !returns_rows(function.as_deref(), args));
         let (mut columns, mut set_calls, mut row) = (Vec::new(), Vec::new(), Vec::new());
         let mut scalars = Vec::new();
         for (name, function, mut args, mut of_function) in bound {
@@ -519,7 +519,7 @@ impl Binder<'_> {
         }
         let types: Vec<SqlType> = columns.iter().map(|(_, ty)| *ty).collect();
         let inlined = match set_calls.as_slice() {
-            [only] if !ordinality => self.inline_table_function(only.function, &only.args, &types),
+            [only] if !ordinality => self.inline_table_function(&only.function, &only.args, &types),
             _ => None,
         };
         let node = if let Some(rows) = inlined {
@@ -556,7 +556,7 @@ impl Binder<'_> {
         mut functions: node::TableFunction,
         scalars: Vec<(usize, Expr)>,
     ) -> SqlResult<Node> {
-        let is_read = |call: &SetCall| std::iter::repeat_n(reads_rows(call.function), call.slots);
+        let is_read = |call: &SetCall| std::iter::repeat_n(reads_rows(&call.function), call.slots);
         let mut are_read = functions.calls.iter().flat_map(is_read);
         let mut exprs = Vec::with_capacity(functions.types.len());
         for (slot, ty) in functions.types.iter().enumerate() {
@@ -619,8 +619,8 @@ fn is_call(expr: &ast::Expr) -> bool {
 
 /// Returns a call that yields one integer, which marks the row in which a scalar has its value.
 fn one_row(functions: &'static Functions) -> SqlResult<SetCall> {
-    let mut series = functions.functions("generate_series").iter().copied();
-    let function = series.find(|it| it.args == [ParamType::Exact(SqlType::Int4); 2]);
+    let mut series = functions.functions("generate_series").iter();
+    let function = series.find(|it| *it.args == [ParamType::Exact(SqlType::Int4); 2]).cloned();
     let function = function.ok_or_else(|| SqlError::internal("generate_series is missing"))?;
     Ok(SetCall { function, args: vec![Expr::Const(Datum::Int4(1), SqlType::Int4); 2], slots: 1 })
 }

@@ -64,7 +64,7 @@ struct Comparison<'e> {
 
 impl Prover<'_> {
     fn call(&self, function: &'static Function, args: Vec<Expr>) -> Expr {
-        let call = Expr::Call { function, args, ty: SqlType::Bool };
+        let call = Expr::Call { function: function.into(), args, ty: SqlType::Bool };
         fold_call(call, self.functions, self.catalog, false).unwrap_or_else(|_| truth(false))
     }
 

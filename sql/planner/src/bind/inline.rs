@@ -40,7 +40,7 @@ impl Binder<'_> {
     /// Inlines a scalar call, if possible.
     pub(super) fn inline_scalar(
         &mut self,
-        function: &'static Function,
+        function: &Function,
         written: &UserFunction,
         args: &[Expr],
         ty: SqlType,
@@ -92,11 +92,11 @@ impl Binder<'_> {
     /// Inlines a call in FROM, if possible. The arguments read preceding items as outer rows.
     pub(super) fn inline_table_function(
         &mut self,
-        function: &'static Function,
+        function: &Function,
         args: &[Expr],
         types: &[SqlType],
     ) -> Option<Node> {
-        let Body::UserFunction(written) = function.body else { return None };
+        let Body::UserFunction(ref written) = function.body else { return None };
         if !written.is_set || function.strict || function.volatility == Volatility::Volatile {
             return None;
         }
@@ -119,7 +119,7 @@ impl Binder<'_> {
 
     fn bind_inline_body(
         &mut self,
-        function: &'static Function,
+        function: &Function,
         written: &UserFunction,
         args: &[Expr],
     ) -> Option<BoundBody> {
@@ -149,7 +149,7 @@ impl Binder<'_> {
         }
         let names = routine.inputs().map(|input| input.name.clone()).collect();
         let arguments =
-            Arguments { function: function.name.to_owned(), names, ..Arguments::default() };
+            Arguments { function: function.name.to_string(), names, ..Arguments::default() };
         let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
         let catalog: &dyn CatalogView = self.resolver.catalog;
         let environment = Environment {

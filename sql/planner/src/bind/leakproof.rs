@@ -18,7 +18,8 @@ const TOTAL_FUNCTIONS: &str = "arraycontained arraycontains arrayoverlap jsonb_c
 
 /// True if evaluating the expression reveals nothing about its row but the result.
 pub(crate) fn is_leakproof(expr: &Expr, functions: &Functions, catalog: &dyn CatalogView) -> bool {
-    let is_safe_call = |function, args| is_leakproof_call(function, args, functions, catalog);
+    let is_safe_call =
+        |function: &Function, args: &[Expr]| is_leakproof_call(function, args, functions, catalog);
     let mut is_safe = match expr {
         Expr::Slot(..) | Expr::Const(..) | Expr::Param(..) | Expr::Outer { .. } => return true,
         Expr::And(_)
@@ -31,8 +32,8 @@ pub(crate) fn is_leakproof(expr: &Expr, functions: &Functions, catalog: &dyn Cat
         | Expr::Row(..)
         | Expr::Checked { rule: None, .. } => true,
         Expr::Cast { input, ty: SqlType::Text, .. } => input.ty().is_text(),
-        Expr::Call { function, args, .. } => is_safe_call(*function, args.as_slice()),
-        Expr::Quantified { function, .. } => is_safe_call(*function, &[]),
+        Expr::Call { function, args, .. } => is_safe_call(function, args.as_slice()),
+        Expr::Quantified { function, .. } => is_safe_call(function, &[]),
         _ => false,
     };
     if !is_safe {
@@ -50,12 +51,12 @@ fn is_leakproof_call(
     functions: &Functions,
     catalog: &dyn CatalogView,
 ) -> bool {
-    if let Body::UserFunction(written) = function.body {
+    if let Body::UserFunction(ref written) = function.body {
         let group = catalog.descriptor_by_id(TableId(written.group)).ok().flatten();
         let routine = group.as_ref().and_then(|group| group.routine(function.oid));
         return routine.is_some_and(|routine| routine.options.iter().any(|it| it == "LEAKPROOF"));
     }
-    match (function.name, args) {
+    match (&*function.name, args) {
         ("int4", [arg]) => arg.ty() == SqlType::Int2,
         ("int8" | "numeric", [arg]) => {
             matches!(arg.ty(), SqlType::Int2 | SqlType::Int4 | SqlType::Int8)

@@ -3,7 +3,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use sql_catalog::function::Function;
+use sql_catalog::function::{Function, FunctionRef};
 use sql_plan::{AggregateCall, Expr, Frame, SortKey};
 use sql_values::types::SqlType;
 
@@ -194,7 +194,7 @@ impl Level {
 /// A set-returning call and its result type.
 #[derive(Clone, Debug)]
 pub(crate) struct SetOf {
-    pub(crate) function: &'static Function,
+    pub(crate) function: FunctionRef,
     pub(crate) args: Vec<Expr>,
     pub(crate) ty: SqlType,
     /// Its slot, once it has one.

@@ -364,7 +364,7 @@ impl<'a> Binder<'a> {
     fn with_hidden_columns<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         let mut before = self.clone();
         let mut bound = bind(self);
-        let is_invalid = bound.as_ref().is_err_and(|error| error.state.0.starts_with("42"));
+        let is_invalid = bound.as_ref().is_err_and(|error| error.state.as_str().starts_with("42"));
         if self.hidden_columns.whole_rows == WholeRows::TypeWanted
             || self.hidden_columns.whole_rows == WholeRows::Anonymous && is_invalid
         {

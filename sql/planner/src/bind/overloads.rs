@@ -5,7 +5,7 @@
 //! there means the built-in function, as it does in Meridian's own queries.
 
 use sql_catalog::descriptor::extension::Provider;
-use sql_catalog::function::{Body, Function, ParamType, newer};
+use sql_catalog::function::{Body, Function, FunctionRef, ParamType, newer};
 use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
@@ -43,13 +43,13 @@ impl<'s> Signature<'s> {
 /// Returns the function that a call resolves to among `all`, if there is exactly one.
 pub(super) fn best(
     resolver: &Resolver<'_>,
-    all: &[&'static Function],
+    all: &[FunctionRef],
     call: Signature<'_>,
-) -> Option<&'static Function> {
+) -> Option<FunctionRef> {
     let fitting = candidates(all, call.types.len(), call.names, call.is_variadic);
     let params: Vec<_> = fitting.iter().map(|candidate| candidate.params.clone()).collect();
     match resolver.choose(call.types, &params) {
-        Choice::One(index) => Some(fitting[index].function),
+        Choice::One(index) => Some(fitting[index].function.clone()),
         Choice::None | Choice::Many => None,
     }
 }
@@ -67,7 +67,7 @@ impl Binder<'_> {
         &mut self,
         callee: &Callee,
         call: Signature<'_>,
-    ) -> SqlResult<Vec<&'static Function>> {
+    ) -> SqlResult<Vec<FunctionRef>> {
         let is_plain = !self.origin.is_in_bound_sql()
             && extension::follows_search_path(&self.resolver, callee);
         if !is_plain
@@ -124,7 +124,7 @@ impl Binder<'_> {
         let built_in = self.resolver.functions.functions(&callee.name);
         let fits =
             arranged.and_then(|types| best(&self.resolver, built_in, Signature::positional(types)));
-        Ok(fits.is_none() || callee.schema.is_some() || call.is_exactly(rival))
+        Ok(fits.is_none() || callee.schema.is_some() || call.is_exactly(&rival))
     }
 
     /// Guesses whether a call is an aggregate before its arguments are bound. If the name has both
@@ -187,7 +187,7 @@ impl Binder<'_> {
             _ if all.is_empty() => None,
             0 => Some(false),
             count if count == all.len() => Some(true),
-            _ => best(&self.resolver, &all, call).map(is_aggregate),
+            _ => best(&self.resolver, &all, call).as_deref().map(is_aggregate),
         })
     }
 }
@@ -198,7 +198,7 @@ fn around_newer(
     resolver: &mut Resolver<'_>,
     callee: &Callee,
     call: Signature<'_>,
-) -> SqlResult<Option<Vec<&'static Function>>> {
+) -> SqlResult<Option<Vec<FunctionRef>>> {
     let Some(oids) = newer::overloads(&callee.name).filter(|_| !callee.is_built_in) else {
         return Ok(None);
     };
@@ -206,9 +206,10 @@ fn around_newer(
     if schema.and_then(Provider::parse) == Some(Provider::Core) {
         return Ok(Some(built_in.to_vec()));
     }
-    let (recent, mut older): (Vec<&'static Function>, Vec<&'static Function>) =
-        built_in.iter().copied().partition(|function| oids.contains(&function.oid));
-    let fits = |function: &&'static Function| best(resolver, &[*function], call).is_some();
+    let (recent, mut older): (Vec<FunctionRef>, Vec<FunctionRef>) =
+        built_in.iter().cloned().partition(|function| oids.contains(&function.oid));
+    let fits =
+        |function: &FunctionRef| best(resolver, std::slice::from_ref(function), call).is_some();
     if callee.is_elsewhere()
         || !recent.iter().any(fits)
         || !resolver.catalog.has_routines(schema, &callee.name)
@@ -220,10 +221,7 @@ fn around_newer(
 }
 
 /// Returns the built-in and user-defined functions of a bare name, in search path order.
-fn on_search_path(
-    resolver: &mut Resolver<'_>,
-    callee: &Callee,
-) -> SqlResult<Vec<&'static Function>> {
+fn on_search_path(resolver: &mut Resolver<'_>, callee: &Callee) -> SqlResult<Vec<FunctionRef>> {
     let (catalog, built_in) = (resolver.catalog, resolver.functions.functions(&callee.name));
     let groups = catalog.routines(None, &callee.name)?;
     if groups.is_empty() {
@@ -233,7 +231,7 @@ fn on_search_path(
     let earlier = groups.iter().filter(|group| before.contains(&group.schema.as_str()));
     let at: usize = earlier.map(|group| group.routines().len()).sum();
     let mut all = user_functions(resolver, callee)?;
-    all.splice(at..at, built_in.iter().copied());
+    all.splice(at..at, built_in.iter().cloned());
     Ok(all)
 }
 
@@ -244,7 +242,7 @@ pub(super) fn is_hidden(
     function: &Function,
     call: Signature<'_>,
 ) -> SqlResult<bool> {
-    let name = function.name;
+    let name = &*function.name;
     let is_core = !resolver.functions.functions(name).is_empty();
     let is_provided = is_core || !resolver.functions.extension_functions(name).is_empty();
     if !is_provided || !resolver.catalog.has_routines(None, name) {

@@ -118,7 +118,7 @@ impl Binder<'_> {
             return Ok(());
         }
         let text = format!("table reference \"{name}\" is ambiguous");
-        Err(SqlError::new(SqlState("42P09"), text).at_if(position))
+        Err(SqlError::new(SqlState::new("42P09"), text).at_if(position))
     }
 
     /// Binds another system column of the item that is `level` levels out.

@@ -1,10 +1,12 @@
 //! Function and operator overload resolution, following PostgreSQL's documented rules.
 
 use sql_catalog::CatalogPreload;
-use sql_catalog::function::{Body, CastContext, Function, LargeObjectRequest, Operator, ParamType};
+use sql_catalog::function::{
+    Body, CastContext, FunctionRef, LargeObjectRequest, Operator, ParamType,
+};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, Form, SqlType, TypeId, kept};
+use sql_values::types::{Datum, Form, SqlType, TypeId};
 use sqlparser::ast::BinaryOperator;
 
 use super::access::row_fields;
@@ -85,7 +87,7 @@ impl Binder<'_> {
         }
         fold_constant(
             &self.resolver,
-            Expr::Call { function, args: exprs, ty: ty.collated(derivation)? },
+            Expr::Call { function: function.into(), args: exprs, ty: ty.collated(derivation)? },
             position,
         )
     }
@@ -115,7 +117,7 @@ impl Binder<'_> {
         name: &str,
         args: Args,
         position: Option<u32>,
-    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
+    ) -> SqlResult<(FunctionRef, Vec<Expr>, SqlType)> {
         let (args, is_variadic) = self.variadic(args)?;
         let all = self.resolver.functions.functions(name);
         self.function_of(all, name, args.into(), is_variadic, position)
@@ -127,7 +129,7 @@ impl Binder<'_> {
         callee: &Callee,
         given: CallArguments,
         position: Option<u32>,
-    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
+    ) -> SqlResult<(FunctionRef, Vec<Expr>, SqlType)> {
         let (mut args, is_variadic) = self.variadic(given.args)?;
         if given.names.is_empty() {
             // JDBC passes a parameter of type void in the place of each OUT argument.
@@ -139,7 +141,7 @@ impl Binder<'_> {
             self.overloads(callee, Signature { types: &types, names: &given.names, is_variadic })?;
         let name = callee.to_string();
         let (function, args, ty) = self.function_of(&all, &name, given, is_variadic, position)?;
-        self.record_call(position, &callee.name, function);
+        self.record_call(position, &callee.name, &function);
         // The body of a polymorphic function finds a row's fields through the argument's type.
         if self.hidden_columns.whole_rows == WholeRows::Anonymous
             && matches!(function.body, Body::UserFunction(_))
@@ -157,12 +159,12 @@ impl Binder<'_> {
     /// Resolves a call among the overloads in `all`.
     pub(crate) fn function_of(
         &mut self,
-        all: &[&'static Function],
+        all: &[FunctionRef],
         name: &str,
         given: CallArguments,
         is_variadic: bool,
         position: Option<u32>,
-    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
+    ) -> SqlResult<(FunctionRef, Vec<Expr>, SqlType)> {
         if given.args.len() > MAX_ARGUMENTS {
             let text = format!("cannot pass more than {MAX_ARGUMENTS} arguments to a function");
             return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, text).at_if(position));
@@ -202,10 +204,10 @@ impl Binder<'_> {
         given: CallArguments,
         is_variadic: bool,
         position: Option<u32>,
-    ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
+    ) -> SqlResult<(FunctionRef, Vec<Expr>, SqlType)> {
         let Candidate { function, mut params, places, repeats, .. } = candidate;
         if self.resolver.functions.function(function.oid).is_some() {
-            self.resolver.look_up(CatalogPreload::of_call(function));
+            self.resolver.look_up(CatalogPreload::of_call(&function));
             // The function may print a row's `regclass` fields.
             let has_names = |(arg, _): &LocatedExpr| match arg.ty().element().unwrap_or(arg.ty()) {
                 SqlType::Composite(row) => row.get().fields.iter().any(|it| it.ty.is_named()),
@@ -214,7 +216,7 @@ impl Binder<'_> {
             if given.args.iter().any(has_names) {
                 self.resolver.look_up(CatalogPreload::Objects);
             }
-            self.access.writes |= LargeObjectRequest::is_written_by(function.name);
+            self.access.writes |= LargeObjectRequest::is_written_by(&function.name);
         }
         let mut args = given.args;
         let own = function.args.len();
@@ -229,7 +231,7 @@ impl Binder<'_> {
             for (at, arg) in all.into_iter().enumerate() {
                 args.push(match arg {
                     Some(arg) => arg,
-                    None => (self.bind_argument_default(function, at)?, None),
+                    None => (self.bind_argument_default(&function, at)?, None),
                 });
             }
             params = function.args.to_vec();
@@ -239,27 +241,27 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position));
         }
         if let ("array_to_string" | "array_to_json", Body::Scalar(_)) =
-            (function.name, function.body)
+            (&*function.name, &function.body)
             && let Some((array, place)) = args.first_mut()
             && array.ty().element().is_some_and(needs_type_to_print)
         {
             *array = self.explicit_cast(array.clone(), TypeId::Text.array(), *place, *place)?;
         }
-        let args = self.json_arguments(function, args)?;
+        let args = self.json_arguments(&function, args)?;
         let first = args.first().map(|(arg, _)| arg.ty());
         let (args, derivation) = agreed(args)?;
-        let rules = collate::case_argument(function, derivation, collate::case_rules(&args))?;
+        let rules = collate::case_argument(&function, derivation, collate::case_rules(&args))?;
         let is_built_in = !matches!(function.body, Body::UserFunction(_));
         let (exprs, mut ty) = self.fit(&params, function.result, args, is_built_in, position)?;
         if is_built_in {
-            check_searchable(function.name, derivation)?;
-            search_object::note_call(&mut self.resolver, function, &exprs)?;
+            check_searchable(&function.name, derivation)?;
+            search_object::note_call(&mut self.resolver, &function, &exprs)?;
             ty = ty.collated(derivation)?;
         }
-        let mut exprs = self.normalize_search_arguments(function, exprs)?;
+        let mut exprs = self.normalize_search_arguments(&function, exprs)?;
         // `hstore` of a NULL row, such as OLD in an INSERT trigger, still has the row's keys.
         if let ("hstore", Body::Scalar(_), Some(ty @ SqlType::Composite(row))) =
-            (function.name, function.body, first)
+            (&*function.name, &function.body, first)
         {
             exprs.push(Expr::Const(row.row(Vec::new()), ty));
             exprs = vec![Expr::Coalesce(exprs, ty)];
@@ -269,10 +271,11 @@ impl Binder<'_> {
             exprs.extend(exprs.first().map(|expr| values_of(expr.ty())));
         }
         let has_subscripts = ["array_lower", "array_upper", "generate_subscripts"];
-        if has_subscripts.contains(&function.name) && first.as_ref().is_some_and(counts_from_zero) {
+        if has_subscripts.contains(&&*function.name) && first.as_ref().is_some_and(counts_from_zero)
+        {
             exprs.push(Expr::Const(Datum::Int4(0), SqlType::Int4));
         }
-        if is_variadic && repeated(function).is_none() {
+        if is_variadic && repeated(&function).is_none() {
             if exprs.last().is_some_and(|last| last.ty().element().is_none()) {
                 return Err(no_array().at_if(position));
             }
@@ -648,25 +651,22 @@ impl Resolver<'_> {
     /// Specializes a function's polymorphic output columns for these arguments.
     fn with_columns(
         &self,
-        function: &'static Function,
+        function: FunctionRef,
         args: &[Expr],
         position: Option<u32>,
-    ) -> SqlResult<&'static Function> {
-        let Body::UserFunction(written) = function.body else { return Ok(function) };
+    ) -> SqlResult<FunctionRef> {
+        let Body::UserFunction(ref written) = function.body else { return Ok(function) };
         if !function.columns.contains(&SqlType::Unknown) {
             return Ok(function);
         }
         let types: Vec<SqlType> = args.iter().map(|arg| arg.ty().base()).collect();
-        let actual = self.polymorphic_types(function.args, &types);
+        let actual = self.polymorphic_types(&function.args, &types);
         let columns = written.outputs.iter().map(|output| actual.stands_for(*output));
         let columns = columns.collect::<Option<Vec<SqlType>>>().ok_or_else(|| {
             let text = "could not determine polymorphic type because input has type unknown";
             SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position)
         })?;
-        // Functions are interned, so the address changes with attributes such as strictness.
-        let content = format!("function {} {function:p} of {columns:?}", written.group);
-        let columns = kept(format!("columns of {content}"), columns)?;
-        kept(content, Function { columns, ..*function })
+        function.with_columns(columns)
     }
 
     /// Resolves a call's polymorphic types.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use sql_catalog::function::Function;
+use sql_catalog::function::FunctionRef;
 use sql_plan::node::{self, SetCall};
 use sql_plan::{Expr, JoinKind, Node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -21,7 +21,7 @@ fn set_of(slot: usize) -> Option<usize> {
 /// Registers a set-returning call and returns its placeholder slot.
 pub(super) fn register_set_call(
     levels: &mut Levels,
-    function: &'static Function,
+    function: FunctionRef,
     args: Vec<Expr>,
     ty: SqlType,
     position: Option<u32>,
@@ -116,7 +116,7 @@ pub(crate) fn expand(mut node: Node, level: &mut Level, wanted: &dyn Fn(usize) -
             }
             set.place = Some(width);
             width += 1;
-            calls.push(SetCall { function: set.function, args, slots: 1 });
+            calls.push(SetCall { function: set.function.clone(), args, slots: 1 });
             types.push(set.ty);
         }
         if calls.is_empty() {

@@ -6,7 +6,7 @@ use sql_catalog::function::sql_json::{
     ARRAY, ARRAY_AGGREGATE, IS_JSON, IS_JSONB, IS_UNIQUE, NO_ARRAY, NO_OBJECT, NO_SCALAR, OBJECT,
     OBJECT_AGGREGATE, SKIPS_NULLS, UNIQUE_KEYS,
 };
-use sql_catalog::function::{CastContext, Function};
+use sql_catalog::function::{CastContext, FunctionRef};
 use sql_parse::sql_json::{self, Argument, Call};
 use sql_plan::{AggregateCall, Expr, Node, SubqueryKind, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -272,8 +272,12 @@ impl Binder<'_> {
     }
 }
 
-pub(super) fn function(resolver: &Resolver<'_>, oid: u32) -> SqlResult<&'static Function> {
-    resolver.functions.function(oid).ok_or_else(|| SqlError::internal(format!("no function {oid}")))
+pub(super) fn function(resolver: &Resolver<'_>, oid: u32) -> SqlResult<FunctionRef> {
+    resolver
+        .functions
+        .function(oid)
+        .map(Into::into)
+        .ok_or_else(|| SqlError::internal(format!("no function {oid}")))
 }
 
 pub(super) fn integer(value: i32) -> Expr {

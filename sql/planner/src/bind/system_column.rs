@@ -70,7 +70,7 @@ impl Binder<'_> {
             );
         }
         let function = self.resolver.functions.function(oid).ok_or_else(|| refusal(""))?;
-        Ok(Expr::Call { function, args, ty })
+        Ok(Expr::Call { function: function.into(), args, ty })
     }
 }
 

@@ -11,14 +11,14 @@ use std::fmt;
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::function::{Body, CastContext, Function, ParamType, UserFunction};
+use sql_catalog::function::{Body, CastContext, Function, FunctionRef, ParamType, UserFunction};
 use sql_catalog::system;
 use sql_parse as parse;
 use sql_parse::procedural::VariableConflict;
 use sql_parse::{Expression, Query, name};
 use sql_plan::{Expr, Node, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Field, SqlType, UserType, kept};
+use sql_values::types::{Field, SqlType, UserType};
 use sqlparser::ast;
 
 use super::access::{field_at, row_fields};
@@ -98,7 +98,7 @@ type Columns = Vec<(String, SqlType)>;
 pub(super) fn user_functions(
     resolver: &mut Resolver<'_>,
     callee: &Callee,
-) -> SqlResult<Vec<&'static Function>> {
+) -> SqlResult<Vec<FunctionRef>> {
     let mut all = Vec::new();
     for group in resolver.catalog.routines(callee.schema.as_deref(), &callee.name)? {
         resolver.depend(&group);
@@ -125,10 +125,7 @@ pub(super) fn user_functions(
 
 /// Returns the constructors of a user-defined range or multirange type, modelled on `int4range`
 /// and `int4multirange`.
-fn range_constructors(
-    resolver: &mut Resolver<'_>,
-    callee: &Callee,
-) -> SqlResult<Vec<&'static Function>> {
+fn range_constructors(resolver: &mut Resolver<'_>, callee: &Callee) -> SqlResult<Vec<FunctionRef>> {
     let found = resolver.catalog.type_descriptor(callee.schema.as_deref(), &callee.name)?;
     let (like, ty, first) = match found.as_ref().and_then(|found| found.user_type()) {
         Some(UserType::Range(ty)) => ("int4range", ty, ty.oid() + 4),
@@ -146,12 +143,13 @@ fn range_constructors(
     let known = resolver.functions.functions(like).iter().zip(first..);
     known
         .map(|(known, oid)| {
-            let content = format!("constructor {oid} {ty:?}");
-            let parts: (String, Vec<ParamType>) =
-                (callee.name.clone(), known.args.iter().map(own).collect());
-            let (name, args) = kept(format!("parts of {content}"), parts)?;
-            let result = own(&known.result);
-            kept(content, Function { oid, name, args, result, ..**known })
+            FunctionRef::define(format!("constructor {oid} {ty:?}"), || Function {
+                oid,
+                name: callee.name.clone().into(),
+                args: known.args.iter().map(own).collect(),
+                result: own(&known.result),
+                ..Function::clone(known)
+            })
         })
         .collect()
 }
@@ -164,7 +162,7 @@ impl Binder<'_> {
         at: usize,
     ) -> SqlResult<Expr> {
         let text = match function.body {
-            Body::UserFunction(written) => {
+            Body::UserFunction(ref written) => {
                 let first = function.args.len().saturating_sub(written.defaults.len());
                 at.checked_sub(first).and_then(|at| written.defaults.get(at))
             }

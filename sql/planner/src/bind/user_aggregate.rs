@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableId;
-use sql_catalog::function::{Body, Callable, CastContext, Function};
+use sql_catalog::function::{Body, Callable, CastContext, Function, FunctionRef};
 use sql_plan::{Expr, Fold};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
@@ -14,15 +14,15 @@ impl Binder<'_> {
     /// Binds a user-defined aggregate for these arguments. Returns `None` for a built-in one.
     pub(super) fn bind_user_aggregate(
         &mut self,
-        function: &'static Function,
+        function: &Function,
         args: &[Expr],
     ) -> SqlResult<Option<Arc<Fold>>> {
-        let Body::UserAggregate(folded) = function.body else { return Ok(None) };
+        let Body::UserAggregate(ref folded) = function.body else { return Ok(None) };
         self.require_call(folded.group, function.oid);
         let aggregate = (TableId(folded.group), function.oid);
         let located = |arg: &Expr| (arg.clone(), None);
         let given: Vec<LocatedExpr> = args.iter().map(located).collect();
-        let (_, state) = self.fit(function.args, folded.state, given, true, None)?;
+        let (_, state) = self.fit(&function.args, folded.state, given, true, None)?;
         let start = match &folded.start {
             Some(text) => {
                 let literal = Expr::Const(Datum::text(text.as_str()), SqlType::Unknown);
@@ -34,7 +34,7 @@ impl Binder<'_> {
         let slots = slots.map(|(at, ty)| (Expr::Slot(at, ty), None)).collect();
         let step = resolve_callable(&mut self.resolver, folded.step)?;
         let step_is_strict = step.strict;
-        let step = self.call_with(aggregate, step, slots, function.variadic && step.variadic)?;
+        let step = self.call_with(aggregate, &step, slots, function.variadic && step.variadic)?;
         let from = step.ty();
         let step = self.try_coerce(step, state, CastContext::Implicit, None)?.ok_or_else(|| {
             SqlError::internal(format!(
@@ -50,7 +50,7 @@ impl Binder<'_> {
                 let more = args.iter().filter(|_| folded.end_takes_all);
                 let more = more.map(|arg| (Expr::Const(Datum::Null, arg.ty()), None));
                 let given = [last].into_iter().chain(more).collect();
-                self.call_with(aggregate, end, given, function.variadic && end.variadic)?
+                self.call_with(aggregate, &end, given, function.variadic && end.variadic)?
             }
             None => last.0,
         };
@@ -61,16 +61,21 @@ impl Binder<'_> {
     fn call_with(
         &mut self,
         aggregate: (TableId, u32),
-        function: &'static Function,
+        function: &FunctionRef,
         args: Vec<LocatedExpr>,
         is_variadic: bool,
     ) -> SqlResult<Expr> {
-        let (function, args, ty) =
-            self.function_of(&[function], function.name, args.into(), is_variadic, None)?;
-        if let Body::UserFunction(written) = function.body {
+        let (function, args, ty) = self.function_of(
+            std::slice::from_ref(function),
+            &function.name,
+            args.into(),
+            is_variadic,
+            None,
+        )?;
+        if let Body::UserFunction(ref written) = function.body {
             self.access.writes |= written.writes;
             self.access.require_support(aggregate, written.group, function.oid);
-            if let Some(inlined) = self.inline_scalar(function, written, &args, ty) {
+            if let Some(inlined) = self.inline_scalar(&function, written, &args, ty) {
                 return Ok(inlined);
             }
         }
@@ -78,12 +83,9 @@ impl Binder<'_> {
     }
 }
 
-fn resolve_callable(
-    resolver: &mut Resolver<'_>,
-    callable: Callable,
-) -> SqlResult<&'static Function> {
+fn resolve_callable(resolver: &mut Resolver<'_>, callable: Callable) -> SqlResult<FunctionRef> {
     let found = match callable.group {
-        0 => resolver.functions.function(callable.oid),
+        0 => resolver.functions.function(callable.oid).map(FunctionRef::from),
         group => {
             let group = resolver.catalog.descriptor_by_id(TableId(group))?;
             if let Some(group) = &group {

@@ -9,7 +9,7 @@ use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::cast::descriptor_name;
 use sql_catalog::descriptor::unscoped::Marker;
 use sql_catalog::descriptor::{Descriptor, TableId};
-use sql_catalog::function::{Body, Callable, CastContext, Function, ParamType};
+use sql_catalog::function::{Body, Callable, CastContext, Function, FunctionRef, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, UserType};
@@ -122,12 +122,12 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let function = function_of(&mut self.resolver, callable)?;
         let is_built_in = match function.body {
-            Body::UserFunction(written) => {
-                self.record_user_call(function, written, false, position)?;
+            Body::UserFunction(ref written) => {
+                self.record_user_call(&function, written, false, position)?;
                 false
             }
             _ => {
-                self.resolver.look_up(CatalogPreload::of_call(function));
+                self.resolver.look_up(CatalogPreload::of_call(&function));
                 true
             }
         };
@@ -135,7 +135,7 @@ impl Binder<'_> {
         let all = [value, typmod, Expr::Const(Datum::Bool(explicit), SqlType::Bool)];
         let args = all.into_iter().take(function.args.len()).map(|arg| (arg, position)).collect();
         let (mut args, ty) =
-            self.fit(function.args, function.result, args, is_built_in, position)?;
+            self.fit(&function.args, function.result, args, is_built_in, position)?;
         if function.with_type {
             args.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
         }
@@ -241,10 +241,14 @@ pub(super) fn through_text(resolver: &mut Resolver<'_>, mut value: Expr, to: Sql
     Expr::Cast { input: Box::new(value), ty: to, explicit: false }
 }
 
-fn function_of(resolver: &mut Resolver<'_>, callable: Callable) -> SqlResult<&'static Function> {
+fn function_of(resolver: &mut Resolver<'_>, callable: Callable) -> SqlResult<FunctionRef> {
     let missing = || SqlError::internal("the function of a cast is missing");
     if callable.group == 0 {
-        return resolver.functions.function(callable.oid).ok_or_else(missing);
+        return resolver
+            .functions
+            .function(callable.oid)
+            .map(FunctionRef::from)
+            .ok_or_else(missing);
     }
     let group = resolver.catalog.descriptor_by_id(TableId(callable.group))?.ok_or_else(missing)?;
     resolver.depend(&group);

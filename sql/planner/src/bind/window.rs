@@ -75,7 +75,7 @@ impl Binder<'_> {
         if is_aggregate {
             self.require_star(callee, list, position)?;
         }
-        let fold = self.bind_user_aggregate(function, &args)?;
+        let fold = self.bind_user_aggregate(&function, &args)?;
         let (function, args) = in_collation(&self.resolver, function, args)?;
         if !is_aggregate && !matches!(function.body, Body::Window(_)) {
             let text = format!(
@@ -277,9 +277,9 @@ impl Binder<'_> {
         let (ordered, given) = (key.expr.ty().base(), value.ty().base());
         let preferred = if given == SqlType::Unknown { ordered } else { given };
         let functions = self.resolver.functions.functions("in_range").iter();
-        let offsets = functions.filter_map(|function| match function.args {
+        let offsets = functions.filter_map(|function| match &*function.args {
             [ParamType::Exact(of), _, ParamType::Exact(offset), ..] if *of == ordered => {
-                Some((*offset, *function))
+                Some((*offset, function.built_in()?))
             }
             _ => None,
         });

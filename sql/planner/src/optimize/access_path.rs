@@ -346,7 +346,7 @@ fn has_prefix(spans: &[IndexSpan], facts: &Facts<'_>) -> Option<Expr> {
             KeyBound::Prefix(text, pattern) if !text.waits() => Some((text, pattern)),
             _ => None,
         })?;
-    let function = facts.functions.functions("starts_with").first().copied()?;
+    let function = facts.functions.functions("starts_with").first()?.clone();
     let starts_with = |start: &str| {
         let args = vec![text.clone(), Expr::Const(Datum::text(start), SqlType::Text)];
         is_true(Expr::Call { function, args, ty: SqlType::Bool })

@@ -1,7 +1,7 @@
 //! Turns conditions on `ctid` into conditions on the primary key, which its index can serve.
 //! Applies only to filter conjuncts, where NULL and false are equivalent.
 
-use sql_catalog::function::{Function, ParamType};
+use sql_catalog::function::{Function, FunctionRef, ParamType};
 use sql_plan::{Expr, SubqueryKind};
 use sql_values::types::{Datum, SqlType, tid};
 
@@ -22,10 +22,10 @@ struct Key {
 impl Key {
     /// Returns none unless `ctid` is that system column and equal keys have equal bytes.
     fn of(ctid: &Expr, facts: &Facts<'_>) -> Option<Key> {
-        let Expr::Call { function: Function { oid: tid::OF_KEY_FUNCTION, .. }, args, .. } = ctid
-        else {
+        let Expr::Call { function, args, .. } = ctid else { return None };
+        if function.oid != tid::OF_KEY_FUNCTION {
             return None;
-        };
+        }
         let mut key = Key { columns: Vec::new(), samples: Vec::new() };
         for column in args {
             let sample = match column.ty() {
@@ -68,7 +68,7 @@ impl Key {
         };
         let samples = Expr::Row(self.samples.iter().map(constant).collect(), None);
         let args = vec![value.clone(), sample, constant(&Datum::Int4(at as i32)), samples];
-        Some(Expr::Call { function: facts.functions.function(oid)?, args, ty })
+        Some(Expr::Call { function: facts.functions.function(oid)?.into(), args, ty })
     }
 
     fn parts(&self, value: &Expr, facts: &Facts<'_>) -> Option<Vec<Expr>> {
@@ -77,7 +77,7 @@ impl Key {
 
     fn equal_to(self, values: Vec<Expr>) -> Vec<Expr> {
         let equal = |((column, function), value)| Expr::Call {
-            function,
+            function: FunctionRef::BuiltIn(function),
             args: vec![column, value],
             ty: SqlType::Bool,
         };
@@ -160,7 +160,7 @@ fn compare(left: Expr, operator: &str, right: Expr, facts: &Facts<'_>) -> Option
     let operators = facts.functions.operators(operator);
     let found = operators.iter().find(|it| it.left == Some(ty) && it.right == ty)?;
     let function = facts.functions.function_of(found).ok()?;
-    Some(Expr::Call { function, args: vec![left, right], ty: SqlType::Bool })
+    Some(Expr::Call { function: function.into(), args: vec![left, right], ty: SqlType::Bool })
 }
 
 /// Returns conditions that a bound on `ctid` implies, and that keep a scan from reading other rows.

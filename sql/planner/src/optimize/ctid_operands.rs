@@ -111,7 +111,7 @@ fn translate_within(node: &mut Node, outer: &[Row], facts: &Facts<'_>) {
 
 /// Calls one of the functions that `tid` lists.
 pub(super) fn call(oid: u32, args: Vec<Expr>, ty: SqlType, facts: &Facts<'_>) -> Option<Expr> {
-    Some(Expr::Call { function: facts.functions.function(oid)?, args, ty })
+    Some(Expr::Call { function: facts.functions.function(oid)?.into(), args, ty })
 }
 
 pub(super) fn flag(value: bool) -> Expr {
@@ -174,14 +174,16 @@ impl Translator<'_> {
 
     /// Applies `tid::range_end` to `ctid >= lower AND ctid <= upper`.
     fn end_ranges(&self, parts: &mut [Expr]) {
-        let compares = |function, how| self.facts.comparison(function) == Some(how);
+        let compares = |function: &sql_catalog::function::Function, how| {
+            self.facts.comparison(function) == Some(how)
+        };
         for at in 1..parts.len() {
             if let [
                 Expr::Call { function: from, args: lower, .. },
                 Expr::Call { function: to, args: upper, .. },
             ] = &mut parts[at - 1..=at]
-                && compares(*from, Comparison::GreaterEqual)
-                && compares(*to, Comparison::LessEqual)
+                && compares(from, Comparison::GreaterEqual)
+                && compares(to, Comparison::LessEqual)
                 && self.kind(&lower[0]).is_some_and(|kind| kind != KeyKind::Other)
                 && lower[0] == upper[0]
                 && super::constraint::is_repeatable(&lower[1])

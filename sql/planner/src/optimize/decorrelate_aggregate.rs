@@ -186,16 +186,16 @@ fn equality(part: Expr, width: usize, facts: &Facts<'_>) -> Option<(Expr, Expr)>
 
 /// Returns whether the aggregate reads only inner rows and cannot fail.
 fn is_closed(call: &AggregateCall, facts: &Facts<'_>) -> bool {
-    let function = call.function;
+    let function = &call.function;
     let is_float = |arg: &Expr| {
         matches!(
             arg.ty().base(),
             SqlType::Float4 | SqlType::Float8 | SqlType::Vector(_) | SqlType::HalfVec(_)
         )
     };
-    let adds = matches!(function.name, "sum" | "avg");
-    let known =
-        adds || matches!(function.name, "count" | "min" | "max" | "bool_and" | "bool_or" | "every");
+    let adds = matches!(&*function.name, "sum" | "avg");
+    let known = adds
+        || matches!(&*function.name, "count" | "min" | "max" | "bool_and" | "bool_or" | "every");
     let safe = |expr: &Expr| !refers_out(expr) && facts.never_fails(expr);
     known
         && matches!(function.body, Body::Aggregate(_))

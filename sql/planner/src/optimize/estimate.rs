@@ -225,7 +225,7 @@ fn combine(
 }
 
 fn call_rows(call: &SetCall) -> f64 {
-    match (call.function.name, call.args.as_slice()) {
+    match (&*call.function.name, call.args.as_slice()) {
         ("generate_series", [Expr::Const(first, _), Expr::Const(last, _)]) => {
             let ends = first.as_f64().zip(last.as_f64());
             ends.map_or(FUNCTION_ROWS, |(first, last)| last - first + 1.0)

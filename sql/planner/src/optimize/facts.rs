@@ -295,7 +295,8 @@ impl<'a> Facts<'a> {
         match self.functions.cast(expr.ty().base(), to.base())?.method {
             CastMethod::Function(oid) => {
                 let function = self.functions.function(oid)?;
-                let call = Expr::Call { function, args: vec![expr], ty: to.base() };
+                let call =
+                    Expr::Call { function: function.into(), args: vec![expr], ty: to.base() };
                 crate::bind::fold_call(call, self.functions, self.catalog, false).ok()
             }
             _ => None,

@@ -267,7 +267,11 @@ impl Graph {
         for (one, other) in join.equal {
             let function = facts.equality(one.ty()).expect("`is_root` found the function");
             let args = vec![renumbered(one, &left), renumbered(other, &right)];
-            self.add_predicate(Expr::Call { function, args, ty: SqlType::Bool }, owner, true);
+            self.add_predicate(
+                Expr::Call { function: function.into(), args, ty: SqlType::Bool },
+                owner,
+                true,
+            );
         }
         let both = [&left[..], &right[..]].concat();
         for part in join.condition.map(conjuncts).unwrap_or_default() {
@@ -318,7 +322,7 @@ impl Graph {
             {
                 let (from, to) = (classes[a], classes[b]);
                 classes.iter_mut().filter(|class| **class == from).for_each(|class| *class = to);
-                written.push((at, a, *function));
+                written.push((at, a, function.clone()));
             }
         }
         let mut functions = std::collections::BTreeMap::new();
@@ -336,7 +340,7 @@ impl Graph {
                 if self.relation_of(a) < self.relation_of(b) {
                     let args = [a, b].map(|slot| Expr::Slot(slot, self.types[slot])).to_vec();
                     self.add_predicate(
-                        Expr::Call { function, args, ty: SqlType::Bool },
+                        Expr::Call { function: function.clone(), args, ty: SqlType::Bool },
                         None,
                         true,
                     );

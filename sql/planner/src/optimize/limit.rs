@@ -40,8 +40,9 @@ pub(super) fn total_expr(node: &node::Limit, facts: &Facts<'_>) -> Option<Expr> 
         return Some(number(i64::try_from(rows).unwrap_or(i64::MAX)));
     }
     let Some(offset) = &node.offset else { return Some(limit.clone()) };
-    let call =
-        |oid, args, ty| Some(Expr::Call { function: facts.functions.function(oid)?, args, ty });
+    let call = |oid, args, ty| {
+        Some(Expr::Call { function: facts.functions.function(oid)?.into(), args, ty })
+    };
     let is_small =
         |rows: &Expr| call(INT8_LESS, vec![rows.clone(), number(i32::MAX.into())], SqlType::Bool);
     let sum = call(INT8_PLUS, vec![limit.clone(), offset.clone()], SqlType::Int8)?;

@@ -65,7 +65,7 @@ fn is_plain(node: &Node) -> bool {
 
 /// Rewrites one aggregate to read a single row. Returns `None` if no index provides the order.
 fn extreme(input: &Node, call: &AggregateCall, facts: &Facts<'_>) -> Option<Node> {
-    let descending = match (call.function.name, &call.function.body) {
+    let descending = match (&*call.function.name, &call.function.body) {
         ("min", Body::Aggregate(_)) => false,
         ("max", Body::Aggregate(_)) => true,
         _ => return None,

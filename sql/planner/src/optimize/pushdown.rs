@@ -223,7 +223,7 @@ fn transfer(
         {
             let mut args = args.clone();
             args[at] = other.clone();
-            let implied = Expr::Call { function, args, ty: *ty };
+            let implied = Expr::Call { function: function.clone(), args, ty: *ty };
             if !to.contains(&implied) {
                 to.push(implied);
             }

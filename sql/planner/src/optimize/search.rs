@@ -88,7 +88,7 @@ fn operator(kind: TermKind, function: &Function, side: usize) -> Option<SearchOp
     if function.oid >= FIRST_USER_OID && collated.is_none() {
         return None;
     }
-    Some(match (kind, collated.unwrap_or(function.name), side) {
+    Some(match (kind, collated.unwrap_or(&function.name), side) {
         (K::Elements, "arraycontains", 0) | (K::Elements, "arraycontained", 1) => O::Contains,
         (K::Elements, "arraycontains" | "arraycontained", _) => O::ContainedBy,
         (K::Elements, "arrayoverlap", _) => O::Overlaps,
@@ -313,7 +313,8 @@ fn nearest_search(
     facts: &Facts<'_>,
 ) -> Option<Box<IndexSearch>> {
     let Expr::Call { function: distance, args, .. } = key else { return None };
-    let kind = match distance.name {
+    let distance = distance.built_in()?;
+    let kind = match &*distance.name {
         _ if distance.oid >= FIRST_USER_OID => return None,
         "l2_distance" => TermKind::Vector(Metric::L2),
         "l1_distance" => TermKind::Vector(Metric::L1),

@@ -150,7 +150,7 @@ fn extreme(
             (Expr::Const(..), Expr::Const(value, _)) if value.is_null() => boolean(true),
             (Expr::Const(..), _) => {
                 let args = vec![arg.clone(), best.clone()];
-                let call = Expr::Call { function: beats, args, ty: SqlType::Bool };
+                let call = Expr::Call { function: beats.into(), args, ty: SqlType::Bool };
                 fold_call(call, facts.functions, facts.catalog, true)?
             }
             _ => return Ok(Expr::Extreme { args, beats, ty }),

@@ -125,7 +125,7 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
             value.shift(width);
             let mut parts: Vec<Expr> = outer.into_iter().map(|e| beside(e, width)).collect();
             let args = vec![(**input).clone(), value];
-            parts.push(Expr::Call { function: equals, args, ty: SqlType::Bool });
+            parts.push(Expr::Call { function: (*equals).into(), args, ty: SqlType::Bool });
             Some((join, right, super::facts::conjunction(parts)))
         }
         SubqueryKind::Hashed { keys, .. } => {
@@ -136,7 +136,7 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
                     return None;
                 }
                 let args = vec![key.clone(), Expr::Slot(width + slot, ty)];
-                Some(Expr::Call { function: facts.equality(ty)?, args, ty: SqlType::Bool })
+                Some(Expr::Call { function: facts.equality(ty)?.into(), args, ty: SqlType::Bool })
             };
             let parts = plan.types().into_iter().enumerate().zip(keys).map(equal);
             let condition = super::facts::conjunction(parts.collect::<Option<_>>()?);

@@ -56,7 +56,7 @@ fn described(text: &str, raw: bool) -> String {
         Ok(lines) => lines.join("\n"),
         Err(error) => {
             let place = error.position.map_or_else(String::new, |place| format!(" at {place}"));
-            let mut text = format!("error {}{place}: {}", error.state.0, error.message);
+            let mut text = format!("error {}{place}: {}", error.state.as_str(), error.message);
             for (what, more) in [("detail", error.detail), ("hint", error.hint)] {
                 if let Some(more) = more {
                     text.push_str(&format!("\n{what}: {more}"));

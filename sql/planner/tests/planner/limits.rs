@@ -9,7 +9,7 @@ use crate::golden::outcome;
 fn state(text: &str) -> &'static str {
     match outcome(text, false) {
         Ok(_) => "ok",
-        Err(error) => error.state.0,
+        Err(error) => error.state.as_str().to_owned().leak(),
     }
 }
 
@@ -121,7 +121,8 @@ fn the_join_search_notices_cancellation() {
         };
         let more: String = (1..=joins).map(|i| format!(" join u u{i} using (k)")).collect();
         let query = sql_parse::parse_query(&format!("select k from u{more}")).unwrap();
-        let failure = || sql_planner::plan(&query, &environment).err().map(|error| error.state.0);
+        let failure =
+            || sql_planner::plan(&query, &environment).err().map(|error| error.state.as_str());
         assert_eq!(failure(), None);
         interrupt.raise(Reason::User);
         assert_eq!(failure(), Some("57014"));

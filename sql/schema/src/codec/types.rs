@@ -1,11 +1,11 @@
 //! The stored form of types: an OID for built-in types, the full definition for user-defined ones.
 
 use prost::Message;
+use sql_values::accounts::stored;
 use sql_values::error::SqlResult;
-use sql_values::interner::stored;
 use sql_values::types::{
     CollationDef, CompositeType, Derivation, DomainCheck, DomainType, EnumType, Field, Handle,
-    Identity, Label, NamedCollation, RangeType, SqlType, UserType,
+    Identity, Label, Loaded, NamedCollation, RangeType, SqlType, UserType,
 };
 
 use super::corrupted;
@@ -241,7 +241,7 @@ pub(super) fn encode_collation(collation: &NamedCollation) -> Collation {
     Collation { oid, schema, name, locale, is_icu, is_deterministic }
 }
 
-pub(super) fn decode_collation(collation: Collation) -> SqlResult<&'static NamedCollation> {
+pub(super) fn decode_collation(collation: Collation) -> SqlResult<Loaded<NamedCollation>> {
     let Collation { oid, schema, name, locale, is_icu, is_deterministic } = collation;
     stored(|| CollationDef { oid, schema, name, locale, is_icu, is_deterministic }.kept())
 }
@@ -249,12 +249,13 @@ pub(super) fn decode_collation(collation: Collation) -> SqlResult<&'static Named
 /// Encodes the type's own collation, if any.
 pub(super) fn collation_of(ty: SqlType) -> Option<Collation> {
     let SqlType::Collated(ty) = ty else { return None };
-    ty.derivation.collation().map(encode_collation)
+    ty.get().derivation.collation().as_deref().map(encode_collation)
 }
 
 /// See [`collation_of`].
 pub(super) fn with_collation(ty: SqlType, collation: Option<Collation>) -> SqlResult<SqlType> {
-    let derivation = collation.map(decode_collation).transpose()?.map(Derivation::Implicit);
+    let collation = collation.map(decode_collation).transpose()?;
+    let derivation = collation.as_ref().map(|known| Derivation::Implicit(known.handle()));
     stored(|| ty.collated(derivation))
 }
 

@@ -67,7 +67,7 @@ async fn staged_indexes_are_discarded_only_after_their_claim_expires() {
     staging::sweep(&world.there).await.unwrap();
     world.tasks.set_frozen(false);
     world.sleep(SECOND).await;
-    assert_eq!(staged.check_claimed(&mut world.begin()).await.unwrap_err().state.0, "40001");
+    assert_eq!(staged.check_claimed(&mut world.begin()).await.unwrap_err().state.as_str(), "40001");
     assert!(!exists(&world, &key).await);
     assert_eq!(world.tasks.count(), 0, "a lost claim is not renewed");
 }

@@ -22,7 +22,7 @@ pub(super) struct Skipped {
 
 /// True if an error blames the value that was read, rather than a limit or the server.
 pub(super) fn is_invalid_value(error: &SqlError) -> bool {
-    matches!(error.state.0.get(..2), Some("22" | "23" | "3F" | "42"))
+    matches!(error.state.as_str().get(..2), Some("22" | "23" | "3F" | "42"))
         && error.state != SqlState::INSUFFICIENT_PRIVILEGE
 }
 
@@ -45,7 +45,7 @@ impl Skipped {
             let text = format!(
                 "skipped more than REJECT_LIMIT ({limit}) rows due to data type incompatibility"
             );
-            return Err(SqlError::new(SqlState("22P02"), text));
+            return Err(SqlError::new(SqlState::new("22P02"), text));
         }
         if self.lines.len() < MAX_LINES {
             self.lines.insert(line);
@@ -72,7 +72,7 @@ impl Skipped {
 
     /// Returns the notices for the client.
     pub(super) fn into_notices(self) -> Vec<SqlError> {
-        let notice = |text: String| SqlError::new(SqlState("00000"), text);
+        let notice = |text: String| SqlError::new(SqlState::new("00000"), text);
         let named = self.notices.len();
         let mut notices: Vec<SqlError> = self.notices.into_values().map(notice).collect();
         if self.count > 0 && self.verbosity != CopyVerbosity::Silent {

@@ -139,7 +139,7 @@ async fn step(
         }
         Err(error) => {
             // The message may quote table data, so only SHOW JOBS has it.
-            let sqlstate = error.state.0;
+            let sqlstate = error.state.as_str();
             tracing::warn!(schedule = run.schedule, job = job.id, sqlstate, "scheduled run failed");
             ended.fail(&error);
             ended.reverted();

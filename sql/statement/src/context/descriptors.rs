@@ -180,7 +180,7 @@ pub(crate) async fn dry_run(
 ) -> SqlResult<bool> {
     match discard_rows(plan, txn, context).await {
         // Cancellation.
-        Err(error) if error.state.0.starts_with("57") => Err(error),
+        Err(error) if error.state.as_str().starts_with("57") => Err(error),
         // A missing descriptor may be the cause. If not, the real run reports the error.
         result => Ok(result.unwrap_or(false)),
     }

@@ -54,7 +54,7 @@ impl StatementContext<'_> {
             done = self.settle().await.and(done);
         }
         // Errors of these classes do not depend on row contents.
-        if !done.as_ref().is_err_and(|error| error.state.0.starts_with(['4', '5'])) {
+        if !done.as_ref().is_err_and(|error| error.state.as_str().starts_with(['4', '5'])) {
             self.check_leases().await?;
         }
         done

@@ -165,7 +165,7 @@ impl Loader {
         error: SqlError,
     ) -> LoadError {
         cx.open.constraints.loading = None;
-        let is_of_row = matches!(error.state.0.get(..2), Some("22" | "23"));
+        let is_of_row = matches!(error.state.as_str().get(..2), Some("22" | "23"));
         if let Some(writer) = self.load.as_mut().and_then(|load| load.writer())
             && is_of_row
             && writer.may_have_duplicate()

@@ -330,7 +330,7 @@ impl Routines for StatementRoutines<'_> {
 impl StatementContext<'_> {
     /// Runs a user-defined function and returns its results.
     async fn run_written(mut self, call: UserFunctionCall) -> SqlResult<Vec<Datum>> {
-        let Body::UserFunction(written) = call.function.body else {
+        let Body::UserFunction(ref written) = call.function.body else {
             return Err(SqlError::internal("a function without statements"));
         };
         let group = TableId(written.group);
@@ -353,7 +353,7 @@ impl StatementContext<'_> {
             self.calls.pin = pin;
         }
         let mut cx = self.as_role(definer.as_ref());
-        cx.arguments = Some(arguments_of(call.function.name, routine));
+        cx.arguments = Some(arguments_of(&call.function.name, routine));
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
         cx.run_routine(routine, &call).await
     }
@@ -394,7 +394,7 @@ impl StatementContext<'_> {
             Some((last, before)) if !gives_nothing => (Some(last), before),
             _ => (None, statements.as_slice()),
         };
-        let name = call.function.name;
+        let name = &*call.function.name;
         let frame = self.open.call_state.push(Location::Sql(name, 1));
         for (statement, next) in before.iter().zip(2..) {
             let done = nested::run(
@@ -475,11 +475,11 @@ impl StatementContext<'_> {
         call: &UserFunctionCall,
     ) -> SqlResult<(Arc<Plan>, Option<Names>)> {
         let query = query_of(statement)?;
-        let function = call.function;
+        let function = &call.function;
         let result = self.result_type(call).await?;
         let fields: Option<Vec<SqlType>> = match result.underlying() {
             SqlType::Composite(ty) => Some(ty.get().fields.iter().map(|field| field.ty).collect()),
-            SqlType::Record if has_types(function.columns) => Some(function.columns.to_vec()),
+            SqlType::Record if has_types(&function.columns) => Some(function.columns.to_vec()),
             SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
                 Some(call.result.clone())
             }
@@ -495,7 +495,7 @@ impl StatementContext<'_> {
         if is_whole {
             return Ok((plan, None));
         }
-        let declared: Option<Names> = match (result.underlying(), function.body) {
+        let declared: Option<Names> = match (result.underlying(), &function.body) {
             (SqlType::Composite(ty), _) => {
                 Some(ty.get().fields.iter().map(|field| Arc::from(&*field.name)).collect())
             }

@@ -35,7 +35,7 @@ pub(super) fn run(
     interrupt: &Interrupt,
 ) -> SqlResult<Datum> {
     let misused =
-        |what| SqlError::new(SqlState("39P01"), format!("tsvector_update_trigger: {what}"));
+        |what| SqlError::new(SqlState::new("39P01"), format!("tsvector_update_trigger: {what}"));
     let new = firing.new.filter(|_| firing.trigger.timing == Timing::Before);
     let new = new.ok_or_else(|| misused("must be fired before INSERT or UPDATE, for each row"))?;
     let arguments = firing.trigger.arguments.as_slice();

@@ -270,7 +270,7 @@ impl StatementContext<'_> {
 fn suppress(firing: &TriggerCall<'_>) -> SqlResult<Datum> {
     let violated = |what: &str| {
         let text = format!("suppress_redundant_updates_trigger: must be called {what}");
-        Err(SqlError::new(SqlState("39P01"), text))
+        Err(SqlError::new(SqlState::new("39P01"), text))
     };
     let (Some(old), Some(new)) = (firing.old, firing.new) else { return violated("on update") };
     if firing.trigger.function.oid != SUPPRESS {

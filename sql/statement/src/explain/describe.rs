@@ -289,7 +289,7 @@ impl<'p> Describer<'p> {
     }
 
     fn function(&mut self, function: &'p node::TableFunction) -> Described {
-        let first = function.calls.first().map_or("", |call| call.function.name);
+        let first = function.calls.first().map_or("", |call| &*call.function.name);
         let (step, alias) =
             self.on(Step::new("Function Scan").attribute("Function Name", first), None, first);
         let alias = quoted_identifier(&alias);

@@ -196,7 +196,7 @@ impl<'p> ExprPrinter<'p> {
                 _ => format!("LEAST({})", self.list(args, row)),
             },
             Expr::Quantified { input, array, function, all } => {
-                let name = self.operators.get(&function.oid).copied().unwrap_or(function.name);
+                let name = self.operators.get(&function.oid).copied().unwrap_or(&function.name);
                 let which = if *all { "ALL" } else { "ANY" };
                 format!("({} {name} {which} ({}))", self.expr(input, row), self.expr(array, row))
             }

@@ -52,7 +52,7 @@ impl Interpreter<'_, '_> {
         };
         let Some(steps) = branches.get(index).map(|(_, steps)| steps.as_slice()).or(otherwise)
         else {
-            let error = SqlError::new(SqlState("20000"), "case not found");
+            let error = SqlError::new(SqlState::new("20000"), "case not found");
             return Err(error.hint("CASE statement is missing ELSE part."));
         };
         Ok(self.steps(steps).await?.at(|| Position::Index(index)))

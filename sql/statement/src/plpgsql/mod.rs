@@ -206,7 +206,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         let result = cx.result_type(call).await?;
         let mut interpreter =
             Interpreter::of(cx, signature, result::columns_of(call, result), result);
-        if let sql_catalog::function::Body::UserFunction(written) = call.function.body {
+        if let sql_catalog::function::Body::UserFunction(ref written) = call.function.body {
             interpreter.function = Some((written.group, routine.oid));
         }
         let mut collated = call.types.iter().filter(|ty| matches!(ty, SqlType::Collated(_)));
@@ -408,7 +408,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
                         None => None,
                     };
                     let text = text.unwrap_or_else(|| "assertion failed".to_owned());
-                    return Err(SqlError::new(SqlState("P0004"), text));
+                    return Err(SqlError::new(SqlState::new("P0004"), text));
                 }
             }
             Action::Perform(query) => {
@@ -475,7 +475,8 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         };
         let is_refusal = raise::is_refusal(&error);
         let fits = |condition: &String| {
-            !(is_refusal && condition == "others") && conditions::catches(condition, error.state.0)
+            !(is_refusal && condition == "others")
+                && conditions::catches(condition, error.state.as_str())
         };
         let handler = block.handlers.iter().position(|handler| handler.conditions.iter().any(fits));
         let Some(handler) = handler.filter(|_| !error.is_retryable()) else {
@@ -489,7 +490,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         self.simple.clear();
         self.cx.open.release(NAME)?;
         self.forget(before);
-        self.declare(Variable::new("sqlstate", SqlType::Text, Datum::text(error.state.0)))?;
+        self.declare(Variable::new("sqlstate", SqlType::Text, Datum::text(error.state.as_str())))?;
         let message = Datum::text(error.message.as_str());
         self.declare(Variable::new("sqlerrm", SqlType::Text, message))?;
         let outer = self.caught.replace(error).map(Box::new);

@@ -121,7 +121,7 @@ pub(super) async fn routine_of(
     plan: &Plan,
 ) -> SqlResult<Option<RoutineDescriptor>> {
     let Some((call, _)) = call_of(plan) else { return Ok(None) };
-    let Body::UserFunction(written) = call.function.body else { return Ok(None) };
+    let Body::UserFunction(ref written) = call.function.body else { return Ok(None) };
     let group = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, TableId(written.group)).await?;
     Ok(group.and_then(|group| group.routine(call.function.oid).cloned()))
 }
@@ -159,7 +159,7 @@ pub async fn start_call(
     let (settings, mut rows) = (set_config::current(cx).await?, Collected::default());
     Box::pin(set_config::using(cx, settings.as_deref()).run(&arguments, params, &mut rows)).await?;
     let call = UserFunctionCall {
-        function: call.function,
+        function: call.function.clone(),
         args: rows.0.pop().unwrap_or_default(),
         types: call.args.iter().map(Expr::ty).collect(),
         result: result.to_vec(),
@@ -229,7 +229,7 @@ fn suspend(
     chains: bool,
     position: Position,
 ) -> SqlResult<Flow> {
-    let invalid = |text: &str| Err(SqlError::new(SqlState("2D000"), text));
+    let invalid = |text: &str| Err(SqlError::new(SqlState::new("2D000"), text));
     let Some(source) = call.procedure.clone() else {
         return invalid("invalid transaction termination");
     };

@@ -2,7 +2,7 @@
 
 use sql_parse::procedural::Raise;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType, TextFormat, kept};
+use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::Interpreter;
 use super::conditions::state_of;
@@ -24,7 +24,7 @@ pub(super) fn named(condition: &str) -> SqlResult<SqlState> {
         let text = format!("unrecognized exception condition \"{condition}\"");
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
     };
-    kept(format!("state {state}"), state).map(|state| SqlState(state))
+    Ok(SqlState::new(&state))
 }
 
 impl Interpreter<'_, '_> {
@@ -35,7 +35,7 @@ impl Interpreter<'_, '_> {
         if is_bare {
             return Err(self.caught.clone().unwrap_or_else(|| {
                 let text = "RAISE without parameters cannot be used outside an exception handler";
-                SqlError::new(SqlState("0Z002"), text)
+                SqlError::new(SqlState::new("0Z002"), text)
             }));
         }
         let mut state = match &raise.condition {
@@ -46,7 +46,7 @@ impl Interpreter<'_, '_> {
             Some(format) => Some(self.formatted(format, &raise.args).await?),
             None => None,
         };
-        let mut error = SqlError::new(SqlState("P0001"), "");
+        let mut error = SqlError::new(SqlState::new("P0001"), "");
         error.object.get_or_insert_default().routine = Some(RAISE_ROUTINE.to_owned());
         let mut condition = raise.condition.clone();
         for (at, (option, value)) in raise.options.iter().enumerate() {
@@ -85,7 +85,7 @@ impl Interpreter<'_, '_> {
             "warning" => SqlState::WARNING,
             _ => SqlState::SUCCESSFUL_COMPLETION,
         });
-        error.message = message.or(condition).unwrap_or_else(|| error.state.0.to_owned());
+        error.message = message.or(condition).unwrap_or_else(|| error.state.as_str().to_owned());
         const LEVELS: [&str; 6] = ["DEBUG", "LOG", "NOTICE", "WARNING", "ERROR", "INFO"];
         let rank =
             |name: &str| LEVELS.iter().position(|known| name.to_uppercase().starts_with(known));
@@ -156,7 +156,7 @@ impl Interpreter<'_, '_> {
                 }
                 (_, Some(error)) if is_stacked => {
                     let value = match item.as_str() {
-                        "returned_sqlstate" => Datum::text(error.state.0),
+                        "returned_sqlstate" => Datum::text(error.state.as_str()),
                         "message_text" => Datum::text(error.message.as_str()),
                         "pg_exception_detail" => of(error.detail.clone()),
                         "pg_exception_hint" => of(error.hint.clone()),
@@ -173,7 +173,7 @@ impl Interpreter<'_, '_> {
                 (_, None) if is_stacked => {
                     let text =
                         "GET STACKED DIAGNOSTICS cannot be used outside an exception handler";
-                    return Err(SqlError::new(SqlState("0Z002"), text));
+                    return Err(SqlError::new(SqlState::new("0Z002"), text));
                 }
                 _ => return Err(unknown(item)),
             };

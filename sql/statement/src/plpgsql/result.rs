@@ -17,7 +17,9 @@ use crate::plan_cache::Shape;
 pub(super) fn columns_of(call: &UserFunctionCall, result: SqlType) -> Option<Vec<SqlType>> {
     match result.underlying() {
         SqlType::Composite(ty) => Some(ty.get().fields.iter().map(|field| field.ty).collect()),
-        SqlType::Record if has_types(call.function.columns) => Some(call.function.columns.to_vec()),
+        SqlType::Record if has_types(&call.function.columns) => {
+            Some(call.function.columns.to_vec())
+        }
         SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
             Some(call.result.clone())
         }
@@ -42,7 +44,7 @@ impl Interpreter<'_, '_> {
             Flow::Return(Some(value)) => value,
             _ => {
                 let text = "control reached end of function without RETURN";
-                let error = SqlError::new(SqlState("2F005"), text);
+                let error = SqlError::new(SqlState::new("2F005"), text);
                 return Err(self.frame.locate(error));
             }
         };

@@ -22,7 +22,7 @@ use crate::plan_cache::Shape;
 const PARSE_WORK: usize = 64;
 
 fn more_than_one_row() -> SqlError {
-    let error = SqlError::new(SqlState("P0003"), "query returned more than one row");
+    let error = SqlError::new(SqlState::new("P0003"), "query returned more than one row");
     error.hint("Make sure the query returns a single row, or use LIMIT 1.")
 }
 
@@ -186,7 +186,9 @@ impl Interpreter<'_, '_> {
                 let text = "INTO used with a command that cannot return data";
                 Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
             }
-            0 if into.is_strict => Err(SqlError::new(SqlState("P0002"), "query returned no rows")),
+            0 if into.is_strict => {
+                Err(SqlError::new(SqlState::new("P0002"), "query returned no rows"))
+            }
             2.. if into.is_strict => Err(SqlError { hint: None, ..more_than_one_row() }),
             _ => self.put(&into.targets, &outcome.columns, outcome.rows.into_iter().next()).await,
         }

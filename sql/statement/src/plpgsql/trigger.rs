@@ -120,7 +120,7 @@ impl StatementContext<'_> {
             Flow::Return(Some(value)) => Ok(value),
             _ => {
                 let text = "control reached end of trigger procedure without RETURN";
-                let error = SqlError::new(SqlState("2F005"), text);
+                let error = SqlError::new(SqlState::new("2F005"), text);
                 Err(interpreter.frame.locate(error))
             }
         }

@@ -68,7 +68,7 @@ pub(super) struct AssignTarget {
     path: Vec<PathItem>,
 }
 
-/// Row types are interned for the life of the node, and the type inferred for an anonymous record
+/// Row types stay loaded until the transaction ends, and the type inferred for an anonymous record
 /// depends on which fields are NULL. A wider record with NULLs therefore stays anonymous.
 const MAX_INFERRED_FIELDS: usize = 8;
 
@@ -525,7 +525,7 @@ pub(super) fn unknown_variable(target: &str) -> SqlError {
 }
 
 pub(super) fn constant_refused(name: &str) -> SqlError {
-    SqlError::new(SqlState("22005"), format!("variable \"{name}\" is declared CONSTANT"))
+    SqlError::new(SqlState::new("22005"), format!("variable \"{name}\" is declared CONSTANT"))
 }
 
 /// Formats a qualified name.

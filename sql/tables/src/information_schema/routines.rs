@@ -61,7 +61,7 @@ pub(super) fn all(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Ro
         let is_plain = matches!(function.body, Body::Scalar(_) | Body::Set(..) | Body::Request(_));
         all.push(Routine {
             schema: schema_of_built_in(function).to_owned(),
-            name: function.name.to_owned(),
+            name: function.name.to_string(),
             oid: function.oid,
             kind: is_plain.then_some("FUNCTION"),
             parameters: function.args.iter().map(parameter).collect(),

@@ -11,14 +11,16 @@ mod icu;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::LazyLock;
+use std::ops::Deref;
+use std::sync::{Arc, LazyLock};
 
 pub use icu::IcuOrder;
 
 use super::{Collation, SqlType, TypeId};
+use crate::accounts::string_bytes;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::identifier::quoted_identifier;
-use crate::interner::{intern, string_bytes};
+use crate::loaded::{self, Definition, Handle, Key, Loaded};
 
 /// The oid of the database's collation.
 pub const DEFAULT_COLLATION: u32 = 100;
@@ -57,13 +59,34 @@ pub struct CollationDef {
 }
 
 /// A collation with its collator loaded.
+#[derive(Clone)]
 pub struct NamedCollation {
     /// The definition.
     pub def: CollationDef,
     /// The ICU collator, or `None` for byte order.
-    pub order: Option<IcuOrder>,
+    pub order: Option<TextOrder>,
     /// The order of `citext` under the ICU collator.
-    folded: Option<IcuOrder>,
+    folded: Option<TextOrder>,
+}
+
+/// Shares an [`IcuOrder`]. That of `citext` in the database collation needs no reference count.
+#[derive(Clone)]
+pub struct TextOrder(Option<Arc<IcuOrder>>);
+
+impl TextOrder {
+    const FOLDED_BYTES: TextOrder = TextOrder(None);
+
+    fn of(order: IcuOrder) -> TextOrder {
+        TextOrder(Some(Arc::new(order)))
+    }
+}
+
+impl Deref for TextOrder {
+    type Target = IcuOrder;
+
+    fn deref(&self) -> &IcuOrder {
+        self.0.as_deref().unwrap_or(&icu::FOLDED_BYTES)
+    }
 }
 
 impl CollationDef {
@@ -105,15 +128,18 @@ impl CollationDef {
         [&self.schema, &self.name].map(|part| quoted_identifier(part)).join(".")
     }
 
-    /// Interns the collation for the life of the process. Fails with 22023 for an invalid locale.
-    pub fn kept(self) -> SqlResult<&'static NamedCollation> {
-        intern(&self, || {
+    /// Loads the collation. Fails with 22023 for an invalid locale.
+    pub fn kept(self) -> SqlResult<Loaded<NamedCollation>> {
+        loaded::share(&self, || {
             let open = || IcuOrder::new(&self.locale, self.is_deterministic);
             let order = self.is_icu.then(open).transpose()?;
             let folded = order.as_ref().map(|order| IcuOrder::folded(order.text())).transpose()?;
             let texts =
                 string_bytes(&self.schema) + string_bytes(&self.name) + 4 * self.locale.len();
-            Ok((NamedCollation { def: self.clone(), order, folded }, texts + size_of::<IcuOrder>()))
+            // The folded order contains a second collator.
+            let bytes = texts + if self.is_icu { 3 * size_of::<IcuOrder>() } else { 0 };
+            let (order, folded) = (order.map(TextOrder::of), folded.map(TextOrder::of));
+            Ok((NamedCollation { def: self.clone(), order, folded }, bytes))
         })
     }
 }
@@ -130,23 +156,9 @@ impl PartialEq for NamedCollation {
     }
 }
 
-impl Eq for NamedCollation {}
-
-impl PartialOrd for NamedCollation {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for NamedCollation {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.def.cmp(&other.def)
-    }
-}
-
-impl Hash for NamedCollation {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.def.hash(state);
+impl Definition for NamedCollation {
+    fn type_oid(&self) -> u32 {
+        self.def.oid
     }
 }
 
@@ -154,19 +166,29 @@ impl Hash for NamedCollation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Derivation {
     /// From a column or a type.
-    Implicit(&'static NamedCollation),
+    Implicit(Handle<NamedCollation>),
     /// From a COLLATE clause.
-    Explicit(&'static NamedCollation),
+    Explicit(Handle<NamedCollation>),
     /// Two operands have different collations. This is an error only if a collation is needed.
-    Conflict(&'static NamedCollation, &'static NamedCollation),
+    Conflict(Handle<NamedCollation>, Handle<NamedCollation>),
 }
 
 impl Derivation {
     /// The collation, unless there is a conflict.
-    pub fn collation(self) -> Option<&'static NamedCollation> {
+    pub fn collation(self) -> Option<Loaded<NamedCollation>> {
         match self {
-            Derivation::Implicit(collation) | Derivation::Explicit(collation) => Some(collation),
+            Derivation::Implicit(collation) | Derivation::Explicit(collation) => {
+                Some(collation.get())
+            }
             Derivation::Conflict(..) => None,
+        }
+    }
+
+    /// Returns the keys of the definitions that it refers to.
+    fn keys(self) -> [Key; 2] {
+        match self {
+            Derivation::Implicit(only) | Derivation::Explicit(only) => [only.key(); 2],
+            Derivation::Conflict(a, b) => [a.key(), b.key()],
         }
     }
 
@@ -175,7 +197,7 @@ impl Derivation {
     pub fn of_column(self) -> Option<Derivation> {
         match self.collation() {
             Some(collation) if collation.def.oid == DEFAULT_COLLATION => None,
-            collation => Some(collation.map_or(self, Derivation::Implicit)),
+            collation => Some(collation.map_or(self, |known| Derivation::Implicit(known.handle()))),
         }
     }
 
@@ -200,16 +222,17 @@ impl Derivation {
     }
 }
 
-fn mismatch(how: &str, a: &NamedCollation, b: &NamedCollation) -> SqlError {
+fn mismatch(how: &str, a: Handle<NamedCollation>, b: Handle<NamedCollation>) -> SqlError {
     let text = format!(
         "collation mismatch between {how} collations \"{}\" and \"{}\"",
-        a.def.name, b.def.name
+        a.get().def.name,
+        b.get().def.name
     );
     SqlError::new(SqlState::COLLATION_MISMATCH, text)
 }
 
 /// A string or string array type with a collation.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone)]
 pub struct CollatedType {
     /// The type without the collation.
     pub over: SqlType,
@@ -217,6 +240,81 @@ pub struct CollatedType {
     pub derivation: Derivation,
     /// For an array, the collated element type.
     pub(super) element: Option<SqlType>,
+    order: Option<TextOrder>,
+}
+
+impl Definition for CollatedType {
+    fn type_oid(&self) -> u32 {
+        // The type has no OID of its own.
+        0
+    }
+}
+
+impl fmt::Debug for CollatedType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("CollatedType").field(&self.over).field(&self.derivation).finish()
+    }
+}
+
+/// Refers to a [`CollatedType`], like a [`Handle`]. It repeats what code needs for each value, so
+/// that a bytewise collation costs no lookup.
+#[derive(Clone, Copy)]
+pub struct CollatedHandle {
+    pub(super) key: Key,
+    /// A fingerprint that is the same for all versions of the underlying type.
+    identity: [u32; 2],
+    /// The ID of the underlying type, or `None` for an array.
+    pub(super) id: Option<TypeId>,
+    has_order: bool,
+}
+
+impl CollatedHandle {
+    /// Returns the definition.
+    pub fn get(self) -> Loaded<CollatedType> {
+        Handle::of_key(self.key).get()
+    }
+}
+
+impl fmt::Debug for CollatedHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&Handle::<CollatedType>::of_key(self.key), f)
+    }
+}
+
+impl PartialEq for CollatedHandle {
+    fn eq(&self, other: &Self) -> bool {
+        self.identity == other.identity
+    }
+}
+
+impl Eq for CollatedHandle {}
+
+impl PartialOrd for CollatedHandle {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for CollatedHandle {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.identity.cmp(&other.identity)
+    }
+}
+
+/// Leaves out the fingerprint, which differs between processes.
+impl Hash for CollatedHandle {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.id.hash(state);
+    }
+}
+
+/// Returns the order of strings under a collation, or `None` for byte order.
+fn order_under(collation: Option<Loaded<NamedCollation>>, ignores_case: bool) -> Option<TextOrder> {
+    if ignores_case {
+        let folded = collation.and_then(|collation| collation.folded.clone());
+        return Some(folded.unwrap_or(TextOrder::FOLDED_BYTES));
+    }
+    collation?.order.clone()
 }
 
 impl SqlType {
@@ -229,18 +327,28 @@ impl SqlType {
     pub fn collated(self, derivation: Option<Derivation>) -> SqlResult<SqlType> {
         let over = self.uncollated();
         let Some(derivation) = derivation.filter(|_| over.is_collatable()) else { return Ok(over) };
-        let ty = intern((over.version(), derivation), || {
+        let collations = (derivation, derivation.keys());
+        let handle = loaded::load((over.version(), collations), || {
+            over.hold();
+            derivation.keys().into_iter().for_each(loaded::hold);
             let element = over.element().map(|element| element.collated(Some(derivation)));
-            Ok((CollatedType { over, derivation, element: element.transpose()? }, 0))
-        });
-        ty.map(SqlType::Collated)
+            let order = order_under(derivation.collation(), over.ignores_case());
+            Ok((CollatedType { over, derivation, element: element.transpose()?, order }, 0))
+        })?;
+        let [identity, _] = loaded::fingerprint((over, collations));
+        Ok(SqlType::Collated(CollatedHandle {
+            key: handle.key(),
+            identity: [identity as u32, (identity >> 32) as u32],
+            id: TypeId::of(over),
+            has_order: handle.get().order.is_some(),
+        }))
     }
 
     /// Removes the collation. A domain keeps its declared collation.
     #[inline]
     pub fn uncollated(self) -> SqlType {
         match self {
-            SqlType::Collated(ty) => ty.over,
+            SqlType::Collated(ty) => ty.get().over,
             ty => ty,
         }
     }
@@ -248,7 +356,7 @@ impl SqlType {
     /// Returns the type for a column, with any collation made implicit.
     pub fn of_column(self) -> SqlResult<SqlType> {
         match self {
-            SqlType::Collated(ty) => self.collated(ty.derivation.of_column()),
+            SqlType::Collated(ty) => self.collated(ty.get().derivation.of_column()),
             ty => Ok(ty),
         }
     }
@@ -257,7 +365,7 @@ impl SqlType {
     #[inline]
     pub fn derivation(self) -> Option<Derivation> {
         match self {
-            SqlType::Collated(ty) => Some(ty.derivation),
+            SqlType::Collated(ty) => Some(ty.get().derivation),
             SqlType::Domain(domain) => domain.get().over.derivation(),
             SqlType::Array(element) => element.user?.ty().derivation(),
             _ => None,
@@ -265,7 +373,7 @@ impl SqlType {
     }
 
     /// Returns the collation, or `None` for the database default.
-    pub fn collation(self) -> Option<&'static NamedCollation> {
+    pub fn collation(self) -> Option<Loaded<NamedCollation>> {
         self.derivation()?.collation()
     }
 
@@ -285,7 +393,7 @@ impl SqlType {
         match self {
             SqlType::Citext => true,
             SqlType::Array(element) => element.id == TypeId::Citext,
-            SqlType::Collated(ty) => ty.over.ignores_case(),
+            SqlType::Collated(ty) => ty.get().over.ignores_case(),
             SqlType::Domain(domain) => domain.get().over.ignores_case(),
             _ => false,
         }
@@ -293,16 +401,21 @@ impl SqlType {
 
     /// Returns the collator, or `None` for byte order.
     #[inline]
-    pub fn text_order(self) -> Option<&'static IcuOrder> {
-        if self.ignores_case() {
-            let collated = self.collation().and_then(|collation| collation.folded.as_ref());
-            return Some(collated.unwrap_or(&icu::FOLDED_BYTES));
+    pub fn text_order(self) -> Option<TextOrder> {
+        match self {
+            SqlType::Collated(ty) if ty.has_order => ty.get().order.clone(),
+            SqlType::Collated(_) => None,
+            SqlType::Citext => Some(TextOrder::FOLDED_BYTES),
+            SqlType::Domain(_) | SqlType::Array(_) => {
+                order_under(self.collation(), self.ignores_case())
+            }
+            _ => None,
         }
-        self.collation()?.order.as_ref()
     }
 
     /// True if both types sort strings the same way.
     pub fn orders_like(self, other: SqlType) -> bool {
-        self.text_order().map(IcuOrder::text) == other.text_order().map(IcuOrder::text)
+        let (own, other) = (self.text_order(), other.text_order());
+        own.as_deref().map(IcuOrder::text) == other.as_deref().map(IcuOrder::text)
     }
 }

@@ -16,8 +16,8 @@ use super::record::{self, MAX_DEPTH, Names, Record};
 use super::user::Identity;
 use super::wire::{invalid, read_sized, too_short, write_sized};
 use super::{Datum, SqlType};
+use crate::accounts::string_bytes;
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::interner::string_bytes;
 use crate::loaded::{Definition, FIRST_ANONYMOUS_OID, Handle, Loaded, load};
 
 /// Maximum fields, labels and checks of a type, counting those of the types in it. Descriptors and

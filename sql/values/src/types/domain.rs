@@ -8,8 +8,8 @@ use std::borrow::Cow;
 
 use super::SqlType;
 use super::user::Identity;
+use crate::accounts::string_bytes;
 use crate::error::SqlResult;
-use crate::interner::string_bytes;
 use crate::loaded::{Definition, Handle, load};
 
 /// A domain definition.

@@ -16,8 +16,8 @@ use bytes::BufMut;
 
 use super::definition::{Codec, Form, TypeDef};
 use super::{Bound, Datum, Range, SqlType, TypeId, UserType, wire};
+use crate::accounts::string_bytes;
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::interner::string_bytes;
 use crate::loaded::{Definition, Handle, Loaded, load};
 
 /// The smallest sort key digit. No key ends in it, so there is always room before a key.

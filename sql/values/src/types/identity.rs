@@ -88,7 +88,7 @@ impl SqlType {
     /// Returns the display name with any modifier, as `format_type` does.
     pub fn name(self) -> String {
         match (self, self.def().modifier) {
-            (SqlType::Collated(ty), _) => ty.over.name(),
+            (SqlType::Collated(ty), _) => ty.get().over.name(),
             (SqlType::Array(element), _) => format!("{}[]", element.scalar().name()),
             (_, Some(modifier)) if self.typmod() != -1 => (modifier.name)(self),
             _ => match UserType::of(self) {
@@ -144,7 +144,7 @@ impl SqlType {
         match (self, self.def().modifier) {
             (SqlType::Array(element), _) => element.typmod,
             (SqlType::Domain(_), _) => -1,
-            (SqlType::Collated(ty), _) => ty.over.typmod(),
+            (SqlType::Collated(ty), _) => ty.get().over.typmod(),
             (_, Some(modifier)) => (modifier.typmod)(self),
             (_, None) => -1,
         }
@@ -154,7 +154,7 @@ impl SqlType {
     pub fn with_typmod(self, typmod: i32) -> SqlType {
         match (self, self.def().modifier) {
             (SqlType::Array(ElementType { user: Some(_), .. }) | SqlType::Domain(_), _) => self,
-            (SqlType::Collated(ty), _) => ty.over.with_typmod(typmod),
+            (SqlType::Collated(ty), _) => ty.get().over.with_typmod(typmod),
             (SqlType::Array(element), _) => {
                 let scalar = element.def().ty.with_typmod(typmod);
                 scalar.array_of().unwrap_or(self)
@@ -169,7 +169,7 @@ impl SqlType {
         match self {
             SqlType::Array(element) => Some(element.scalar()),
             SqlType::Domain(domain) => domain.get().over.element(),
-            SqlType::Collated(ty) => ty.element,
+            SqlType::Collated(ty) => ty.get().element,
             SqlType::Int2Vector => Some(SqlType::Int2),
             SqlType::OidVector => Some(SqlType::Oid),
             _ => None,
@@ -180,7 +180,9 @@ impl SqlType {
     pub fn array(self) -> Option<SqlType> {
         match self {
             SqlType::Domain(_) => self.array_of(),
-            SqlType::Collated(ty) => ty.over.array()?.collated(Some(ty.derivation)).ok(),
+            SqlType::Collated(ty) => {
+                ty.get().over.array()?.collated(Some(ty.get().derivation)).ok()
+            }
             _ => self.base().array_of(),
         }
     }
@@ -188,7 +190,7 @@ impl SqlType {
     /// Returns the array type, keeping the modifier.
     pub fn array_of(self) -> Option<SqlType> {
         if let SqlType::Collated(ty) = self {
-            return ty.over.array_of()?.collated(Some(ty.derivation)).ok();
+            return ty.get().over.array_of()?.collated(Some(ty.get().derivation)).ok();
         }
         let user = UserType::of(self);
         let id = TypeId::of(self)?;

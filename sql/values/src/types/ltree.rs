@@ -58,7 +58,9 @@ const CODEC: Codec = Codec {
     },
     receive: |ty, bytes, _| match bytes {
         [WIRE_VERSION, text @ ..] => parse(ty, wire::checked_text(text)?),
-        _ => Err(SqlError::new(SqlState("22P03"), format!("unsupported {} version", ty.name()))),
+        _ => {
+            Err(SqlError::new(SqlState::new("22P03"), format!("unsupported {} version", ty.name())))
+        }
     },
     send: |value, ty, out| match value {
         Datum::Packed(TypeId::Ltree | TypeId::Lquery, bytes) => {
@@ -90,7 +92,7 @@ pub fn ancestors(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 fn too_many_levels(ty: &str) -> SqlError {
     let text = format!("number of {ty} levels exceeds the maximum allowed ({MAX_LEVELS})");
-    SqlError::new(SqlState("54000"), text)
+    SqlError::new(SqlState::new("54000"), text)
 }
 
 fn syntax_error(ty: &str, level: usize) -> SqlError {

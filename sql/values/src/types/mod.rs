@@ -61,8 +61,8 @@ pub use array::{
 pub use bit::{Bits, MAX_BITS};
 pub use catalog::AclItem;
 pub use collation::{
-    C_COLLATION, CollatedType, CollationDef, DEFAULT_COLLATION, Derivation, IcuOrder,
-    NamedCollation,
+    C_COLLATION, CollatedHandle, CollatedType, CollationDef, DEFAULT_COLLATION, Derivation,
+    IcuOrder, NamedCollation, TextOrder,
 };
 pub use composite::{CompositeType, Field};
 pub use datetime::{Interval, IntervalFields, IntervalModifier, MAX_TIME_DIGITS, Zone};
@@ -88,7 +88,6 @@ pub use text::TextFormat;
 pub use user::{Identity, UserType};
 pub use wire::checked_text;
 
-pub use crate::interner::kept;
 pub use crate::loaded::{Handle, Held, Loaded};
 
 /// Generates the type enums from a list of variants, each with an optional modifier and a
@@ -106,7 +105,7 @@ macro_rules! types {
             /// A domain.
             Domain(Handle<DomainType>),
             /// A string or string array type with a collation.
-            Collated(&'static CollatedType),
+            Collated(CollatedHandle),
         }
 
         /// A built-in non-array type, without its modifier.
@@ -131,7 +130,7 @@ macro_rules! types {
                     SqlType::Array(_) => None,
                     SqlType::Composite(_) => Some(TypeId::Record),
                     SqlType::Domain(domain) => TypeId::of(domain.get().over),
-                    SqlType::Collated(ty) => TypeId::of(ty.over),
+                    SqlType::Collated(ty) => ty.id,
                 }
             }
         }
@@ -145,7 +144,7 @@ macro_rules! types {
                     SqlType::Array(_) => &array::ARRAY,
                     SqlType::Composite(_) => &composite::COMPOSITE,
                     SqlType::Domain(domain) => domain.get().over.def(),
-                    SqlType::Collated(ty) => ty.over.def(),
+                    SqlType::Collated(ty) => ty.id.map_or(&array::ARRAY, TypeId::def),
                 }
             }
 
@@ -157,7 +156,7 @@ macro_rules! types {
                     SqlType::Array(_) => Form::Array,
                     SqlType::Composite(_) => Form::Record,
                     SqlType::Domain(domain) => domain.get().over.form(),
-                    SqlType::Collated(ty) => ty.over.form(),
+                    SqlType::Collated(ty) => ty.id.map_or(Form::Array, |id| id.def().form),
                 }
             }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use super::{CompositeType, DomainType, EnumType, Field, RangeType, SqlType};
+use crate::accounts::string_bytes;
 use crate::error::SqlResult;
-use crate::interner::string_bytes;
 use crate::loaded::{self, Handle, Held, Key};
 
 /// A user-defined type.
@@ -50,7 +50,7 @@ impl UserType {
             SqlType::Enum(ty) => Some(UserType::Enum(ty)),
             SqlType::Composite(ty) => Some(UserType::Composite(ty)),
             SqlType::Domain(ty) => Some(UserType::Domain(ty)),
-            SqlType::Collated(ty) => UserType::of(ty.over),
+            SqlType::Collated(ty) => UserType::of(ty.get().over),
             SqlType::Range(ty) => Some(UserType::Range(ty)),
             SqlType::Multirange(ty) => Some(UserType::Multirange(ty)),
             _ => None,
@@ -204,8 +204,11 @@ impl Held {
 }
 
 impl SqlType {
-    /// Returns the key of the user-defined type's definition, or that of its element's.
+    /// Returns the key of the type's loaded definition, or that of its element's.
     fn definition(self) -> Option<Key> {
+        if let SqlType::Collated(ty) = self {
+            return Some(ty.key);
+        }
         Some(match UserType::of(self).or_else(|| UserType::of(self.element()?))? {
             UserType::Enum(ty) => ty.key(),
             UserType::Composite(ty) => ty.key(),
@@ -235,7 +238,7 @@ impl SqlType {
     pub fn holds(self, oid: u32) -> bool {
         match self {
             SqlType::Array(element) => element.scalar().holds(oid),
-            SqlType::Collated(ty) => self.collation_oid() == oid || ty.over.holds(oid),
+            SqlType::Collated(ty) => self.collation_oid() == oid || ty.get().over.holds(oid),
             _ if self.oid() == oid => true,
             SqlType::Composite(ty) => ty.get().fields.iter().any(|field| field.ty.holds(oid)),
             SqlType::Domain(ty) => ty.get().over.holds(oid),
@@ -258,7 +261,9 @@ impl SqlType {
                 let element = element.scalar().with_type(new)?;
                 element.array().unwrap_or(self)
             }
-            SqlType::Collated(ty) => ty.over.with_type(new)?.collated(Some(ty.derivation))?,
+            SqlType::Collated(ty) => {
+                ty.get().over.with_type(new)?.collated(Some(ty.get().derivation))?
+            }
             _ if self.oid() == new.oid() => new.ty(),
             SqlType::Composite(ty) => {
                 let with = |field: &Field| {

@@ -69,7 +69,9 @@ pub fn parse(text: &str, is_document: bool) -> SqlResult<Datum> {
     let (state, what) = if is_document { ("2200M", "document") } else { ("2200N", "content") };
     match check(text, is_document) {
         Ok(()) => Ok(of_checked(text)),
-        Err(why) => Err(SqlError::new(SqlState(state), format!("invalid XML {what}")).detail(why)),
+        Err(why) => {
+            Err(SqlError::new(SqlState::new(state), format!("invalid XML {what}")).detail(why))
+        }
     }
 }
 

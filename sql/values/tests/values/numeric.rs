@@ -16,8 +16,8 @@ fn number(text: &str) -> Numeric {
 fn the_size_is_bounded_and_the_bound_is_reached() {
     let largest = number(&"9".repeat(131_072));
     assert_eq!(largest.to_string().len(), 131_072);
-    assert_eq!(largest.add(&number("1")).unwrap_err().state.0, "22003");
-    assert_eq!(largest.mul(&number("10"), &unlimited()).unwrap_err().state.0, "22003");
+    assert_eq!(largest.add(&number("1")).unwrap_err().state.as_str(), "22003");
+    assert_eq!(largest.mul(&number("10"), &unlimited()).unwrap_err().state.as_str(), "22003");
     assert_eq!(number("1e131071").to_string().len(), 131_072);
     assert!(Numeric::parse("1e131072").is_err());
     assert_eq!(number("1e-16383").scale, 16_383);
@@ -42,7 +42,7 @@ fn quotient_and_remainder_make_the_dividend() {
     for a in values.map(number) {
         for b in values.map(number) {
             if b.is_zero() {
-                assert_eq!(a.div(&b, &unlimited()).unwrap_err().state.0, "22012");
+                assert_eq!(a.div(&b, &unlimited()).unwrap_err().state.as_str(), "22012");
                 continue;
             }
             let whole = a.div_trunc(&b, &unlimited()).unwrap();
@@ -143,7 +143,7 @@ fn integers_round_trip() {
     }
     let wide = Numeric::from_i128(i128::from(i64::MAX) + 1);
     assert_eq!(wide.to_i64().unwrap_err().message, "bigint out of range");
-    assert_eq!(Numeric::NAN.to_i32().unwrap_err().state.0, "0A000");
+    assert_eq!(Numeric::NAN.to_i32().unwrap_err().state.as_str(), "0A000");
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn assignments_refuse_what_casts_cut() {
             Ok(value) => assert!(assignable && value == cut, "{text}"),
             Err(error) => {
                 assert!(!assignable, "{text}");
-                assert_eq!(error.state.0, "22001");
+                assert_eq!(error.state.as_str(), "22001");
                 assert_eq!(error.message, format!("value too long for type {}", ty.name()));
             }
         }
@@ -95,9 +95,9 @@ fn hostile_bytes_are_refused() {
         [&[0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 23][..], &[0, 0x7f, 0x7f, 0x7f], &[0, 0, 0, 1]]
             .concat();
     let array = TypeId::Int4.array();
-    assert_eq!(Datum::from_binary(array, &claims_too_much).unwrap_err().state.0, "08P01");
-    assert_eq!(Datum::from_binary(SqlType::Text, &[0xff]).unwrap_err().state.0, "22021");
-    assert_eq!(Datum::from_binary(SqlType::Int4, &[0; 5]).unwrap_err().state.0, "22P03");
+    assert_eq!(Datum::from_binary(array, &claims_too_much).unwrap_err().state.as_str(), "08P01");
+    assert_eq!(Datum::from_binary(SqlType::Text, &[0xff]).unwrap_err().state.as_str(), "22021");
+    assert_eq!(Datum::from_binary(SqlType::Int4, &[0; 5]).unwrap_err().state.as_str(), "22P03");
 }
 
 /// Checks that I/O, ordering and hashing are consistent for every type and its array type.

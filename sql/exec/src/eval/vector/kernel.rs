@@ -57,7 +57,7 @@ impl VectorKernel {
     /// and operation. Overloaded functions are identified by OID.
     pub(super) fn of(function: &Function) -> Option<VectorKernel> {
         use VectorKernel as V;
-        let name = function.name;
+        let name = &*function.name;
         let after = |prefix| Some(name.strip_prefix(prefix)?.trim_start_matches(['2', '4', '8']));
         let between = |prefix, suffix| name.strip_prefix(prefix)?.strip_suffix(suffix);
         let like = |is_negated, ignores_case| Some(V::Like { is_negated, ignores_case });

@@ -106,7 +106,7 @@ impl ExprGenerator {
                     let operators = registry().operators("=");
                     let mut equals =
                         operators.iter().filter_map(|op| registry().function_of(op).ok());
-                    let equals = equals.find(|f| f.args == [ParamType::Exact(any); 2]).unwrap();
+                    let equals = equals.find(|f| *f.args == [ParamType::Exact(any); 2]).unwrap();
                     let input = Box::new(self.expr(any, depth));
                     return Expr::InList { input, list: some(any), equals };
                 }
@@ -120,7 +120,7 @@ impl ExprGenerator {
             return self.expr(ty, 0);
         };
         let args = args.iter().map(|arg| self.expr(*arg, depth)).collect();
-        Expr::Call { function, args, ty }
+        Expr::Call { function: (*function).into(), args, ty }
     }
 }
 

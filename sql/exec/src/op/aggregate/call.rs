@@ -61,7 +61,7 @@ impl CallState {
             let (last_arg, counts) = (call.args.len(), Vec::new());
             Method::Sorted(Box::new(SortedInput { sorter, rest: None, last_arg, counts }))
         } else {
-            Method::Hashed(group_states(call.function, types.get(1).copied())?)
+            Method::Hashed(group_states(&call.function, types.get(1).copied())?)
         };
         let key = usize::from(!is_grouped)..args_end;
         let filter = || KeyFilter::new(Rule::DISTINCT, types, key, Threshold::WorkMem, pool);
@@ -180,7 +180,7 @@ impl SortedInput {
             }
             return state.value(fold, run).await;
         }
-        let (mut state, mut held) = (constructor(call.function)?(), ctx.memory.reserve());
+        let (mut state, mut held) = (constructor(&call.function)?(), ctx.memory.reserve());
         state.expect_values(self.counts.get(group).copied().unwrap_or(0));
         while self.read(call, group, &mut args, ctx).await? {
             state.add(ctx, &args)?;

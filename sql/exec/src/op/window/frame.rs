@@ -219,8 +219,8 @@ impl<'a> Search<'a> {
         order: &[SortKey],
         ctx: &'a EvalContext<'a>,
     ) -> SqlResult<Search<'a>> {
-        let function = by.in_range.map(|function| function.body);
-        let (Some(Body::Scalar(in_range)), Some(offset), [key]) = (function, offset, order) else {
+        let function = by.in_range.map(|function| &function.body);
+        let (Some(&Body::Scalar(in_range)), Some(offset), [key]) = (function, offset, order) else {
             return Err(SqlError::internal("RANGE frame lacks in_range, offset or sort key"));
         };
         Ok(Search {

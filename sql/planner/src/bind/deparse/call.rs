@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::extension::Provider;
-use sql_catalog::function::{Body, Function, ParamType};
+use sql_catalog::function::{Body, Function, FunctionRef, ParamType};
 use sql_parse::{FrameExclude, name, syntax};
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
@@ -142,7 +142,7 @@ impl Printer<'_, '_> {
                     let (function, _, ty) =
                         self.binder.any_function(&callee, Vec::new().into(), None)?;
                     let name =
-                        self.resolving_name(&callee, function, Signature::positional(&[]))?;
+                        self.resolving_name(&callee, &function, Signature::positional(&[]))?;
                     return Ok(Fragment::new(format!("{name}(*)"), ty, Shape::Call));
                 }
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
@@ -234,9 +234,9 @@ impl Printer<'_, '_> {
         if let Some(Expr::Call { function, args, .. }) = &bound
             && is_positional
             && !function.variadic
-            && name::parts(name)?.last().is_some_and(|name| name == function.name)
+            && name::parts(name)?.last().is_some_and(|name| *name == function.name)
         {
-            for ((piece, arg), param) in pieces.iter_mut().zip(args).zip(function.args) {
+            for ((piece, arg), param) in pieces.iter_mut().zip(args).zip(&*function.args) {
                 if piece.is_open() && matches!(param, ParamType::Exact(_)) {
                     *piece = self.fitted(piece.clone(), arg)?;
                 }
@@ -277,7 +277,7 @@ impl Printer<'_, '_> {
         call: Signature<'_>,
     ) -> SqlResult<String> {
         let name = self.function_name(callee, function)?;
-        if name == quoted_identifier(function.name)
+        if name == quoted_identifier(&function.name)
             && !matches!(function.body, Body::OrderedSet(_))
             && is_hidden(&mut self.binder.resolver, function, call)?
         {
@@ -331,12 +331,12 @@ impl Printer<'_, '_> {
         for (arg, uncast) in args.iter_mut().zip(uncast).filter(|(_, uncast)| !uncast.is_open()) {
             arg.text = uncast.text;
         }
-        if let Some(text) = super::xml::spelled(function, &args).filter(|_| !is_variadic) {
+        if let Some(text) = super::xml::spelled(&function, &args).filter(|_| !is_variadic) {
             return Ok(Fragment::new(text, ty, Shape::Plain));
         }
         let types: Vec<SqlType> = args.iter().map(|arg| arg.stand.ty()).collect();
         let call = Signature { types: &types, names: &[], is_variadic };
-        let name = self.resolving_name(callee, function, call)?;
+        let name = self.resolving_name(callee, &function, call)?;
         let mut texts: Vec<String> = args.into_iter().map(|arg| arg.text).collect();
         if is_variadic && let Some(last) = texts.last_mut() {
             last.insert_str(0, "VARIADIC ");
@@ -351,7 +351,7 @@ impl Printer<'_, '_> {
         callee: &Callee,
         args: Vec<Fragment>,
         is_variadic: bool,
-    ) -> SqlResult<(&'static Function, SqlType, Vec<Fragment>)> {
+    ) -> SqlResult<(FunctionRef, SqlType, Vec<Fragment>)> {
         let mut stands: Vec<_> = args.iter().map(|arg| (arg.stand.clone(), None)).collect();
         if is_variadic && let Some((array, _)) = stands.pop() {
             stands.push((Expr::Elements(Box::new(array)), None));
@@ -395,8 +395,8 @@ impl Printer<'_, '_> {
     pub(super) fn function_name(&self, callee: &Callee, function: &Function) -> SqlResult<String> {
         let name = quoted_identifier(&callee.name);
         let group = match function.body {
-            Body::UserFunction(written) => written.group,
-            Body::UserAggregate(folded) => folded.group,
+            Body::UserFunction(ref written) => written.group,
+            Body::UserAggregate(ref folded) => folded.group,
             // The constructor of a range type has the type's name.
             _ if let ParamType::Exact(ty @ (SqlType::Range(_) | SqlType::Multirange(_))) =
                 function.result
@@ -413,7 +413,7 @@ impl Printer<'_, '_> {
             }
         };
         let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
-        Ok(self.binder.resolver.catalog.with_names(&object.labelled(function.name)))
+        Ok(self.binder.resolver.catalog.with_names(&object.labelled(&function.name)))
     }
 
     /// A window's definition.

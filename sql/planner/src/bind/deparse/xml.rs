@@ -34,7 +34,7 @@ pub(super) fn spelled(function: &Function, args: &[Fragment]) -> Option<String> 
         return None;
     }
     let texts = |args: &[Fragment]| args.iter().map(|arg| arg.text.clone()).collect::<Vec<_>>();
-    Some(match (function.name, args) {
+    Some(match (&*function.name, args) {
         ("xmlconcat", _) => format!("XMLCONCAT({})", texts(args).join(", ")),
         ("xmlforest", _) => format!("XMLFOREST({})", labelled(args)?),
         ("xmlparse", [value, flag]) => {

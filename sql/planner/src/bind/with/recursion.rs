@@ -149,8 +149,9 @@ impl Binder<'_> {
             if both.uncollated() == column.ty.uncollated()
                 && both.collation_oid() != column.ty.collation_oid()
             {
-                let named =
-                    |ty: SqlType| ty.collation().map_or("default", |known| known.def.name.as_str());
+                let named = |ty: SqlType| {
+                    ty.collation().map_or("default".to_owned(), |known| known.def.name.clone())
+                };
                 let text = format!(
                     "recursive query \"{name}\" column {} has collation \"{}\" in non-recursive term but collation \"{}\" overall",
                     number + 1,
@@ -217,7 +218,7 @@ impl Binder<'_> {
         let mut carried = Vec::new();
         let width = columns.len();
         let appended = |before: Expr, row: Expr, binder: &Binder<'_>| -> SqlResult<Expr> {
-            let function = binder.resolver.functions.functions("array_append").first();
+            let function = binder.resolver.functions.functions("array_append").first().cloned();
             let function = function.ok_or_else(|| SqlError::internal("no array_append"))?;
             let ty = before.ty();
             Ok(Expr::Call { function, args: vec![before, row], ty })

@@ -1,8 +1,6 @@
-//! The accounts for all definitions in memory, and the store of those that are never freed.
+//! The accounts for the [loaded](crate::loaded) definitions of types, collations and functions.
 //!
-//! Plans borrow collations and function signatures, so they are kept for the life of the process.
-//! The definitions of types are freed when unused (`loaded`). Three rules keep the memory small and
-//! fairly shared:
+//! Three rules keep the memory small and fairly shared:
 //!
 //! - I1. Equal definitions are stored once. The table holds a fingerprint instead of a key, and a
 //!   definition refers to the ones that it contains.
@@ -11,10 +9,8 @@
 //! - I3. Decoding a stored definition is never refused ([`stored`]), because its creator has paid
 //!   for it, possibly on another node.
 
-use std::any::{Any, TypeId};
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -63,7 +59,7 @@ impl Payer {
 
     /// Returns the bytes that this account has used on this node.
     pub fn used(self) -> usize {
-        table().accounts.of(self)
+        accounts().of(self)
     }
 }
 
@@ -119,75 +115,30 @@ pub fn is_full(error: &SqlError) -> bool {
 }
 
 /// The charge for a definition, which is refunded when this is dropped.
-pub(crate) struct Charge {
+pub struct Charge {
     payer: Payer,
     bytes: usize,
 }
 
 impl Charge {
     /// Charges the current account. Fails with 54000 if it is full.
-    pub(crate) fn new(bytes: usize) -> SqlResult<Charge> {
+    pub fn new(bytes: usize) -> SqlResult<Charge> {
         let (payer, bytes) = (PAYER.get(), bytes + ENTRY_BYTES);
-        table().accounts.charge(payer, bytes)?;
+        accounts().charge(payer, bytes)?;
         Ok(Charge { payer, bytes })
     }
 }
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        table().accounts.refund(self.payer, self.bytes);
+        accounts().refund(self.payer, self.bytes);
     }
 }
 
-#[derive(Default)]
-struct Table {
-    definitions: BTreeMap<Fingerprint, &'static (dyn Any + Send + Sync)>,
-    accounts: Accounts,
-}
-
-fn table() -> MutexGuard<'static, Table> {
-    static TABLE: LazyLock<Mutex<Table>> = LazyLock::new(Mutex::default);
+fn accounts() -> MutexGuard<'static, Accounts> {
+    static ACCOUNTS: LazyLock<Mutex<Accounts>> = LazyLock::new(Mutex::default);
     // Nothing panics under this lock.
-    TABLE.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// A 128-bit hash under secret keys, so clients cannot construct a collision.
-pub(crate) type Fingerprint = [u64; 2];
-
-pub(crate) fn fingerprint(key: impl Hash) -> Fingerprint {
-    static HASHERS: LazyLock<[RandomState; 2]> = LazyLock::new(Default::default);
-    HASHERS.each_ref().map(|hasher| hasher.hash_one(&key))
-}
-
-/// Returns the definition that `key` identifies. If it is new, `make` returns it and its heap size.
-/// Fails with 54000 if the current account is full.
-pub fn intern<T: Any + Send + Sync>(
-    key: impl Hash,
-    make: impl FnOnce() -> SqlResult<(T, usize)>,
-) -> SqlResult<&'static T> {
-    let key = fingerprint((TypeId::of::<T>(), key));
-    let find = |table: &Table| {
-        let known: &'static (dyn Any + Send + Sync) = *table.definitions.get(&key)?;
-        known.downcast_ref::<T>()
-    };
-    if let Some(known) = find(&table()) {
-        return Ok(known);
-    }
-    // `make` may intern the parts of the definition, so it runs without the lock.
-    let (definition, heap_bytes) = make()?;
-    let mut table = table();
-    if let Some(known) = find(&table) {
-        return Ok(known);
-    }
-    table.accounts.charge(PAYER.get(), size_of::<T>() + heap_bytes + ENTRY_BYTES)?;
-    let definition: &'static T = Box::leak(Box::new(definition));
-    table.definitions.insert(key, definition);
-    Ok(definition)
-}
-
-/// Interns a definition that `content` describes in full, including its version.
-pub fn kept<T: Any + Send + Sync>(content: String, definition: T) -> SqlResult<&'static T> {
-    intern(&content, || Ok((definition, content.len())))
+    ACCOUNTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Estimates the heap size of a string, with the allocator's overhead.
@@ -201,17 +152,14 @@ mod tests {
 
     #[test]
     fn a_role_that_has_used_its_share_fails_alone() {
-        let load = |payer: Payer, key: u32, bytes: usize| {
-            payer
-                .within(|| intern(("share", key), || Ok((key, bytes))))
-                .map_err(|error| error.state)
-        };
+        let charge = |payer: Payer, bytes: usize| payer.within(|| Charge::new(bytes));
         let (greedy, other) = (Payer::Role(1), Payer::Role(2));
-        assert_eq!(load(greedy, 1, MAX_ROLE_BYTES - 100), Ok(&1));
-        assert_eq!(load(greedy, 2, 0), Err(SqlState::PROGRAM_LIMIT_EXCEEDED));
-        assert_eq!(load(other, 2, 0), Ok(&2));
-        assert_eq!(load(greedy, 2, 0), Ok(&2), "a loaded definition costs nothing");
-        assert!(greedy.within(|| stored(|| intern("stored", || Ok((3, 1_000))))).is_ok());
+        let share = charge(greedy, MAX_ROLE_BYTES - 100).unwrap();
+        assert!(charge(greedy, 0).is_err_and(|error| is_full(&error)));
+        assert!(charge(other, 0).is_ok());
+        assert!(greedy.within(|| stored(|| Charge::new(1_000))).is_ok());
+        drop(share);
+        assert!(charge(greedy, 0).is_ok());
         assert_eq!(PAYER.get(), Payer::Node);
     }
 
