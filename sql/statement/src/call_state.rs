@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sql_catalog::function::FunctionRef;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Memory, Reservation};
 
@@ -50,8 +51,8 @@ pub struct LoggedChange {
 pub(crate) enum Location {
     /// A PL/pgSQL function's signature, the line, and the kind of statement there.
     Procedural(Arc<str>, u32, &'static str),
-    /// A SQL function's name and the number of its running statement.
-    Sql(&'static str, usize),
+    /// A SQL function and the number of its running statement.
+    Sql(FunctionRef, usize),
     /// The SQL statement that a PL/pgSQL function is running.
     Statement(String),
 }
@@ -88,7 +89,9 @@ impl CallState {
                 let at = if what.starts_with("during") { "" } else { "at " };
                 format!("PL/pgSQL function {name} line {line} {at}{what}")
             }
-            Location::Sql(name, number) => format!("SQL function \"{name}\" statement {number}"),
+            Location::Sql(function, number) => {
+                format!("SQL function \"{}\" statement {number}", function.name)
+            }
             Location::Statement(text) => format!("SQL statement \"{}\"", text.trim_end()),
         };
         self.lock().stack.iter().rev().map(line).collect::<Vec<_>>().join("\n")

@@ -3,7 +3,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use sql_catalog::function::{Function, FunctionRef};
+use sql_catalog::function::FunctionRef;
 use sql_plan::{AggregateCall, Expr, Frame, SortKey};
 use sql_values::types::SqlType;
 

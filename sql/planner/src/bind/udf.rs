@@ -412,7 +412,7 @@ pub(super) fn user_function_columns(
             Ok(ty.get().fields.iter().map(field).collect())
         }
         _ => {
-            let name = written.columns.first().map_or(function.name, String::as_str);
+            let name = written.columns.first().map_or(&*function.name, String::as_str);
             Ok(vec![(name.to_owned(), ty)])
         }
     }

@@ -346,10 +346,10 @@ fn has_prefix(spans: &[IndexSpan], facts: &Facts<'_>) -> Option<Expr> {
             KeyBound::Prefix(text, pattern) if !text.waits() => Some((text, pattern)),
             _ => None,
         })?;
-    let function = facts.functions.functions("starts_with").first()?.clone();
+    let function = facts.functions.functions("starts_with").first()?;
     let starts_with = |start: &str| {
         let args = vec![text.clone(), Expr::Const(Datum::text(start), SqlType::Text)];
-        is_true(Expr::Call { function, args, ty: SqlType::Bool })
+        is_true(Expr::Call { function: function.clone(), args, ty: SqlType::Bool })
     };
     Some(match pattern {
         Pattern::Regex => starts_with("^"),

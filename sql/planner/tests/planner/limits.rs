@@ -2,6 +2,7 @@
 
 use sql_planner::bind::Environment;
 use sql_testing::TestCatalog;
+use sql_values::error::SqlState;
 use sql_values::interrupt::{Interrupt, Reason};
 
 use crate::golden::outcome;
@@ -121,11 +122,10 @@ fn the_join_search_notices_cancellation() {
         };
         let more: String = (1..=joins).map(|i| format!(" join u u{i} using (k)")).collect();
         let query = sql_parse::parse_query(&format!("select k from u{more}")).unwrap();
-        let failure =
-            || sql_planner::plan(&query, &environment).err().map(|error| error.state.as_str());
+        let failure = || sql_planner::plan(&query, &environment).err().map(|error| error.state);
         assert_eq!(failure(), None);
         interrupt.raise(Reason::User);
-        assert_eq!(failure(), Some("57014"));
+        assert_eq!(failure(), Some(SqlState::QUERY_CANCELED));
     }
 }
 

@@ -207,7 +207,7 @@ async fn a_standoff_ends() {
                 .await
                 .unwrap_err()
                 .state
-                .0,
+                .as_str(),
             "55P03"
         );
         drop(used);

@@ -394,8 +394,7 @@ impl StatementContext<'_> {
             Some((last, before)) if !gives_nothing => (Some(last), before),
             _ => (None, statements.as_slice()),
         };
-        let name = &*call.function.name;
-        let frame = self.open.call_state.push(Location::Sql(name, 1));
+        let frame = self.open.call_state.push(Location::Sql(call.function.clone(), 1));
         for (statement, next) in before.iter().zip(2..) {
             let done = nested::run(
                 self,
@@ -406,7 +405,7 @@ impl StatementContext<'_> {
             )
             .await;
             done.map_err(|error| frame.locate(error))?;
-            frame.move_to(Location::Sql(name, next));
+            frame.move_to(Location::Sql(call.function.clone(), next));
         }
         let Some(last) = last else { return Ok(vec![Datum::Null]) };
         let wanted = if routine.is_set { Wanted::All } else { Wanted::First(1) };

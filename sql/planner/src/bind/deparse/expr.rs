@@ -163,7 +163,7 @@ impl Printer<'_, '_> {
         match self.binder.expr(expr)? {
             Expr::Call { function, args, .. } => {
                 let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
-                self.resolving_name(&Callee::bare(name), function, Signature::positional(&types))
+                self.resolving_name(&Callee::bare(name), &function, Signature::positional(&types))
             }
             _ => Ok(quoted_identifier(name)),
         }
