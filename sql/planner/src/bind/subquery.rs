@@ -12,7 +12,10 @@ use sqlparser::ast;
 use super::{Binder, LocatedExpr};
 
 impl Binder<'_> {
-    fn bind_inner_query(&mut self, query: &ast::Query) -> SqlResult<(Node, Vec<OutputColumn>)> {
+    pub(super) fn bind_inner_query(
+        &mut self,
+        query: &ast::Query,
+    ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         let locking = std::mem::take(&mut self.locking);
         let result = self.subquery(|binder| binder.query(query, None));
         self.locking = locking;

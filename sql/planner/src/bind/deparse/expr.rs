@@ -682,6 +682,21 @@ impl Printer<'_, '_> {
 
     /// `(value IN ( SELECT …))`.
     fn against(&mut self, value: &Fragment, word: &str, query: &ast::Query) -> SqlResult<Fragment> {
+        let mut value = value.clone();
+        if value.fields.iter().any(Fragment::is_open) {
+            // A constant in the row takes its type from the subquery's column, not `text`.
+            let operator = word.split(' ').next().filter(|name| *name != "IN").unwrap_or("=");
+            let (_, columns) = self.binder.bind_inner_query(query)?;
+            for (field, column) in value.fields.iter_mut().zip(columns) {
+                if field.is_open() {
+                    let other = Fragment::new(String::new(), column.ty, Shape::Column);
+                    let (mut sides, _) =
+                        self.coerced_operands(operator, vec![field.clone(), other])?;
+                    *field = sides.swap_remove(0);
+                }
+            }
+            value = self.row(value.fields)?;
+        }
         let value = match &value.text {
             text if value.ty == SqlType::Record => text.trim_start_matches("ROW").to_owned(),
             text => text.clone(),
