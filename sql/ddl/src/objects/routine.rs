@@ -292,6 +292,8 @@ async fn create_routine(cx: &mut StatementContext<'_>, create: &CreateRoutine) -
     if form != BodyForm::Text {
         definition::body(&mut cx.with_settings(&settings), name, &mut routine).await?;
     }
+    // Only now is it known whether the body is stored bound or as written.
+    sql_statement::plpgsql::check_body_gate(cx, &routine)?;
     add_routine(cx, &schema, name, create.replace, routine).await
 }
 
@@ -444,14 +446,12 @@ async fn check_body(
     if routine.language == Language::Procedural {
         let (text, mut trees) = (&routine.text, cx.memory().reserve());
         trees.grow(sql_statement::plpgsql::body_bytes(text))?;
-        sql_statement::plpgsql::check_body_gate(cx, routine)?;
         return match is_off {
             true => Block::read(text).map(drop),
             false => validate_function(cx, routine),
         };
     }
     let statements = statements_of(routine)?;
-    sql_statement::plpgsql::check_body_gate(cx, routine)?;
     if is_off {
         return Ok(());
     }
