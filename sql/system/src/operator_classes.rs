@@ -229,4 +229,3 @@ pub fn is_default(method: IndexMethod, name: Option<&str>, ty: SqlType) -> SqlRe
     }
     Ok(default.is_some_and(|default| default.oid == class.oid))
 }
-

@@ -41,4 +41,3 @@ pub struct CursorInfo {
     /// It can move backwards.
     pub scrolls: bool,
 }
-

@@ -144,4 +144,3 @@ impl IndexDescriptor {
         self.deferral != Deferral::Never || self.constraint && self.is_exclusion()
     }
 }
-

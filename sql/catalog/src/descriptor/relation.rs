@@ -322,4 +322,3 @@ impl TableDescriptor {
         self.indexes.iter().find(|index| index.id == id)
     }
 }
-

@@ -102,7 +102,7 @@ impl Searches {
             {
                 false
             }
-            seen => concerns(current) || seen.is_some_and(|seen| concerns(seen)),
+            seen => concerns(current) || seen.is_some_and(concerns),
         }
     }
 }

@@ -81,7 +81,10 @@ pub async fn list_schedules(db: &Db) -> SqlResult<Vec<ScheduleInfo>> {
 
 /// All user tables with their databases' names, by key prefix.
 #[derive(Default)]
-pub struct KeyNames(BTreeMap<Vec<u8>, (String, Arc<TableDescriptor>)>);
+pub struct KeyNames(BTreeMap<Vec<u8>, NamedTable>);
+
+/// A table, with the name of its database.
+type NamedTable = (String, Arc<TableDescriptor>);
 
 impl KeyNames {
     /// Reads the descriptors of all databases.
@@ -105,7 +108,7 @@ impl KeyNames {
         permanent.map(|(database, _)| database.as_str()).collect()
     }
 
-    fn find(&self, key: &[u8]) -> Option<(&Vec<u8>, &(String, Arc<TableDescriptor>))> {
+    fn find(&self, key: &[u8]) -> Option<(&Vec<u8>, &NamedTable)> {
         self.0.range(..=key.to_vec()).next_back().filter(|(prefix, _)| key.starts_with(prefix))
     }
 

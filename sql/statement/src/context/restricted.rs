@@ -75,7 +75,6 @@ impl<'a> Restriction<'a> {
 
     /// Ends a successful operation whose deferred work may remain (N3). After a failure, the
     /// rollback undoes SET CONSTRAINTS.
-    #[expect(clippy::boxed_local, reason = "callers hold it boxed to keep their futures small")]
     pub(super) fn end(mut self: Box<Self>, cx: &mut StatementContext<'_>) {
         cx.open.constraints.restore_modes(std::mem::take(&mut self.constraint_modes));
     }
