@@ -137,7 +137,9 @@ impl Printer<'_, '_> {
                     let form = form.value.to_uppercase();
                     pieces.push(Fragment::new(form, SqlType::Text, Shape::Plain));
                 }
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => pieces.push(self.expr(expr)?),
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => {
+                    pieces.push(self.expr(expr)?.into_item());
+                }
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
                     let (function, _, ty) =
                         self.binder.any_function(&callee, Vec::new().into(), None)?;
@@ -158,12 +160,12 @@ impl Printer<'_, '_> {
                 }
                 argument if let Some(expr) = syntax::variadic_argument(argument) => {
                     is_variadic = true;
-                    pieces.push(self.expr(expr)?);
+                    pieces.push(self.expr(expr)?.into_item());
                 }
                 named => {
                     is_positional = false;
                     let (label, expr) = named_argument(named).ok_or_else(|| unknown(named))?;
-                    let piece = self.expr(expr)?;
+                    let piece = self.expr(expr)?.into_item();
                     pieces.push(Fragment { text: format!("{label} => {}", piece.text), ..piece });
                 }
             }

@@ -134,6 +134,14 @@ impl Printer<'_, '_> {
                 None => Ok(Fragment::new(name.to_uppercase(), ty, Shape::Plain)),
             };
         };
+        // An inner table's system column takes precedence over an outer query's output.
+        if let [name] = parts
+            && is_system_column(name)
+            && entry.source.is_none()
+            && level + 1 < self.binder.levels.len()
+        {
+            return Ok(Fragment::new(name.clone(), entry.expr.ty(), Shape::Plain));
+        }
         let scope = &self.binder.levels[level].scope;
         // Print a merged USING column as the input column it equals, if any.
         let own = match entry.table {
@@ -263,14 +271,14 @@ impl Printer<'_, '_> {
             let tests = tests.collect::<SqlResult<Vec<_>>>()?;
             return Ok(self.logic(if name == "=" { "AND" } else { "OR" }, &tests));
         }
-        let mut rows: [Vec<String>; 2] = Default::default();
+        let mut rows: [Vec<Fragment>; 2] = Default::default();
         for pair in pairs {
             for (row, field) in rows.iter_mut().zip(self.coerced_operands(name, pair)?.0) {
-                row.push(field.text);
+                row.push(field);
             }
         }
-        let [left, right] = rows.map(|row| row.join(", "));
-        let text = format!("(ROW({left}) {name} ROW({right}))");
+        let [left, right] = rows;
+        let text = format!("({} {name} {})", self.row(left)?.text, self.row(right)?.text);
         Ok(Fragment::new(text, SqlType::Bool, Shape::Quantified))
     }
 
@@ -546,13 +554,14 @@ impl Printer<'_, '_> {
         self.operation(name, vec![value, pattern])
     }
 
-    pub(super) fn row(&mut self, parts: Vec<Fragment>) -> SqlResult<Fragment> {
+    /// Prints a row constructor. Untyped constants stay untyped, because the row's use types them.
+    pub(super) fn row(&self, parts: Vec<Fragment>) -> SqlResult<Fragment> {
         let mut texts = Vec::with_capacity(parts.len());
         for part in &parts {
             // Without a cast, the constructor would expand a whole row into its columns.
-            texts.push(match part.shape == Shape::Column && part.text.ends_with(".*") {
+            texts.push(match part.is_whole_row() {
                 true => format!("{}::{}", part.text, self.type_name(part.ty)?),
-                false => self.settled(part.clone())?.text,
+                false => part.clone().into_item().text,
             });
         }
         let text = format!("ROW({})", texts.join(", "));
@@ -684,11 +693,13 @@ impl Printer<'_, '_> {
     fn against(&mut self, value: &Fragment, word: &str, query: &ast::Query) -> SqlResult<Fragment> {
         let mut value = value.clone();
         if value.fields.iter().any(Fragment::is_open) {
-            // A constant in the row takes its type from the subquery's column, not `text`.
+            // A constant in the row takes its type from the subquery's column.
             let operator = word.split(' ').next().filter(|name| *name != "IN").unwrap_or("=");
             let (_, columns) = self.binder.bind_inner_query(query)?;
+            // A subquery may also return the whole row in one column.
+            let is_by_field = columns.len() == value.fields.len();
             for (field, column) in value.fields.iter_mut().zip(columns) {
-                if field.is_open() {
+                if is_by_field && field.is_open() {
                     let other = Fragment::new(String::new(), column.ty, Shape::Column);
                     let (mut sides, _) =
                         self.coerced_operands(operator, vec![field.clone(), other])?;

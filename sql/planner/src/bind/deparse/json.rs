@@ -23,7 +23,7 @@ impl Printer<'_, '_> {
             let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = arg else {
                 return Err(unknown(arg));
             };
-            let piece = self.expr(expr)?;
+            let piece = self.expr(expr)?.into_item();
             has_jsonb |= piece.ty == SqlType::Jsonb;
             text.push_str(if text.is_empty() { "" } else { ", " });
             text.push_str(&piece.text);
@@ -46,7 +46,7 @@ impl Printer<'_, '_> {
                     self.type_name(ty)?
                 }
                 Operand::Expr(expr) => {
-                    let piece = self.expr(expr)?;
+                    let piece = self.expr(expr)?.into_item();
                     has_jsonb |= piece.ty == SqlType::Jsonb && !is_sorting;
                     piece.text
                 }

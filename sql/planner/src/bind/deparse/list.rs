@@ -96,7 +96,7 @@ impl Printer<'_, '_> {
                 SelectItem::ExprWithAlias { expr, alias } => (expr, Some(name::alias(alias)?)),
                 other => return Err(unknown(other)),
             };
-            let piece = self.expr(expr)?;
+            let piece = self.expr(expr)?.into_item();
             let piece = match self.result_types.get(at).copied() {
                 Some(ty) if piece.is_open() => self.converted(piece, ty)?,
                 _ => self.settled(piece)?,
@@ -110,7 +110,7 @@ impl Printer<'_, '_> {
             }
             text.push_str(&piece.text);
             // Without a cast, the list would expand a whole row into its columns.
-            if piece.text.ends_with(".*") {
+            if piece.is_whole_row() {
                 let row = match bare(expr) {
                     ast::Expr::Identifier(ident) => self.row_name(&name::fold(ident)),
                     _ => None,

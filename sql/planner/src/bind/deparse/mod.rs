@@ -174,6 +174,24 @@ impl Fragment {
     fn is_open(&self) -> bool {
         self.ty == SqlType::Unknown
     }
+
+    /// Returns whether this is `table.*`.
+    fn is_whole_row(&self) -> bool {
+        self.shape == Shape::Column && self.text.ends_with(".*")
+    }
+
+    /// Encloses an operation that starts with `table.*`, at which the parser would end an item of a
+    /// select list or an argument list.
+    fn into_item(self) -> Fragment {
+        let starts_with_row = self.text.split_once(".* ").is_some_and(|(name, _)| {
+            let is_quoted = name.starts_with('"') && name.ends_with('"');
+            is_quoted || name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '$'))
+        });
+        if !starts_with_row {
+            return self;
+        }
+        Fragment { text: format!("({})", self.text), shape: Shape::Plain, ..self }
+    }
 }
 
 impl<'b, 'a> Printer<'b, 'a> {
