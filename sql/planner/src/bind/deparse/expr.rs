@@ -514,9 +514,7 @@ impl Printer<'_, '_> {
                 return Ok(self.logic("NOT", &[piece]));
             }
             UnaryOperator::Minus => {
-                if matches!(self.binder.expr(whole)?, Expr::Const(..))
-                    && matches!(operand, ast::Expr::Value(_))
-                {
+                if matches!(self.binder.expr(whole)?, Expr::Const(..)) && is_literal(operand) {
                     return self.literal(whole);
                 }
                 "-"
@@ -829,6 +827,14 @@ impl Printer<'_, '_> {
         }
         self.cast(piece, ty)
     }
+}
+
+/// Returns whether this is a literal, apart from parentheses and minus signs.
+fn is_literal(mut expr: &ast::Expr) -> bool {
+    while let ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr: operand } = bare(expr) {
+        expr = operand;
+    }
+    matches!(bare(expr), ast::Expr::Value(_))
 }
 
 /// The schema in `schema.table.column`.

@@ -293,6 +293,11 @@ impl<'b, 'a> Printer<'b, 'a> {
             return self.cast(piece, ty);
         }
         match fitted {
+            // The binder may have replaced the constant with its sort key.
+            Expr::Const(_, SqlType::Citext) => {
+                let text = format!("{}::{}", piece.text, self.type_name(ty)?);
+                Ok(Fragment { stand: fitted.clone(), ..Fragment::new(text, ty, Shape::Constant) })
+            }
             Expr::Const(value, ty) => self.constant(value, *ty),
             Expr::Checked { input, .. } => {
                 let inner = self.fitted(piece, input)?;
