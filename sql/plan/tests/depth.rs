@@ -1,5 +1,7 @@
 //! Stack safety tests for maximally deep plans.
 
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
 use std::borrow::Cow;
 
 use sql_catalog::function::{Body, Function, ParamType, Volatility};

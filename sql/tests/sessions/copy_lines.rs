@@ -9,7 +9,7 @@ use sql_parse::CopyOptions;
 
 fn dialect(format: &str) -> Dialect {
     let options = CopyOptions { format: Some(format.into()), ..CopyOptions::default() };
-    Dialect::new(&options, true, Encoding::UTF8).unwrap()
+    Dialect::new(&options, true, Encoding::UTF8).expect("a known format")
 }
 
 fn split(line: &str, dialect: &Dialect) -> SqlResult<Vec<Option<String>>> {

@@ -1,5 +1,7 @@
 //! Tests of the parser.
 
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
 mod display;
 mod keywords;
 mod operators;
