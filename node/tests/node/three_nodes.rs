@@ -295,8 +295,12 @@ async fn a_lagging_node_is_not_ready_and_its_peers_may_not_stop() {
     cluster.restart(NODES[2]).await;
     let nodes = NODES.map(|id| cluster.nodes[&id].node());
     let [current, _, lagging] = nodes.map(|node| HealthMonitor::start(node.env(), node.store()));
-    let expected = Some("catching up: this node lags behind in range r3".to_owned());
-    until("the lag is reported", || lagging.report().not_ready == expected).await;
+    // With so short a log, a system range may need a snapshot too, which then waits behind this one.
+    let names_the_range = |reason: String| {
+        reason.starts_with("catching up: this node lags behind in ")
+            && (reason.ends_with("range r3") || reason.ends_with(", r3)"))
+    };
+    until("the lag is reported", || lagging.report().not_ready.is_some_and(names_the_range)).await;
     until("the others are ready", || current.report().not_ready.is_none()).await;
     let check_stop = async |node| {
         let request =
