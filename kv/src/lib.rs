@@ -10,7 +10,7 @@
 //!   classifies their errors, and [`lineage`] detects outdated copies.
 //! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
 //!   ([`node_status`]) and offline dumps ([`inspect`]).
-//! - The injected environment ([`env`](mod@env)) and simulated storage ([`sim`]).
+//! - The injected environment ([`env`](mod@env)).
 //! - A Raft group (`raft`), and the [`store`] that runs many and implements the API in [`api`].
 //! - Diagnostics from every node ([`report`]).
 //! - Routing to the leaseholder ([`router`]) and request handling ([`service`]).
@@ -47,14 +47,22 @@ pub mod inspect;
 pub mod node_status;
 
 pub mod env;
-pub mod sim;
 
 pub mod api;
-mod raft;
+pub mod raft;
 pub mod store;
 
 pub mod report;
 pub mod router;
 pub mod service;
+
+// Unit tests need simulated storage for this build of the crate, in which `sync` switches threads.
+// The crate `kv-sim` is linked with the ordinary build.
+#[cfg(test)]
+extern crate self as kv;
+#[cfg(test)]
+#[path = "../sim/src/lib.rs"]
+#[allow(dead_code, unused_imports, unreachable_pub, reason = "unit tests use only a part of it")]
+mod sim;
 
 pub use boxed::boxed;

@@ -8,11 +8,12 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use node::real::SparePort;
+use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
 
 /// Startup timeout, sized for a debug build on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// Lines of each node's log that a test shows when it fails.
 const LAST_LINES: usize = 20;
@@ -25,7 +26,8 @@ fn binary() -> PathBuf {
 
 pub(crate) fn meridian(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());
-    command.args(arguments);
+    // Cargo enlarges the stacks of test threads. The server must run with its own sizes.
+    command.args(arguments).env_remove("RUST_MIN_STACK");
     command
 }
 
@@ -42,16 +44,21 @@ pub(crate) fn free<const N: usize>() -> [String; N] {
     [(); N].map(|()| ManuallyDrop::new(SparePort::claim().unwrap()).address().to_string())
 }
 
-/// Retries `attempt` until it succeeds, or panics after `PATIENCE`.
+/// Retries `attempt` until it succeeds, or panics after `TIMEOUT`.
 pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
-    while begun.elapsed() < PATIENCE {
+    while begun.elapsed() < TIMEOUT {
         if let Some(value) = attempt() {
             return value;
         }
         std::thread::sleep(POLL);
     }
-    panic!("{what}: not after {PATIENCE:?}");
+    panic!("{what}: not after {TIMEOUT:?}");
+}
+
+/// Waits until `condition` holds, or panics after `TIMEOUT`.
+pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    eventually(what, || condition().then_some(()));
 }
 
 /// A node process. Killed on drop.
@@ -60,6 +67,7 @@ pub(crate) struct Node {
     pub(crate) sql: String,
     /// The file that receives its stderr.
     log: PathBuf,
+    _temporary: Option<TempDir>,
 }
 
 impl Drop for Node {
@@ -82,7 +90,15 @@ impl Node {
         let log = store.with_extension("log");
         let stderr = File::options().create(true).append(true).open(&log).unwrap();
         let process = command.stdin(Stdio::null()).stderr(stderr).spawn().unwrap();
-        Node { process, sql: sql.to_owned(), log }
+        Node { process, sql: sql.to_owned(), log, _temporary: None }
+    }
+
+    /// Starts a single node whose store is deleted on drop.
+    pub(crate) fn temporary() -> Node {
+        let directory = tempfile::tempdir().unwrap();
+        let mut node = Node::start_alone(directory.path(), &free());
+        node._temporary = Some(directory);
+        node
     }
 
     pub(crate) fn start_alone(directory: &Path, addresses: &[String; 3]) -> Node {
@@ -98,6 +114,7 @@ impl Node {
         let store = directory.join("alone");
         // Ignore SIGXFSZ, so that exceeding the file size limit is a write error.
         let mut command = Command::new("sh");
+        command.env_remove("RUST_MIN_STACK");
         command.args(["-c", &format!("{setup}; trap '' XFSZ; exec \"$0\" \"$@\"")]).arg(binary());
         command.args(["start-single-node", "--insecure", "--sql-addr", sql]);
         command.args(["--rpc-addr", rpc, "--http-addr", http, "--store"]).arg(&store);
@@ -159,6 +176,13 @@ impl Node {
         self.process.id().to_string()
     }
 
+    /// Returns a memory figure of the process's status, such as `VmHWM`.
+    pub(crate) fn memory_kib(&self, field: &str) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_suffix("kB"));
+        line.expect("the node has stopped").trim_start_matches(':').trim().parse().unwrap()
+    }
+
     /// Waits for the process to exit and returns its exit code.
     pub(crate) fn ended(&mut self) -> Option<i32> {
         eventually("the process ends", || self.process.try_wait().unwrap()).code()
@@ -179,7 +203,7 @@ pub(crate) fn readiness(http: &str) -> Option<(u16, String)> {
 /// The status and body of a health check.
 pub(crate) fn health(http: &str, query: &str) -> Option<(u16, String)> {
     let mut stream = std::net::TcpStream::connect(http).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let request =
         format!("GET /health?{query} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;
@@ -210,6 +234,8 @@ pub(crate) struct Cluster {
     rpc: Vec<String>,
     http: Vec<String>,
     nodes: Vec<Option<Node>>,
+    /// Declared after the nodes, which must stop before it is deleted.
+    _temporary: Option<TempDir>,
 }
 
 impl Cluster {
@@ -224,12 +250,20 @@ impl Cluster {
             rpc: rpc.to_vec(),
             http: http.to_vec(),
             nodes: vec![None, None, None],
+            _temporary: None,
         };
         for index in 0..3 {
             cluster.restart(index);
         }
-        eventually("init", || cluster.init().status.success().then_some(()));
+        wait_until("init", || cluster.init().status.success());
         cluster
+    }
+
+    /// Like `start`, in a directory that is deleted on drop.
+    pub(crate) fn temporary() -> Cluster {
+        let directory = tempfile::tempdir().unwrap();
+        let cluster = Cluster::start(directory.path());
+        Cluster { _temporary: Some(directory), ..cluster }
     }
 
     /// `meridian init`, through the last node.

@@ -1,6 +1,6 @@
 //! Start-up errors name their cause, and the path or address.
 
-use crate::harness::{Node, eventually, free, run, text};
+use crate::harness::{Node, free, run, text, wait_until};
 
 #[test]
 fn an_unusable_store_is_named() {
@@ -31,9 +31,9 @@ fn wrong_and_unreachable_addresses_are_named() {
     for (address, port) in [(&addresses[0], "a SQL port"), (&addresses[2], "an HTTP port")] {
         let expected = format!("{address}: this is {port}");
         for command in [&["init"][..], &["node", "status"]] {
-            let said =
+            let printed =
                 text(&run(&[command, &["--insecure", "--rpc-addr", address]].concat()).stderr);
-            assert!(said.contains(&expected), "{said}");
+            assert!(printed.contains(&expected), "{printed}");
         }
         let mut node = join(address);
         assert_eq!(node.ended(), Some(1));
@@ -41,7 +41,7 @@ fn wrong_and_unreachable_addresses_are_named() {
     }
     let mut node = join(&nobody);
     let expected = format!("cannot reach --join address {nobody}: Connection refused");
-    eventually("a warning", || node.log().contains(&expected).then_some(()));
+    wait_until("a warning", || node.log().contains(&expected));
     assert!(node.is_alive(), "the other node may yet start");
 }
 

@@ -10,28 +10,29 @@ use crate::links::Links;
 
 /// Longest allowed stall for clients of the other nodes. Failure detection and lease expiry take
 /// about 2 s on an idle machine, and 4 s is guaranteed. The rest is slack for a busy machine.
-const STALL_MAX: Duration = Duration::from_secs(9);
+const MAX_STALL: Duration = Duration::from_secs(9);
 /// Longest allowed stall during a graceful shutdown. An idle machine needs a tenth of this, and 500
 /// ms is guaranteed. Waiting for leases to expire would take at least 2 s.
-const FAREWELL_MAX: Duration = Duration::from_millis(1_500);
-/// Duration of each outage. Longer than `STALL_MAX`.
-const SILENT: Duration = Duration::from_secs(11);
+const MAX_HANDOVER: Duration = Duration::from_millis(1_500);
+/// An outage lasts this much longer than the longest allowed stall.
+const MARGIN: Duration = Duration::from_secs(2);
+/// The pause between reads, which would otherwise occupy every core.
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// Reads through one node until it is told to stop; the longest time without an answer.
 async fn read(address: String, stop: Arc<AtomicBool>) -> Duration {
     let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
     while !stop.load(Ordering::Relaxed) {
         let Some(client) = connect(&address).await else {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(PAUSE).await;
             continue;
         };
         while !stop.load(Ordering::Relaxed) && !client.is_closed() {
             if client.query("SELECT writer FROM t WHERE id = 0", &[]).await.is_ok() {
                 longest = longest.max(last.elapsed());
                 last = Instant::now();
-            } else {
-                tokio::time::sleep(Duration::from_millis(20)).await;
             }
+            tokio::time::sleep(PAUSE).await;
         }
     }
     longest.max(last.elapsed())
@@ -59,7 +60,7 @@ fn fall_silent(
             .collect();
         std::thread::sleep(Duration::from_secs(2));
         silence(cluster, silent, true);
-        std::thread::sleep(SILENT);
+        std::thread::sleep(stall_max + MARGIN);
         silence(cluster, silent, false);
         std::thread::sleep(Duration::from_secs(2));
         stop.store(true, Ordering::Relaxed);
@@ -83,9 +84,8 @@ fn fall_silent(
 
 #[test]
 fn frozen_node_stalls_clients_only_briefly() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
-    fall_silent(&mut cluster, ("stopped", STALL_MAX), |cluster, index, silent| {
+    let mut cluster = Cluster::temporary();
+    fall_silent(&mut cluster, ("stopped", MAX_STALL), |cluster, index, silent| {
         cluster.node(index).signal(if silent { "-STOP" } else { "-CONT" });
     });
     assert_eq!(cluster.terminate(), [Some(0); 3]);
@@ -94,11 +94,10 @@ fn frozen_node_stalls_clients_only_briefly() {
 /// The node transfers its leases and Raft leadership first, so no failure detection is needed.
 #[test]
 fn graceful_shutdown_barely_stalls_clients() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     fall_silent(
         &mut cluster,
-        ("told to end", FAREWELL_MAX),
+        ("told to end", MAX_HANDOVER),
         |cluster, index, silent| match silent {
             true => assert_eq!(cluster.end(index), Some(0)),
             false => cluster.restart(index),
@@ -109,10 +108,9 @@ fn graceful_shutdown_barely_stalls_clients() {
 
 #[test]
 fn partitioned_node_stalls_clients_only_briefly() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     let links = Links::between(&mut cluster);
-    fall_silent(&mut cluster, ("cut off", STALL_MAX), |_, index, silent| {
+    fall_silent(&mut cluster, ("cut off", MAX_STALL), |_, index, silent| {
         links.cut_off(index, silent);
     });
     assert_eq!(cluster.terminate(), [Some(0); 3]);
@@ -120,8 +118,7 @@ fn partitioned_node_stalls_clients_only_briefly() {
 
 #[test]
 fn node_reports_a_lost_majority() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(directory.path());
+    let mut cluster = Cluster::temporary();
     let http = cluster.http_address(0).to_owned();
     eventually("ready", || readiness(&http).filter(|(status, _)| *status == 200));
     cluster.kill(1);

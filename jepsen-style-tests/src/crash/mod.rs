@@ -42,7 +42,7 @@ use disk::Disk;
 use ledger::{Ledger, Row};
 
 /// Between a restart and the first answer.
-const RECOVERY_MAX: Duration = Duration::from_secs(60);
+const MAX_RECOVERY: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(20);
 /// One in this many crashes is followed by another during recovery.
 const DURING_RECOVERY: u64 = 5;
@@ -128,8 +128,10 @@ impl Writer {
                     AttemptError::Unknown(_) => return Ok(()),
                     AttemptError::Retry(_) => self.ledger.end(false),
                     // The server reports a lost disk with these codes.
-                    AttemptError::Fail(said) if said.starts_with("5") => self.ledger.end(false),
-                    AttemptError::Fail(said) => bail!("writer {}: {said}: {text}", self.id),
+                    AttemptError::Fail(message) if message.starts_with("5") => {
+                        self.ledger.end(false)
+                    }
+                    AttemptError::Fail(message) => bail!("writer {}: {message}: {text}", self.id),
                 },
             }
         }
@@ -139,11 +141,11 @@ impl Writer {
     async fn check(&mut self, client: &Client) -> anyhow::Result<Result<bool, ledger::Lost>> {
         let id = self.id;
         let heads = format!("SELECT last FROM crash_heads WHERE writer = {id}");
-        let last = ask(client, &heads).await?.first().map_or(Ok(0), |row| number(row, 0))?;
+        let last = query_rows(client, &heads).await?.first().map_or(Ok(0), |row| number(row, 0))?;
         let rows = format!(
             "SELECT number, part, text FROM crash_rows WHERE writer = {id} ORDER BY number, part"
         );
-        let rows = ask(client, &rows).await?;
+        let rows = query_rows(client, &rows).await?;
         let row = |row: &SimpleQueryRow| -> anyhow::Result<Row> {
             Ok((number(row, 0)?, number(row, 1)?, row.get(2).unwrap_or("NULL").to_owned()))
         };
@@ -153,7 +155,7 @@ impl Writer {
             && let Some((set, rows)) = self.ledger.newest()
         {
             let by_index = format!("SELECT part FROM crash_rows WHERE name = '{id}.{set}'");
-            let found = ask(client, &by_index).await?.len() as u64;
+            let found = query_rows(client, &by_index).await?.len() as u64;
             if found != rows {
                 let lost =
                     format!("writer {id}: set {set} has {rows} rows, and {found} by its index");
@@ -173,7 +175,7 @@ async fn connect(config: &Config, address: &str) -> anyhow::Result<Client> {
     Ok(client)
 }
 
-async fn ask(client: &Client, text: &str) -> anyhow::Result<Vec<SimpleQueryRow>> {
+async fn query_rows(client: &Client, text: &str) -> anyhow::Result<Vec<SimpleQueryRow>> {
     let messages = client.simple_query(text).await.with_context(|| text.to_owned())?;
     let row = |message| match message {
         SimpleQueryMessage::Row(row) => Some(row),
@@ -187,11 +189,11 @@ fn number(row: &SimpleQueryRow, at: usize) -> anyhow::Result<u64> {
     Ok(text.parse()?)
 }
 
-/// Crashes the server repeatedly, calling `tell` after each cycle.
+/// Crashes the server repeatedly, calling `on_cycle` after each cycle.
 ///
 /// # Errors
 /// When the binary or the disk is unavailable, or statements are rejected.
-pub async fn run(run: &Run, tell: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Outcome> {
+pub async fn run(run: &Run, on_cycle: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Outcome> {
     let disk = match run.kind {
         Kind::Kill => None,
         Kind::Power => Some(Disk::make(&run.directory)?),
@@ -236,7 +238,7 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Ou
             }
         }
         outcome.acknowledged = writers.iter().map(|writer| writer.acknowledged).sum();
-        tell(&outcome);
+        on_cycle(&outcome);
         if outcome.cycles == run.cycles || outcome.loss.is_some() {
             break;
         }
@@ -289,12 +291,12 @@ async fn answers(server: &mut Server, config: &Config, began: Instant) -> anyhow
         server.start()?;
         let asked = async {
             let client = connect(config, server.address()).await?;
-            ask(&client, "SELECT count(*) FROM pg_class").await?;
+            query_rows(&client, "SELECT count(*) FROM pg_class").await?;
             anyhow::Ok(client)
         };
         match asked.await {
             Ok(client) => return Ok(client),
-            Err(error) if !server.is_alive() || began.elapsed() > RECOVERY_MAX => {
+            Err(error) if !server.is_alive() || began.elapsed() > MAX_RECOVERY => {
                 return Err(error);
             }
             Err(_) => tokio::time::sleep(PAUSE).await,

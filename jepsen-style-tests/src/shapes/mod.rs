@@ -96,14 +96,14 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Sends a run's statements, passing each violation and its statement to `tell`.
+/// Sends a run's statements, passing each violation and its statement to `on_violation`.
 ///
 /// # Errors
 /// When the server cannot be started or restarted.
 pub fn run(
     run: &Run,
     server: &mut Server,
-    tell: &mut dyn FnMut(&Violation, &str),
+    on_violation: &mut dyn FnMut(&Violation, &str),
 ) -> io::Result<Outcome> {
     let mut outcome = Outcome::default();
     let mut client: Option<Client> = None;
@@ -119,7 +119,7 @@ pub fn run(
         }
         let Some(connected) = &mut client else { continue };
         let begin = now();
-        let answered = ask(connected, &shape, run.limits.answer);
+        let answered = run_shape(connected, &shape, run.limits.answer);
         let took = begin.elapsed();
         let mut wrong = Vec::new();
         match answered {
@@ -161,7 +161,7 @@ pub fn run(
         }
         for what in wrong {
             let violation = Violation { number, name: shape.name.clone(), what };
-            tell(&violation, &shape.text);
+            on_violation(&violation, &shape.text);
             outcome.violations.push(violation);
         }
     }
@@ -169,7 +169,11 @@ pub fn run(
 }
 
 /// Sends one statement and undoes its effects.
-fn ask(client: &mut Client, shape: &grammar::Statement, limit: Duration) -> io::Result<Answer> {
+fn run_shape(
+    client: &mut Client,
+    shape: &grammar::Statement,
+    limit: Duration,
+) -> io::Result<Answer> {
     if shape.writes {
         client.query("BEGIN", limit)?;
     }

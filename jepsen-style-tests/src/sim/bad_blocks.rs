@@ -16,7 +16,7 @@ use crate::sim::settings::ALL;
 use crate::sql_client::Servers;
 
 /// A block lies among this many of a range's first entries.
-const ENTRIES_MAX: usize = 200;
+const MAX_ENTRIES: usize = 200;
 /// Share of the blocks that hold current rows.
 const DATA_PERCENT: u64 = 60;
 /// Share of the blocks that reach into all later ranges.
@@ -38,7 +38,7 @@ pub(super) fn inflict(cluster: &Cluster, id: NodeId) {
     let space = if rng.percent(DATA_PERCENT) { Space::Data } else { *rng.pick(&Space::KEYED) };
     let mut block = keys::engine_span(space, &range.start, &range.end);
     let view = engine.snapshot();
-    let entries = view.scan(block.clone()).map_while(Result::ok).take(ENTRIES_MAX);
+    let entries = view.scan(block.clone()).map_while(Result::ok).take(MAX_ENTRIES);
     let found: Vec<Bytes> = entries.map(|(key, _)| key).collect();
     if !found.is_empty() {
         let (one, other) = (rng.pick(&found), rng.pick(&found));
@@ -52,14 +52,14 @@ pub(super) fn inflict(cluster: &Cluster, id: NodeId) {
 }
 
 /// Reads the node's damaged blocks, as a compaction would.
-pub(super) fn reveal(cluster: &Cluster, id: NodeId) {
+pub fn reveal(cluster: &Cluster, id: NodeId) {
     if let Some(engine) = cluster.engine(id).filter(|_| cluster.disk(id).has_bad_blocks()) {
         engine.snapshot().scan(Bytes::new()..Bytes::from_static(&[u8::MAX])).next();
     }
 }
 
 /// Returns true if the node is known to have damage, discovered or not.
-pub(super) fn is_damaged(cluster: &Cluster, id: NodeId) -> bool {
+pub fn is_damaged(cluster: &Cluster, id: NodeId) -> bool {
     cluster.disk(id).has_bad_blocks()
         || cluster.node(id).is_some_and(|(node, _)| damaged_replicas(node.store()) > 0)
 }

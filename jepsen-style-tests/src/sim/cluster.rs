@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::world::{LinkProfile, SimNetwork, SimScope, SimTime, SimTransport, TraceSink};
 use futures::future::{BoxFuture, LocalBoxFuture};
 use kv::clock::{Clock, TimeSource};
 use kv::engine::Engine;
@@ -14,15 +15,14 @@ use kv::log::RaftLog;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::{IdentError, StoreIdent, bootstrap, join};
 use kv::rpc::NodeReport;
-use kv::sim::disk::{SimDisk, SyncLatency};
-use kv::sim::engine::SimEngine;
-use kv::sim::log::SimLog;
 use kv::store::OpenError;
 use kv::version::{ClusterVersion, NodeVersion, UnsupportedVersion, VersionRange};
+use kv_sim::disk::{SimDisk, SyncLatency};
+use kv_sim::engine::SimEngine;
+use kv_sim::log::SimLog;
 use node::node::{Node, NodeConfig};
 use node::pg::{Limits, Server};
 use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
-use node::sim::{LinkProfile, SimNetwork, SimScope, SimTime, SimTransport, TraceSink};
 use sql::object_store::MemoryStore;
 use tokio::io::DuplexStream;
 use tokio::sync::oneshot;
@@ -38,15 +38,15 @@ use crate::sim::settings::{self, ALL, Distances, Growth, NODES, PREVIOUS_BINARY}
 use crate::sql_client::{Pipe, Servers};
 
 /// Largest difference between two clocks.
-pub(super) const MAX_OFFSET: Duration = Duration::from_millis(500);
+pub const MAX_OFFSET: Duration = Duration::from_millis(500);
 /// When the simulated world begins, in Unix milliseconds: 2026-01-01.
 pub(super) const EPOCH_MS: u64 = 1_767_225_600_000;
 /// Bytes buffered in each direction of a client connection, as in a socket.
 const PIPE_BYTES: usize = 64 << 10;
 /// Maximum violations recorded.
-const FAULTS_MAX: usize = 100;
+const MAX_FAULTS: usize = 100;
 /// Time limit for lease transfers during a drain, as in a real process.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(3);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Share of starts that try the previous binary, while binaries are mixed.
 const PREVIOUS_BINARY_PERCENT: u64 = 30;
 const CLUSTER_ID: u64 = 0x006d_6572_6964_6961;
@@ -76,7 +76,8 @@ struct Incarnation {
 
 /// A cluster of [`NODES`], and some spare ones.
 pub struct Cluster {
-    pub(super) seed: u64,
+    /// The root of all randomness.
+    pub seed: u64,
     mutant: Option<Mutant>,
     /// Checks the protocol rules in every process that starts while it is set.
     pub(super) observer: RefCell<Option<Observer>>,
@@ -92,7 +93,7 @@ pub struct Cluster {
     /// The cluster places its replicas itself.
     pub(super) growth: Option<Growth>,
     /// Each start of a founding node chooses between this binary and the previous one.
-    pub(super) mixes_binaries: Cell<bool>,
+    pub mixes_binaries: Cell<bool>,
     binaries: SeedRng,
     start: Instant,
     sink: Option<TraceSink>,
@@ -120,7 +121,7 @@ impl Cluster {
     }
 
     /// As [`Cluster::start`]; a cluster that grows places its replicas itself.
-    pub(super) async fn start_with(
+    pub async fn start_with(
         seed: u64,
         mutant: Option<Mutant>,
         sink: Option<TraceSink>,
@@ -130,7 +131,7 @@ impl Cluster {
     }
 
     /// As [`Cluster::start_with`], under an observer and at a chosen cluster version.
-    pub(super) async fn start_observed(
+    pub async fn start_observed(
         seed: u64,
         mutant: Option<Mutant>,
         sink: Option<TraceSink>,
@@ -230,7 +231,7 @@ impl Cluster {
     pub(super) async fn run_at<T: Send + 'static>(
         &self,
         id: NodeId,
-        patience: Duration,
+        timeout: Duration,
         work: impl FnOnce(Db, Clock) -> BoxFuture<'static, T>,
     ) -> Option<T> {
         let (node, scope) = self.node(id)?;
@@ -242,11 +243,11 @@ impl Cluster {
             let _ = sender.send(work.await);
         };
         scope.spawn("client", Box::pin(task));
-        tokio::time::timeout(patience, answer).await.ok()?.ok()
+        tokio::time::timeout(timeout, answer).await.ok()?.ok()
     }
 
     /// Applies `profile` to every link, adding the latency between its nodes.
-    pub(super) fn shape_links(&self, profile: LinkProfile) {
+    pub fn shape_links(&self, profile: LinkProfile) {
         self.network.set_profile_all(profile);
         let distances = self.distances.get();
         if distances == Distances::default() {
@@ -293,7 +294,7 @@ impl Cluster {
         let Some(life) = life else { return };
         let (store, drained) = (life.node.store().clone(), life.drained.clone());
         let drain = async move {
-            store.drain(DRAIN_PATIENCE).await;
+            store.drain(DRAIN_TIMEOUT).await;
             drained.store(true, Ordering::SeqCst);
         };
         life.scope.spawn("drain", Box::pin(drain));
@@ -337,7 +338,9 @@ impl Cluster {
     /// be caught through client reads.
     pub fn expect_stopped(&self, id: NodeId) {
         if self.mutant.is_none() && self.is_running(id) {
-            self.complain(format!("{id} did not stop, though its clock went beyond the offset"));
+            self.report_violation(format!(
+                "{id} did not stop, though its clock went beyond the offset"
+            ));
         }
     }
 
@@ -348,8 +351,8 @@ impl Cluster {
 
     /// Simulates power loss: aborts the node's tasks and drops unsynced writes.
     pub async fn crash(&self, id: NodeId) {
-        let Some((life, disk)) = self.take_life(id) else { return };
-        self.note_trouble(id, &life);
+        let Some((life, disk)) = self.take_incarnation(id) else { return };
+        self.record_failures(id, &life);
         life.scope.crash();
         self.network.crash(id);
         let scope = life.scope.clone();
@@ -358,7 +361,7 @@ impl Cluster {
         disk.crash(&*self.chaos);
     }
 
-    fn take_life(&self, id: NodeId) -> Option<(Incarnation, Arc<SimDisk>)> {
+    fn take_incarnation(&self, id: NodeId) -> Option<(Incarnation, Arc<SimDisk>)> {
         let mut hosts = self.hosts.borrow_mut();
         let host = hosts.iter_mut().find(|host| host.id == id)?;
         Some((host.life.take()?, host.disk.clone()))
@@ -376,7 +379,7 @@ impl Cluster {
             return;
         }
         if let Err(why) = self.restart_with(id, VersionRange::BUILD) {
-            self.complain(format!("{id} does not start: {why}"));
+            self.report_violation(format!("{id} does not start: {why}"));
         }
     }
 
@@ -407,7 +410,7 @@ impl Cluster {
                 self.network.crash(id);
                 return Err(refusal);
             }
-            Err(why) => self.complain(format!("{id} does not start: {why}")),
+            Err(why) => self.report_violation(format!("{id} does not start: {why}")),
         }
         Ok(())
     }
@@ -419,19 +422,19 @@ impl Cluster {
     }
 
     /// Returns the elapsed simulated time.
-    pub(super) fn age(&self) -> Duration {
+    pub fn age(&self) -> Duration {
         self.start.elapsed()
     }
 
     /// Marks a node as permanently lost. Returns false if it already was.
-    pub(super) fn lose(&self, id: NodeId) -> bool {
+    pub fn lose(&self, id: NodeId) -> bool {
         let mut hosts = self.hosts.borrow_mut();
         let host = hosts.iter_mut().find(|host| host.id == id).expect("one of ALL");
         !std::mem::replace(&mut host.is_lost, true)
     }
 
     /// Looks for panics and failed stores.
-    fn note_trouble(&self, id: NodeId, life: &Incarnation) {
+    fn record_failures(&self, id: NodeId, life: &Incarnation) {
         let installed = life.node.store().snapshots_installed();
         self.snapshots.set(self.snapshots.get() + installed);
         let mut faults = self.faults.borrow_mut();
@@ -447,8 +450,8 @@ impl Cluster {
     /// Stops all nodes and collects their panics and failures.
     pub async fn stop(&self) {
         for id in ALL {
-            if let Some((life, _)) = self.take_life(id) {
-                self.note_trouble(id, &life);
+            if let Some((life, _)) = self.take_incarnation(id) {
+                self.record_failures(id, &life);
                 life.scope.crash();
                 self.network.crash(id);
                 let scope = life.scope.clone();
@@ -491,15 +494,15 @@ impl Servers for Cluster {
     }
 
     /// At READ COMMITTED, another transaction may insert a key between two statements.
-    fn bears(&self, code: &str) -> bool {
+    fn tolerates(&self, code: &str) -> bool {
         self.level.get() == Some(Level::ReadCommitted) && code == "23505"
     }
 
-    /// Records a violation, up to `FAULTS_MAX`.
-    fn complain(&self, what: String) {
+    /// Records a violation, up to `MAX_FAULTS`.
+    fn report_violation(&self, what: String) {
         self.note(&|| format!("complaint {what}"));
         let mut faults = self.faults.borrow_mut();
-        if faults.len() < FAULTS_MAX {
+        if faults.len() < MAX_FAULTS {
             faults.push(what);
         }
     }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use kv::ids::NodeId;
-use kv::sim::disk::DiskImage;
+use kv_sim::disk::DiskImage;
 use tokio::time::Instant;
 
 use crate::nemesis::{Action, Fault};
@@ -15,11 +15,13 @@ use crate::sim::settings::ALL;
 use crate::sql_client::Servers;
 
 /// The restored node must have stopped after this time: two rounds of keepalives.
-const REFUSAL_MAX: Duration = Duration::from_secs(1);
+const MAX_REFUSAL: Duration = Duration::from_secs(1);
 
 /// The state of the fault. At most one node is restored at a time.
 #[derive(Default)]
-pub(super) enum Restore {
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Restore {
+    /// No node is affected.
     #[default]
     Idle,
     /// The node still runs on its real disk. The image has made at most `progress`.
@@ -30,7 +32,7 @@ pub(super) enum Restore {
 
 impl Restore {
     /// Begins or ends the fault, if `action` says so.
-    pub(super) async fn follow(&mut self, cluster: &Cluster, action: &Action) {
+    pub async fn follow(&mut self, cluster: &Cluster, action: &Action) {
         match action {
             Action::Inflict(Fault::RestoreStore(node)) => self.copy(cluster, *node),
             Action::Heal(Fault::RestoreStore(_)) => self.heal(cluster).await,
@@ -50,7 +52,7 @@ impl Restore {
     }
 
     /// Restarts the node from the image, once that is outdated. Called periodically.
-    pub(super) async fn advance(&mut self, cluster: &Cluster) {
+    pub async fn advance(&mut self, cluster: &Cluster) {
         *self = match std::mem::take(self) {
             Restore::Copied { node, image, progress } if is_outdated(cluster, node, progress) => {
                 cluster.note(&|| format!("{node} restarts from an old image of its disk"));
@@ -69,8 +71,8 @@ impl Restore {
 
     async fn heal(&mut self, cluster: &Cluster) {
         let Restore::Restored { node, real, since } = std::mem::take(self) else { return };
-        if cluster.is_running(node) && since.elapsed() > REFUSAL_MAX {
-            cluster.complain(format!("{node} runs on an outdated store"));
+        if cluster.is_running(node) && since.elapsed() > MAX_REFUSAL {
+            cluster.report_violation(format!("{node} runs on an outdated store"));
         }
         cluster.crash(node).await;
         cluster.disk(node).restore(real);

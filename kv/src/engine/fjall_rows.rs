@@ -100,7 +100,7 @@ impl RowCache {
     /// Like [`RowCache::invalidate`], for all keys.
     pub(super) fn invalidate_all(&self, batch: u64) {
         for shard in &self.0 {
-            let mut shard = shard.lock().expect("no panic while rows are cached");
+            let mut shard = shard.lock().expect("lock poisoned");
             shard.written.fill(batch);
             shard.rows.clear();
         }
@@ -222,7 +222,7 @@ mod tests {
 
     use super::*;
     use crate::env::Rng;
-    use crate::sim::testing::Seeded;
+    use crate::sim::rng::Seeded;
 
     #[test]
     fn row_cache_does_not_change_snapshot_reads() {

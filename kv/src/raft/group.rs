@@ -15,7 +15,7 @@ use crate::raft::{GroupStorage, conf, contradiction, wire};
 use crate::rpc::RaftMessage;
 
 /// Ticks without a leader before a replica campaigns, at least; at most twice as many.
-pub(crate) const ELECTION_TICKS: usize = 10;
+pub const ELECTION_TICKS: usize = 10;
 /// Ticks between a leader's heartbeats.
 const HEARTBEAT_TICKS: usize = 2;
 /// Bytes of entries in one message.
@@ -25,28 +25,29 @@ const INFLIGHT_MESSAGES_MAX: usize = 64;
 /// Raft's limit on uncommitted bytes. Client proposals hit a lower limit first.
 pub(crate) const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
 /// Maximum backlog of withheld committed bytes with which a replica may campaign.
-const STANDING_BYTES_MAX: usize = 64 << 20;
+pub const CAMPAIGN_BACKLOG_MAX: usize = 64 << 20;
 /// Approximate overhead per entry.
-const ENTRY_OVERHEAD: usize = 128;
+pub const ENTRY_OVERHEAD: usize = 128;
 /// Maximum lag, in entries, for promotion to voter.
-const LEARNT_BUT_FOR: u64 = 100;
+const PROMOTION_LAG_MAX: u64 = 100;
 /// Bytes of committed entries handed out in one turn.
 const COMMITTED_BYTES_PER_TURN_MAX: u64 = 4 << 20;
 
 /// A group's effects, in order: send `messages`, write and sync `write`, send `after_sync`, and
 /// call [`Group::persisted`] with `number`. The group keeps running, and `committed` can be applied
 /// at any time.
-pub(crate) struct Turn<W> {
+pub struct Turn<W> {
     pub(crate) messages: Vec<RaftMessage>,
-    pub(crate) write: GroupWrite,
+    /// What to write to the log.
+    pub write: GroupWrite,
     pub(crate) must_sync: bool,
     pub(crate) after_sync: Vec<RaftMessage>,
     /// Committed entries, with their waiters if proposed locally.
-    pub(crate) committed: Vec<(Entry, Option<W>)>,
+    pub committed: Vec<(Entry, Option<W>)>,
     /// Proposals which the committed entries prove dead.
-    pub(crate) superseded: Vec<W>,
+    pub superseded: Vec<W>,
     /// The argument for [`Group::persisted`], if this turn writes or depends on an earlier write.
-    pub(crate) number: Option<u64>,
+    pub number: Option<u64>,
 }
 
 /// A follower's replication state.
@@ -58,7 +59,7 @@ pub(crate) enum FollowerState {
     Probed,
     /// It needs a snapshot.
     TakesSnapshot,
-    /// It has not been heard for long.
+    /// It has not responded for a long time.
     Gone,
 }
 
@@ -71,7 +72,7 @@ pub(crate) struct Follower {
 }
 
 /// One replica's consensus.
-pub(crate) struct Group<W> {
+pub struct Group<W> {
     range: RangeId,
     node: RawNode<GroupStorage>,
     rng: Arc<dyn Rng>,
@@ -111,7 +112,7 @@ fn changes_members(entry: &Entry) -> bool {
 
 impl<W> Group<W> {
     /// A replica that has applied through `applied`.
-    pub(crate) fn new(
+    pub fn new(
         range: RangeId,
         replica: ReplicaId,
         storage: GroupStorage,
@@ -168,6 +169,8 @@ impl<W> Group<W> {
     /// To be called after everything that may have reset raft-rs's timeout.
     fn fix_election_timeout(&mut self) {
         let now = (self.node.raft.term, self.node.raft.state);
+        // Draw once per term and role, so that split votes end. Otherwise restore the timeout,
+        // which raft-rs may have replaced with one that the simulator cannot reproduce.
         if now != self.drawn_for {
             self.drawn_for = now;
             self.draw_election_timeout();
@@ -199,9 +202,9 @@ impl<W> Group<W> {
 
     /// Returns true if this replica may campaign. Its unapplied backlog must be small, since
     /// raft-rs reads it all. A sole voter wins immediately, so its log must be durable first.
-    pub(crate) fn may_stand(&self) -> bool {
+    pub fn may_campaign(&self) -> bool {
         let leads_at_once = !self.has_followers() && self.is_writing();
-        self.withheld_bytes <= STANDING_BYTES_MAX && !leads_at_once
+        self.withheld_bytes <= CAMPAIGN_BACKLOG_MAX && !leads_at_once
     }
 
     /// True iff something of an earlier turn is being written.
@@ -210,8 +213,8 @@ impl<W> Group<W> {
     }
 
     /// Ticks the group, unless this is a follower that may not campaign.
-    pub(crate) fn tick(&mut self) {
-        if !self.is_leader() && !self.may_stand() {
+    pub fn tick(&mut self) {
+        if !self.is_leader() && !self.may_campaign() {
             return;
         }
         self.node.tick();
@@ -220,9 +223,9 @@ impl<W> Group<W> {
 
     /// Campaigns immediately. Skips uninitialised replicas: with no members, raft-rs would declare
     /// a win and panic.
-    pub(crate) fn campaign(&mut self) {
+    pub fn campaign(&mut self) {
         let raft = &self.node.raft;
-        if !self.may_stand() || raft.prs().get(raft.id).is_none() {
+        if !self.may_campaign() || raft.prs().get(raft.id).is_none() {
             return;
         }
         // On error, the election timeout retries.
@@ -242,6 +245,8 @@ impl<W> Group<W> {
         let raft = &self.node.raft;
         let is_recently_active =
             raft.prs().get(replica.0).is_some_and(|progress| progress.recent_active);
+        // A transfer blocks proposals until it times out, so never start one to a silent replica. A
+        // new target would also restart that timeout.
         if self.is_leader() && is_recently_active && raft.lead_transferee.is_none() {
             self.node.transfer_leader(replica.0);
             self.fix_election_timeout();
@@ -254,7 +259,8 @@ impl<W> Group<W> {
     }
 
     /// A message from another replica. Nonsense is ignored.
-    pub(crate) fn receive(&mut self, message: RaftMessage) {
+    pub fn receive(&mut self, message: RaftMessage) {
+        // The message is for an earlier or later replica of this range on this store (I2).
         if message.to != self.node.raft.id {
             return;
         }
@@ -279,7 +285,7 @@ impl<W> Group<W> {
 
     /// Returns true if appends to the replica may be delayed: it was outside the last quorum,
     /// replicates normally and knows all urgent commits.
-    pub(crate) fn is_spare(&self, replica: ReplicaId) -> bool {
+    pub fn is_spare(&self, replica: ReplicaId) -> bool {
         let raft = &self.node.raft;
         self.spare.contains(&replica.0)
             && raft.lead_transferee.is_none()
@@ -291,13 +297,15 @@ impl<W> Group<W> {
 
     /// Appends a proposal, or returns the waiter if it was definitely not appended. `at_once`
     /// broadcasts its commit immediately.
-    pub(crate) fn propose(&mut self, data: Bytes, waiter: W, at_once: bool) -> Result<u64, W> {
+    pub fn propose(&mut self, data: Bytes, waiter: W, at_once: bool) -> Result<u64, W> {
         if !self.is_leader() || self.node.propose(Vec::new(), data.into()).is_err() {
             return Err(waiter);
         }
         let index = self.node.raft.raft_log.last_index();
         let term = self.node.raft.term;
         self.pending.insert((index, term), waiter);
+        // Followers otherwise learn of a commit only with the next append or heartbeat. `turn`
+        // restores that once this entry has committed.
         if at_once {
             self.announce_until = index;
             self.node.raft.skip_bcast_commit(false);
@@ -307,26 +315,22 @@ impl<W> Group<W> {
 
     /// Like [`Group::propose`], for a change to configuration `next`. Fails during another change
     /// or a leadership transfer, or if a new voter lags.
-    pub(crate) fn propose_members(
-        &mut self,
-        data: Bytes,
-        next: &ConfState,
-        waiter: W,
-    ) -> Result<u64, W> {
+    pub fn propose_members(&mut self, data: Bytes, next: &ConfState, waiter: W) -> Result<u64, W> {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
         let now = self.node.store().conf();
-        let has_learnt = |id: &u64| {
+        let is_caught_up = |id: &u64| {
             let progress = raft.prs().get(*id);
             progress.is_some_and(|progress| {
                 progress.state == ProgressState::Replicate
-                    && progress.matched + LEARNT_BUT_FOR >= last
+                    && progress.matched + PROMOTION_LAG_MAX >= last
             })
         };
         let is_free =
             self.is_leader() && !raft.has_pending_conf() && raft.lead_transferee.is_none();
+        // A lagging voter would enlarge the quorum without being able to complete it.
         let mut new = next.voters.iter().filter(|id| !now.voters.contains(id));
-        let change = conf::change(now, next).filter(|_| is_free && new.all(has_learnt));
+        let change = conf::change(now, next).filter(|_| is_free && new.all(is_caught_up));
         // A joint configuration can only be left. raft-rs would replace any other change with an
         // empty entry and report success.
         let is_joint = !now.voters_outgoing.is_empty();
@@ -341,7 +345,7 @@ impl<W> Group<W> {
     }
 
     /// Adopts the configuration of the entry just applied.
-    pub(crate) fn change_members(&mut self, next: ConfState) -> Result<(), LogError> {
+    pub fn change_members(&mut self, next: ConfState) -> Result<(), LogError> {
         if let Some(change) = conf::change(self.node.store().conf(), &next) {
             let changed = self.node.apply_conf_change(&change);
             changed.map_err(|why| LogError::Corrupt(format!("{}: {why}", self.range)))?;
@@ -388,7 +392,7 @@ impl<W> Group<W> {
     }
 
     /// Returns true if the follower has this leader's entire log and knows it is committed.
-    pub(crate) fn knows_all(&self, replica: ReplicaId) -> bool {
+    pub(crate) fn is_up_to_date(&self, replica: ReplicaId) -> bool {
         self.node.raft.prs().get(replica.0).is_some_and(|progress| {
             progress.state == ProgressState::Replicate
                 && progress.committed_index.min(progress.matched) == self.last_index()
@@ -401,13 +405,18 @@ impl<W> Group<W> {
         self.node.mut_store().forget_applied();
     }
 
+    /// This replica's role.
+    pub fn role(&self) -> StateRole {
+        self.node.raft.state
+    }
+
     /// True iff this replica believes to lead.
-    pub(crate) fn is_leader(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.node.raft.state == StateRole::Leader
     }
 
     /// The current term.
-    pub(crate) fn term(&self) -> u64 {
+    pub fn term(&self) -> u64 {
         self.node.raft.term
     }
 
@@ -428,7 +437,7 @@ impl<W> Group<W> {
     }
 
     /// Proposals not decided yet.
-    pub(crate) fn pending_len(&self) -> usize {
+    pub fn pending_len(&self) -> usize {
         self.pending.len()
     }
 
@@ -476,6 +485,7 @@ impl<W> Group<W> {
     /// The state machine has applied through `index`, an entry of this term.
     pub(crate) fn applied_to(&mut self, index: u64, term: u64) {
         self.node.advance_apply_to(index);
+        // Once a membership change has applied, later entries may be delivered (I6).
         self.changing = self.changing.filter(|change| *change > index);
         // Keep entries cached for followers: a log read would load their entire multi-group batch.
         let has = self.followers().map(|(_, follower)| follower.has).min();
@@ -520,13 +530,13 @@ impl<W> Group<W> {
     }
 
     /// True iff [`Group::turn`] has something to do.
-    pub(crate) fn has_turn(&self) -> bool {
+    pub fn has_turn(&self) -> bool {
         self.node.has_ready()
     }
 
     /// Collects the group's effects. Committed entries beyond `room` bytes wait for
     /// [`Group::take_withheld`].
-    pub(crate) fn turn(&mut self, room: usize) -> Turn<W> {
+    pub fn turn(&mut self, room: usize) -> Turn<W> {
         let mut ready = self.node.ready();
         let mut messages = self.to_wire(ready.take_messages());
         let mut after_sync = self.to_wire(ready.take_persisted_messages());
@@ -549,6 +559,8 @@ impl<W> Group<W> {
         self.node.mut_store().note_appended(write.entries.clone());
         self.node.advance_append_async(ready);
         let writes = first.is_some() || write.hard_state.is_some();
+        // A response may acknowledge what an earlier turn is still writing, so it waits for that
+        // write too (I1).
         let waits = writes || self.is_writing() && !after_sync.is_empty();
         if waits {
             self.writing.push_back((number, first.unwrap_or(u64::MAX)));
@@ -575,6 +587,8 @@ impl<W> Group<W> {
             return Vec::new();
         };
         let bytes: usize = entries.iter().map(bytes_of).sum();
+        // Membership changes go through `take_withheld`, which delivers them alone (I6). Nothing
+        // may overtake entries that are already withheld (I5).
         let waits = self.changing.is_some() || entries.iter().any(changes_members);
         if waits || self.withheld.is_some() || bytes > room {
             let first = self.withheld.map_or(first.index, |(first, _)| first);
@@ -598,13 +612,13 @@ impl<W> Group<W> {
     }
 
     /// True iff committed entries wait for room, or for a change of members.
-    pub(crate) fn has_withheld(&self) -> bool {
+    pub fn has_withheld(&self) -> bool {
         self.withheld.is_some()
     }
 
     /// Returns the withheld entries that fit in `room` bytes, possibly none. Adds the waiters of
     /// dead proposals to `superseded`.
-    pub(crate) fn take_withheld(
+    pub fn take_withheld(
         &mut self,
         room: usize,
         superseded: &mut Vec<W>,
@@ -634,7 +648,7 @@ impl<W> Group<W> {
     }
 
     /// Bytes of the committed entries that wait for room.
-    pub(crate) fn withheld_bytes(&self) -> usize {
+    pub fn withheld_bytes(&self) -> usize {
         self.withheld_bytes
     }
 
@@ -649,6 +663,7 @@ impl<W> Group<W> {
                 break;
             }
             let settled = first.remove();
+            // Index and term identify an entry. Any other proposal up to here has lost its place.
             if index == entry.index && term == entry.term {
                 waiter = Some(settled);
             } else {
@@ -664,12 +679,14 @@ impl<W> Group<W> {
     }
 
     /// Records that writes through turn `number` are complete, and synced where required.
-    pub(crate) fn persisted(&mut self, number: u64) {
+    pub fn persisted(&mut self, number: u64) {
         while self.writing.front().is_some_and(|(turn, _)| *turn <= number) {
             self.writing.pop_front();
         }
+        // The log cannot supply entries that are still being written, so the cache must keep them.
         let unwritten = self.writing.iter().map(|(_, first)| *first).min();
         self.node.mut_store().unwritten_from(unwritten.unwrap_or(u64::MAX));
+        // The leader's own copy counts only now (I1), and may complete a quorum.
         let committed = self.node.raft.raft_log.committed;
         self.node.on_persist_ready(number);
         self.note_spare(committed);
@@ -686,230 +703,5 @@ impl<W> Group<W> {
         let waiting = self.pending.range_mut((from, 0)..=(committed, u64::MAX));
         // Entries from the leader's own term cannot have been replaced.
         waiting.filter(move |((_, of), _)| is_leader && *of == term).map(|(_, waiter)| waiter)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt;
-
-    use super::*;
-    use crate::log::{LogBatch, RaftLog};
-    use crate::sim::disk::SimDisk;
-    use crate::sim::log::SimLog;
-    use crate::sim::testing::Seeded;
-
-    /// Replica 1 of three, with its proposal outcomes.
-    struct World {
-        log: Arc<SimLog>,
-        group: Group<&'static str>,
-        settled: Vec<(u64, &'static str)>,
-        superseded: Vec<&'static str>,
-        room: usize,
-    }
-
-    impl World {
-        fn new() -> Self {
-            let log = Arc::new(SimLog::open(SimDisk::new(), false).unwrap());
-            let range = RangeId(7);
-            let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
-            let (recent, gate) = (Arc::default(), Arc::default());
-            let storage =
-                GroupStorage::open(log.clone(), range, conf, (10, 5), recent, gate).unwrap();
-            let rng = Arc::new(Seeded::new(1));
-            let group = Group::new(range, ReplicaId(1), storage, 10, rng).unwrap();
-            World { log, group, settled: Vec::new(), superseded: Vec::new(), room: usize::MAX }
-        }
-
-        fn drive(&mut self) {
-            while self.group.has_turn() {
-                let turn = self.group.turn(self.room);
-                let batch = LogBatch { groups: vec![(RangeId(7), turn.write)] };
-                self.log.write(batch, true).now_or_never().expect("no latency").unwrap();
-                let newly_committed_entries = turn.committed.into_iter();
-                self.settled.extend(
-                    newly_committed_entries.filter_map(|(entry, w)| Some((entry.index, w?))),
-                );
-                self.superseded.extend(turn.superseded);
-                turn.number.into_iter().for_each(|number| self.group.persisted(number));
-            }
-        }
-
-        fn receive_from_peer(
-            &mut self,
-            msg_type: MessageType,
-            term: u64,
-            index: u64,
-            change: Message,
-        ) {
-            let message = Message { msg_type, from: 2, to: 1, term, index, ..change };
-            self.group.receive(wire::encode(RangeId(7), message));
-            self.drive();
-        }
-
-        fn win(&mut self) {
-            self.group.campaign();
-            self.drive();
-            let term = self.group.term() + 1;
-            self.receive_from_peer(
-                MessageType::MsgRequestPreVoteResponse,
-                term,
-                0,
-                Message::default(),
-            );
-            self.receive_from_peer(
-                MessageType::MsgRequestVoteResponse,
-                term,
-                0,
-                Message::default(),
-            );
-            assert!(self.group.is_leader());
-        }
-    }
-
-    #[test]
-    fn a_joint_configuration_refuses_every_change_except_leaving() {
-        let mut world = World::new();
-        world.win();
-        let settled = ConfState { voters: vec![1, 2], ..ConfState::default() };
-        let joint = ConfState { voters_outgoing: vec![1, 2, 3], ..settled.clone() };
-        world.group.change_members(joint.clone()).unwrap();
-        let mut propose = |next| world.group.propose_members("x".into(), &next, "change");
-        assert_eq!(propose(ConfState { learners: vec![4], ..joint }), Err("change"));
-        assert_eq!(propose(settled), Ok(12));
-    }
-
-    #[test]
-    fn follower_outside_the_last_quorum_is_spare() {
-        let mut world = World::new();
-        world.win();
-        // The replicas get one more entry on their disks in this order; 1 leads.
-        let mut spare_after = |order: &[u64]| {
-            let group = &mut world.group;
-            let index = group.propose(Bytes::from_static(b"x"), "", false).unwrap();
-            let turn = group.turn(usize::MAX);
-            let batch = LogBatch { groups: vec![(RangeId(7), turn.write)] };
-            world.log.write(batch, true).now_or_never().expect("no latency").unwrap();
-            for &from in order {
-                let (kind, term) = (MessageType::MsgAppendResponse as i32, group.term());
-                let has = RaftMessage { kind, from, to: 1, term, index, ..RaftMessage::default() };
-                match from {
-                    1 => group.persisted(turn.number.unwrap()),
-                    _ => group.receive(has),
-                }
-            }
-            [2, 3].into_iter().filter(|id| group.is_spare(ReplicaId(*id))).collect::<Vec<_>>()
-        };
-        assert_eq!(spare_after(&[1, 2]), [], "what 3 has is not known");
-        assert_eq!(spare_after(&[1, 2, 3]), [3]);
-        assert_eq!(spare_after(&[3, 1]), [2]);
-        assert_eq!(spare_after(&[2, 3, 1]), [], "the leader's disk is the slowest");
-    }
-
-    #[test]
-    fn overwritten_proposal_receives_its_outcome() {
-        let mut world = World::new();
-        world.win();
-        for name in ["first", "second"] {
-            world.group.propose(Bytes::from_static(b"x"), name, false).unwrap();
-        }
-        world.drive();
-        // Another leader's uncommitted first entry overwrites those proposals.
-        let entry = Entry { term: 7, index: 11, ..Entry::default() };
-        let append = Message { log_term: 5, entries: vec![entry].into(), ..Message::default() };
-        world.receive_from_peer(MessageType::MsgAppend, 7, 10, append);
-        world.win();
-        world.group.propose(Bytes::from_static(b"y"), "third", false).unwrap();
-        world.drive();
-        assert_eq!((world.settled.len(), world.superseded.len()), (0, 0), "nothing is proved yet");
-        assert_eq!(world.group.pending_len(), 3);
-        world.receive_from_peer(MessageType::MsgAppendResponse, 8, 13, Message::default());
-        assert_eq!(world.settled, [(13, "third")]);
-        assert_eq!(world.superseded, ["first", "second"]);
-    }
-
-    #[test]
-    fn entries_over_the_apply_budget_wait_and_stay_ordered() {
-        let mut world = World::new();
-        world.win();
-        let names = ["a", "b", "c", "d"];
-        for (name, bytes) in names.into_iter().zip([10, 1_000, 10, 10]) {
-            world.group.propose(Bytes::from(vec![7; bytes]), name, false).unwrap();
-        }
-        let first = world.group.propose(Bytes::new(), "last", false).unwrap() - 4;
-        let term = world.group.term();
-        world.room = 0;
-        world.drive();
-        world.receive_from_peer(
-            MessageType::MsgAppendResponse,
-            term,
-            first + 4,
-            Message::default(),
-        );
-        assert!(world.settled.is_empty() && world.group.has_withheld());
-        assert_eq!(
-            world.group.withheld_bytes(),
-            1_030 + 6 * ENTRY_OVERHEAD,
-            "with the leader's first"
-        );
-        let mut superseded = Vec::new();
-        let mut take = |room| -> Vec<&str> {
-            let taken = world.group.take_withheld(room, &mut superseded).unwrap();
-            taken.into_iter().filter_map(|(_, waiter)| waiter).collect()
-        };
-        assert!(take(0).is_empty());
-        assert_eq!(take(2 * ENTRY_OVERHEAD + 20), ["a"]);
-        assert!(take(1_000).is_empty(), "the next one is larger");
-        assert_eq!(take(1_000 + ENTRY_OVERHEAD), ["b"]);
-        assert_eq!(take(usize::MAX), ["c", "d", "last"]);
-        assert!(superseded.is_empty() && !world.group.has_withheld());
-        assert_eq!(world.group.withheld_bytes(), 0);
-    }
-
-    #[test]
-    fn replica_with_apply_backlog_does_not_campaign() {
-        let mut world = World::new();
-        world.win();
-        world.room = 0;
-        const PIECE: usize = 8 << 20;
-        while world.group.may_stand() {
-            let index = world.group.propose(Bytes::from(vec![7; PIECE]), "x", false).unwrap();
-            let term = world.group.term();
-            world.receive_from_peer(
-                MessageType::MsgAppendResponse,
-                term,
-                index,
-                Message::default(),
-            );
-        }
-        assert!(
-            (STANDING_BYTES_MAX..2 * STANDING_BYTES_MAX).contains(&world.group.withheld_bytes())
-        );
-        let term = world.group.term() + 1;
-        world.receive_from_peer(MessageType::MsgHeartbeat, term, 0, Message::default());
-        assert!(!world.group.is_leader());
-        let role = |world: &World| world.group.node.raft.state;
-        world.group.campaign();
-        for _ in 0..10 * ELECTION_TICKS {
-            world.group.tick();
-        }
-        assert_eq!(role(&world), StateRole::Follower);
-        while !world.group.may_stand() {
-            assert!(!world.group.take_withheld(2 * PIECE, &mut Vec::new()).unwrap().is_empty());
-        }
-        world.group.campaign();
-        assert_eq!(role(&world), StateRole::PreCandidate);
-    }
-
-    /// A split can apply after its right replica was removed and re-added. The new, uninitialised
-    /// replica must not campaign in the old one's place.
-    #[test]
-    fn uninitialised_replica_does_not_campaign() {
-        let log = Arc::new(SimLog::open(SimDisk::new(), false).unwrap());
-        let storage = GroupStorage::uninitialised(log, RangeId(7), Arc::default()).unwrap();
-        let rng = Arc::new(Seeded::new(1));
-        let mut group = Group::<()>::new(RangeId(7), ReplicaId(5), storage, 0, rng).unwrap();
-        group.campaign();
-        assert_eq!(group.node.raft.state, StateRole::Follower);
     }
 }

@@ -209,7 +209,7 @@ impl Tracker {
     }
 
     fn writers(&self) -> MutexGuard<'_, Writers> {
-        self.writers.lock().expect("no panic while slots are counted")
+        self.writers.lock().expect("lock poisoned")
     }
 }
 
@@ -269,7 +269,7 @@ mod tests {
 
     use super::*;
     use crate::env::Rng;
-    use crate::sim::testing::Seeded;
+    use crate::sim::rng::Seeded;
 
     fn ts(raw: u64) -> Timestamp {
         Timestamp::from_raw(raw)

@@ -96,10 +96,11 @@ struct DeferredEffects {
 }
 
 /// The lock that serializes turns (D1).
-pub(crate) struct DriverLock(Mutex<Driver>);
+pub struct DriverLock(Mutex<Driver>);
 
 impl DriverLock {
-    pub(crate) fn new(
+    /// Connects a core to its log and its queues.
+    pub fn new(
         env: Env,
         core: Core,
         (log, writes): (Arc<dyn RaftLog>, Writes),
@@ -125,7 +126,7 @@ impl DriverLock {
     }
 
     /// Runs the consensus loop until the store fails or all input senders are dropped.
-    pub(crate) async fn run(self: Arc<Self>, env: Env, shared: SharedRef, tick: Duration) {
+    pub async fn run(self: Arc<Self>, env: Env, shared: SharedRef, tick: Duration) {
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
         let mut next_tick = env.clock.monotonic() + tick;
         let mut timer = env.clock.pace(tick);
@@ -146,7 +147,7 @@ impl DriverLock {
                 next_tick = now + tick;
                 timer = env.clock.pace(tick);
             }
-            match driver.go_on(is_tick).await {
+            match driver.run_turns(is_tick).await {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(error) => return shared.fail((&error).into()),
@@ -165,14 +166,14 @@ impl DriverLock {
     }
 
     /// Tries to run a turn inline (D2 to D4). Returns false if the loop must be woken.
-    pub(super) fn take_turn(&self) -> bool {
+    pub fn take_turn(&self) -> bool {
         let Ok(mut driver) = self.0.try_lock() else { return false };
         if !driver.is_calm() {
             return false;
         }
         let shared = driver.shared.clone();
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
-        match driver.go_on(false).now_or_never() {
+        match driver.run_turns(false).now_or_never() {
             Some(Ok(goes_on)) => goes_on && !driver.needs_alarm(),
             Some(Err(error)) => {
                 shared.fail((&error).into());
@@ -208,7 +209,7 @@ impl Driver {
     }
 
     /// Consumes inputs and runs turns. Returns false if the store has stopped. Cancel-safe (D2).
-    async fn go_on(&mut self, is_tick: bool) -> Result<bool, LogError> {
+    async fn run_turns(&mut self, is_tick: bool) -> Result<bool, LogError> {
         if self.shared.failure.get().is_some() {
             return Ok(false);
         }
@@ -243,7 +244,7 @@ impl Driver {
             self.core.step(self.env.clock.now(), input)?;
         }
         if is_tick {
-            self.hand_on_gathered();
+            self.send_buffered_work();
             self.core.step(self.env.clock.now(), Input::Tick)?;
         }
         if self.shared.disk.is_suspected() {
@@ -271,7 +272,7 @@ impl Driver {
         // write.
         let (entries, orders): (Vec<_>, Vec<_>) =
             effects.apply.into_iter().partition(|work| matches!(work, Work::Apply(_)));
-        self.hand_on(entries);
+        self.send_work(entries);
         let write = Write {
             must_sync: effects.must_sync,
             persisting: effects.persisting,
@@ -332,7 +333,7 @@ impl Driver {
         }
         if is_alone {
             self.core.logs_are_reset()?;
-            self.hand_on(orders);
+            self.send_work(orders);
         }
         Ok(())
     }
@@ -347,7 +348,7 @@ impl Driver {
     }
 
     /// Sends work to the apply loop, buffering it if it has no waiters (D5).
-    fn hand_on(&mut self, work: Vec<Work>) {
+    fn send_work(&mut self, work: Vec<Work>) {
         let (gathered, bytes) = &mut self.gathered;
         let mut is_awaited = false;
         for work in work {
@@ -358,12 +359,12 @@ impl Driver {
             gathered.push(work);
         }
         if is_awaited || gathered.len() >= GATHERED_MAX || *bytes >= GATHERED_BYTES_MAX {
-            self.hand_on_gathered();
+            self.send_buffered_work();
         }
     }
 
     /// Sends buffered work. A stopped apply loop has recorded a failure, which the next turn sees.
-    fn hand_on_gathered(&mut self) {
+    fn send_buffered_work(&mut self) {
         self.gathered.1 = 0;
         for work in self.gathered.0.drain(..) {
             if let Err(TrySendError::Full(_)) = self.apply.try_send(work) {
@@ -375,7 +376,7 @@ impl Driver {
 
 /// Stops the store on an oversized message, so that another replica can lead. Otherwise the message
 /// would be retried forever and block the range.
-pub(crate) fn check_size(node: NodeId, messages: &[RaftMessage]) -> Result<(), LogError> {
+pub fn check_size(node: NodeId, messages: &[RaftMessage]) -> Result<(), LogError> {
     let mut sizes = messages.iter().map(|message| (message.range_id, message.encoded_len()));
     match sizes.find(|(_, bytes)| *bytes > MAX_MESSAGE_BYTES) {
         None => Ok(()),

@@ -74,16 +74,19 @@ impl Deref for StoreHandle {
 
 /// State shared by all handles of a store.
 pub struct Running {
-    pub(super) env: Env,
+    /// The node's environment.
+    pub env: Env,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) shared: SharedRef,
-    pub(super) inputs: mpsc::Sender<Input>,
+    /// The core's input queue.
+    pub inputs: mpsc::Sender<Input>,
     /// Set when the store starts.
     pub(super) driver_lock: OnceLock<Weak<DriverLock>>,
     /// The reference count tracks waiting proposers.
     proposers: Arc<()>,
     parts: mpsc::Sender<Stage>,
-    pub(super) holder: Holder,
+    /// The identity under which this process holds leases.
+    pub holder: Holder,
     pub(super) lease_duration: Duration,
     pub(super) support_duration: Duration,
 }
@@ -112,13 +115,8 @@ impl StoreHandle {
         }))
     }
 
-    /// The node's hybrid time.
-    #[cfg(test)]
-    pub(super) fn now(&self) -> Timestamp {
-        self.env.clock.now()
-    }
-
-    pub(crate) fn shared(&self) -> SharedRef {
+    /// Returns the state that the store's loops share.
+    pub fn shared(&self) -> SharedRef {
         self.shared.clone()
     }
 
@@ -129,6 +127,7 @@ impl StoreHandle {
 
     /// Completes once the store has stopped.
     pub async fn failed(&self) {
+        // Register before checking, to avoid a lost wakeup.
         let failed = self.shared.failed.notified();
         if self.shared.failure.get().is_none() {
             failed.await;
@@ -155,7 +154,7 @@ impl StoreHandle {
     }
 
     /// Stages a snapshot part. For the last part, returns the result of installation.
-    pub(crate) async fn take_part(&self, part: SnapshotPart) -> Result<(), RangeError> {
+    pub(crate) async fn receive_snapshot_part(&self, part: SnapshotPart) -> Result<(), RangeError> {
         let (answer, taken) = oneshot::channel();
         let refuse = |message: String| RangeError {
             reason: RangeErrorReason::Unavailable as i32,
@@ -211,14 +210,14 @@ impl StoreHandle {
     }
 
     /// Why this store does not serve now, if it knows; whether or not it will again.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn unavailable_reason(&self) -> Option<String> {
         if let Some(failure) = self.failure() {
             return Some(format!("the store has stopped: {failure}"));
         }
         if let Some(distrust) = self.env.clock.distrust() {
             return Some(distrust);
         }
-        if let Some(wait) = super::clock_bound::trouble(&self.env.clock) {
+        if let Some(wait) = super::clock_bound::unavailable_reason(&self.env.clock) {
             return Some(wait);
         }
         if self.shared.draining.load(Ordering::SeqCst) {
@@ -247,19 +246,20 @@ impl StoreHandle {
     /// Returns the state of all ranges with a usable lease, reading the clock only once.
     pub(super) fn all_held(&self) -> Vec<Arc<Published>> {
         let reading = self.reading();
-        let is_held = |shown: &&Arc<Published>| self.lease_at(shown, reading.0, reading).is_some();
-        self.shared.table().iter().map(|(_, shown)| shown).filter(is_held).cloned().collect()
+        let is_held =
+            |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
+        self.shared.table().iter().map(|(_, replica)| replica).filter(is_held).cloned().collect()
     }
 
     /// Returns the size and limit of each locally leased range in `among` that is uncounted or too
     /// large. Skips the meta range, which has no keys.
     pub(crate) fn large_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, u64, u64)> {
         let (rules, base) = (self.shared.zone_configs(), self.shared.default_zone_config());
-        let large = |shown: &Published| {
-            let terms = rules.as_ref().map(|rules| rules.of(&shown.descriptor.start));
-            let (bytes, bytes_max) = (shown.size.total(), terms.unwrap_or(&base).range_bytes_max);
-            let is_due = !shown.is_counted || bytes > bytes_max;
-            is_due.then_some((shown.descriptor.id(), bytes, bytes_max))
+        let large = |replica: &Published| {
+            let terms = rules.as_ref().map(|rules| rules.of(&replica.descriptor.start));
+            let (bytes, bytes_max) = (replica.size.total(), terms.unwrap_or(&base).range_bytes_max);
+            let is_due = !replica.is_counted || bytes > bytes_max;
+            is_due.then_some((replica.descriptor.id(), bytes, bytes_max))
         };
         self.held_with_keys(among).filter_map(large).collect()
     }
@@ -282,9 +282,9 @@ impl StoreHandle {
         among: &'r [Arc<Published>],
     ) -> impl Iterator<Item = &'r Published> {
         let reading = self.reading();
-        among.iter().map(Arc::as_ref).filter(move |shown| {
-            self.lease_at(shown, reading.0, reading).is_some()
-                && shown.descriptor.id() != META_RANGE
+        among.iter().map(Arc::as_ref).filter(move |replica| {
+            self.lease_at(replica, reading.0, reading).is_some()
+                && replica.descriptor.id() != META_RANGE
         })
     }
 
@@ -299,14 +299,15 @@ impl StoreHandle {
         let reading = self.reading();
         let table = self.shared.table();
         let mut rest = table.from(from);
-        let is_held = |shown: &&Arc<Published>| self.lease_at(shown, reading.0, reading).is_some();
-        let held = rest.by_ref().take(most).map(|(_, shown)| shown).filter(is_held);
-        let served = held.map(|shown| Counts {
-            range: shown.descriptor.id(),
-            sequence: shown.lease.as_ref().map_or(0, |lease| lease.sequence),
-            bytes: shown.size.total(),
-            requests: shown.tracker.begun(),
-            foreign: shown.load.foreign(),
+        let is_held =
+            |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
+        let held = rest.by_ref().take(most).map(|(_, replica)| replica).filter(is_held);
+        let served = held.map(|replica| Counts {
+            range: replica.descriptor.id(),
+            sequence: replica.lease.as_ref().map_or(0, |lease| lease.sequence),
+            bytes: replica.size.total(),
+            requests: replica.tracker.begun(),
+            foreign: replica.load.foreign(),
         });
         (served.collect(), rest.next().map(|(range, _)| range))
     }
@@ -315,11 +316,11 @@ impl StoreHandle {
     /// spans.
     pub(crate) fn busy_ranges(&self, requests_max: u64) -> Vec<(RangeId, Vec<(Bytes, Bytes)>)> {
         let table = self.shared.table();
-        let shown: Vec<_> =
-            table.iter().map(|(range, shown)| (range, shown.load.clone())).collect();
+        let loads: Vec<_> =
+            table.iter().map(|(range, replica)| (range, replica.load.clone())).collect();
         drop(table);
         // Only the leaseholder counts requests, so no lease check is needed.
-        let busy = shown.into_iter().filter_map(|(range, load)| {
+        let busy = loads.into_iter().filter_map(|(range, load)| {
             let (requests, sample) = load.take();
             (requests > requests_max && range != META_RANGE).then_some((range, sample))
         });
@@ -333,14 +334,14 @@ impl StoreHandle {
     }
 
     /// The range, if this node holds its lease and may use it now.
-    pub(crate) fn held_range(&self, range: RangeId) -> Option<RangeDescriptor> {
+    pub fn held_range(&self, range: RangeId) -> Option<RangeDescriptor> {
         let published = self.shared.published(range)?;
         self.usable_lease(&published, self.env.clock.now())?;
         Some((*published.descriptor).clone())
     }
 
     /// Returns the descriptor if the latest lease is this node's, even if currently unusable.
-    pub(crate) fn own_range(&self, range: RangeId) -> Option<RangeDescriptor> {
+    pub fn own_range(&self, range: RangeId) -> Option<RangeDescriptor> {
         let published = self.shared.published(range)?;
         self.own_lease(&published)?;
         Some((*published.descriptor).clone())
@@ -350,7 +351,7 @@ impl StoreHandle {
     pub(crate) fn status(&self, range: RangeId) -> Result<RangeStatus, RangeError> {
         let published = self.shared.published(range);
         let now = self.env.clock.now();
-        let held = published.as_ref().filter(|shown| self.usable_lease(shown, now).is_some());
+        let held = published.as_ref().filter(|replica| self.usable_lease(replica, now).is_some());
         let Some(held) = held else { return Err(self.not_holder(range)) };
         Ok(RangeStatus {
             descriptor: (*held.descriptor).clone(),
@@ -371,7 +372,7 @@ impl StoreHandle {
 
     /// Accepts a leaseholder's descriptor, and removes the local replica if it is no longer a
     /// member.
-    pub(crate) fn learn_members(&self, now: RangeDescriptor) {
+    pub fn learn_members(&self, now: RangeDescriptor) {
         self.shared.notify(|notices| notices.members.push(now));
     }
 
@@ -446,6 +447,8 @@ impl StoreHandle {
     fn own_lease<'r>(&self, published: &'r Published) -> Option<&'r Lease> {
         let lease = published.lease.as_ref()?;
         let is_former = lease.node_id == self.holder.node.0;
+        // A lease belongs to one incarnation. After a restart, this node has lost the reads and
+        // locks that it served under it.
         let is_own = lease.is_held_by(self.holder)
             || is_former && self.env.mutation(Mutant::LeaseOfFormerLife);
         is_own.then_some(lease)
@@ -463,11 +466,15 @@ impl StoreHandle {
         (now, trusts_clock): Reading,
     ) -> Option<Lease> {
         let lease = self.own_lease(published)?;
+        // Store liveness may sustain the lease beyond the expiration in the log.
         let lease = Lease { expiration: published.lease_end().raw(), ..lease.clone() };
+        // Another node takes over by its own clock, which may be ahead by the maximum offset.
         let margin = match self.env.mutation(Mutant::LeaseToItsEnd) {
             true => Duration::ZERO,
             false => self.env.clock.max_offset(),
         };
+        // A revoked lease may already have been transferred, and a frozen range may already be
+        // served by its left neighbour.
         let valid = trusts_clock
             && lease.covers(ts, now, margin)
             && !published.tracker.is_revoked(lease.sequence)
@@ -536,6 +543,7 @@ impl StoreHandle {
         let now = self.env.clock.now();
         let usable = published.as_ref().and_then(|published| {
             let lease = self.usable_lease(published, now)?;
+            // The slot makes a lease transfer wait for this command.
             let slot = published.tracker.enter(lease.sequence, None)?;
             Some((lease, slot))
         });
@@ -552,7 +560,7 @@ impl StoreHandle {
         range: RangeId,
         command: Command,
         slot: Option<Slot>,
-        consequences: Option<Box<dyn ProposalCallbacks>>,
+        callbacks: Option<Box<dyn ProposalCallbacks>>,
     ) -> Result<u64, ProposeError> {
         let bytes = command.encoded_len();
         if bytes > MAX_COMMAND_BYTES {
@@ -570,18 +578,22 @@ impl StoreHandle {
             ProposeError::Rejected(self.refuse(range, published.as_deref(), reason))
         };
         let queued = self.shared.credits.proposed.take(bytes);
+        // Refuse while the command is certainly not in the log, so that the caller can retry. Once
+        // queued behind a stalled disk, its outcome could become unknown.
         if queued.is_none() || self.shared.disk.is_suspected() {
             return Err(rejected(RangeErrorReason::Unavailable));
         }
         let Ok(place) = self.inputs.try_reserve() else {
             return Err(rejected(RangeErrorReason::Unavailable));
         };
-        let urgency = consequences.as_ref().map_or(Urgency::Immediate, |known| known.urgency());
-        let (waiter, mut result) = Waiter::new(consequences);
+        let urgency = callbacks.as_ref().map_or(Urgency::Immediate, |known| known.urgency());
+        let (waiter, mut result) = Waiter::new(callbacks);
         let proposal = Proposal { range, command, span: span.clone(), waiter, slot, queued };
         place.send(Input::Propose(Box::new(proposal)));
         let proposers = (urgency != Urgency::Background).then(|| self.proposers.clone());
         let mut early = None;
+        // Background work waits briefly to share the turn and the sync of another proposal. The
+        // guard wakes the loop if none came, even if this future is dropped.
         if proposers.is_none() {
             let _turn = WakeGuard(self);
             early = self.env.clock.timeout(BACKGROUND_DELAY, &mut result).await;
@@ -598,6 +610,7 @@ impl StoreHandle {
         };
         match result {
             Ok(ProposalResult::Applied(value)) => Ok(value),
+            // The range changed its bounds after the evaluation. Name the new ranges.
             Ok(ProposalResult::Rejected(Rejection::Bounds)) => {
                 let published = self.shared.published(range);
                 let (start, last) = span.unwrap_or_default();
@@ -614,10 +627,12 @@ impl StoreHandle {
                 self.shared.fail(Failure::new(FailureKind::Bug, what));
                 Err(rejected(RangeErrorReason::Unavailable))
             }
+            // The command can never apply, and the range may now be served elsewhere.
             Ok(
                 ProposalResult::Rejected(Rejection::Lease | Rejection::Members)
                 | ProposalResult::Superseded,
             ) => Err(rejected(RangeErrorReason::NotLeaseHolder)),
+            // The command can never apply, but a retry on this node may succeed.
             Ok(
                 ProposalResult::Rejected(Rejection::LeaseIndex | Rejection::Merging)
                 | ProposalResult::Overloaded,
@@ -625,12 +640,15 @@ impl StoreHandle {
             Err(_) if self.env.mutation(Mutant::UnknownTakenForRefused) => {
                 Err(rejected(RangeErrorReason::NotLeaseHolder))
             }
+            // The waiter was dropped without a result, and the entry may still commit. A refusal
+            // would let the caller apply the command twice.
             Err(_) => Err(ProposeError::Unknown),
         }
     }
 
     /// Checks the lease: the first half of [`Ranges::begin`].
     fn admit(&self, range: RangeId, access: &Access<'_>) -> Result<Admitted, RangeError> {
+        // Read the count first, so that `eval` notices any replica that is hidden after the lookup.
         let hidden = self.shared.hidden();
         match self.shared.published(range) {
             Some(published) => self.admit_to(published, hidden, access),
@@ -779,12 +797,12 @@ impl Ranges for StoreHandle {
 
     fn held(&self) -> Vec<HeldRange> {
         let held = self.all_held().into_iter();
-        held.map(|shown| HeldRange {
-            applied_index: shown.applied_index,
-            gc_threshold: shown.tracker.gc_threshold(),
-            size: shown.size,
-            spans: shown.spans.clone(),
-            descriptor: shown.descriptor.clone(),
+        held.map(|replica| HeldRange {
+            applied_index: replica.applied_index,
+            gc_threshold: replica.tracker.gc_threshold(),
+            size: replica.size,
+            spans: replica.spans.clone(),
+            descriptor: replica.descriptor.clone(),
         })
         .collect()
     }
@@ -818,10 +836,10 @@ impl Ranges for StoreHandle {
     }
 
     fn is_split_overdue(&self, range: RangeId) -> bool {
-        let Some(shown) = self.shared.published(range) else { return false };
-        let large = self.large_ranges(std::slice::from_ref(&shown));
+        let Some(replica) = self.shared.published(range) else { return false };
+        let large = self.large_ranges(std::slice::from_ref(&replica));
         large.iter().any(|(_, bytes, bytes_max)| bytes / 2 > *bytes_max)
-            && !shown.load.is_unsplittable.load(Ordering::Relaxed)
+            && !replica.load.is_unsplittable.load(Ordering::Relaxed)
     }
 
     fn is_congested(&self) -> bool {
@@ -837,7 +855,7 @@ impl Ranges for StoreHandle {
         eval: Eval,
         batch: WriteBatch,
         write_ts: Timestamp,
-        consequences: Box<dyn ProposalCallbacks>,
+        callbacks: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         let range = eval.descriptor.id();
         let handle = self.clone();
@@ -845,8 +863,11 @@ impl Ranges for StoreHandle {
         let too_long = batch.ops.iter().any(|op| {
             keys::engine_key_len_max(op.key.len(), op.suffix.len()) > crate::engine::MAX_KEY_LEN
         });
+        // The next lease may have served reads from the expiration on, and followers may have
+        // served them below the minimum write timestamp. A write must invalidate neither.
         let too_late = write_ts >= eval.lease.expiration_ts();
         let too_early = write_ts < eval.min_write_ts();
+        // An evaluation that declared no write does not hold back the closed timestamp.
         let is_read = eval.min_write_ts() == Timestamp::ZERO;
         let command = Command {
             lease_sequence: eval.lease.sequence,
@@ -871,7 +892,7 @@ impl Ranges for StoreHandle {
             }
             let write = WriteId::of(range, &command);
             handle.env.observe(|| Event::Proposed(write));
-            let result = handle.replicate(range, command, slot, Some(consequences)).await;
+            let result = handle.replicate(range, command, slot, Some(callbacks)).await;
             match &result {
                 Ok(_) => handle.env.observe(|| Event::Acknowledged(write)),
                 Err(ProposeError::Rejected(_)) => handle.env.observe(|| Event::Refused(write)),

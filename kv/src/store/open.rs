@@ -84,8 +84,10 @@ pub struct Store {
     log: Arc<dyn RaftLog>,
     states: BTreeMap<RangeId, RangeState>,
     remains: PendingRemovals,
-    pub(super) core: Core,
-    pub(super) inputs: mpsc::Receiver<Input>,
+    /// The consensus state, which [`Store::start`] moves into its loop.
+    pub core: Core,
+    /// The core's input queue.
+    pub inputs: mpsc::Receiver<Input>,
     handle: StoreHandle,
     holder: Holder,
     ident: StoreIdent,
@@ -111,7 +113,7 @@ impl Store {
         }
         env.version.activate(ClusterVersion::from_field(ident.active_version));
         if env.mutation(Mutant::ClockFollowsAnybody) {
-            env.clock.follow_anybody();
+            env.clock.disable_offset_check();
         }
         let holder = Holder { node: env.node_id, incarnation: env.rng.next_u64() };
         let shared = Arc::new(Shared::default());
@@ -223,14 +225,12 @@ impl Store {
     }
 
     /// Returns the engine, whose files no loop repairs yet.
-    #[cfg(test)]
-    pub(super) fn engine(&self) -> Arc<FailStopEngine> {
+    pub fn engine(&self) -> Arc<FailStopEngine> {
         self.engine.clone()
     }
 
     /// Returns the core and applier without starting their loops.
-    #[cfg(test)]
-    pub(super) fn into_parts(
+    pub fn into_parts(
         self,
         observer: Arc<dyn RangeObserver>,
         tasks: mpsc::Receiver<super::apply::Work>,
@@ -255,7 +255,7 @@ impl Store {
         (self.core, applier, self.inputs)
     }
 
-    /// Starts the loops. `observer` hears of leases and splits from here on.
+    /// Starts the loops. `observer` receives lease and split events from here on.
     pub fn start(self, observer: Arc<dyn RangeObserver>) {
         let shared = self.handle.shared();
         // A store is started once.

@@ -12,7 +12,7 @@ use crate::store::backpressure::Reservation;
 
 /// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ProposalResult {
+pub enum ProposalResult {
     /// Applied. For an allocation, the first id.
     Applied(u64),
     /// The checks at apply time failed.
@@ -24,20 +24,20 @@ pub(crate) enum ProposalResult {
 }
 
 /// A proposal's response channel and callbacks. Dropping it reports an unknown outcome.
-pub(crate) struct Waiter {
+pub struct Waiter {
     answer: Option<oneshot::Sender<ProposalResult>>,
-    consequences: Option<Box<dyn ProposalCallbacks>>,
+    callbacks: Option<Box<dyn ProposalCallbacks>>,
     /// No earlier entry can make the proposal fail, so commit implies success.
     pub(crate) is_certain: bool,
 }
 
 impl Waiter {
     /// Creates a waiter with optional callbacks.
-    pub(crate) fn new(
-        consequences: Option<Box<dyn ProposalCallbacks>>,
+    pub fn new(
+        callbacks: Option<Box<dyn ProposalCallbacks>>,
     ) -> (Waiter, oneshot::Receiver<ProposalResult>) {
         let (answer, result) = oneshot::channel();
-        (Waiter { answer: Some(answer), consequences, is_certain: false }, result)
+        (Waiter { answer: Some(answer), callbacks, is_certain: false }, result)
     }
 
     /// Acknowledges the proposal at commit if it is certain to apply.
@@ -45,8 +45,8 @@ impl Waiter {
         if self.is_certain
             && let Some(answer) = self.answer.take()
         {
-            if let Some(consequences) = &mut self.consequences {
-                consequences.certain();
+            if let Some(callbacks) = &mut self.callbacks {
+                callbacks.certain();
             }
             // The proposer may have stopped waiting.
             let _ = answer.send(ProposalResult::Applied(0));
@@ -60,8 +60,8 @@ impl Waiter {
 
     /// Delivers the final outcome.
     pub(crate) fn settle(mut self, result: ProposalResult) {
-        if let Some(consequences) = self.consequences.take() {
-            consequences.settled(match result {
+        if let Some(callbacks) = self.callbacks.take() {
+            callbacks.settled(match result {
                 ProposalResult::Applied(_) => ProposalOutcome::Applied,
                 ProposalResult::Rejected(_)
                 | ProposalResult::Superseded
@@ -76,28 +76,31 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        if let Some(consequences) = self.consequences.take() {
-            consequences.settled(ProposalOutcome::Unknown);
+        if let Some(callbacks) = self.callbacks.take() {
+            callbacks.settled(ProposalOutcome::Unknown);
         }
     }
 }
 
 /// A command to replicate. The core fills in the lease index.
-pub(crate) struct Proposal {
-    pub(crate) range: RangeId,
-    pub(crate) command: Command,
+pub struct Proposal {
+    /// The range.
+    pub range: RangeId,
+    /// The command to replicate.
+    pub command: Command,
     /// The lowest and the highest of the user keys that it is about, if it is about keys.
-    pub(crate) span: Option<(Bytes, Bytes)>,
-    pub(crate) waiter: Waiter,
+    pub span: Option<(Bytes, Bytes)>,
+    /// Receives the outcome.
+    pub waiter: Waiter,
     /// The evaluation's slot, released once the command has a log position.
-    pub(crate) slot: Option<Slot>,
+    pub slot: Option<Slot>,
     /// Input queue reservation, released when the core receives the proposal.
-    pub(crate) queued: Option<Reservation>,
+    pub queued: Option<Reservation>,
 }
 
 impl Proposal {
     /// Creates a store-internal proposal.
-    pub(crate) fn of_store(range: RangeId, command: Command, waiter: Waiter) -> Self {
+    pub fn of_store(range: RangeId, command: Command, waiter: Waiter) -> Self {
         Proposal { range, command, span: None, waiter, slot: None, queued: None }
     }
 }

@@ -46,13 +46,14 @@ pub(crate) use closed_ts::{Changes, ClosedTsReceiver, IdleRanges, LogPosition};
 pub(crate) use damage::{LossCount, LostSpans, SpanSet};
 pub(crate) use demand::{Demand, TopRequester};
 pub(crate) use disk::{Disk, DiskOperation};
-pub(crate) use notices::{Answer, Installed, Notices, SnapshotRequest, Staged, Unsynced};
+pub(crate) use notices::{Answer, Installed, Notices, Unsynced};
+pub use notices::{SnapshotRequest, Staged};
 pub(crate) use store_liveness::{Promise, ReceivedSupport, WithdrawnSupport};
 pub(crate) use table::{Published, Table};
 
 /// State shared between the loops and the handles.
 #[derive(Default)]
-pub(crate) struct Shared {
+pub struct Shared {
     table: Mutex<Table>,
     /// Directory of the meta range's replica, if it is here.
     directory: Mutex<Arc<Directory>>,
@@ -66,7 +67,7 @@ pub(crate) struct Shared {
     /// Wakes all its waiters when `failure` is set.
     pub(crate) failed: Notify,
     /// Requests an immediate engine sync.
-    pub(crate) sync_due: Notify,
+    pub sync_due: Notify,
     synced: Notify,
     /// The snapshot that is to be sent next.
     order: Mutex<Option<SnapshotRequest>>,
@@ -76,7 +77,7 @@ pub(crate) struct Shared {
     /// How many snapshots were installed.
     pub(crate) installed: AtomicU64,
     /// Wakes the consensus loop.
-    pub(crate) wake: Notify,
+    pub wake: Notify,
     /// The core awaits apply budget. Otherwise apply notices need not wake it.
     awaits_room: AtomicBool,
     /// The dominant remote requester of each range.
@@ -88,12 +89,12 @@ pub(crate) struct Shared {
     reportable: Mutex<BTreeSet<RangeId>>,
     reports: Notify,
     /// Ranges whose replicas here may have been removed.
-    doubted: Mutex<BTreeSet<RangeId>>,
-    doubts: Notify,
+    removal_checks: Mutex<BTreeSet<RangeId>>,
+    removal_check_due: Notify,
     /// Store liveness support given and received.
     pub(super) supports: Mutex<StoreLiveness>,
     /// The others are to be asked for their support.
-    pub(crate) support_due: Notify,
+    pub support_due: Notify,
     /// Views of the engine by which replicas are compared.
     views: Mutex<Views>,
     /// Left ranges of the merges running on this node.
@@ -115,7 +116,7 @@ pub(crate) struct Shared {
     pub(super) room: AtomicI32,
     pub(crate) failure: OnceLock<Failure>,
     /// The node is draining and accepts no leases.
-    pub(crate) draining: AtomicBool,
+    pub draining: AtomicBool,
     /// Set at startup. Weak because the observer may reference the store.
     pub(crate) observed_by: OnceLock<Weak<dyn RangeObserver>>,
     pub(crate) disk: Disk,
@@ -135,8 +136,8 @@ impl Shared {
     }
 
     /// Posts a notice and wakes the core.
-    pub(crate) fn notify(&self, write: impl FnOnce(&mut Notices)) {
-        write(&mut self.notices.lock().expect("no panic while notices are held"));
+    pub fn notify(&self, write: impl FnOnce(&mut Notices)) {
+        write(&mut self.notices.lock().expect("lock poisoned"));
         self.wake.notify_one();
     }
 
@@ -144,9 +145,7 @@ impl Shared {
     pub(crate) fn await_room(&self, awaits: bool) {
         self.awaits_room.store(awaits, Ordering::SeqCst);
         // Notices posted before the flag was set did not wake the core.
-        if awaits
-            && !self.notices.lock().expect("no panic while notices are held").applied.is_empty()
-        {
+        if awaits && !self.notices.lock().expect("lock poisoned").applied.is_empty() {
             self.wake.notify_one();
         }
     }
@@ -159,14 +158,15 @@ impl Shared {
     }
 
     pub(crate) fn take_notices(&self) -> Notices {
-        std::mem::take(&mut *self.notices.lock().expect("no panic while notices are held"))
+        std::mem::take(&mut *self.notices.lock().expect("lock poisoned"))
     }
 
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().expect("no panic while ranges are held")
+        self.table.lock().expect("lock poisoned")
     }
 
-    pub(crate) fn published(&self, range: RangeId) -> Option<Arc<Published>> {
+    /// Returns a local replica's published state.
+    pub fn published(&self, range: RangeId) -> Option<Arc<Published>> {
         self.table().get(range).cloned()
     }
 
@@ -184,13 +184,9 @@ impl Shared {
 
     /// Publishes a range's loaded or applied state. Posts the core's notice before the state is
     /// visible, so the core knows any state that a proposer saw. Does not wake the core.
-    pub(crate) fn publish(
-        &self,
-        state: &RangeState,
-        note: impl FnOnce(&mut Notices, &Arc<Published>),
-    ) {
+    pub fn publish(&self, state: &RangeState, note: impl FnOnce(&mut Notices, &Arc<Published>)) {
         if let Some(directory) = state.directory() {
-            let mut shown = self.directory.lock().expect("no panic while the directory is held");
+            let mut shown = self.directory.lock().expect("lock poisoned");
             if !Arc::ptr_eq(&shown, directory) {
                 *shown = directory.clone();
             }
@@ -200,7 +196,7 @@ impl Shared {
         {
             let mut table = self.table();
             let published = table.publish(state);
-            note(&mut self.notices.lock().expect("no panic while notices are held"), &published);
+            note(&mut self.notices.lock().expect("lock poisoned"), &published);
         }
         self.unsynced(|unsynced| {
             unsynced.applied.insert(state.descriptor.id(), state.applied.index);
@@ -209,7 +205,7 @@ impl Shared {
 
     /// Publishes the local meta replica's registry if it is newer.
     fn show_nodes(&self, nodes: &Arc<Nodes>) {
-        let mut shown = self.nodes.lock().expect("no panic while nodes are held");
+        let mut shown = self.nodes.lock().expect("lock poisoned");
         if nodes.revision() > shown.revision() {
             *shown = nodes.clone();
             drop(shown);
@@ -219,7 +215,7 @@ impl Shared {
 
     /// Records updated node descriptors.
     pub(crate) fn learn_nodes(&self, changed: Vec<NodeDescriptor>) {
-        let mut shown = self.nodes.lock().expect("no panic while nodes are held");
+        let mut shown = self.nodes.lock().expect("lock poisoned");
         if changed.iter().any(|node| node.revision > shown.revision()) {
             let nodes = Arc::make_mut(&mut *shown);
             changed.into_iter().for_each(|node| nodes.learn(node));
@@ -230,14 +226,14 @@ impl Shared {
 
     /// The cluster's nodes, as far as they are known here.
     pub(crate) fn nodes(&self) -> Arc<Nodes> {
-        self.nodes.lock().expect("no panic while nodes are held").clone()
+        self.nodes.lock().expect("lock poisoned").clone()
     }
 
     /// Unpublishes a range. Call this before deleting its data.
     pub(crate) fn hide(&self, range: RangeId) {
         self.table().remove(range);
         if range == META_RANGE {
-            *self.directory.lock().expect("no panic while the directory is held") = Arc::default();
+            *self.directory.lock().expect("lock poisoned") = Arc::default();
         }
         self.hidden.fetch_add(1, Ordering::SeqCst);
     }
@@ -249,33 +245,33 @@ impl Shared {
     }
 
     /// Records a notice to deliver after the next engine sync.
-    pub(crate) fn unsynced(&self, note: impl FnOnce(&mut Unsynced)) {
-        note(&mut self.unsynced.lock().expect("no panic while indexes are held"));
+    pub fn unsynced(&self, note: impl FnOnce(&mut Unsynced)) {
+        note(&mut self.unsynced.lock().expect("lock poisoned"));
     }
 
     /// Returns the zone configurations, or `None` before they are loaded.
     pub(crate) fn zone_configs(&self) -> Option<Arc<ZoneConfigMap>> {
-        self.rules.lock().expect("no panic while rules are held").1.clone()
+        self.rules.lock().expect("lock poisoned").1.clone()
     }
 
     /// Returns the cluster settings that replace the store's configuration.
     pub(crate) fn overrides(&self) -> Overrides {
-        *self.overrides.lock().expect("no panic while overrides are held")
+        *self.overrides.lock().expect("lock poisoned")
     }
 
     /// Sets the default zone configuration.
     pub(crate) fn set_default_zone_config(&self, terms: ResolvedZoneConfig) {
-        self.rules.lock().expect("no panic while rules are held").0 = Arc::new(terms);
+        self.rules.lock().expect("lock poisoned").0 = Arc::new(terms);
     }
 
     /// Returns the default zone configuration.
     pub(crate) fn default_zone_config(&self) -> Arc<ResolvedZoneConfig> {
-        self.rules.lock().expect("no panic while rules are held").0.clone()
+        self.rules.lock().expect("lock poisoned").0.clone()
     }
 
     /// Replaces all zone configurations.
     pub(crate) fn reload_zone_configs(&self, rules: Vec<(Range<Bytes>, ZoneConfig)>) {
-        let mut shown = self.rules.lock().expect("no panic while rules are held");
+        let mut shown = self.rules.lock().expect("lock poisoned");
         shown.1 = Some(Arc::new(ZoneConfigMap::new(shown.0.clone(), rules)));
         drop(shown);
         // Any range's configuration may have changed.
@@ -299,22 +295,23 @@ impl Shared {
         if let Some(published) = self.table().get(range) {
             published.load.note_foreign();
         }
-        self.demand.lock().expect("no panic while requests are counted").note(range, node);
+        self.demand.lock().expect("lock poisoned").note(range, node);
     }
 
     /// Returns and resets the remote request counts.
     pub(crate) fn take_demand(&self) -> Demand {
-        std::mem::take(&mut *self.demand.lock().expect("no panic while requests are counted"))
+        std::mem::take(&mut *self.demand.lock().expect("lock poisoned"))
     }
 
     /// Schedules an outgoing snapshot. Only one can be pending.
     pub(crate) fn order_snapshot(&self, order: SnapshotRequest) {
-        *self.order.lock().expect("no panic while an order is held") = Some(order);
+        *self.order.lock().expect("lock poisoned") = Some(order);
         self.ordered.notify_one();
     }
 
-    pub(crate) fn take_snapshot_order(&self) -> Option<SnapshotRequest> {
-        self.order.lock().expect("no panic while an order is held").take()
+    /// Takes the request for a snapshot, if there is one.
+    pub fn take_snapshot_order(&self) -> Option<SnapshotRequest> {
+        self.order.lock().expect("lock poisoned").take()
     }
 
     /// Waits for a snapshot that is to be sent.
@@ -338,21 +335,21 @@ impl Shared {
     }
 
     pub(crate) fn views(&self) -> MutexGuard<'_, Views> {
-        self.views.lock().expect("no panic while views are held")
+        self.views.lock().expect("lock poisoned")
     }
 
     pub(crate) fn closed_ts_receiver(&self) -> MutexGuard<'_, ClosedTsReceiver> {
-        self.closed_ts_receiver.lock().expect("no panic while closings are held")
+        self.closed_ts_receiver.lock().expect("lock poisoned")
     }
 
     pub(crate) fn directory(&self) -> Arc<Directory> {
-        self.directory.lock().expect("no panic while the directory is held").clone()
+        self.directory.lock().expect("lock poisoned").clone()
     }
 
     /// Numbers a new sync and takes the notices that it will cover.
-    pub(crate) fn take_unsynced(&self) -> Unsynced {
+    pub fn take_unsynced(&self) -> Unsynced {
         let number = self.syncs.0.fetch_add(1, Ordering::SeqCst) + 1;
-        let mut unsynced = self.unsynced.lock().expect("no panic while indexes are held");
+        let mut unsynced = self.unsynced.lock().expect("lock poisoned");
         Unsynced { number, ..std::mem::take(&mut *unsynced) }
     }
 
@@ -378,7 +375,7 @@ impl Shared {
 
     /// Queues a range for a directory update.
     pub(crate) fn report(&self, range: RangeId) {
-        self.reportable.lock().expect("no panic while reports are held").insert(range);
+        self.reportable.lock().expect("lock poisoned").insert(range);
         self.reports.notify_one();
     }
 
@@ -395,20 +392,20 @@ impl Shared {
     }
 
     pub(crate) fn take_reportable(&self) -> BTreeSet<RangeId> {
-        std::mem::take(&mut *self.reportable.lock().expect("no panic while reports are held"))
+        std::mem::take(&mut *self.reportable.lock().expect("lock poisoned"))
     }
 
     /// Queues a membership check for a possibly removed replica.
-    pub(crate) fn doubt(&self, range: RangeId) {
-        self.doubted.lock().expect("no panic while doubts are held").insert(range);
-        self.doubts.notify_one();
+    pub(crate) fn queue_removal_check(&self, range: RangeId) {
+        self.removal_checks.lock().expect("lock poisoned").insert(range);
+        self.removal_check_due.notify_one();
     }
 
     /// Waits for ranges whose replicas here may have been removed, and takes them.
-    pub(crate) async fn doubted(&self) -> BTreeSet<RangeId> {
+    pub(crate) async fn removal_checks(&self) -> BTreeSet<RangeId> {
         loop {
-            let news = self.doubts.notified();
-            let ranges = self.take_doubted();
+            let news = self.removal_check_due.notified();
+            let ranges = self.take_removal_checks();
             if !ranges.is_empty() {
                 return ranges;
             }
@@ -416,8 +413,9 @@ impl Shared {
         }
     }
 
-    pub(crate) fn take_doubted(&self) -> BTreeSet<RangeId> {
-        std::mem::take(&mut *self.doubted.lock().expect("no panic while doubts are held"))
+    /// Takes the ranges whose replicas here may have been removed.
+    pub fn take_removal_checks(&self) -> BTreeSet<RangeId> {
+        std::mem::take(&mut *self.removal_checks.lock().expect("lock poisoned"))
     }
 
     /// Handles an engine error: starts a repair if the error is confined, or else stops the store.

@@ -30,6 +30,7 @@ mod object_stores;
 pub mod pki;
 mod ports;
 pub mod process;
+mod rebuild_error;
 pub mod recover;
 pub mod repair;
 mod revocation;
@@ -46,6 +47,7 @@ mod unsynced_log;
 
 pub use object_stores::object_stores;
 pub use ports::SparePort;
+pub use rebuild_error::RebuildError;
 pub use rng::os_rng;
 pub use tasks::RealScope;
 use tasks::WorkRuntime;
@@ -53,4 +55,4 @@ pub use time::RealTime;
 
 /// Version of the protocol between nodes. A node refuses links of any other version. Raising it
 /// forces all nodes to stop, so new messages and commands use a gate of `kv::version` instead.
-const PROTOCOL: u32 = 14;
+pub const PROTOCOL: u32 = 14;

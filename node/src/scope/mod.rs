@@ -36,7 +36,7 @@ const HAND_OVER: Duration = Duration::from_micros(50);
 const SIMULATED_CORES: usize = 2;
 
 /// How many names of panicked tasks are kept.
-const PANICS_MAX: usize = 64;
+const MAX_PANICS: usize = 64;
 
 /// A node's tasks. Clones share them; dropping a clone stops nothing.
 #[derive(Clone)]
@@ -76,7 +76,7 @@ struct State {
 
 impl ScopeHandle {
     /// An empty scope on a runtime, or on that of each spawning caller.
-    pub(crate) fn new(runtime: Option<Handle>) -> Self {
+    pub fn new(runtime: Option<Handle>) -> Self {
         let cores = match runtime {
             Some(_) => std::thread::available_parallelism().map_or(1, usize::from),
             None => SIMULATED_CORES,
@@ -99,7 +99,7 @@ impl ScopeHandle {
     }
 
     /// Ends the scope (I1). The tasks are dropped by the runtime, soon: see [`ScopeHandle::gone`].
-    pub(crate) fn abort(&self) {
+    pub fn abort(&self) {
         let (handles, calls) = {
             let mut state = self.inner.state();
             state.aborted = true;
@@ -120,11 +120,6 @@ impl ScopeHandle {
             }
         }
         self.inner.changed.notify_waiters();
-    }
-
-    /// True once the scope was stopped or crashed.
-    pub fn is_aborted(&self) -> bool {
-        self.inner.state().aborted
     }
 
     /// How many tasks have neither finished nor been dropped.
@@ -149,12 +144,12 @@ impl ScopeHandle {
     }
 
     /// From now until [`ScopeHandle::resume`] no task of the scope is polled.
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         self.inner.paused.store(true, Ordering::SeqCst);
     }
 
     /// Resumes the scope and wakes held tasks in start order.
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         self.inner.paused.store(false, Ordering::SeqCst);
         let held = std::mem::take(&mut self.inner.state().held);
         for waker in held.into_values() {
@@ -338,7 +333,7 @@ impl Drop for Entry {
         state.held.remove(&self.id);
         if std::thread::panicking() {
             tracing::error!(task = self.name, "task panicked");
-            if state.panicked.len() < PANICS_MAX {
+            if state.panicked.len() < MAX_PANICS {
                 state.panicked.push(self.name);
             }
         }
@@ -394,7 +389,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_pause_holds_tasks_and_a_resume_lets_them_go_on() {
+    async fn pause_holds_tasks_until_resume() {
         let scope = scope();
         let done = Arc::new(AtomicBool::new(false));
         scope.pause();

@@ -14,7 +14,6 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 use txn::Mutant;
 use txn::db::Txn;
-use txn::version::Gate;
 
 use crate::errors::{listed, notice, warning};
 use crate::rewrite::Rewriter;
@@ -29,8 +28,6 @@ pub(crate) struct ScheduleMerge<'a> {
     /// The roles of the source and of the cluster.
     roles: [Roles; 2],
     resumes: bool,
-    /// A node of the previous release, which starts every TTL schedule, may adopt the job.
-    may_resume_anyway: bool,
     placed: PlacedSchedules,
 }
 
@@ -52,15 +49,7 @@ impl<'a> ScheduleMerge<'a> {
         roles: [Roles; 2],
     ) -> Self {
         let resumes = plan.resumes_schedules || txn.mutation(Mutant::RestoreResumesSchedules);
-        let may_resume_anyway = !txn.version().is_active(Gate::BackupSettings);
-        ScheduleMerge {
-            image,
-            plan,
-            roles,
-            resumes,
-            may_resume_anyway,
-            placed: PlacedSchedules::default(),
-        }
+        ScheduleMerge { image, plan, roles, resumes, placed: PlacedSchedules::default() }
     }
 
     /// Adds the schedules of a whole database. A copy has none, because any role that may copy a
@@ -135,7 +124,7 @@ impl<'a> ScheduleMerge<'a> {
         let was_active: BTreeMap<u32, bool> =
             old.filter_map(|old| Some((old.ttl_table?, old.next_run.is_some()))).collect();
         let mut names = Vec::new();
-        for table in tables.values().filter(|table| Ttl::of(table).is_some()) {
+        for table in crate::selection::relations(tables).filter(|table| Ttl::of(table).is_some()) {
             if !self.resumes || was_active.get(&table.id.0) == Some(&false) {
                 let name = format!("{TTL_PREFIX}{}", rewriter.mapped(table.id.0));
                 self.placed.paused_ttl.push((target.target, name));
@@ -147,13 +136,7 @@ impl<'a> ScheduleMerge<'a> {
             let text =
                 format!("row-level TTL is paused for tables in database {database}: {names}");
             let hint = "Find their schedules with SHOW SCHEDULES, and use RESUME SCHEDULE.";
-            let told = match self.may_resume_anyway {
-                true => warning(text).detail(
-                    "The upgrade is not finalized. TTL starts at once if a node of the previous release finishes the job.",
-                ),
-                false => notice(text),
-            };
-            self.placed.notices.push(told.hint(hint));
+            self.placed.notices.push(notice(text).hint(hint));
         }
         Ok(())
     }

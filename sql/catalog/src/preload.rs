@@ -1,7 +1,7 @@
 //! The catalog data that a statement needs at run time. It cannot be fetched during execution, so
 //! it is preloaded.
 
-use crate::descriptor::{DescriptorKind, TableDescriptor};
+use crate::descriptor::{RelationKind, TableDescriptor};
 use crate::function::{Function, Volatility};
 
 /// How much of the catalog to preload. Each level includes the previous ones.
@@ -48,15 +48,15 @@ impl CatalogPreload {
     /// Returns the level needed to scan a table.
     pub fn of_table(table: &TableDescriptor) -> CatalogPreload {
         match table.kind {
-            DescriptorKind::Virtual if table.name.contains("database") => CatalogPreload::Databases,
-            DescriptorKind::Virtual => CatalogPreload::Objects,
+            RelationKind::Virtual if table.name.contains("database") => CatalogPreload::Databases,
+            RelationKind::Virtual => CatalogPreload::Objects,
             _ => CatalogPreload::Nothing,
         }
     }
 
     /// Returns the level needed to call a function. May overestimate.
     pub fn of_call(function: &Function) -> CatalogPreload {
-        match function.name {
+        match &*function.name {
             "current_schema" | "current_schemas" => CatalogPreload::Schemas,
             "has_database_privilege" | "pg_database_size" => CatalogPreload::Databases,
             name if ABOUT_SOME.contains(&name) => CatalogPreload::Objects,

@@ -1,19 +1,20 @@
 //! Definitions of the `pg_catalog` and `information_schema` tables, and synthetic OIDs for objects
-//! without a stored one. `sql_system` produces the rows.
+//! without a stored one. `sql_tables` produces the rows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use sql_values::error::SqlResult;
 use sql_values::types::{
-    CompositeType, Field, Identity as TypeIdentity, NAME_MAX, SqlType, cut_bytes,
+    CompositeType, Field, Identity as TypeIdentity, MAX_NAME, SqlType, cut_bytes,
 };
 
 use crate::descriptor::definition::FIRST_USER_OID;
 pub use crate::descriptor::table_of_row_type;
 use crate::descriptor::view::ViewName;
 use crate::descriptor::{
-    ColumnDescriptor, ColumnId, DescriptorKind, ROW_TYPE_BIT, TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Descriptor, Header, ROW_TYPE_BIT, RelationKind, TableDescriptor,
+    TableId,
 };
 
 /// The system tables, by schema and name.
@@ -127,7 +128,7 @@ fn descriptor(oid: u32, schema: &str, name: &str, columns: &str) -> TableDescrip
             ColumnDescriptor::new(ColumnId(number), name, type_of(ty.trim_end_matches('!')));
         ColumnDescriptor { not_null: ty.ends_with('!'), ..column }
     });
-    TableDescriptor::new(TableId(oid), schema, name, DescriptorKind::Virtual)
+    TableDescriptor::new(TableId(oid), schema, name, RelationKind::Virtual)
         .with_columns(columns.collect())
 }
 
@@ -239,7 +240,7 @@ const MADE: u32 = 1 << 31;
 const DEFAULTS: usize = 512;
 
 /// The oid of the type of a table's rows.
-pub fn row_type(table: &TableDescriptor) -> u32 {
+pub fn row_type(table: &Header) -> u32 {
     ROW_TYPE_BIT | (table.id.0 << 1)
 }
 
@@ -273,22 +274,24 @@ pub const KEY_COMMENT: u16 = u16::MAX - 1;
 pub const LARGE_OBJECT_COMMENT: u16 = u16::MAX - 2;
 
 /// The oid of a check in `pg_constraint`, by its number.
-pub fn check_oid(table: &TableDescriptor, number: usize) -> u32 {
+pub fn check_oid(table: &Header, number: usize) -> u32 {
     MADE | (table.id.0 << 10) | (number as u32 & 0x3ff)
 }
 
 /// Returns the OIDs of a descriptor's indexes, foreign keys and domain checks.
-pub fn part_oids(table: &TableDescriptor) -> Vec<u32> {
-    let mut oids: Vec<u32> = table.indexes.iter().map(|index| index.oid).collect();
-    oids.extend(table.declared_foreign_keys().map(|key| key.oid));
-    if let Some(sql_values::types::UserType::Domain(domain)) = table.user_type() {
+pub fn part_oids(owner: &Descriptor) -> Vec<u32> {
+    let mut oids: Vec<u32> = owner.indexes().iter().map(|index| index.oid).collect();
+    if let Some(table) = owner.relation() {
+        oids.extend(table.declared_foreign_keys().map(|key| key.oid));
+    }
+    if let Some(sql_values::types::UserType::Domain(domain)) = owner.user_type() {
         oids.extend(domain.get().checks.iter().map(|check| check.oid));
     }
     oids
 }
 
 /// Returns the OID of a view's rule in `pg_rewrite`.
-pub fn rule_oid(view: &TableDescriptor) -> u32 {
+pub fn rule_oid(view: &Header) -> u32 {
     check_oid(view, DEFAULTS - 1)
 }
 
@@ -312,11 +315,24 @@ pub fn not_null_oid(owner: TableId, column: ColumnId) -> u32 {
     (owner.0 << COLUMN_BITS) | (u32::from(column.0) % (1 << COLUMN_BITS))
 }
 
-/// The name of a NOT NULL constraint. None is stored, so it is the default that PostgreSQL 18 would
-/// choose now. `column` is empty for a domain.
-pub fn not_null_name(owner: &TableDescriptor, column: &str) -> String {
+/// The name of a NOT NULL constraint: the stored one, or else the default that PostgreSQL 18 would
+/// choose now. The column is empty for a domain.
+pub fn not_null_name(owner: &Descriptor, column: &str) -> String {
+    let is_taken = |name: &str| {
+        owner.relation().is_some_and(|table| table.constraint_names().any(|it| it == name))
+    };
+    let required = || owner.columns().iter().filter(|it| it.not_null && !it.hidden);
+    let holder = |name: &str| required().find(|it| it.not_null_name.as_deref() == Some(name));
+    // PostgreSQL 15 ignores these names, so scripts may repeat one. It then goes to the first column.
+    if let Some(name) =
+        required().find(|it| it.name == column).and_then(|it| it.not_null_name.as_deref())
+        && !is_taken(name)
+        && holder(name).is_some_and(|it| it.name == column)
+    {
+        return name.to_owned();
+    }
     let (mut name, mut number) = (generated_name(&owner.name, column, "not_null"), 0);
-    while owner.constraint_names().any(|taken| taken == name) {
+    while is_taken(&name) || holder(&name).is_some() {
         number += 1;
         name = generated_name(&owner.name, column, &format!("not_null{number}"));
     }
@@ -333,7 +349,7 @@ pub fn not_null_column(oid: u32) -> Option<(TableId, ColumnId)> {
 /// Joins the parts of a generated name. As in PostgreSQL, the longer part is shortened to fit.
 pub fn generated_name(table: &str, columns: &str, suffix: &str) -> String {
     let separator = if columns.is_empty() { "" } else { "_" };
-    let room = NAME_MAX - suffix.len() - 1 - separator.len();
+    let room = MAX_NAME - suffix.len() - 1 - separator.len();
     let for_columns = columns.len().min(room.saturating_sub(table.len()).max(room / 2));
     let (table, columns) = (cut_bytes(table, room - for_columns), cut_bytes(columns, for_columns));
     format!("{table}{separator}{columns}_{suffix}")

@@ -2,15 +2,34 @@
 
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
+use sql_parse::ColumnSpec;
 use sql_plan::Expr;
 use sql_planner::bind;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Derivation, SqlType};
 
-use crate::changer::Table;
+use crate::change::Table;
 
 /// Maximum columns per table.
 pub(crate) const MAX_COLUMNS: usize = 1_600;
+
+/// Returns the definition of a column without constraints or a default.
+pub(crate) fn plain_spec(name: &str, ty: SqlType) -> ColumnSpec {
+    ColumnSpec {
+        name: name.to_owned(),
+        position: None,
+        ty,
+        named: None,
+        collation: None,
+        not_null: false,
+        not_null_name: None,
+        null: false,
+        default: None,
+        generated: Vec::new(),
+        computed: None,
+        is_virtual: false,
+    }
+}
 
 /// The visible column of this name, or 42703.
 pub(crate) fn column<'t>(
@@ -40,7 +59,9 @@ pub(crate) fn of_column(ty: SqlType, what: impl FnOnce() -> String) -> SqlResult
     if ty.derivation().is_none_or(|known| known.collation().is_some()) {
         return match ty {
             // A domain column may specify the database's collation.
-            SqlType::Collated(known) if matches!(known.derivation, Derivation::Implicit(_)) => {
+            SqlType::Collated(known)
+                if matches!(known.get().derivation, Derivation::Implicit(_)) =>
+            {
                 Ok(ty)
             }
             _ => ty.of_column(),

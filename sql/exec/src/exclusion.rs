@@ -16,21 +16,21 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::method::ExclusionOperator;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_rows::OrSql;
+use sql_rows::row::{self, Row};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Bound, Datum, Range as RangeValue, TextFormat};
 use txn::db::{Isolation, Txn};
 
-use crate::errors::OrSql;
 use crate::pending::Pending;
-use crate::row::{self, Row};
 use crate::search::ExclusionPlace;
 use crate::search::interval::{Interval, bounds};
 use crate::search::key::{RowKey, TermSpace, suffix};
 
 /// The SQLSTATE of a conflict.
-pub const EXCLUSION_VIOLATION: SqlState = SqlState("23P01");
+pub const EXCLUSION_VIOLATION: SqlState = SqlState::new("23P01");
 /// Entries of each span, or rows, that one request reads.
 const PAGE: usize = 256;
 /// Keys of one group are checked by one read of the interval that covers them if there are this

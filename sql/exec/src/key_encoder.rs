@@ -13,13 +13,13 @@ use arrow_array::{Array, ArrayRef};
 use arrow_row::{RowConverter, Rows, SortField};
 use arrow_schema::{DataType, SortOptions};
 use sql_catalog::function::EvalContext;
+use sql_rows::row::encode_key_datum;
 use sql_values::error::SqlResult;
 use sql_values::types::pattern::comparable;
-use sql_values::types::{Datum, Form, Numeric, SqlType, TypeId};
+use sql_values::types::{Datum, Form, Numeric, SqlType, TypeId, sort_key};
 
 use crate::batch::arrow_bug;
 use crate::batch::column::{self, Decimals, Layout};
-use crate::row::encode_key_datum;
 
 /// Encodes lists of columns as keys.
 pub(crate) struct KeyEncoder {
@@ -88,7 +88,7 @@ fn normalize(values: &ArrayRef, ty: SqlType, ctx: &EvalContext<'_>) -> SqlResult
     if let Some(texts) = values.as_string_opt::<i32>() {
         let order = ty.text_order();
         for text in texts {
-            match (text.map(|text| ty.unpadded(text)), order) {
+            match (text.map(|text| ty.unpadded(text)), &order) {
                 (Some(text), Some(order)) => {
                     ctx.interrupt.spend(1)?;
                     keys.append_value(order.key(text));
@@ -136,7 +136,8 @@ fn put_value(out: &mut Vec<u8>, ty: SqlType, value: &Datum) -> SqlResult<()> {
         Datum::Text(_) if column::layout(ty) == Layout::Utf8 => scalar(ty, value)?,
         Datum::Enum(value) => scalar(SqlType::Bytea, &bytes(value.place()))?,
         Datum::Packed(of, packed) if *of != TypeId::Jsonb => {
-            scalar(SqlType::Bytea, &bytes(packed))?
+            let key = sort_key(*of, packed);
+            scalar(SqlType::Bytea, &bytes(key.as_deref().unwrap_or(&packed[..])))?
         }
         Datum::Array(items) => {
             out.push(tag(Form::Array));

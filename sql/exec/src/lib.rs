@@ -27,10 +27,6 @@
 
 pub mod sink;
 
-mod decimal;
-mod errors;
-pub mod row;
-
 pub mod search;
 pub mod store;
 
@@ -77,6 +73,7 @@ mod point_read;
 mod tests;
 
 use sql_plan::{Node, Plan};
+use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::stack::GrowStack;
@@ -85,17 +82,12 @@ use txn::db::Txn;
 use crate::sink::ResultSink;
 pub use authorized::{Authorized, PrivilegeCheck};
 pub use batch::{Batch, MAX_ROWS};
-pub use context::{
-    AdvisoryLocks, ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables,
-    Routines, ScanHints, Sequences, VirtualTables,
-};
+pub use context::{AdvisoryLocks, ExecContext, Routines, ScanHints, Sequences, VirtualTables};
 use context::{Run, Shared};
-pub use errors::{OrSql, from_txn};
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use point_read::PointRead;
 pub use pushdown::scan_processor;
-pub use row::Row;
 pub use write::unique_violation;
 
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column
@@ -127,11 +119,11 @@ pub async fn run(
                 }
             }
             if sink.is_full() {
-                let_leave(txn, sink).await?;
+                flush_if_full(txn, sink).await?;
             }
         }
         if count > 0 {
-            let_leave(txn, sink).await?;
+            flush_if_full(txn, sink).await?;
         }
     }
     Ok(execution.affected())
@@ -156,18 +148,19 @@ pub fn is_single_row(plan: &Plan) -> bool {
     direct::is_direct(&plan.root)
 }
 
-/// Runs a statement to completion for EXPLAIN ANALYZE, and discards its rows.
+/// Runs a statement to completion for EXPLAIN ANALYZE, and passes its rows to `consume`.
 pub async fn run_profiled(
     Authorized(plan): Authorized<'_>,
     txn: &mut Txn,
     ctx: &ExecContext<'_>,
+    execution: &mut Execution,
     profile: &mut profile::Profile,
+    consume: &mut (dyn FnMut(&[Row]) + Send),
 ) -> SqlResult<u64> {
-    let mut execution = Execution::new(plan, ctx.eval.memory);
     execution.shared.profile = Some(Box::new(std::mem::take(profile)));
     let mut result = Ok(());
     while result.is_ok() && !execution.is_done() {
-        result = execution.next(plan, txn, ctx).await.map(drop);
+        result = execution.next(plan, txn, ctx).await.map(|rows| consume(&rows));
     }
     // An error may have left a measurement open.
     txn.replace_read_log(None);
@@ -178,9 +171,9 @@ pub async fn run_profiled(
 /// Flushes the sink if it is full. Resolves read uncertainty before the first flush, because the
 /// statement cannot be retried once rows have been sent.
 #[txn::boxed]
-pub async fn let_leave(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()> {
+pub async fn flush_if_full(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()> {
     if sink.is_full() && sink.can_discard() {
-        Box::pin(txn.make_certain()).await.or_sql()?;
+        Box::pin(txn.resolve_uncertainty()).await.or_sql()?;
     }
     sink.ready().await
 }
@@ -217,6 +210,10 @@ pub fn tag(plan: &Plan, affected: u64) -> String {
         Node::Merge(_) => format!("MERGE {affected}"),
         _ => format!("SELECT {affected}"),
     }
+}
+
+fn has_modification(plan: &Plan) -> bool {
+    plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&Node::is_modification))
 }
 
 /// How a statement is run.
@@ -291,7 +288,7 @@ impl Execution {
     /// Prepares for a run under a pin that hides earlier writes of the transaction. Unique checks
     /// still see them, and changing such a row again fails with 27000.
     pub fn expect_hidden_writes(&mut self, plan: &Plan, txn: &mut Txn) -> SqlResult<()> {
-        if plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&Node::is_modification)) {
+        if has_modification(plan) {
             self.shared.pending.expect_hidden_writes(txn)?;
         }
         Ok(())
@@ -325,19 +322,14 @@ impl Execution {
 
     /// Returns the next `max` rows, or fewer at the end. A statement that writes first runs to
     /// completion and applies its writes to the transaction.
-    pub(crate) async fn next_rows(
+    pub async fn next_rows(
         &mut self,
-        plan: &Plan,
+        Authorized(plan): Authorized<'_>,
         txn: &mut Txn,
         ctx: &ExecContext<'_>,
         max: usize,
     ) -> SqlResult<Vec<Row>> {
-        let modifies = plan.writes
-            && plan
-                .ctes
-                .iter()
-                .chain([&plan.root])
-                .any(|node| node.contains(&Node::is_modification));
+        let modifies = plan.writes && has_modification(plan);
         // Once a function has written to the query's tables, the query cannot pause: the snapshot
         // that hides those writes ends with this call.
         while !matches!(self.state, State::Ended)
@@ -366,7 +358,7 @@ impl Execution {
         max: usize,
     ) -> SqlResult<Vec<Row>> {
         if plan.writes {
-            return self.next_rows(plan, txn, ctx, max).await;
+            return self.next_rows(Authorized(plan), txn, ctx, max).await;
         }
         while self.ready.is_empty() && !matches!(self.state, State::Ended) {
             let rows = self.advance(plan, txn, ctx).await?.into_rows()?;
@@ -401,20 +393,13 @@ impl Execution {
         txn: &'f mut Txn,
         ctx: &'f ExecContext<'_>,
     ) -> GrowStack<'f, SqlResult<Output>> {
-        GrowStack::new(self.advance_here(plan, txn, ctx))
-    }
-
-    async fn advance_here(
-        &mut self,
-        plan: &Plan,
-        txn: &mut Txn,
-        ctx: &ExecContext<'_>,
-    ) -> SqlResult<Output> {
-        let rows = self.make_rows(plan, txn, ctx).await;
-        if rows.is_err() {
-            self.shared.pending.abandon(txn);
-        }
-        rows
+        GrowStack::new(async move {
+            let rows = self.make_rows(plan, txn, ctx).await;
+            if rows.is_err() {
+                self.shared.pending.abandon(txn);
+            }
+            rows
+        })
     }
 
     async fn make_rows(

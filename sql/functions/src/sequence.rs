@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::rights::Securable;
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::{ExecutorRequest, RequestFn, SequenceRequest};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -11,7 +11,7 @@ use super::signature::*;
 use super::system::{qualified_in_full, table_of_text};
 use super::{Body, EvalContext, Function, ParamType};
 
-const fn asks(
+const fn request_function(
     oid: u32,
     name: &'static str,
     args: &'static [ParamType],
@@ -55,18 +55,18 @@ fn serial_sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         let text = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
         SqlError::new(SqlState::UNDEFINED_COLUMN, text)
     })?;
-    let owns = |other: &TableDescriptor| {
+    let owns = |other: &Descriptor| {
         let owner = other.sequence().and_then(|sequence| sequence.owner);
         owner.is_some_and(|owner| owner.table == table.id && owner.column == column.id)
     };
-    let found = ctx.catalog.tables(&table.schema)?.into_iter().find(|other| owns(other));
+    let found = ctx.catalog.descriptors(&table.schema)?.into_iter().find(|other| owns(other));
     Ok(found.map_or(Datum::Null, |sequence| Datum::text(qualified_in_full(&sequence))))
 }
 
 /// Returns a sequence's parameters as a record.
 fn parameters(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let id = oid(args, 0)?;
-    let table = ctx.catalog.table_by_id(TableId(id))?;
+    let table = ctx.catalog.descriptor_by_id(TableId(id))?;
     let sequence = table.as_ref().and_then(|table| table.sequence().copied());
     let Some(SequenceDescriptor { ty, start, increment, min, max, cache, cycle, .. }) = sequence
     else {
@@ -96,13 +96,13 @@ fn parameters(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    asks(1574, "nextval", &[REGCLASS], next),
-    asks(1575, "currval", &[REGCLASS], current),
-    asks(1576, "setval", &[REGCLASS, INT8], put),
+    request_function(1574, "nextval", &[REGCLASS], next),
+    request_function(1575, "currval", &[REGCLASS], current),
+    request_function(1576, "setval", &[REGCLASS, INT8], put),
     scalar(1665, "pg_get_serial_sequence", &[TEXT, TEXT], TEXT, serial_sequence).stable(),
-    asks(1765, "setval", &[REGCLASS, INT8, BOOL], put),
-    asks(2559, "lastval", &[], latest),
+    request_function(1765, "setval", &[REGCLASS, INT8, BOOL], put),
+    request_function(2559, "lastval", &[], latest),
     scalar(3078, "pg_sequence_parameters", &[OID], RECORD, parameters).stable(),
-    asks(4032, "pg_sequence_last_value", &[REGCLASS], last),
+    request_function(4032, "pg_sequence_last_value", &[REGCLASS], last),
     function(6427, "pg_get_sequence_data", &[REGCLASS], RECORD, Body::Request(state)).volatile(),
 ];

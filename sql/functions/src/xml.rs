@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use sql_catalog::function::VALUE_LEN_MAX;
+use sql_catalog::function::MAX_VALUE_LEN;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::json::text_of;
 use sql_values::types::xml::{self, Declaration, of_checked};
@@ -53,7 +53,7 @@ fn to_text(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn serialize(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if boolean(args, 1)? && xml::parse(text_of(packed(args, 0)?), true).is_err() {
-        return Err(SqlError::new(SqlState("2200L"), "not an XML document"));
+        return Err(SqlError::new(SqlState::new("2200L"), "not an XML document"));
     }
     to_text(ctx, args)
 }
@@ -61,7 +61,7 @@ fn serialize(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn comment(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let text = text(args, 0)?;
     if text.contains("--") || text.ends_with('-') {
-        return Err(SqlError::new(SqlState("2200S"), "invalid XML comment"));
+        return Err(SqlError::new(SqlState::new("2200S"), "invalid XML comment"));
     }
     ctx.reserve(text.len())?;
     Ok(of_checked(&format!("<!--{text}-->")))
@@ -88,7 +88,7 @@ impl Concatenation {
 
 impl Accumulator for Concatenation {
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
-        if self.body.len() > VALUE_LEN_MAX {
+        if self.body.len() > MAX_VALUE_LEN {
             return ctx.reserve(usize::MAX);
         }
         args.iter().filter_map(xml_text).for_each(|text| self.push(text));
@@ -126,7 +126,7 @@ fn plain(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
             let text = json::construct::time(ctx, value);
             if text.ends_with("infinity") {
                 let ty = if matches!(value, Datum::Date(_)) { "date" } else { "timestamp" };
-                return Err(SqlError::new(SqlState("22008"), format!("{ty} out of range"))
+                return Err(SqlError::new(SqlState::new("22008"), format!("{ty} out of range"))
                     .detail(format!("XML does not support infinite {ty} values.")));
             }
             text

@@ -24,6 +24,8 @@ pub enum Resolution {
     Oid(u32, String),
     /// The string constant is this array of OIDs, whose elements have the named `reg` type.
     Oids(String, String),
+    /// The string constant stands for this parenthesized expression.
+    Expression(String),
     /// The type or collation has this qualifier.
     Object(String),
     /// The function has this qualifier and this name.
@@ -217,6 +219,7 @@ pub fn with_resolutions(
             read.source_map.of_span(tokens[at].span).and_then(|at| resolutions.get(&at));
         let (new, last) = match (resolution, label) {
             (Some(Resolution::Constant(value)), None) => (literal(value), at),
+            (Some(Resolution::Expression(new)), None) => (new.clone(), at),
             (Some(Resolution::Oid(oid, ty)), None) => {
                 let has_cast = is(at + 1, Token::DoubleColon)
                     && name_of(tokens.get(at + 2)).as_ref() == Some(ty);
@@ -242,6 +245,13 @@ pub fn with_resolutions(
             (Some(Resolution::Function(qualifier, called)), Some(label))
                 if name.as_ref() == Some(called) =>
             {
+                // Earlier releases take `floor` and some other words for syntax, even after a dot.
+                let is_plain = qualifier.starts_with("pg_ext_")
+                    || crate::earlier::parses(&format!("q.{label}(1)"), true);
+                let label = match is_plain {
+                    true => label,
+                    false => format!("\"{}\"", called.replace('"', "\"\"")),
+                };
                 match is(last + 1, Token::LParen) {
                     true => (format!("{qualifier}.{label}"), last),
                     // `t.f` calls `f(t.*)`.

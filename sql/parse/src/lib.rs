@@ -9,7 +9,7 @@ pub mod source_map;
 pub mod walk;
 
 mod escapes;
-mod scan;
+pub mod scan;
 
 mod as_of;
 mod bounds;
@@ -42,6 +42,8 @@ mod xml;
 mod source;
 pub mod sql_json;
 pub mod syntax;
+
+pub mod earlier;
 
 mod cursor;
 mod display;
@@ -83,9 +85,7 @@ pub use definition::{
     FunctionAlias, Resolution, as_copied, parse_placed_expression, parse_written_expression,
     with_resolutions,
 };
-pub use display::{
-    CurrentNames, Edits, display_query, edited, with_literals, with_type_names, without_parentheses,
-};
+pub use display::{Edits, edited, with_literals, with_type_names, without_parentheses};
 pub use relation::{mentions_column, normalized_expression, with_column_renamed};
 pub use scan::forbid_backslash_quote;
 pub use script::Script;
@@ -203,6 +203,3 @@ fn statement(
         },
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -5,12 +5,11 @@
 
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME, MAINTENANCE, TEMPLATES};
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError};
 
-use crate::codec::{self, invalid};
-use crate::keys;
+use crate::{codec, keys};
 
 /// Maximum number of databases. Concurrent creation can exceed it slightly.
 pub const MAX_DATABASES: usize = 10_000;
@@ -31,7 +30,7 @@ struct Record {
 
 fn decode(bytes: &[u8]) -> Result<Option<Database>, TxnError> {
     let Record { id, name, first_owner, allows_connections, is_template } =
-        codec::decode(bytes).map_err(invalid)?;
+        codec::decode_in_txn(bytes)?;
     let id = id.map(DatabaseId);
     Ok(id.map(|id| Database { id, name, first_owner, allows_connections, is_template }))
 }
@@ -80,8 +79,8 @@ pub(crate) async fn browse(txn: &mut Txn) -> SqlResult<Vec<Database>> {
 }
 
 pub(crate) fn decode_all(rows: Vec<txn::rows::Row>) -> SqlResult<Vec<Database>> {
-    let is_said = rows.iter().any(|row| row.key == keys::database(MAINTENANCE.1));
-    let mut all: Vec<Database> = fixed().chain((!is_said).then(maintenance)).collect();
+    let is_stored = rows.iter().any(|row| row.key == keys::database(MAINTENANCE.1));
+    let mut all: Vec<Database> = fixed().chain((!is_stored).then(maintenance)).collect();
     for row in rows {
         all.extend(decode(&row.value).or_sql()?);
     }

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_values::error::SqlResult;
 use txn::rows::Row;
 use txn::version::NodeVersion;
@@ -14,14 +14,14 @@ use txn::version::NodeVersion;
 use crate::codec;
 
 /// Cache limit in encoded bytes. Decoded descriptors are several times larger.
-const BYTES_MAX: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 
 /// A descriptor in encoded and decoded form.
 #[derive(Clone)]
 struct Entry {
     key: Bytes,
     stored: Bytes,
-    table: Arc<TableDescriptor>,
+    table: Descriptor,
 }
 
 /// The result of the last full catalog read, in key order.
@@ -35,11 +35,7 @@ impl DescriptorCache {
     }
 
     /// Decodes `rows`, which must be all of the catalog's descriptors in key order.
-    pub(crate) fn tables(
-        &self,
-        rows: &[Row],
-        node: &NodeVersion,
-    ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    pub(crate) fn tables(&self, rows: &[Row], node: &NodeVersion) -> SqlResult<Vec<Descriptor>> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut ahead = known.iter().peekable();
         let same = rows.iter().map(|row| {
@@ -56,13 +52,13 @@ impl DescriptorCache {
             None => Ok(Entry {
                 key: Bytes::copy_from_slice(&row.key),
                 stored: Bytes::copy_from_slice(&row.value),
-                table: Arc::new(codec::read_table(&row.value, node)?),
+                table: codec::read_table(&row.value, node)?,
             }),
         });
         let now = now.collect::<SqlResult<Vec<Entry>>>()?;
         let tables = now.iter().map(|known| known.table.clone()).collect();
         let size: usize = rows.iter().map(|row| row.key.len() + row.value.len()).sum();
-        let kept = if size <= BYTES_MAX { now } else { Vec::new() };
+        let kept = if size <= MAX_BYTES { now } else { Vec::new() };
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(kept);
         Ok(tables)
     }

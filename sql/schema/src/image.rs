@@ -11,10 +11,10 @@ use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
-use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Object, ObjectKind, TableId};
 use sql_catalog::system::{PUBLIC, is_temporary_schema};
-use sql_exec::OrSql;
-use sql_exec::row::prefix_span;
+use sql_rows::OrSql;
+use sql_rows::row::prefix_span;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
 use txn::rows::Row;
@@ -135,7 +135,7 @@ impl Attachment {
 #[derive(Clone, Default)]
 pub struct Contents {
     /// Tables, views, sequences, types, routines and collations.
-    pub descriptors: BTreeMap<TableId, TableDescriptor>,
+    pub descriptors: BTreeMap<TableId, Descriptor>,
     /// The OIDs of user-defined schemas.
     pub schemas: BTreeMap<String, u32>,
     /// The schema `public` was dropped.
@@ -219,9 +219,9 @@ impl Image {
                         }
                     }
                     RestoredAs::Comment => {
-                        let codec::CommentRecord { class, text } = codec::decode(value)?;
+                        let comment: Comment = codec::decode(value)?;
                         let place = keys::commented_in(key).ok_or_else(malformed)?;
-                        contents.comments.insert(place, Comment { class, text });
+                        contents.comments.insert(place, comment);
                     }
                     RestoredAs::Attachment => {
                         let rest = key.slice(span.start.len()..);

@@ -11,7 +11,7 @@
 //! - J2. A job's row names at most one *runner*. Every transaction in which a runner writes locks
 //!   the row and checks that name. This fences a replaced or paused runner regardless of its clock.
 //! - J3. Progress commits atomically with the work it records.
-//! - J4. The runner's separate heartbeat only determines when another node may adopt the job.
+//! - J4. The runner's separate claim (`claim`) only determines when another node may adopt the job.
 //! - J5. Whoever waits for an advisory lock of the session that awaits a job also waits for the job.
 //!   Each runner therefore reports its waits as that session's.
 
@@ -24,17 +24,16 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::BOOTSTRAP_NAME;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
-use sql_values::types::{cut_bytes, kept};
-use txn::Timestamp;
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnMeta, TxnOptions};
+use sql_values::types::cut_bytes;
+use txn::db::{Db, Txn, TxnError, TxnMeta, TxnOptions};
 use txn::version::Gate;
 
-use crate::codec::{self, Heartbeat, invalid};
+use crate::claim::{self, Claim, Heartbeat, Kind, Record};
+use crate::codec::{self, decode_in_txn};
 use crate::keys;
 use crate::lease::Leases;
-use crate::schema_lock::{ALIVE, heartbeat};
 
 /// Maximum number of active jobs scanned. Each was started by a statement that waited for it.
 const MAX_ACTIVE: usize = 10_000;
@@ -324,8 +323,7 @@ impl Job {
     pub fn error(&self) -> Option<SqlError> {
         let Failure { state, message, detail, hint, schema, table, constraint, column } =
             self.error.clone()?;
-        let state = kept(format!("the state {state}"), state);
-        let state = state.map_or(SqlState::INTERNAL_ERROR, |state| SqlState(state));
+        let state = SqlState::new(&state);
         let object = ErrorObject { schema, table, constraint, column, ..ErrorObject::default() };
         let object = (object != ErrorObject::default()).then(|| Box::new(object));
         Some(SqlError { detail, hint, object, ..SqlError::new(state, message) })
@@ -338,7 +336,7 @@ impl Job {
             error.object.as_deref().cloned().unwrap_or_default();
         self.set_status(Status::Reverting);
         self.error = Some(Failure {
-            state: error.state.0.to_owned(),
+            state: error.state.as_str().to_owned(),
             message: cut(&error.message),
             detail: error.detail.as_ref().map(cut),
             hint: error.hint.as_ref().map(cut),
@@ -356,8 +354,10 @@ impl Job {
 
     /// Sets the final status after a revert.
     pub fn reverted(&mut self) {
-        let is_canceled =
-            self.error.as_ref().is_some_and(|error| error.state == SqlState::QUERY_CANCELED.0);
+        let is_canceled = self
+            .error
+            .as_ref()
+            .is_some_and(|error| error.state == SqlState::QUERY_CANCELED.as_str());
         self.set_status(if is_canceled { Status::Canceled } else { Status::Failed });
     }
 }
@@ -365,10 +365,6 @@ impl Job {
 /// Returns a new job's [`Job::awaited_by`], which earlier releases do not know.
 pub fn awaited_by(txn: &Txn, owner: Option<TxnMeta>) -> Option<TxnMeta> {
     owner.filter(|_| txn.version().is_active(Gate::ScopedLocks))
-}
-
-fn decode(bytes: &[u8]) -> Result<Job, TxnError> {
-    codec::decode(bytes).map_err(invalid)
 }
 
 /// Stores a job as active or finished (J1). Deletes its heartbeat if it has no runner.
@@ -387,7 +383,8 @@ pub fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
 /// Reads and locks an active job.
 #[txn::boxed]
 pub async fn lock(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
-    txn.get_for_update(keys::job(key.table, key.id)).await?.map(|bytes| decode(&bytes)).transpose()
+    let found = txn.get_for_update(keys::job(key.table, key.id)).await?;
+    found.map(|bytes| decode_in_txn(&bytes)).transpose()
 }
 
 /// Reads the current state of an active or finished job.
@@ -401,7 +398,7 @@ pub async fn read(db: &Db, key: JobKey) -> Result<Option<Job>, TxnError> {
 pub async fn read_in(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
     let both = [keys::job(key.table, key.id), keys::ended_job(key.id)];
     let found = txn.get_many(&both).await?;
-    found.into_iter().flatten().next().map(|bytes| decode(&bytes)).transpose()
+    found.into_iter().flatten().next().map(|bytes| decode_in_txn(&bytes)).transpose()
 }
 
 async fn scan(
@@ -409,7 +406,7 @@ async fn scan(
     (start, end): (Bytes, Bytes),
     limit: usize,
 ) -> Result<Vec<Job>, TxnError> {
-    txn.scan(start, end, limit).await?.iter().map(|row| decode(&row.value)).collect()
+    txn.scan(start, end, limit).await?.iter().map(|row| decode_in_txn(&row.value)).collect()
 }
 
 /// Returns a table's active jobs.
@@ -453,9 +450,8 @@ async fn is_orphan(txn: &mut Txn, job: &Job) -> Result<bool, TxnError> {
     if !is_due || job.task.is_none() {
         return Ok(false);
     }
-    let Some(bytes) = txn.get(keys::runner(job.id)).await? else { return Ok(true) };
-    let heartbeat: Heartbeat = codec::decode(&bytes).map_err(invalid)?;
-    Ok(Timestamp::from_raw(heartbeat.until) <= txn.read_ts())
+    let heartbeat = codec::get::<Heartbeat>(txn, keys::runner(job.id)).await?;
+    Ok(heartbeat.is_none_or(|heartbeat| heartbeat.has_expired(txn.read_ts())))
 }
 
 /// The jobs that wait for a runner.
@@ -471,45 +467,40 @@ pub async fn orphans(db: &Db) -> Result<Vec<JobKey>, TxnError> {
     Ok(orphans)
 }
 
-/// Becomes a job's runner, if it waits for one.
+/// Becomes a job's runner, if it waits for one. The caller runs [`Claim::heartbeats`] beside the job.
 #[txn::boxed]
-pub async fn adopt(leases: &Leases, key: JobKey, runner: u64) -> Result<Option<Job>, TxnError> {
-    let heartbeat =
-        Heartbeat { owner: runner, until: leases.env().clock.now().saturating_add(ALIVE).raw() };
-    let adopted = leases.db().run(TxnOptions::default(), move |txn| {
+pub async fn adopt(
+    leases: &Leases,
+    key: JobKey,
+    runner: u64,
+) -> Result<Option<(Job, Arc<Claim>)>, TxnError> {
+    let claim = leases.claims.claim(Kind::JOB_RUNNER, keys::runner(key.id), runner);
+    let adopted = claim.write(TxnOptions::default(), move |txn, term| {
         Box::pin(async move {
-            let Some(bytes) = txn.get(keys::job(key.table, key.id)).await? else { return Ok(None) };
-            let mut job = decode(&bytes)?;
+            let found = codec::get::<Job>(txn, keys::job(key.table, key.id)).await?;
+            let Some(mut job) = found else { return Ok(None) };
             // An earlier attempt may have committed without an acknowledgement.
             if job.runner != Some(runner) && !is_orphan(txn, &job).await? {
-                return Ok::<_, TxnError>(None);
+                return Ok(None);
             }
             job.runner = Some(runner);
             put(txn, &job)?;
-            txn.put(keys::runner(job.id), codec::encode(&heartbeat))?;
+            term.put_heartbeat(txn)?;
             Ok(Some(job))
         })
     });
-    adopted.await
-}
-
-/// Renews a runner's heartbeat until it expires or another runner takes over.
-#[txn::boxed]
-pub async fn live(leases: &Arc<Leases>, key: JobKey, runner: u64) {
-    let deadline = CommitDeadline::new(leases.env().clock.now().saturating_add(ALIVE));
-    let life = Arc::new(());
-    heartbeat(leases.clone(), keys::runner(key.id), runner, deadline, Arc::downgrade(&life)).await;
+    let (job, _) = adopted.await?;
+    Ok(job.map(|job| (job, claim)))
 }
 
 /// Creates jobs for index builds abandoned by nodes without job support.
 #[txn::boxed]
 pub async fn inherit_builds(leases: &Leases, now: i64) -> SqlResult<()> {
     let mut txn = leases.db().begin(TxnOptions::default());
-    let (start, end) = keys::builds();
-    for row in txn.scan(start, end, MAX_ACTIVE).await.or_sql()? {
-        let heartbeat: Heartbeat = codec::decode(&row.value)?;
-        let is_over = Timestamp::from_raw(heartbeat.until) <= txn.read_ts();
-        let Some((table, index)) = keys::build_in(&row.key).filter(|_| is_over) else { continue };
+    for (key, _) in
+        claim::expired::<Heartbeat>(&mut txn, keys::builds(), MAX_ACTIVE).await.or_sql()?
+    {
+        let Some((table, index)) = keys::build_in(&key) else { continue };
         let mut job = Job {
             id: leases.ids().allocate(leases.db(), 1).await?,
             database: DatabaseId::FIRST.0,
@@ -525,7 +516,7 @@ pub async fn inherit_builds(leases: &Leases, now: i64) -> SqlResult<()> {
         // The client expects an unfinished build to leave nothing behind.
         job.cancel();
         put(&mut txn, &job).or_sql()?;
-        txn.delete(row.key).or_sql()?;
+        txn.delete(key).or_sql()?;
     }
     txn.commit().await.map(|_| ()).or_sql()
 }

@@ -18,7 +18,7 @@
 //! | `T` + kind + name | join tokens and revoked credentials (`credentials`) |
 //! | `b` + table id + index number | index build heartbeat of a node without job support |
 //! | `x` + key prefix | pending deletion of a dropped object's keys |
-//! | `L` + 1, 2 or 3 + owner | claim, heartbeat or pending flag of staged indexes (`staging`) |
+//! | `L` + 1, 2 or 3 + owner | spans, heartbeat or pending flag of staged indexes (`staging`) |
 //! | `s` + table id | sequence state |
 //! | `o` + table id + column + sequence id | a column owns a sequence |
 //! | `u` + sequence id + table id + column | a column default uses a sequence |
@@ -94,7 +94,7 @@ pub(crate) fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
 
 /// Returns the span of per-database keys with this prefix.
 pub(crate) fn all_own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> (Bytes, Bytes) {
-    let span = sql_exec::row::prefix_span(&own(database, kind, rest));
+    let span = sql_rows::row::prefix_span(&own(database, kind, rest));
     (span.start, span.end)
 }
 
@@ -131,17 +131,17 @@ fn marked(mark: &[u8]) -> Option<DatabaseId> {
 }
 
 /// Returns the key of a slot of the event log.
-pub(crate) fn event(slot: u32) -> Bytes {
+pub fn event(slot: u32) -> Bytes {
     key(b'E', &[&slot.to_be_bytes()])
 }
 
 /// Returns the span of all slots of the event log.
-pub(crate) fn events() -> (Bytes, Bytes) {
+pub fn events() -> (Bytes, Bytes) {
     (event(0), event(u32::MAX))
 }
 
 /// Returns the key that holds the next slot of the event log.
-pub(crate) fn next_event() -> Bytes {
+pub fn next_event() -> Bytes {
     key(b'E', &[])
 }
 
@@ -179,7 +179,7 @@ pub fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
 }
 
 /// Returns the key of the fence that LOCK TABLE writes (B7 of `schema_lock`).
-pub(crate) fn fence(id: TableId) -> Bytes {
+pub fn fence(id: TableId) -> Bytes {
     key(b'm', &[&id.0.to_be_bytes()])
 }
 
@@ -244,12 +244,12 @@ pub(crate) fn descriptors(database: DatabaseId) -> (Bytes, Bytes) {
 }
 
 /// Returns a name's key. Names, like all text, contain no zero byte.
-pub(crate) fn name(database: DatabaseId, schema: &str, name: &str) -> Bytes {
+pub fn name(database: DatabaseId, schema: &str, name: &str) -> Bytes {
     own(database, b'n', &[schema.as_bytes(), &[0], name.as_bytes()])
 }
 
 /// Returns a schema's key.
-pub(crate) fn schema(database: DatabaseId, schema: &str) -> Bytes {
+pub fn schema(database: DatabaseId, schema: &str) -> Bytes {
     name(database, "", schema)
 }
 
@@ -259,7 +259,7 @@ pub(crate) fn schemas(database: DatabaseId) -> (Bytes, Bytes) {
 }
 
 /// Returns the span of a schema's names.
-pub(crate) fn names_in(database: DatabaseId, schema: &str) -> (Bytes, Bytes) {
+pub fn names_in(database: DatabaseId, schema: &str) -> (Bytes, Bytes) {
     all_own(database, b'n', &[schema.as_bytes(), &[0]])
 }
 
@@ -290,7 +290,7 @@ pub(crate) fn next_id() -> Bytes {
 }
 
 /// A table's schema lock.
-pub(crate) fn schema_lock(id: TableId) -> Bytes {
+pub fn schema_lock(id: TableId) -> Bytes {
     key(b'g', &[&id.0.to_be_bytes()])
 }
 
@@ -326,7 +326,7 @@ pub(crate) fn table_of(key: &[u8]) -> Option<TableId> {
 }
 
 /// Returns a schema lock's heartbeat key.
-pub(crate) fn heartbeat(id: TableId) -> Bytes {
+pub fn heartbeat(id: TableId) -> Bytes {
     key(b'h', &[&id.0.to_be_bytes()])
 }
 
@@ -524,7 +524,7 @@ pub(crate) fn prefix_of_pending_drop(key: &Bytes) -> Bytes {
 /// The rows of an owner of staged indexes.
 #[derive(Clone, Copy)]
 pub(crate) enum StagingRow {
-    Claim = 1,
+    Spans = 1,
     Heartbeat = 2,
     Pending = 3,
 }
@@ -543,7 +543,7 @@ pub(crate) fn lease(id: TableId, holder: u64) -> Bytes {
 }
 
 /// All leases on a table.
-pub(crate) fn leases(id: TableId) -> (Bytes, Bytes) {
+pub fn leases(id: TableId) -> (Bytes, Bytes) {
     of_table(b'l', id)
 }
 

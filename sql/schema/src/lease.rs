@@ -1,7 +1,7 @@
 //! Schema leases let a node use a descriptor without reading it in every transaction.
 //!
 //! A lease guarantees that no commit in `[start, end)` uses another version of the table. The node
-//! writes it as a catalog row, in a transaction that also reads the descriptor and finds the
+//! writes it as a claim (`claim`), in a transaction that also reads the descriptor and finds the
 //! table's schema lock free.
 //!
 //! A schema change revokes leases by taking the schema lock, which each node polls several times a
@@ -36,50 +36,47 @@
 //!   relied on it. The local clock does not ensure this: a commit may have been pushed ahead of it,
 //!   and the change's scan would then miss that commit's rows.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
+use sql_catalog::function::Registry;
 use tokio::sync::Notify;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 use txn::{Env, Timestamp};
 
 use crate::absent_overloads::AbsentOverloads;
+use crate::claim::{Claims, Kind, Record};
 use crate::codec::{self, invalid};
 use crate::descriptor_cache::DescriptorCache;
 use crate::ids::Ids;
 use crate::keys;
-use crate::lease_state::{Held, Lease, LeaseRecord, Taken, epoch_of};
+use crate::lease_state::{Held, LeaseRecord, epoch_of};
+pub use crate::lease_state::{Lease, Taken};
 use crate::level::Level;
-use crate::schema_lock_state::{HeldLock, closed_by, held_schema_locks};
+use crate::schema_lock_state::{HeldLock, held_lock, held_schema_locks};
 use crate::statistics::Statistics;
 
-/// Lease duration, which bounds a change's wait for a dead or partitioned node.
-const DURATION: Duration = Duration::from_secs(10);
 /// A lease in use is renewed when less is left.
-const RENEW_BELOW: Duration = Duration::from_secs(5);
+const RENEW_BELOW: Duration = Kind::SCHEMA_LEASE.renew_below();
 /// Longest that a transaction waits for a lease before it does without.
 const ACQUIRE: Duration = Duration::from_secs(1);
 /// Schema lock polling interval, roughly how long a change waits for an idle node.
-const LOOK: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// Interval between sweeps for state abandoned by dead nodes.
 const SWEEP: Duration = Duration::from_secs(5);
 /// Timeout for polling schema locks, which must not delay renewals.
-const LOOK_TIMEOUT: Duration = Duration::from_millis(900);
+const POLL_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum lease rows scanned per table. Each node incarnation has one.
 pub(crate) const MAX_LEASES: usize = 10_000;
 
 /// A lease that may be taken behind a schema lock that is held but not shut.
 #[derive(Clone, Copy)]
-struct Claim {
+pub struct Request {
     level: Level,
     /// The epoch that a renewal must find.
     epoch: Option<u64>,
@@ -91,9 +88,7 @@ struct State {
     /// Tables for which a lease is being taken or renewed in the background.
     busy: BTreeSet<TableId>,
     /// The `keep` task is running.
-    is_kept: bool,
-    /// Prefixes being deleted (`pending_drops`).
-    clearing: BTreeSet<Bytes>,
+    is_polling: bool,
     /// The latest timestamp at which a local transaction relied on a lease (L10).
     relied_until: Timestamp,
 }
@@ -112,13 +107,12 @@ impl Release {
     /// Removes the leases from the node's row, unless they have been renewed (L6, L10).
     pub(crate) async fn write(self, txn: &mut Txn) -> Result<(), TxnError> {
         let own = keys::lease(self.table, self.holder);
-        let Some(bytes) = txn.get(own.clone()).await? else { return Ok(()) };
-        let row: LeaseRecord = codec::decode(&bytes).map_err(invalid)?;
+        let Some(row) = codec::get::<LeaseRecord>(txn, own.clone()).await? else { return Ok(()) };
         let left = row.with_ends(|level, end| match Some(end) <= self.ends[level as usize] {
             true => Timestamp::ZERO,
             false => end,
         });
-        match left.blocks_until(Level::Structure) == Timestamp::ZERO {
+        match left.expiry() == Timestamp::ZERO {
             true => txn.delete(own)?,
             false => txn.put(own, codec::encode(&left))?,
         }
@@ -132,8 +126,7 @@ pub type Sweep = fn(&Arc<Leases>) -> BoxFuture<'_, ()>;
 
 /// A node's leases. One for all its sessions.
 pub struct Leases {
-    db: Db,
-    env: Env,
+    pub(crate) claims: Arc<Claims>,
     /// Identifies this incarnation's lease rows. It is random because a restarted node cannot
     /// account for its predecessor's in-flight commits.
     holder: u64,
@@ -150,15 +143,14 @@ pub struct Leases {
 
 impl Leases {
     /// Creates an empty lease set.
-    pub fn new(db: Db, env: Env, sweep: Sweep) -> Arc<Self> {
+    pub fn new(db: Db, env: Env, sweep: Sweep, built_ins: &'static Registry) -> Arc<Self> {
         let holder = env.rng.next_u64();
         let (state, decoded) = (Mutex::default(), DescriptorCache::default());
         let statistics = Arc::new(Statistics::new(db.clone(), env.clone()));
         let (ids, settled) = (Ids::default(), Notify::new());
-        let absent_overloads = AbsentOverloads::default();
+        let absent_overloads = AbsentOverloads::new(built_ins);
         Arc::new(Leases {
-            db,
-            env,
+            claims: Claims::new(db, env),
             holder,
             ids,
             sweep,
@@ -171,7 +163,7 @@ impl Leases {
     }
 
     pub(crate) fn db(&self) -> &Db {
-        &self.db
+        &self.claims.db
     }
 
     /// Returns the node's table statistics.
@@ -185,7 +177,7 @@ impl Leases {
     }
 
     pub(crate) fn env(&self) -> &Env {
-        &self.env
+        &self.claims.env
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -209,7 +201,7 @@ impl Leases {
     }
 
     /// Begins to use the cached lease on a table, if there is one at this level.
-    pub(crate) fn by_id(self: &Arc<Self>, table: QualifiedTableId, level: Level) -> Option<Lease> {
+    pub fn by_id(self: &Arc<Self>, table: QualifiedTableId, level: Level) -> Option<Lease> {
         let lease = {
             let held = &self.state().held;
             let cached =
@@ -219,7 +211,7 @@ impl Leases {
             }
             held.begin_use(cached, level)?
         };
-        let now = self.env.clock.now();
+        let now = self.env().clock.now();
         if now.saturating_add(RENEW_BELOW) >= lease.end {
             self.want(table);
         }
@@ -230,16 +222,16 @@ impl Leases {
 
     /// Returns the commit deadline for this version, renewing a nearly expired lease. A lapse is
     /// harmless: versions only increase, so one that is current twice was current in between.
-    pub(crate) async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
+    pub async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
         let end = self.end_of(lease);
-        let enough = self.env.clock.now().saturating_add(RENEW_BELOW / 4);
+        let enough = self.env().clock.now().saturating_add(RENEW_BELOW / 4);
         if end.is_some_and(|end| end > enough) {
             return end;
         }
         let (_, level, epoch) = epoch_of(&lease.table, lease.level);
-        let claim = Claim { level, epoch: Some(epoch) };
+        let request = Request { level, epoch: Some(epoch) };
         // If renewal fails, the commit keeps its original deadline.
-        Box::pin(self.take_or_renew(lease.table.place(), Some(claim))).await;
+        Box::pin(self.take_or_renew(lease.table.place(), Some(request))).await;
         self.end_of(lease)
     }
 
@@ -249,7 +241,7 @@ impl Leases {
     }
 
     /// Takes or renews a lease in the background, unless that is under way.
-    pub(crate) fn want(self: &Arc<Self>, table: QualifiedTableId) {
+    pub fn want(self: &Arc<Self>, table: QualifiedTableId) {
         self.in_background(table, None);
     }
 
@@ -266,20 +258,20 @@ impl Leases {
             }
         };
         // After a timeout the caller finds no lease and does without (L5).
-        let _ = self.env.clock.timeout(ACQUIRE, wait).await;
+        let _ = self.env().clock.timeout(ACQUIRE, wait).await;
     }
 
     /// Acquires a private lease despite a held schema lock (L8).
-    pub(crate) async fn jump_queue(
+    pub async fn jump_queue(
         self: &Arc<Self>,
         table: QualifiedTableId,
         level: Level,
     ) -> Option<Lease> {
-        let taken = self.take(table, Some(Claim { level, epoch: None })).await.ok()??;
+        let taken = self.take(table, Some(Request { level, epoch: None })).await.ok()??;
         self.install(&taken, level)
     }
 
-    fn in_background(self: &Arc<Self>, table: QualifiedTableId, claim: Option<Claim>) {
+    fn in_background(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
         if !self.state().busy.insert(table.id) {
             return;
         }
@@ -287,17 +279,17 @@ impl Leases {
         self.statistics.prefetch(table);
         let leases = self.clone();
         let task = async move {
-            leases.take_or_renew(table, claim).await;
+            leases.take_or_renew(table, request).await;
             leases.state().busy.remove(&table.id);
             leases.settled.notify_waiters();
         };
-        self.env.tasks.spawn("schema lease", Box::pin(task));
+        self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
     }
 
-    async fn take_or_renew(self: &Arc<Self>, table: QualifiedTableId, claim: Option<Claim>) {
-        match self.take(table, claim).await {
+    async fn take_or_renew(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
+        match self.take(table, request).await {
             Ok(Some(taken)) => drop(self.install(&taken, taken.level)),
-            Ok(None) if claim.is_none() => self.state().held.withdraw(table.id, Level::Structure),
+            Ok(None) if request.is_none() => self.state().held.withdraw(table.id, Level::Structure),
             // Failure is harmless: a lease only saves a read.
             Ok(None) | Err(_) => {}
         }
@@ -305,90 +297,89 @@ impl Leases {
 
     /// Reads the schema lock and the descriptor, and writes the widest lease that the schema lock
     /// allows, in one transaction.
-    async fn take(
+    pub async fn take(
         &self,
         QualifiedTableId { database, id }: QualifiedTableId,
-        claim: Option<Claim>,
+        request: Option<Request>,
     ) -> Result<Option<Taken>, TxnError> {
-        let end = self.env.clock.now().saturating_add(DURATION);
-        let own = keys::lease(id, self.holder);
-        let found = self.db.run(TxnOptions::default(), move |txn| {
-            let own = own.clone();
+        let claim =
+            self.claims.claim(Kind::SCHEMA_LEASE, keys::lease(id, self.holder), self.holder);
+        let found = claim.write(TxnOptions::default(), move |txn, term| {
             Box::pin(async move {
-                let schema_lock = closed_by(txn, id).await?;
+                let schema_lock = held_lock(txn, id).await?;
                 let shared = schema_lock
                     .map_or(Some(Level::Privileges), |schema_lock| schema_lock.level.unaffected());
-                let level = shared.max(claim.map(|claim| claim.level));
+                let level = shared.max(request.map(|request| request.level));
                 let is_allowed = |level: &Level| {
                     schema_lock.is_none_or(|schema_lock| !schema_lock.is_shut_for(*level))
                 };
-                let Some(level) = level.filter(is_allowed) else { return Ok::<_, TxnError>(None) };
+                let Some(level) = level.filter(is_allowed) else { return Ok(None) };
                 let Some(bytes) = txn.get(keys::descriptor(database, id)).await? else {
                     return Ok(None);
                 };
                 let table = codec::read_table(&bytes, txn.version()).map_err(invalid)?;
-                if let Some(Claim { level, epoch: Some(epoch) }) = claim
+                if let Some(Request { level, epoch: Some(epoch) }) = request
                     && level.epoch(table.version) != epoch
                 {
                     return Ok(None);
                 }
                 // A concurrent attempt on this node may have written a later expiration. Keep it.
-                let written = match txn.get(own.clone()).await? {
-                    Some(bytes) => codec::decode::<LeaseRecord>(&bytes).map_err(invalid)?,
-                    None => LeaseRecord::default(),
-                };
+                let written: LeaseRecord =
+                    codec::get(txn, term.key.clone()).await?.unwrap_or_default();
                 let record = LeaseRecord { version: table.version, ..written }
-                    .with_ends(|at, old| if at <= level { old.max(end) } else { old });
-                txn.put(own, codec::encode(&record))?;
+                    .with_ends(|at, old| if at <= level { old.max(term.until) } else { old });
+                term.put(txn, &record)?;
                 Ok(Some((table, level, shared, txn.read_ts())))
             })
         });
-        let Some((table, level, shared, read_at)) = found.await? else { return Ok(None) };
+        let (Some((table, level, shared, read_at)), _) = found.await? else { return Ok(None) };
+        let end = claim.deadline.get();
         // The version is current from its read timestamp until `end` (L9).
-        let start = self.env.clock.reach(read_at).await;
-        Ok(Some(Taken { table: Arc::new(table), level, start, end, shared }))
+        let start = self.env().clock.reach(read_at).await;
+        Ok(Some(Taken { table, level, start, end, shared }))
     }
 
-    fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
+    /// Makes a written lease available to the node's transactions, and begins to use it.
+    pub fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
         let (lease, begin) = {
             let mut state = self.state();
             state.held.install(taken.clone());
-            (state.held.begin_use(taken, level), !std::mem::replace(&mut state.is_kept, true))
+            (state.held.begin_use(taken, level), !std::mem::replace(&mut state.is_polling, true))
         };
         if begin {
-            self.env.tasks.spawn("schema lease keeper", Box::pin(self.clone().keep()));
+            self.env().tasks.spawn("schema lease keeper", Box::pin(self.clone().keep()));
         }
         lease
     }
 
     /// Releases revoked leases and renews those in use (L7), until none remain.
     async fn keep(self: Arc<Self>) {
-        let mut swept = self.env.clock.monotonic();
+        let mut swept = self.env().clock.monotonic();
         // A running sweep holds a second reference.
         let sweeping = Arc::new(());
         loop {
-            self.env.clock.pace(LOOK).await;
-            let now = self.env.clock.now();
+            self.env().clock.pace(POLL_INTERVAL).await;
+            let now = self.env().clock.now();
             {
                 let mut state = self.state();
                 state.held.forget(now);
                 if state.held.uses.is_empty() {
-                    state.is_kept = false;
+                    state.is_polling = false;
                     return;
                 }
             }
             // On failure, retry at the next poll. At worst the change waits for expiration.
             for (id, schema_lock) in self.closed().await.unwrap_or_default() {
-                self.give_back(id, schema_lock.level).await;
+                self.release_unused(id, schema_lock.level).await;
             }
             // An overloaded node may have let a lease lapse just now.
-            let since = now.saturating_sub(DURATION);
+            let since = now.saturating_sub(Kind::SCHEMA_LEASE.lifetime);
             let ending =
                 self.state().held.in_use_and_ending(since, now.saturating_add(RENEW_BELOW));
             for (table, level, epoch) in ending {
-                self.in_background(table, Some(Claim { level, epoch: Some(epoch) }));
+                self.in_background(table, Some(Request { level, epoch: Some(epoch) }));
             }
-            let time = self.env.clock.monotonic();
+            let time = self.env().clock.monotonic();
             if time.saturating_sub(swept) >= SWEEP && Arc::strong_count(&sweeping) == 1 {
                 swept = time;
                 // A sweep may wait for intents, which must not delay renewals.
@@ -397,27 +388,17 @@ impl Leases {
                     (leases.sweep)(&leases).await;
                     drop(sweeping);
                 };
-                self.env.tasks.spawn("schema sweep", Box::pin(task));
+                self.env().tasks.spawn("schema sweep", Box::pin(task));
             }
         }
     }
 
-    /// Claims the deletion of `prefix`. Returns false if it is already running on this node.
-    pub(crate) fn begin_clearing(&self, prefix: &Bytes) -> bool {
-        self.state().clearing.insert(prefix.clone())
-    }
-
-    pub(crate) fn end_clearing(&self, prefix: &Bytes) {
-        self.state().clearing.remove(prefix);
-    }
-
     /// Returns whether another node, or more than `own` local transactions, lease the table.
     pub(crate) async fn has_other_users(&self, id: TableId, own: usize) -> Result<bool, TxnError> {
-        let (mut txn, (start, end)) = (self.db.begin(TxnOptions::default()), keys::leases(id));
+        let (mut txn, (start, end)) = (self.db().begin(TxnOptions::default()), keys::leases(id));
         for row in txn.scan(start, end, MAX_LEASES).await? {
             let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
-            let is_live = lease.blocks_until(Level::Structure) >= txn.read_ts();
-            if is_live && row.key != keys::lease(id, self.holder) {
+            if !lease.has_expired(txn.read_ts()) && row.key != keys::lease(id, self.holder) {
                 return Ok(true);
             }
         }
@@ -426,16 +407,14 @@ impl Leases {
 
     /// Tables whose schema lock is held.
     async fn closed(&self) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
-        let deadline = Some(self.env.clock.monotonic() + LOOK_TIMEOUT);
-        let mut txn = self.db.begin(TxnOptions { deadline, ..TxnOptions::default() });
-        held_schema_locks(&mut txn).await
+        held_schema_locks(&mut self.db().begin(self.claims.with_timeout(POLL_TIMEOUT))).await
     }
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones
     /// (L6).
-    pub(crate) async fn give_back(&self, id: TableId, change: Level) {
+    pub async fn release_unused(&self, id: TableId, change: Level) {
         let Some(release) = self.withdraw(id, change) else { return };
-        let removed = self.db.run(TxnOptions::default(), move |txn| Box::pin(release.write(txn)));
+        let removed = self.db().run(TxnOptions::default(), move |txn| Box::pin(release.write(txn)));
         if removed.await.is_ok() {
             self.forget_released(release);
         }
@@ -443,7 +422,7 @@ impl Leases {
 
     /// Stops sharing the leases that block a change at this level, and returns the unused ones.
     pub(crate) fn withdraw(&self, table: TableId, change: Level) -> Option<Release> {
-        let now = self.env.clock.now();
+        let now = self.env().clock.now();
         let State { held, relied_until, .. } = &mut *self.state();
         held.withdraw(table, change);
         let ends =
@@ -462,7 +441,7 @@ impl Leases {
 
     /// Records that a transaction relied on its leases at `at`, usually its commit timestamp. Call
     /// this before dropping the leases.
-    pub(crate) fn relied_on_at(&self, at: Timestamp) {
+    pub fn relied_on_at(&self, at: Timestamp) {
         let mut state = self.state();
         state.relied_until = state.relied_until.max(at);
     }
@@ -473,7 +452,7 @@ impl Leases {
     }
 
     /// Records that an ambiguous commit may still apply until `lease` expires.
-    pub(crate) fn doubt(&self, lease: &Lease) {
+    pub fn doubt(&self, lease: &Lease) {
         let mut state = self.state();
         let uses = state.held.uses.entry(epoch_of(&lease.table, lease.level)).or_default();
         uses.in_doubt = uses.in_doubt.max(lease.end).max(uses.end);

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Header, TableId};
 use txn::Timestamp;
 use txn::db::CommitDeadline;
 
+use crate::claim::Record;
 use crate::level::Level;
 
 /// With this many cached leases, the expired ones are removed before another is added.
@@ -25,6 +26,12 @@ pub(crate) struct LeaseRecord {
     pub(crate) writes_end: Option<u64>,
     #[prost(fixed64, optional, tag = "131")]
     pub(crate) privileges_end: Option<u64>,
+}
+
+impl Record for LeaseRecord {
+    fn expiry(&self) -> Timestamp {
+        self.blocks_until(Level::Structure)
+    }
 }
 
 impl LeaseRecord {
@@ -51,13 +58,14 @@ impl LeaseRecord {
 
 /// A transaction's use of a lease. The node keeps the lease while a clone of this exists.
 #[derive(Clone)]
-pub(crate) struct Lease {
-    pub(crate) table: Arc<TableDescriptor>,
+pub struct Lease {
+    pub(crate) table: Descriptor,
     pub(crate) level: Level,
     pub(crate) start: Timestamp,
-    pub(crate) end: Timestamp,
+    /// The end of the lease when the use began.
+    pub end: Timestamp,
     /// Follows the renewals of the lease.
-    pub(crate) deadline: CommitDeadline,
+    pub deadline: CommitDeadline,
     /// The reference that counts as one user. Clones share it.
     usage: Arc<Mutex<Option<Arc<CommitDeadline>>>>,
 }
@@ -77,11 +85,12 @@ impl Lease {
 
 /// A lease that has been written to the catalog.
 #[derive(Clone)]
-pub(crate) struct Taken {
-    pub(crate) table: Arc<TableDescriptor>,
+pub struct Taken {
+    pub(crate) table: Descriptor,
     pub(crate) level: Level,
     pub(crate) start: Timestamp,
-    pub(crate) end: Timestamp,
+    /// The end that was written.
+    pub end: Timestamp,
     /// The widest level at which further transactions may begin to use it.
     pub(crate) shared: Option<Level>,
 }
@@ -115,7 +124,7 @@ impl Uses {
 }
 
 /// The key of [`Uses`]: table, level and epoch.
-pub(crate) fn epoch_of(table: &TableDescriptor, level: Level) -> (TableId, Level, u64) {
+pub(crate) fn epoch_of(table: &Descriptor, level: Level) -> (TableId, Level, u64) {
     (table.id, level, level.epoch(table.version))
 }
 
@@ -151,7 +160,7 @@ impl Held {
             }
             _ => {}
         }
-        let TableDescriptor { id, database, schema, name, .. } = &*taken.table;
+        let Header { id, database, schema, name, .. } = &*taken.table;
         self.names.insert((*database, schema.clone(), name.clone()), *id);
         self.cached.insert(*id, taken);
     }
@@ -214,5 +223,36 @@ impl Held {
             self.cached.remove(&id);
             self.names.retain(|_, named| *named != id);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use sql_catalog::descriptor::ObjectDefinition;
+
+    use super::*;
+
+    /// The cache stays bounded as other nodes create and drop tables, and retains leases in use.
+    #[test]
+    fn leases_that_ended_are_forgotten() {
+        let (mut held, level) = (Held::default(), Level::Structure);
+        let taken = |number: u32| {
+            let (id, name) = (TableId(100_000 + number), format!("t{number}"));
+            let table = Descriptor::object(id, "public", &name, ObjectDefinition::Marker);
+            let start = Timestamp::ZERO.saturating_add(Duration::from_millis(number.into()));
+            let end = start.saturating_add(Duration::from_millis(500));
+            Taken { table, level, start, end, shared: Some(level) }
+        };
+        held.install(taken(0));
+        let used = held.begin_use(&taken(0), level).unwrap();
+        for number in 1..MAX_KEPT as u32 * 3 {
+            held.install(taken(number));
+            assert!(held.cached.len() <= MAX_KEPT && held.names.len() <= MAX_KEPT);
+            assert!(held.uses.len() <= MAX_KEPT + Level::ALL.len());
+        }
+        let key = epoch_of(&used.table, level);
+        assert!(held.uses.contains_key(&key), "a transaction may yet extend its lease");
     }
 }

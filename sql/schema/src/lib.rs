@@ -3,7 +3,8 @@
 //! Versioned descriptors live in the system range (`keys`). Nodes lease one version of a table at a
 //! time (`lease`), and a transaction must commit before the leases it used expire. A schema change
 //! takes the table's schema lock (`schema_lock`), which blocks new leases, and waits for existing
-//! leases to drain. A transaction sees its own changes immediately.
+//! leases to drain. A transaction sees its own changes immediately. Leases, locks and all
+//! other state that must not outlive a dead node are claims (`claim`).
 //!
 //! # Example: an online index build
 //!
@@ -34,12 +35,10 @@
 //!
 //! The modules are listed in reading order.
 
-pub mod activity;
 pub mod codec;
 pub mod keys;
-mod share;
-#[cfg(test)]
-mod testing;
+pub mod share;
+pub mod table_lock;
 pub mod zone;
 
 mod absent_overloads;
@@ -47,13 +46,15 @@ pub mod comments;
 pub mod credentials;
 pub mod databases;
 mod descriptor_cache;
-pub mod events;
 mod ids;
 pub mod level;
 pub mod links;
 pub mod salvage;
 pub mod sequence;
+pub mod sequence_queue;
 pub mod statistics;
+
+pub mod claim;
 
 mod lease_state;
 mod schema_lock_state;
@@ -64,7 +65,7 @@ mod deadlock;
 mod pending_drops;
 pub mod presence;
 
-mod schema_lock;
+pub mod schema_lock;
 pub mod staging;
 
 pub mod jobs;
@@ -72,9 +73,7 @@ pub mod schedules;
 pub mod store;
 
 pub mod image;
-pub mod monitoring;
 pub mod temporary;
-pub mod view;
 
 use std::sync::Arc;
 

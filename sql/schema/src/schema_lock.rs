@@ -1,7 +1,7 @@
 //! Schema locks: per-table locks with which schema changes drain leases (L3 and L4 of `lease`).
 //!
 //! A held schema lock is two rows. The schema lock row names its owner, a schema change, and the
-//! heartbeat row (`Heartbeat`) holds the owner's expiration. The change deletes the
+//! heartbeat row is the owner's claim (`claim`). The change deletes the
 //! schema lock row in its own transaction. Separate transactions renew the heartbeat, which is the
 //! change's commit deadline. A schema lock is first *held* (draining), then *shut* (drained):
 //!
@@ -13,8 +13,7 @@
 //!
 //! - B1. A schema lock is held at a timestamp if its owner's heartbeat is unexpired at that
 //!   timestamp. Otherwise it is open.
-//! - B2. Only the owner renews a heartbeat, and only before it expires, so the schema lock never
-//!   lapses between heartbeats.
+//! - B2. A held schema lock never lapses between heartbeats (K4 of `claim`).
 //! - B3. Taking a schema lock writes both rows, so an expired owner can neither renew nor commit.
 //! - B4. The change commits before its latest acknowledged heartbeat expires.
 //! - B5. A schema lock written by an older build without heartbeats is shut until the time in its
@@ -30,36 +29,25 @@
 //!   it, or lower it to `Writes`, which rewrites the row. The owner's transaction therefore neither
 //!   locks the row nor depends on it; the commit deadline (B4) alone proves ownership.
 
-#[cfg(test)]
-mod tests;
-
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
-use sql_exec::{OrSql, from_txn};
+use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use crate::activity::TableLock;
-use crate::codec::{self, Fence, Heartbeat, invalid};
+use crate::claim::{self, Claim, Kind};
+use crate::codec::{self, Fence};
 use crate::deadlock::{Detector, Holder, Verdict, Waiter};
 use crate::keys;
 use crate::lease::{Leases, MAX_LEASES, Release};
 use crate::lease_state::{Lease, LeaseRecord};
 use crate::level::Level;
-use crate::schema_lock_state::{HeldLock, SchemaLock, closed_by, held_schema_locks};
+use crate::schema_lock_state::{HeldLock, SchemaLock, held_lock, held_schema_locks};
+use crate::table_lock::TableLock;
 
-/// Heartbeat lifetime, which bounds how long a crashed change blocks others.
-pub(crate) const ALIVE: Duration = Duration::from_secs(10);
-/// Heartbeat interval.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
-/// Retry delay after a failed heartbeat.
-const HEARTBEAT_RETRY: Duration = Duration::from_millis(500);
-/// Timeout for one heartbeat.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Initial and maximum delay when polling a schema lock or leases.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LAST_PAUSE: Duration = Duration::from_millis(50);
@@ -68,17 +56,17 @@ const LAST_PAUSE: Duration = Duration::from_millis(50);
 const STANDOFF: Duration = Duration::from_secs(1);
 /// How long the victim of a deadlock goes without its schema locks, so that the other waiters go
 /// first.
-pub(crate) const GIVE_WAY: Duration = Duration::from_millis(250);
+pub(crate) const DEADLOCK_BACKOFF: Duration = Duration::from_millis(250);
 /// How long an optional change lets new users wait while the current ones finish.
-const BRIEFLY: Duration = Duration::from_millis(600);
+const OPTIONAL_WAIT: Duration = Duration::from_millis(600);
 
 /// Options for waiting for a schema lock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct WaitOptions {
+pub struct WaitOptions {
     /// `lock_timeout`.
-    pub(crate) limit: Option<Duration>,
+    pub limit: Option<Duration>,
     /// Tables that the transaction uses, or changes: others may wait for it.
-    pub(crate) holds: Vec<TableId>,
+    pub holds: Vec<TableId>,
     /// The transaction, as the deadlock detector sees it.
     pub(crate) waiter: Waiter,
     /// The transaction cannot go on without a lease, so it waits for a shut schema lock even in a
@@ -90,7 +78,7 @@ pub(crate) struct WaitOptions {
 
 /// How a wait for a schema lock has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WaitOutcome {
+pub enum WaitOutcome {
     /// The schema lock was free.
     Open,
     /// The change has ended, or there was a standoff.
@@ -113,7 +101,7 @@ enum Seized {
 /// A wait for a schema lock.
 struct Wait<'l> {
     leases: &'l Arc<Leases>,
-    patience: WaitOptions,
+    options: WaitOptions,
     detector: Detector,
     since: Duration,
     pause: Duration,
@@ -130,38 +118,30 @@ impl Drop for Wait<'_> {
 }
 
 impl<'l> Wait<'l> {
-    fn new(leases: &'l Arc<Leases>, table: TableId, mut patience: WaitOptions) -> Self {
+    fn new(leases: &'l Arc<Leases>, table: TableId, mut options: WaitOptions) -> Self {
         let since = leases.env().clock.monotonic();
-        patience.waiter.table = table.0;
-        let detector = Detector::new(leases, patience.waiter.clone());
-        Wait {
-            leases,
-            patience,
-            detector,
-            since,
-            pause: FIRST_PAUSE,
-            idle_since: None,
-            lease: None,
-        }
+        options.waiter.table = table.0;
+        let detector = Detector::new(leases, options.waiter.clone());
+        Wait { leases, options, detector, since, pause: FIRST_PAUSE, idle_since: None, lease: None }
     }
 
     fn show(&self, lock: Option<TableLock>) {
-        if let Some(holder) = self.patience.holder.upgrade() {
-            *holder.awaited() = lock.map(|lock| (self.patience.waiter.table, lock));
+        if let Some(holder) = self.options.holder.upgrade() {
+            *holder.awaited() = lock.map(|lock| (self.options.waiter.table, lock));
         }
     }
 
     /// Begins to wait for the leases that a level affects or, without one, for the schema lock.
     fn begin(&mut self, drains: Option<Level>) {
-        self.patience.waiter.drains = drains.map(i32::from);
-        self.detector = Detector::new(self.leases, self.patience.waiter.clone());
+        self.options.waiter.drains = drains.map(i32::from);
+        self.detector = Detector::new(self.leases, self.options.waiter.clone());
         self.pause = FIRST_PAUSE;
     }
 
     /// Backs off, or fails with 55P03 or 40P01. Returns false if the caller must release its schema
     /// lock.
     async fn pause(&mut self) -> SqlResult<bool> {
-        let waiter = &self.patience.waiter;
+        let waiter = &self.options.waiter;
         self.show(Some(match (self.lease, waiter.drains.map(|_| waiter.drains())) {
             (Some(Level::Structure), _) => TableLock::WaitsToRead,
             (Some(_), _) => TableLock::WaitsToWrite,
@@ -175,7 +155,7 @@ impl<'l> Wait<'l> {
             Some(Verdict::Abort) => {
                 let detail = format!(
                     "The transaction waits for relation {}, whose holder in turn waits for it.",
-                    self.patience.waiter.table
+                    self.options.waiter.table
                 );
                 return Err(from_txn(TxnError::Deadlock { detail }));
             }
@@ -183,12 +163,12 @@ impl<'l> Wait<'l> {
         }
         let clock = &self.leases.env().clock;
         let mut pause = self.pause;
-        if let Some(limit) = self.patience.limit {
+        if let Some(limit) = self.options.limit {
             let left = (self.since + limit).saturating_sub(clock.monotonic());
             if left.is_zero() {
                 let text = "canceling statement due to lock timeout";
                 let detail =
-                    format!("Another transaction holds relation {}.", self.patience.waiter.table);
+                    format!("Another transaction holds relation {}.", self.options.waiter.table);
                 return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text).detail(detail));
             }
             pause = pause.min(left);
@@ -202,8 +182,8 @@ impl<'l> Wait<'l> {
     /// [`STANDOFF`].
     fn is_standoff(&mut self, schema_lock: HeldLock, level: Level) -> bool {
         let now = self.leases.env().clock.monotonic();
-        if self.patience.holds.is_empty()
-            || schema_lock.is_shut_for(level) && (self.patience.needs_lease || !schema_lock.wanted)
+        if self.options.holds.is_empty()
+            || schema_lock.is_shut_for(level) && (self.options.needs_lease || !schema_lock.wanted)
         {
             self.idle_since = None;
             return false;
@@ -213,21 +193,21 @@ impl<'l> Wait<'l> {
 }
 
 /// Waits for the current change (B6) if it affects leases at `level`. Cancellation-safe.
-pub(crate) async fn pass(
+pub async fn pass(
     leases: &Arc<Leases>,
     table: TableId,
     level: Level,
-    patience: WaitOptions,
+    options: WaitOptions,
 ) -> SqlResult<WaitOutcome> {
-    let found = look(leases, table, &patience).await.or_sql()?;
+    let found = read_lock(leases, table, &options).await.or_sql()?;
     let Some(mut schema_lock) = found.filter(|schema_lock| schema_lock.level <= level) else {
         return Ok(WaitOutcome::Open);
     };
-    let mut wait = Wait::new(leases, table, patience);
+    let mut wait = Wait::new(leases, table, options);
     wait.lease = Some(level);
     loop {
         if !schema_lock.is_shut_for(level)
-            && wait.patience.waiter.holdings.block(table, schema_lock.level)
+            && wait.options.waiter.holdings.block(table, schema_lock.level)
         {
             return Ok(WaitOutcome::Awaited);
         }
@@ -235,7 +215,7 @@ pub(crate) async fn pass(
             return Ok(WaitOutcome::Waited);
         }
         wait.pause().await?;
-        match look(leases, table, &wait.patience).await.or_sql()? {
+        match read_lock(leases, table, &wait.options).await.or_sql()? {
             Some(found) if found.owner == schema_lock.owner && found.level <= level => {
                 schema_lock = found;
             }
@@ -244,18 +224,18 @@ pub(crate) async fn pass(
     }
 }
 
-async fn look(
+async fn read_lock(
     leases: &Leases,
     table: TableId,
-    patience: &WaitOptions,
+    options: &WaitOptions,
 ) -> Result<Option<HeldLock>, TxnError> {
-    let (limit, holds) = (patience.limit, Arc::<[TableId]>::from(&patience.holds[..]));
+    let (limit, holds) = (options.limit, Arc::<[TableId]>::from(&options.holds[..]));
     let looked = leases.db().run(TxnOptions::default(), move |txn| {
         let holds = holds.clone();
         Box::pin(async move {
             // A change that is being committed has an intent on its schema lock row.
             txn.set_lock_timeout(limit);
-            let found = closed_by(txn, table).await?;
+            let found = held_lock(txn, table).await?;
             with_wanted(txn, found, &holds).await
         })
     });
@@ -279,46 +259,37 @@ async fn with_wanted(
 
 /// A schema lock held by a schema change. Dropping it releases the schema lock in the background if
 /// necessary.
-pub(crate) struct SchemaLockGuard {
+pub struct SchemaLockGuard {
     leases: Arc<Leases>,
     table: TableId,
-    owner: u64,
+    claim: Arc<Claim>,
     /// The level at which it is shut.
     level: Level,
-    deadline: CommitDeadline,
     /// A fence may have been written.
     is_fenced: bool,
-    /// Heartbeats continue until this is dropped.
-    life: Arc<()>,
 }
 
 impl SchemaLockGuard {
     fn new(leases: &Arc<Leases>, table: TableId, level: Level) -> Self {
-        SchemaLockGuard {
-            leases: leases.clone(),
-            table,
-            owner: leases.env().rng.next_u64(),
-            level,
-            deadline: CommitDeadline::new(Timestamp::ZERO),
-            is_fenced: false,
-            life: Arc::default(),
-        }
+        let owner = leases.env().rng.next_u64();
+        let claim = leases.claims.claim(Kind::SCHEMA_LOCK, keys::heartbeat(table), owner);
+        SchemaLockGuard { leases: leases.clone(), table, claim, level, is_fenced: false }
     }
 
     /// Takes the schema lock if it is free, without draining any lease. The caller must drop it or
     /// raise it to `Structure`.
     pub(crate) async fn try_seize(leases: &Arc<Leases>, table: TableId) -> Option<Self> {
         let mut schema_lock = SchemaLockGuard::new(leases, table, Level::Structure);
-        let is_seized = schema_lock.seize(Some(BRIEFLY), None).await == Ok(Seized::Held);
+        let is_seized = schema_lock.seize(Some(OPTIONAL_WAIT), None).await == Ok(Seized::Held);
         schema_lock.level = Level::Privileges;
         is_seized.then_some(schema_lock)
     }
 
     /// Waits briefly until only the caller's `own` leases remain, and returns whether they do.
-    pub(crate) async fn others_leave(&self, own: usize) -> bool {
+    pub(crate) async fn await_other_users(&self, own: usize) -> bool {
         let clock = &self.leases.env().clock;
-        self.leases.give_back(self.table, Level::Structure).await;
-        let give_up = clock.monotonic() + BRIEFLY;
+        self.leases.release_unused(self.table, Level::Structure).await;
+        let give_up = clock.monotonic() + OPTIONAL_WAIT;
         while self.leases.has_other_users(self.table, own).await != Ok(false) {
             if clock.monotonic() >= give_up {
                 return false;
@@ -330,33 +301,33 @@ impl SchemaLockGuard {
 
     /// Takes the schema lock, drains the affected leases and shuts it. Drops the caller's own
     /// leases once no other change can go first. Cancellation leaves the schema lock free.
-    pub(crate) async fn close(
+    pub async fn close(
         leases: &Arc<Leases>,
         table: TableId,
         level: Level,
-        patience: WaitOptions,
+        options: WaitOptions,
         mut own: Vec<Lease>,
     ) -> SqlResult<SchemaLockGuard> {
         let clock = &leases.env().clock;
-        let mut wait = Wait::new(leases, table, patience);
+        let mut wait = Wait::new(leases, table, options);
         loop {
             let schema_lock = SchemaLockGuard::new(leases, table, level);
             let mut release = if own.is_empty() { leases.withdraw(table, level) } else { None };
             loop {
-                match schema_lock.seize(wait.patience.limit, release.take()).await.or_sql()? {
+                match schema_lock.seize(wait.options.limit, release.take()).await.or_sql()? {
                     Seized::No => _ = wait.pause().await?,
                     Seized::Held => break,
                     Seized::Shut => return Ok(schema_lock),
                 }
             }
             own.clear();
-            wait.patience.waiter.holdings.leases.remove(&table.0);
+            wait.options.waiter.holdings.leases.remove(&table.0);
             if schema_lock.drain(level, &mut wait).await? {
                 return Ok(schema_lock);
             }
             drop(schema_lock);
             wait.begin(None);
-            clock.sleep(GIVE_WAY).await;
+            clock.sleep(DEADLOCK_BACKOFF).await;
         }
     }
 
@@ -367,37 +338,29 @@ impl SchemaLockGuard {
         lock_timeout: Option<Duration>,
         release: Option<Release>,
     ) -> Result<Seized, TxnError> {
-        let SchemaLockGuard { table, owner, level, .. } = *self;
-        let until = self.leases.env().clock.now().saturating_add(ALIVE);
-        let seized = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
+        let SchemaLockGuard { table, level, .. } = *self;
+        let seized = self.claim.write(TxnOptions::default(), move |txn, term| {
             Box::pin(async move {
                 txn.set_lock_timeout(lock_timeout);
                 // An earlier attempt may have committed without an acknowledgement.
-                if closed_by(txn, table).await?.is_some_and(|found| found.owner != owner) {
-                    return Ok::<_, TxnError>(Seized::No);
+                if held_lock(txn, table).await?.is_some_and(|found| found.owner != term.owner) {
+                    return Ok(None);
                 }
                 let mut is_shut = false;
                 if let Some(release) = release {
                     release.write(txn).await?;
                     is_shut = is_drained(txn, table, level).await?;
                 }
-                txn.put(keys::schema_lock(table), codec::encode(&row(owner, level, !is_shut)))?;
                 txn.put(
-                    keys::heartbeat(table),
-                    codec::encode(&Heartbeat { owner, until: until.raw() }),
+                    keys::schema_lock(table),
+                    codec::encode(&row(term.owner, level, !is_shut)),
                 )?;
-                Ok(if is_shut { Seized::Shut } else { Seized::Held })
+                term.put_heartbeat(txn)?;
+                Ok(Some(if is_shut { Seized::Shut } else { Seized::Held }))
             })
         });
-        let (seized, at) = seized.await?;
-        if seized == Seized::No {
-            return Ok(seized);
-        }
-        self.deadline.extend(until);
-        let (deadline, life) = (self.deadline.clone(), Arc::downgrade(&self.life));
-        let heartbeats =
-            heartbeat(self.leases.clone(), keys::heartbeat(table), owner, deadline, life);
-        self.leases.env().tasks.spawn("schema gate", Box::pin(heartbeats));
+        let (Some(seized), at) = seized.await? else { return Ok(Seized::No) };
+        self.claim.keep_alive();
         if let Some(release) = release {
             self.leases.forget_released(release);
             // The change next reads at the local time, which must not precede the leases' end.
@@ -411,8 +374,8 @@ impl SchemaLockGuard {
     async fn drain(&self, level: Level, wait: &mut Wait<'_>) -> SqlResult<bool> {
         wait.begin(Some(level));
         loop {
-            self.leases.give_back(self.table, level).await;
-            let is_shut = shut(&self.leases, self.table, self.owner, level).await.or_sql()?;
+            self.leases.release_unused(self.table, level).await;
+            let is_shut = shut(&self.leases, self.table, self.claim.owner, level).await.or_sql()?;
             if is_shut.ok_or_else(lost)?
                 || self.leases.env().mutation(Mutant::SchemaChangeDoesNotWait)
             {
@@ -425,12 +388,12 @@ impl SchemaLockGuard {
     }
 
     /// Shuts the schema lock for a change at this level, unless it already is (B8).
-    pub(crate) async fn raise(&mut self, level: Level, mut patience: WaitOptions) -> SqlResult<()> {
+    pub async fn raise(&mut self, level: Level, mut options: WaitOptions) -> SqlResult<()> {
         if self.level <= level {
             return Ok(());
         }
-        patience.waiter.can_requeue = false;
-        self.drain(level, &mut Wait::new(&self.leases, self.table, patience)).await?;
+        options.waiter.can_requeue = false;
+        self.drain(level, &mut Wait::new(&self.leases, self.table, options)).await?;
         self.level = level;
         Ok(())
     }
@@ -439,7 +402,8 @@ impl SchemaLockGuard {
     pub(crate) async fn lower(&mut self) -> SqlResult<()> {
         // If the write is cancelled, a later `raise` must not trust the old level.
         self.level = Level::Writes;
-        let is_shut = shut(&self.leases, self.table, self.owner, self.level).await.or_sql()?;
+        let is_shut =
+            shut(&self.leases, self.table, self.claim.owner, self.level).await.or_sql()?;
         if is_shut == Some(true) { Ok(()) } else { Err(lost()) }
     }
 
@@ -449,43 +413,43 @@ impl SchemaLockGuard {
     }
 
     /// Returns false if the heartbeat expired. The change may then take the schema lock again.
-    pub(crate) fn is_alive(&self) -> bool {
-        self.leases.env().clock.now() < self.deadline.get()
+    pub fn is_alive(&self) -> bool {
+        self.claim.is_alive()
     }
 
     /// Reads the schema lock in the change's transaction, ordering its later reads after every
-    /// lease. Call [`open_with`] just before the commit: an earlier intent could block all readers
+    /// lease. Call [`release_in`] just before the commit: an earlier intent could block all readers
     /// of schema locks for the rest of the change.
-    pub(crate) async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
         let bytes = txn.peek(keys::schema_lock(self.table)).await;
         let schema_lock: SchemaLock = codec::decode(&bytes.or_sql()?.ok_or_else(lost)?)?;
-        if schema_lock.owner != self.owner {
+        if schema_lock.owner != self.claim.owner {
             return Err(lost());
         }
-        txn.commit_before(self.deadline.clone());
+        txn.commit_before(self.claim.deadline.clone());
         Ok(())
     }
 
     /// Returns the deadline for the change's commit (B4).
     pub(crate) fn deadline(&self) -> CommitDeadline {
-        self.deadline.clone()
+        self.claim.deadline.clone()
     }
 
     /// Releases the schema lock of a change that was rolled back, and lets the rest of its
     /// transaction commit at any time.
     pub(crate) fn abandon(self) {
-        self.deadline.extend(Timestamp::MAX);
+        self.claim.deadline.extend(Timestamp::MAX);
     }
 
     /// Writes the fence against unleased writers (B7) and waits for the local clock to pass it.
-    pub(crate) async fn fence(&mut self) -> Result<(), TxnError> {
+    pub async fn fence(&mut self) -> Result<(), TxnError> {
         self.is_fenced = true;
-        let (table, owner) = (self.table, self.owner);
+        let (table, owner) = (self.table, self.claim.owner);
         let fenced = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
             Box::pin(async move {
                 // Reading the schema lock orders the fence after it, as validity requires. An owner
                 // that lost the schema lock cannot commit.
-                if closed_by(txn, table)
+                if held_lock(txn, table)
                     .await?
                     .is_some_and(|schema_lock| schema_lock.owner == owner)
                 {
@@ -500,35 +464,37 @@ impl SchemaLockGuard {
     }
 }
 
-/// Reads the table's fence, valid or not.
-async fn fence_of(txn: &mut Txn, table: TableId) -> Result<Option<Fence>, TxnError> {
-    let bytes = txn.get(keys::fence(table)).await?;
-    bytes.map(|bytes| codec::decode(&bytes)).transpose().map_err(invalid)
-}
-
 /// Returns whether the table has a valid fence at the read timestamp (B7).
-pub(crate) async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
-    let Some(fence) = fence_of(txn, table).await? else { return Ok(false) };
-    Ok(closed_by(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
+pub async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
+    let Some(fence) = codec::get::<Fence>(txn, keys::fence(table)).await? else { return Ok(false) };
+    Ok(held_lock(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
 }
 
 /// Releases the schema lock atomically with the change, which must commit next.
-pub(crate) fn open_with(txn: &mut Txn, table: TableId) -> SqlResult<()> {
+pub fn release_in(txn: &mut Txn, table: TableId) -> SqlResult<()> {
     txn.delete(keys::schema_lock(table)).or_sql()
 }
 
 impl Drop for SchemaLockGuard {
     fn drop(&mut self) {
-        let (leases, table, owner) = (self.leases.clone(), self.table, self.owner);
-        let is_fenced = self.is_fenced;
-        let task = async move {
-            // Failure is harmless: the schema lock lapses when its heartbeat expires.
-            let opened = open(&leases, table, owner, is_fenced).await;
-            if let Err(error) = opened {
-                tracing::debug!(%error, table = table.0, "failed to open schema gate");
-            }
-        };
-        self.leases.env().tasks.spawn("schema gate", Box::pin(task));
+        let (table, is_fenced) = (self.table, self.is_fenced);
+        // Another change may hold the schema lock by now, so each row's owner is checked.
+        self.claim.release(TxnOptions::default(), move |txn, term| {
+            Box::pin(async move {
+                let schema_lock = codec::get::<SchemaLock>(txn, keys::schema_lock(table)).await?;
+                if schema_lock.is_some_and(|found| found.owner == term.owner) {
+                    txn.delete(keys::schema_lock(table))?;
+                }
+                let fence = Some(Fence { owner: term.owner });
+                if is_fenced && codec::get::<Fence>(txn, keys::fence(table)).await? == fence {
+                    txn.delete(keys::fence(table))?;
+                }
+                if term.own_heartbeat(txn).await?.is_some() {
+                    txn.delete(term.key)?;
+                }
+                Ok(())
+            })
+        });
     }
 }
 
@@ -547,15 +513,9 @@ fn row(owner: u64, level: Level, renewable: bool) -> SchemaLock {
 async fn is_drained(txn: &mut Txn, table: TableId, level: Level) -> Result<bool, TxnError> {
     let (start, end) = keys::leases(table);
     let rows = txn.scan(start, end, MAX_LEASES).await?;
-    let mut is_last = rows.len() < MAX_LEASES;
-    for row in rows {
-        let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
-        is_last &= lease.blocks_until(level) < txn.read_ts();
-        if lease.blocks_until(Level::Structure) < txn.read_ts() {
-            txn.delete(row.key)?;
-        }
-    }
-    Ok(is_last)
+    let is_complete = rows.len() < MAX_LEASES;
+    let live = claim::sweep::<LeaseRecord>(txn, rows)?;
+    Ok(is_complete && live.iter().all(|(_, lease)| lease.blocks_until(level) <= txn.read_ts()))
 }
 
 /// Shuts the schema lock at `level` if no affected lease remains (L3), or leaves it held at that
@@ -568,7 +528,7 @@ async fn shut(
 ) -> Result<Option<bool>, TxnError> {
     let shut = leases.db().run_dated(TxnOptions::default(), move |txn| {
         Box::pin(async move {
-            let found = closed_by(txn, table).await?.filter(|found| found.owner == owner);
+            let found = held_lock(txn, table).await?.filter(|found| found.owner == owner);
             let Some(schema_lock) = found else { return Ok::<_, TxnError>(None) };
             let is_last = is_drained(txn, table, level).await?;
             if is_last || schema_lock.level != level {
@@ -583,84 +543,4 @@ async fn shut(
     // The change next reads at the local time, which must not precede the leases' end.
     leases.env().clock.reach(at).await;
     Ok(is_shut)
-}
-
-/// Sends heartbeats and extends `deadline` until `life` is dropped or the heartbeat expires.
-pub(crate) async fn heartbeat(
-    leases: Arc<Leases>,
-    key: Bytes,
-    owner: u64,
-    deadline: CommitDeadline,
-    life: Weak<()>,
-) {
-    let clock = leases.env().clock.clone();
-    let mut pause = HEARTBEAT_INTERVAL;
-    while clock.now() < deadline.get() {
-        clock.sleep(pause).await;
-        if life.strong_count() == 0 {
-            return;
-        }
-        let until = clock.now().saturating_add(ALIVE);
-        match renew(&leases, &key, Heartbeat { owner, until: until.raw() }).await {
-            Ok(true) => {
-                deadline.extend(until);
-                pause = HEARTBEAT_INTERVAL;
-            }
-            Ok(false) => return,
-            Err(_) => pause = HEARTBEAT_RETRY,
-        }
-    }
-}
-
-/// Renews a heartbeat. Returns false if it has expired or has another owner (B2).
-pub(crate) async fn renew(leases: &Leases, key: &Bytes, next: Heartbeat) -> Result<bool, TxnError> {
-    let deadline = Some(leases.env().clock.monotonic() + HEARTBEAT_TIMEOUT);
-    let key = key.clone();
-    let renewed = leases.db().run(TxnOptions { deadline, ..TxnOptions::default() }, move |txn| {
-        let key = key.clone();
-        Box::pin(async move {
-            let Some(last) = txn.get(key.clone()).await? else { return Ok(false) };
-            let last: Heartbeat = codec::decode(&last).map_err(invalid)?;
-            if last.owner != next.owner {
-                return Ok::<_, TxnError>(false);
-            }
-            txn.commit_before(CommitDeadline::new(Timestamp::from_raw(last.until)));
-            txn.put(key, codec::encode(&next))?;
-            Ok(true)
-        })
-    });
-    match renewed.await {
-        Err(TxnError::DeadlineExceeded) => Ok(false),
-        renewed => renewed,
-    }
-}
-
-/// Releases the schema lock if this owner holds it.
-async fn open(
-    leases: &Leases,
-    table: TableId,
-    owner: u64,
-    is_fenced: bool,
-) -> Result<(), TxnError> {
-    let opened = leases.db().run(TxnOptions::default(), move |txn| {
-        Box::pin(async move {
-            if let Some(bytes) = txn.get(keys::schema_lock(table)).await? {
-                let schema_lock: SchemaLock = codec::decode(&bytes).map_err(invalid)?;
-                if schema_lock.owner == owner {
-                    txn.delete(keys::schema_lock(table))?;
-                }
-            }
-            if is_fenced && fence_of(txn, table).await? == Some(Fence { owner }) {
-                txn.delete(keys::fence(table))?;
-            }
-            if let Some(bytes) = txn.get(keys::heartbeat(table)).await? {
-                let heartbeat: Heartbeat = codec::decode(&bytes).map_err(invalid)?;
-                if heartbeat.owner == owner {
-                    txn.delete(keys::heartbeat(table))?;
-                }
-            }
-            Ok::<_, TxnError>(())
-        })
-    });
-    opened.await
 }

@@ -30,9 +30,11 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
-use sql_catalog::descriptor::{IndexId, Object, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    Descriptor, Header, IndexId, Object, ObjectKind, TableDescriptor, TableId,
+};
 use sql_catalog::system;
-use sql_exec::{OrSql, row};
+use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
@@ -47,8 +49,7 @@ use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::statistics::TxnStatistics;
 use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops, staging};
-use acquire::decoded;
-use browse::Loaded;
+use acquire::{FoundTable, decoded};
 use dependents::Searches;
 pub use dependents::enums_in;
 pub use publish::Staged;
@@ -76,7 +77,7 @@ pub enum Missing {
 
 #[derive(Clone)]
 struct Used {
-    table: Arc<TableDescriptor>,
+    table: Descriptor,
     /// The lease at level `Structure`.
     lease: Option<Lease>,
     /// The lease at level `Writes`.
@@ -101,7 +102,7 @@ struct Used {
 
 impl Used {
     /// A descriptor that the transaction has read or written itself.
-    fn of(table: Arc<TableDescriptor>) -> Used {
+    fn of(table: Descriptor) -> Used {
         Used {
             table,
             lease: None,
@@ -152,7 +153,7 @@ pub struct SchemaLocks(BTreeMap<TableId, SchemaLockGuard>);
 
 impl SchemaLocks {
     /// How long the victim of a deadlock waits before it takes its schema locks again.
-    pub const GIVE_WAY: Duration = schema_lock::GIVE_WAY;
+    pub const DEADLOCK_BACKOFF: Duration = schema_lock::DEADLOCK_BACKOFF;
 
     /// True if the session holds no schema lock.
     pub fn is_empty(&self) -> bool {
@@ -198,7 +199,8 @@ pub struct TxnCatalog {
     created: BTreeSet<TableId>,
     /// Tables whose schema locks this session holds from an earlier attempt and must not wait for.
     locked: BTreeSet<TableId>,
-    loaded: Loaded,
+    /// All descriptors have been browsed, outside the read set.
+    is_whole: bool,
     /// The names and IDs that were browsed one by one, whether or not they exist.
     browsed_keys: BTreeSet<Missing>,
     searches: Searches,
@@ -209,7 +211,7 @@ pub struct TxnCatalog {
     change_level: Level,
     holder: Arc<Holder>,
     /// Descriptors that writes have obeyed and that no lease protects. The commit checks them.
-    unleased_writes: BTreeMap<TableId, Arc<TableDescriptor>>,
+    unleased_writes: BTreeMap<TableId, Descriptor>,
     /// A function has run DDL or LOCK TABLE with this state.
     has_nested_change: bool,
     /// The transaction may have intents on the keys of names.
@@ -228,7 +230,7 @@ pub struct TxnCatalog {
     /// Key prefixes to delete after the commit.
     pending_drops: Vec<Bytes>,
     /// The owner of new objects, and the roles descriptor with their default privileges.
-    maker: (u32, Option<Arc<TableDescriptor>>),
+    creator: (u32, Option<Descriptor>),
 }
 
 impl TxnCatalog {
@@ -252,7 +254,7 @@ impl TxnCatalog {
             fenced: BTreeSet::new(),
             created: BTreeSet::new(),
             locked: BTreeSet::new(),
-            loaded: Loaded::Partly,
+            is_whole: false,
             browsed_keys: BTreeSet::new(),
             statement: Statement::default(),
             change_level: Level::Structure,
@@ -268,7 +270,7 @@ impl TxnCatalog {
             committing: false,
             lock_timeout: None,
             pending_drops: Vec::new(),
-            maker: (BOOTSTRAP_ROLE, None),
+            creator: (BOOTSTRAP_ROLE, None),
         }
     }
 
@@ -290,9 +292,9 @@ impl TxnCatalog {
     }
 
     /// Switches to historical reads. The transaction must not have read yet.
-    pub fn look_back(&mut self) {
+    pub fn set_historical(&mut self) {
         self.is_past = true;
-        self.give_back();
+        self.release_all_leases();
         self.forget_read();
     }
 
@@ -304,7 +306,7 @@ impl TxnCatalog {
     }
 
     /// Describes the running statement.
-    pub fn know_statement(&mut self, statement: Statement) {
+    pub fn set_statement(&mut self, statement: Statement) {
         (self.statement, self.change_level) = (statement, Level::Structure);
     }
 
@@ -337,18 +339,13 @@ impl TxnCatalog {
     }
 
     /// Records the session's temporary schema.
-    pub fn know_temporary(&mut self, schema: Option<(Arc<str>, u32)>) {
+    pub fn set_temporary_schema(&mut self, schema: Option<(Arc<str>, u32)>) {
         self.temporary = schema;
     }
 
     /// The table that an index of this name belongs to.
     #[txn::boxed]
-    pub async fn table_of_index(
-        &mut self,
-        txn: &mut Txn,
-        schema: &str,
-        name: &str,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    pub async fn table_of_index(&mut self, txn: &mut Txn, schema: &str, name: &str) -> FoundTable {
         match self.object(txn, schema, name).await? {
             Some(Object { kind: ObjectKind::Index, table, .. }) => {
                 self.table_by_id(txn, table).await
@@ -362,7 +359,7 @@ impl TxnCatalog {
             used.table = presence.seen(used.table);
         }
         used.table.types.hold();
-        let TableDescriptor { id, schema, name, .. } = &*used.table;
+        let Header { id, schema, name, .. } = &*used.table;
         self.names.insert((schema.clone(), name.clone()), *id);
         self.used.insert(*id, used);
     }
@@ -392,17 +389,13 @@ impl TxnCatalog {
     }
 
     /// Returns false if `public` is known to be dropped.
-    pub(crate) fn has_public(&self) -> bool {
+    pub fn has_public(&self) -> bool {
         self.schemas.as_ref().and_then(|all| all.get(system::PUBLIC)) != Some(&DROPPED)
     }
 
-    /// The relations of a schema.
+    /// Returns all objects of a schema that have descriptors.
     #[txn::boxed]
-    pub async fn relations(
-        &mut self,
-        txn: &mut Txn,
-        schema: &str,
-    ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    pub async fn relations(&mut self, txn: &mut Txn, schema: &str) -> SqlResult<Vec<Descriptor>> {
         let mut found = Vec::new();
         for id in relations(txn, self.database, schema).await? {
             // Read rather than leased: the caller is about to change them.
@@ -414,13 +407,13 @@ impl TxnCatalog {
             {
                 self.enter(Used::of(table));
             }
-            found.extend(self.table_by_id(txn, id).await?);
+            found.extend(self.descriptor_by_id(txn, id).await?);
         }
         Ok(found)
     }
 
     /// Returns the loaded user-defined schemas.
-    pub(crate) fn known_schemas(&self) -> impl Iterator<Item = (&str, u32)> {
+    pub fn known_schemas(&self) -> impl Iterator<Item = (&str, u32)> {
         let is_new = |(own, _): &&(Arc<str>, u32)| {
             self.schemas.as_ref().is_none_or(|known| !known.contains_key(&**own))
         };
@@ -465,7 +458,7 @@ impl TxnCatalog {
     }
 
     /// All databases, if they have been read.
-    pub(crate) fn known_databases(&self) -> Option<&[Database]> {
+    pub fn known_databases(&self) -> Option<&[Database]> {
         self.databases.as_deref()
     }
 
@@ -474,12 +467,12 @@ impl TxnCatalog {
     pub fn drop_database(&mut self, txn: &mut Txn, database: &Database) -> SqlResult<()> {
         databases::forget(txn, &database.name)?;
         comments::put(txn, comments::SHARED, (database.id.0, 0), None)?;
-        self.leave(txn, keys::catalog_of(database.id).to_vec())?;
-        self.leave(txn, row::database_prefix(database.id))
+        self.schedule_deletion(txn, keys::catalog_of(database.id).to_vec())?;
+        self.schedule_deletion(txn, row::database_prefix(database.id))
     }
 
     /// Returns the loaded comments.
-    pub(crate) fn known_comments(&self) -> impl Iterator<Item = (Place, &Comment)> {
+    pub fn known_comments(&self) -> impl Iterator<Item = (Place, &Comment)> {
         self.comments.iter().flatten().map(|(place, comment)| (*place, comment))
     }
 
@@ -494,12 +487,12 @@ impl TxnCatalog {
     }
 
     /// Returns all loaded descriptors.
-    pub fn known(&self) -> impl Iterator<Item = &Arc<TableDescriptor>> {
+    pub fn known(&self) -> impl Iterator<Item = &Descriptor> {
         self.used.values().map(|used| &used.table)
     }
 
-    /// The table with this id, if the transaction knows it.
-    pub fn known_by_id(&self, id: TableId) -> Option<&Arc<TableDescriptor>> {
+    /// The descriptor with this ID, if the transaction knows it.
+    pub fn known_by_id(&self, id: TableId) -> Option<&Descriptor> {
         self.used.get(&id).map(|used| &used.table)
     }
 
@@ -519,13 +512,13 @@ impl TxnCatalog {
     }
 
     /// True iff all descriptors have been loaded. Tables may have been committed since.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.loaded != Loaded::Partly
+    pub fn is_whole(&self) -> bool {
+        self.is_whole
     }
 
     /// Returns whether a schema change must acquire this descriptor before using it. A query
     /// acquires its tables after binding instead, so a `regclass` alone waits for no change.
-    pub(crate) fn must_acquire(&self, id: TableId) -> bool {
+    pub fn must_acquire(&self, id: TableId) -> bool {
         self.statement.changes_schema && self.used.get(&id).is_some_and(|used| used.is_browsed)
     }
 
@@ -537,20 +530,24 @@ impl TxnCatalog {
     }
 
     /// Sets the owner of new objects.
-    pub fn make_for(&mut self, role: u32, roles: Option<Arc<TableDescriptor>>) {
-        self.maker = (role, roles);
+    pub fn set_creator(&mut self, role: u32, roles: Option<Descriptor>) {
+        self.creator = (role, roles);
     }
 
     /// Returns the owner and default privileges of a new object.
     pub fn rights_of_new(&self, schema: &str, kind: Securable) -> Rights {
-        let (owner, roles) = &self.maker;
+        let (owner, roles) = &self.creator;
         let roles = roles.as_ref().and_then(|table| table.roles());
         let grants = roles.and_then(|roles| roles.defaults_of(*owner, schema, kind));
         Rights { owner: *owner, grants }
     }
 
     /// Writes a new table, owned by the creating role.
-    pub fn create(&mut self, txn: &mut Txn, mut table: TableDescriptor) -> SqlResult<()> {
+    pub fn create(&mut self, txn: &mut Txn, new: impl Into<Descriptor>) -> SqlResult<()> {
+        self.create_descriptor(txn, new.into())
+    }
+
+    fn create_descriptor(&mut self, txn: &mut Txn, mut table: Descriptor) -> SqlResult<()> {
         if !table.is_routine_group() {
             table.rights.own = self.rights_of_new(&table.schema, table.securable());
             if !table.is_relation() && !table.is_type() {
@@ -566,8 +563,17 @@ impl TxnCatalog {
     pub fn update(
         &mut self,
         txn: &mut Txn,
-        old: &TableDescriptor,
-        mut table: TableDescriptor,
+        old: impl Into<Descriptor>,
+        new: impl Into<Descriptor>,
+    ) -> SqlResult<()> {
+        self.update_descriptor(txn, &old.into(), new.into())
+    }
+
+    fn update_descriptor(
+        &mut self,
+        txn: &mut Txn,
+        old: &Descriptor,
+        mut table: Descriptor,
     ) -> SqlResult<()> {
         let level = self.entered.get(&old.id).map_or(Level::Structure, |entered| entered.level);
         // Other transactions still use the committed version.
@@ -582,8 +588,8 @@ impl TxnCatalog {
     fn write(
         &mut self,
         txn: &mut Txn,
-        old: Option<&TableDescriptor>,
-        mut table: TableDescriptor,
+        old: Option<&Descriptor>,
+        mut table: Descriptor,
     ) -> SqlResult<()> {
         table.database = self.database;
         let named = old.map(roles::roles_in).unwrap_or_default();
@@ -607,7 +613,7 @@ impl TxnCatalog {
         links::write(txn, old, Some(&table))?;
         txn.put(keys::descriptor(self.database, table.id), codec::encode_table(&table)).or_sql()?;
         self.names.retain(|_, id| *id != table.id);
-        self.enter(Used::of(Arc::new(table)));
+        self.enter(Used::of(table));
         Ok(())
     }
 
@@ -621,17 +627,21 @@ impl TxnCatalog {
         if table.building.iter().any(|building| building.id == index) {
             txn.delete(keys::build(table.id, index)).or_sql()?;
         }
-        self.leave(txn, row::index_prefix(table.place(), index))
+        self.schedule_deletion(txn, row::index_prefix(table.place(), index))
     }
 
-    fn leave(&mut self, txn: &mut Txn, prefix: Vec<u8>) -> SqlResult<()> {
-        pending_drops::leave(&self.leases, txn, &prefix).or_sql()?;
+    fn schedule_deletion(&mut self, txn: &mut Txn, prefix: Vec<u8>) -> SqlResult<()> {
+        pending_drops::record(&self.leases, txn, &prefix).or_sql()?;
         self.pending_drops.push(prefix.into());
         Ok(())
     }
 
     /// Removes a table from the catalog and schedules its rows for deletion after the commit.
-    pub fn drop_table(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+    pub fn drop_table(&mut self, txn: &mut Txn, old: impl Into<Descriptor>) -> SqlResult<()> {
+        self.drop_descriptor(txn, &old.into())
+    }
+
+    fn drop_descriptor(&mut self, txn: &mut Txn, table: &Descriptor) -> SqlResult<()> {
         if self.entered.get(&table.id).is_some_and(|entered| entered.level != Level::Structure) {
             return Err(SqlError::internal("a table is dropped without waiting for its readers"));
         }
@@ -639,17 +649,19 @@ impl TxnCatalog {
         for name in names_of(table).keys() {
             txn.delete(keys::name(self.database, &name.0, &name.1)).or_sql()?;
         }
-        for index in &table.building {
+        for index in table.relation().into_iter().flat_map(|table| &table.building) {
             txn.delete(keys::build(table.id, index.id)).or_sql()?;
         }
         links::write(txn, Some(table), None)?;
         self.statistics.drop_table(txn, table)?;
-        crate::schedules::delete_ttl(txn, table)?;
+        if let Some(table) = table.relation() {
+            crate::schedules::delete_ttl(txn, table)?;
+        }
         txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
         match table.sequence() {
             Some(_) => txn.delete(keys::state(self.database, table.id)).or_sql()?,
             None if !table.is_relation() => {}
-            None => self.leave(txn, row::table_prefix(table.place()))?,
+            None => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
         }
         self.forget(table.id);
         Ok(())
@@ -658,7 +670,7 @@ impl TxnCatalog {
     /// Invalidates unleased state after a savepoint rollback or a snapshot change. Keeps leases and
     /// schema locks.
     pub fn forget_read(&mut self) {
-        self.loaded = Loaded::Partly;
+        self.is_whole = false;
         self.browsed_keys.clear();
         (self.schemas, self.comments, self.databases) = (None, None, None);
         self.used.retain(|_, used| used.lease.is_some());
@@ -722,14 +734,14 @@ impl TxnCatalog {
             let Some(lease) = lease.as_mut().filter(|lease| lease.end <= read_ts) else { continue };
             lease.end = lease.end.max(self.leases.extended(lease).await.unwrap_or_default());
             if lease.end <= read_ts && !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
-                return Err(sql_exec::from_txn(TxnError::DeadlineExceeded));
+                return Err(sql_rows::from_txn(TxnError::DeadlineExceeded));
             }
         }
         Ok(())
     }
 
     /// Releases the leases after a final rollback, unblocking schema changes.
-    pub fn give_back(&mut self) {
+    pub fn release_all_leases(&mut self) {
         self.holder.holdings().leases.clear();
         self.used.clear();
         self.names.clear();
@@ -739,7 +751,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn bind_commit(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if let Some(presence) = &self.presence {
-            presence.bind(txn, self.leases.env().clock.now())?;
+            presence.bind(txn)?;
         }
         for (load, _) in &self.staged.loads {
             if load.is_pending(txn).await? {
@@ -759,7 +771,7 @@ impl TxnCatalog {
             txn.rely_on(&key);
         }
         for table in std::mem::take(&mut self.entered).into_keys() {
-            schema_lock::open_with(txn, table)?;
+            schema_lock::release_in(txn, table)?;
         }
         for table in std::mem::take(&mut self.fenced) {
             txn.delete(keys::fence(table)).or_sql()?;
@@ -814,13 +826,14 @@ pub fn concurrent_change() -> SqlError {
 }
 
 /// Returns the name records of a table and its indexes. An implicit primary key has none.
-pub(crate) fn names_of(table: &TableDescriptor) -> BTreeMap<QualifiedName, Object> {
+pub(crate) fn names_of(table: &Descriptor) -> BTreeMap<QualifiedName, Object> {
     let named = |kind, name: &str, oid| {
         ((table.schema.clone(), name.to_owned()), Object { kind, oid, table: table.id })
     };
     // A transition's indexes are named when it completes.
-    let building = table.building.iter().filter(|_| table.layout.transition.is_none());
-    let indexes = table.indexes.iter().chain(building).filter(|index| !index.name.is_empty());
+    let settled = table.relation().filter(|table| table.layout.transition.is_none());
+    let building = settled.into_iter().flat_map(|table| &table.building);
+    let indexes = table.indexes().iter().chain(building).filter(|index| !index.name.is_empty());
     let indexes = indexes.map(|index| named(ObjectKind::Index, &index.name, index.oid));
     indexes.chain([named(table.object_kind(), &table.name, table.id.0)]).collect()
 }
@@ -862,10 +875,7 @@ pub async fn schema_exists(db: &Db, database: DatabaseId, name: &str) -> SqlResu
 
 /// The descriptors of a database, as they are stored.
 #[txn::boxed]
-pub async fn descriptors_of(
-    txn: &mut Txn,
-    database: DatabaseId,
-) -> SqlResult<Vec<TableDescriptor>> {
+pub async fn descriptors_of(txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
     let (start, end) = keys::descriptors(database);
     let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
     rows.iter().map(|row| codec::read_table(&row.value, txn.version())).collect()

@@ -8,13 +8,11 @@
 //!  lease_preferences = '[[+zone=a], [+region=eu]]'    leaseholder locations, best first
 //! ```
 
-use std::fmt::Write as _;
-
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::zone_config::{Constraint, ConstraintGroup, ConstraintGroups, ZoneConfig};
 
 /// Maximum bytes per value, since every node keeps all zone configurations in memory.
-const VALUE_MAX: usize = 2_000;
+const MAX_VALUE: usize = 2_000;
 /// Allowed range sizes. Smaller ranges are unnecessary, and larger ones are slow to copy.
 const RANGE_BYTES: std::ops::RangeInclusive<u64> = 64 << 10..=4 << 30;
 /// Allowed GC TTLs. The minimum leaves time to notice protected timestamps; ten years is ample.
@@ -105,8 +103,8 @@ struct Scanner<'t> {
 
 impl<'t> Scanner<'t> {
     fn of(all: &'t str) -> SqlResult<Scanner<'t>> {
-        if all.len() > VALUE_MAX {
-            let text = format!("more than {VALUE_MAX} bytes in a zone configuration's parameter");
+        if all.len() > MAX_VALUE {
+            let text = format!("more than {MAX_VALUE} bytes in a zone configuration's parameter");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         Ok(Scanner { all, rest: all.trim() })
@@ -207,19 +205,12 @@ fn quoted(text: &str) -> String {
 }
 
 fn show_constraints(demands: &ConstraintGroups) -> String {
-    let mut text = String::new();
-    match &demands.all[..] {
-        [] => text.push_str("[]"),
-        [for_all] if for_all.replicas == 0 => text = format!("[{for_all}]"),
-        some => {
-            for (at, demand) in some.iter().enumerate() {
-                let start = if at == 0 { "{" } else { ", " };
-                let _ = write!(text, "{start}\"{demand}\": {}", demand.replicas);
-            }
-            text.push('}');
-        }
-    }
-    quoted(&text)
+    let counted = |demand: &ConstraintGroup| format!("\"{demand}\": {}", demand.replicas);
+    quoted(&match &demands.all[..] {
+        [] => "[]".to_owned(),
+        [for_all] if for_all.replicas == 0 => format!("[{for_all}]"),
+        some => format!("{{{}}}", some.iter().map(counted).collect::<Vec<_>>().join(", ")),
+    })
 }
 
 fn show_lease_preferences(demands: &ConstraintGroups) -> String {
@@ -235,7 +226,7 @@ mod tests {
         let parameter = PARAMETERS.iter().find(|known| known.name == name).expect("a parameter");
         let mut rule = ZoneConfig::default();
         (parameter.set)(&mut rule, Some(value)).map_err(|error| error.message)?;
-        Ok((parameter.show)(&rule).expect("it was said"))
+        Ok((parameter.show)(&rule).expect("the parameter was set"))
     }
 
     #[test]

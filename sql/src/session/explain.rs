@@ -18,14 +18,13 @@ pub(super) async fn run(
 ) -> SqlResult<()> {
     let call = match statement {
         Statement::Execute { name, arguments } => {
-            let (prepared, arguments) = session.prepared_call(name, arguments).await?;
-            Some((prepared, arguments.into_values(&mut session.statement_context()?)?))
+            Some(session.prepared_call(name, arguments).await?)
         }
         _ => None,
     };
     let (statement, text, types, params) = match &call {
-        Some((prepared, params)) => {
-            (prepared.statement(), prepared.text(), &prepared.types[..], &params[..])
+        Some((prepared, arguments)) => {
+            (prepared.statement(), prepared.text(), &prepared.types[..], &arguments.values[..])
         }
         None => (Some(statement), text, mode.types, mode.params),
     };
@@ -33,12 +32,12 @@ pub(super) async fn run(
         return Err(SqlError::unsupported("EXPLAIN of anything but a query"));
     };
     session.ensure_open();
-    session.note_whole(mode.last && call.is_none());
+    session.set_alone(mode.last && call.is_none());
     let started = session.engine.env.clock.monotonic();
     let plan = session.statement_context()?.plan(query, text, types).await?;
     let planning_time = session.engine.env.clock.monotonic().saturating_sub(started);
     let positioned = match options.analyze {
-        true => current_of::with_position(session, query, &plan, params)?,
+        true => current_of::with_position(&session.portals, query, &plan, params)?,
         false => None,
     };
     let params = positioned.as_deref().unwrap_or(params);
@@ -52,8 +51,16 @@ pub(super) async fn run(
         }
         listing::capture(session, &plan);
     }
-    let rows =
-        explain(&mut session.statement_context()?, &plan, params, options, planning_time).await?;
+    let arguments = call.as_ref().map(|(_, arguments)| arguments);
+    let rows = explain(
+        &mut session.statement_context()?,
+        &plan,
+        params,
+        arguments,
+        options,
+        planning_time,
+    )
+    .await?;
     sink.columns(&[sql_statement::explain::column(options)])?;
     rows.into_iter().try_for_each(|row| sink.row(&[row]))
 }

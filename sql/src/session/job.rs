@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_ddl::{Rebuild, SchemaChanger};
-use sql_exec::OrSql;
+use sql_ddl::Rebuild;
+use sql_rows::OrSql;
 use sql_schema::databases;
 use sql_schema::jobs::{self, Job, JobKey, Progress, Status};
 use sql_statement::sinks::Collected;
@@ -166,7 +166,7 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
             return;
         }
         let id = engine.env.rng.next_u64();
-        let Ok(Some(job)) = jobs::adopt(&engine.leases, key, id).await else { return };
+        let Ok(Some((job, claim))) = jobs::adopt(&engine.leases, key, id).await else { return };
         let payer = sql_values::loaded::Holder::default().scope(super::payer_of(job.role));
         let steps = pin!(async {
             if matches!(job.task, Some(jobs::Task::Scheduled(_))) {
@@ -181,11 +181,7 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
             }
             Ok::<(), SqlError>(())
         });
-        futures::future::select(
-            pin!(payer.charge(steps)),
-            pin!(jobs::live(&engine.leases, key, id)),
-        )
-        .await;
+        futures::future::select(pin!(payer.charge(steps)), claim.heartbeats()).await;
     })
 }
 
@@ -268,7 +264,7 @@ impl Runner {
         let session = Session::new(engine.within(database).await?, &job.user, &name, &settings)?;
         let mut session = session.of_role(Login::on_behalf_of(job.role));
         // The runner may hold a schema lock or lease, so it must yield to long-held row locks.
-        session.changing = true;
+        session.running.changes_schema = true;
         Ok(Some(Runner {
             session,
             key: job.key(),
@@ -283,7 +279,7 @@ impl Runner {
     async fn take_steps(&mut self) {
         let engine = self.session.engine.clone();
         let mut failures = 0;
-        while failures < MAX_FAILURES && self.session.must_end().is_none() {
+        while failures < MAX_FAILURES && self.session.fatal_error().is_none() {
             engine.env.throttle().await;
             let step = match jobs::read(&engine.db, self.key).await.or_sql() {
                 Ok(Some(job)) if job.has_ended() => {
@@ -338,7 +334,7 @@ impl Runner {
             return Box::pin(sql_backup::job::transfer(&engine, job)).await;
         }
         self.session.find_schema_of_user().await?;
-        self.session.statement_time = engine.now();
+        self.session.running.started = engine.now();
         let mut cx = self.session.statement_context()?;
         if job.awaited_by.is_some() {
             cx.open.txn.belongs_to(job.awaited_by.clone());
@@ -350,15 +346,14 @@ impl Runner {
         if is_transfer {
             Box::pin(sql_backup::job::finish(&mut cx, &mut job)).await?;
         } else if job.status() == Status::Reverting {
-            sql_ddl::revert_job(&mut SchemaChanger::new(&mut cx), &job).await?;
+            sql_ddl::revert_job(&mut cx, &job).await?;
             job.reverted();
         } else if job.progress.is_through {
-            sql_ddl::complete_job(&mut SchemaChanger::new(&mut cx), &job).await?;
+            sql_ddl::complete_job(&mut cx, &job).await?;
             job.set_status(Status::Succeeded);
         } else if job.writes() {
-            let changer = &mut SchemaChanger::new(&mut cx);
-            if !Box::pin(self.rebuild.step(changer, &mut job)).await? {
-                let progress = sql_ddl::write_batch(changer, &job, self.batch_rows).await?;
+            if !Box::pin(self.rebuild.step(&mut cx, &mut job)).await? {
+                let progress = sql_ddl::write_batch(&mut cx, &job, self.batch_rows).await?;
                 job.advance(progress);
             }
         } else {
@@ -368,10 +363,8 @@ impl Runner {
             keeps.look_back(as_of).or_sql()?;
             self.keeps = Some(keeps);
             cx.open.txn.look_back(as_of).or_sql()?;
-            cx.open.catalog.look_back();
-            job.progress =
-                sql_ddl::validate_batch(&mut SchemaChanger::new(&mut cx), &job, self.batch_rows)
-                    .await?;
+            cx.open.catalog.set_historical();
+            job.progress = sql_ddl::validate_batch(&mut cx, &job, self.batch_rows).await?;
             self.session.roll_back(&mut Collected::default())?;
             return record_alone(&engine, &job).await;
         }

@@ -5,7 +5,6 @@ use std::sync::OnceLock;
 
 use futures::future::BoxFuture;
 use sql_auth::redact;
-use sql_ddl::SchemaChanger;
 use sql_parse::{Control, Ddl, Discard, Parsed, Statement};
 use sql_schema::temporary::TemporarySchema;
 use sql_statement::LoggedChange;
@@ -15,7 +14,7 @@ use sql_statement::context::{StatementContext, statistics};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::{Session, audit, events};
+use super::{Session, audit};
 
 pub(super) struct NestedDdl {
     audit_log: audit::SessionLog,
@@ -98,9 +97,7 @@ async fn maintain(cx: &mut StatementContext<'_>, control: &Control) -> SqlResult
             return Box::pin(statistics::analyze(cx, &analyze.tables)).await;
         }
         Control::LockTable(lock) => cx.lock_tables(lock).await?,
-        Control::Discard(Discard::Temp) => {
-            sql_ddl::drop_temporary(&mut SchemaChanger::new(cx)).await?
-        }
+        Control::Discard(Discard::Temp) => sql_ddl::drop_temporary(cx).await?,
         Control::Vacuum(_) => return Err(needs_own_transaction("VACUUM")),
         _ => return Err(SqlError::internal("expected a maintenance statement")),
     }
@@ -139,7 +136,7 @@ pub(super) fn log_changes(session: &mut Session) {
     let depth = open.depth();
     session.has_changed_schemas = true;
     for change in changes {
-        audit::record_nested(session, &change);
-        events::note_nested(session, &change, depth);
+        session.audit.record_nested(&session.client, &session.settings, &change);
+        session.events.push_nested(&change, depth);
     }
 }

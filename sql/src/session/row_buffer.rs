@@ -1,14 +1,15 @@
 //! A portal's row buffer, for backward scrolling and read-ahead.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use sql_exec::Row;
+use sql_rows::Row;
 use sql_values::memory::{self, row_bytes};
 
 /// Maximum bytes buffered by all of a session's portals.
-pub(super) const KEPT_BYTES_MAX: usize = memory::DEFAULT_STATEMENT_BYTES;
+pub(super) const MAX_KEPT_BYTES: usize = memory::DEFAULT_STATEMENT_BYTES;
 /// Scroll-back bytes for a cursor declared with neither SCROLL nor NO SCROLL.
-const UNASKED_BYTES_MAX: usize = 1 << 20;
+const MAX_UNASKED_BYTES: usize = 1 << 20;
 
 /// Whether a portal can go back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +25,8 @@ pub(super) enum Scroll {
 /// Consecutive rows of a result.
 #[derive(Default)]
 pub(super) struct RowBuffer {
-    rows: VecDeque<Row>,
+    /// Shared with the functions of a statement. Absent until the first row.
+    rows: Option<Arc<VecDeque<Row>>>,
     /// Number of discarded preceding rows.
     before: u64,
     bytes: usize,
@@ -34,12 +36,21 @@ impl RowBuffer {
     /// Returns a row by its one-based number.
     pub(super) fn get(&self, number: u64) -> Option<&Row> {
         let index = number.checked_sub(self.before + 1)?;
-        self.rows.get(usize::try_from(index).ok()?)
+        self.rows.as_ref()?.get(usize::try_from(index).ok()?)
     }
 
     pub(super) fn push(&mut self, row: Row) {
         self.bytes += row_bytes(&row);
-        self.rows.push_back(row);
+        Arc::make_mut(self.rows.get_or_insert_default()).push_back(row);
+    }
+
+    fn len(&self) -> usize {
+        self.rows.as_ref().map_or(0, |rows| rows.len())
+    }
+
+    /// Returns the rows without copying them.
+    pub(super) fn shared(&self) -> Arc<VecDeque<Row>> {
+        self.rows.clone().unwrap_or_default()
     }
 
     /// Returns the number of discarded rows.
@@ -49,7 +60,7 @@ impl RowBuffer {
 
     /// The number of the last row that was read.
     pub(super) fn last(&self) -> u64 {
-        self.before + self.rows.len() as u64
+        self.before + self.len() as u64
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -57,7 +68,7 @@ impl RowBuffer {
     }
 
     pub(super) fn is_more_than(&self, count: usize) -> bool {
-        self.rows.len() > count
+        self.len() > count
     }
 
     /// Discards rows that a portal at row `at` no longer needs.
@@ -65,11 +76,11 @@ impl RowBuffer {
         let is_superfluous = |kept: &RowBuffer| match scroll {
             Scroll::Never => kept.before < at,
             // The current row may be fetched again.
-            Scroll::Limited => kept.before + 1 < at && kept.bytes > UNASKED_BYTES_MAX,
+            Scroll::Limited => kept.before + 1 < at && kept.bytes > MAX_UNASKED_BYTES,
             Scroll::Always => false,
         };
         while is_superfluous(self)
-            && let Some(row) = self.rows.pop_front()
+            && let Some(row) = self.rows.as_mut().and_then(|rows| Arc::make_mut(rows).pop_front())
         {
             self.bytes -= row_bytes(&row);
             self.before += 1;

@@ -8,7 +8,8 @@
 
 pub mod admission;
 pub mod boxed;
-mod cursors;
+pub mod clock_literals;
+pub mod cursors;
 pub mod dry_run;
 pub mod explain;
 mod notices;
@@ -16,8 +17,8 @@ pub mod notify;
 pub mod object_store;
 mod open_objects;
 mod own_sequences;
-mod parse_cache;
-mod sequence_queue;
+pub mod parse_cache;
+pub mod plan_cache;
 mod sequence_reserve;
 pub mod sinks;
 pub mod snapshot;

@@ -9,12 +9,15 @@ use sql_catalog::CatalogView;
 use sql_catalog::descriptor::*;
 use sql_catalog::statistics::TableStatistics;
 use sql_values::error::SqlResult;
+use sql_values::interrupt::Interrupt;
 use sql_values::types::SqlType;
 
 /// A catalog that never changes.
 pub struct TestCatalog {
     tables: Vec<Arc<TableDescriptor>>,
     statistics: BTreeMap<TableId, Arc<TableStatistics>>,
+    /// Receives the planner's work.
+    pub interrupt: Option<Interrupt>,
 }
 
 /// Describes a table: columns with types (`!` after a name is NOT NULL), then keys.
@@ -37,7 +40,7 @@ impl TableBuilder {
                 }
             })
             .collect();
-        let kind = if schema == "public" { DescriptorKind::Table } else { DescriptorKind::Virtual };
+        let kind = if schema == "public" { RelationKind::Table } else { RelationKind::Virtual };
         let table = TableDescriptor::new(TableId(id), schema, name, kind).with_columns(columns);
         TableBuilder { table }
     }
@@ -171,7 +174,7 @@ impl TestCatalog {
             statistics.insert(table.id, Arc::new(collected));
             tables.push(Arc::new(table));
         }
-        TestCatalog { tables, statistics }
+        TestCatalog { tables, statistics, interrupt: None }
     }
 }
 
@@ -182,8 +185,8 @@ impl Default for TestCatalog {
 }
 
 impl CatalogView for TestCatalog {
-    fn version(&self) -> u64 {
-        1
+    fn report_work(&self, units: u32) -> SqlResult<()> {
+        self.interrupt.as_ref().map_or(Ok(()), |interrupt| interrupt.spend(units))
     }
 
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
@@ -193,12 +196,17 @@ impl CatalogView for TestCatalog {
         Ok(self.tables.iter().find(fits).cloned())
     }
 
-    fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        Ok(self.tables.iter().find(|table| table.id == id).cloned())
+    fn descriptor_by_id(&self, id: TableId) -> SqlResult<Option<Descriptor>> {
+        Ok(self.tables.iter().find(|table| table.id == id).map(Descriptor::from))
     }
 
-    fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
-        Ok(self.tables.iter().filter(|table| table.schema == schema).cloned().collect())
+    fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
+        Ok(self
+            .tables
+            .iter()
+            .filter(|table| table.schema == schema)
+            .map(Descriptor::from)
+            .collect())
     }
 
     fn statistics(&self, table: &TableDescriptor) -> Option<Arc<TableStatistics>> {

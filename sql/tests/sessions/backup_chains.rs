@@ -2,23 +2,21 @@
 
 use std::sync::Arc;
 
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::object_store::MemoryStore;
 use sql::session::{SqlEngine, resume_jobs};
 use txn::Env;
-use txn::db::{Config, Db};
-use txn::testing::{CrashableScope, LocalCluster};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn_testing::{CrashableScope, LocalCluster};
 
-use super::backups::{TABLE, attach, enter, first, kinds, mark_time, new_cluster};
+use super::backups::{TABLE, attach, kinds, mark_time, new_cluster, stored};
 use super::jobs::{comes_to, youngest};
-use super::schema::pause;
-use super::told::Told;
-use super::{engine, ok, session, state};
+use super::transcript::Transcript;
+use super::{
+    code_of, engine, engine_in, first, ok, pause, session, session_in, state, unfinalized,
+};
 
 fn node(cluster: &Arc<LocalCluster>, env: Env, store: &MemoryStore) -> Arc<SqlEngine> {
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    attach(SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)), store)
+    attach(engine_in(cluster, env), store)
 }
 
 #[tokio::test(start_paused = true)]
@@ -56,20 +54,48 @@ async fn a_job_closes_one_chain_and_starts_the_next_wherever_its_node_crashes() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restore_promises_to_pause_ttl_only_after_the_upgrade() {
+async fn a_restore_pauses_ttl_during_and_after_the_upgrade() {
+    let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
+    let (engine, version) = unfinalized(&cluster, ClusterVersion(2));
+    let mut root = session(&attach(engine, &store));
+    ok(&mut root, "create table t (a int primary key) with (ttl_expire_after = '1 day')").await;
+    ok(&mut root, "backup table t into '/b'").await;
+    for name in ["during", "afterwards"] {
+        let mut output = Transcript::default();
+        let restore = format!("restore from '/b' with new_table_name = {name}");
+        root.simple_query(&restore, &mut output).await.unwrap();
+        let about_ttl = output.notices.iter().find(|it| it.message.contains("TTL is paused"));
+        assert_eq!(about_ttl.map(|it| code_of(it.state)), Some("00000"));
+        version.activate(ClusterVersion::NEWEST);
+    }
+}
+
+/// The previous release adopts a job only if it can parse the stored location.
+#[tokio::test(start_paused = true)]
+async fn a_restore_during_the_upgrade_is_left_to_upgraded_nodes() {
     let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
     let version = NodeVersion::new(VersionRange::BUILD);
     version.activate(ClusterVersion(2));
-    let mut root =
-        session(&node(&cluster, Env { version: version.clone(), ..cluster.env.clone() }, &store));
-    ok(&mut root, "create table t (a int primary key) with (ttl_expire_after = '1 day')").await;
+    let env = Env { version: version.clone(), ..cluster.env.clone() };
+    let survivor = node(&cluster, env.clone(), &store);
+    resume_jobs(&survivor);
+    let mut root = session(&survivor);
+    ok(&mut root, TABLE).await;
     ok(&mut root, "backup table t into '/b'").await;
-    for (name, state) in [("during", "01000"), ("afterwards", "00000")] {
-        let mut told = Told::default();
-        let restore = format!("restore from '/b' with new_table_name = {name}");
-        root.simple_query(&restore, &mut told).await.unwrap();
-        let about_ttl = told.notices.iter().find(|it| it.message.contains("TTL is paused"));
-        assert_eq!(about_ttl.map(|it| it.state.0), Some(state));
+    ok(&mut root, "create database original").await;
+    ok(&mut root, "create database copied template original").await;
+    store.state().latency_ms = 500;
+    for (name, is_reserved) in [("during", true), ("afterwards", false)] {
+        let life = Arc::new(CrashableScope::default());
+        let mortal = node(&cluster, Env { tasks: life.clone(), ..env.clone() }, &store);
+        let restore = format!("restore from '/b' with new_table_name = {name}, detached");
+        ok(&mut session(&mortal), &restore).await;
+        life.crash();
+        let records = stored(&survivor, &sql_schema::keys::backup_state(b's', &[])).await;
+        assert_eq!(records.len(), 1);
+        assert_eq!(records[0].windows(11).any(|it| it == b"upgraded:/b"), is_reserved);
+        comes_to(&mut root, "succeeded").await;
+        assert_eq!(first(&mut root, &format!("select count(*) from {name}")).await, "150");
         version.activate(ClusterVersion::NEWEST);
     }
 }
@@ -79,10 +105,8 @@ async fn settings_schedules_and_closing_increments_wait_for_cluster_version_3() 
     let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
     // A new cluster's clock starts in the past of an older one's.
     let mut others = vec![new_cluster(&store).1, new_cluster(&store).1];
-    let version = NodeVersion::new(VersionRange::BUILD);
-    version.activate(ClusterVersion(2));
-    let mut root =
-        session(&node(&cluster, Env { version: version.clone(), ..cluster.env.clone() }, &store));
+    let (engine, version) = unfinalized(&cluster, ClusterVersion(2));
+    let mut root = session(&attach(engine, &store));
     ok(&mut root, "alter system set work_mem = '9MB'").await;
     ok(&mut root, "create schedule s recurring '@yearly' as select 'a scheduled text'").await;
     ok(&mut root, TABLE).await;
@@ -121,7 +145,7 @@ async fn a_database_brings_its_schedules_and_their_roles_but_no_secret() {
     ok(&mut root, schedules).await;
     assert_eq!(kinds(&mut root, backup).await, ["incremental"]);
     ok(&mut root, "create database copy template defaultdb").await;
-    assert_eq!(ok(&mut enter(&engine, "copy").await, "show schedules").await, ["SHOW"]);
+    assert_eq!(ok(&mut session_in(&engine, "copy").await, "show schedules").await, ["SHOW"]);
 
     let (engine, mut other) = new_cluster(&store);
     resume_jobs(&engine);

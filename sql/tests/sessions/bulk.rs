@@ -1,17 +1,15 @@
 //! Tests COPY and the request counts of bulk statements.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kv::keys::Space;
 use sql::error::SqlError;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql::session::{Session, SqlEngine, Step};
-use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
+use sql::session::Session;
+use txn::db::Config;
+use txn_testing::LocalCluster;
 
-use crate::told::Told;
-use crate::{engine, ok, run, session};
+use crate::transcript::Transcript;
+use crate::{code_of, configured, copy_chunks, engine, ok, pause, session};
 
 struct World {
     cluster: Arc<LocalCluster>,
@@ -25,12 +23,8 @@ impl World {
         World { cluster, session }
     }
 
-    async fn run(&mut self, text: &str) -> Result<Vec<String>, SqlError> {
-        run(&mut self.session, text).await
-    }
-
     async fn ok(&mut self, text: &str) -> Vec<String> {
-        self.run(text).await.unwrap_or_else(|error| panic!("{text}: {error} {:?}", error.detail))
+        ok(&mut self.session, text).await
     }
 
     /// Counts the batch requests that a statement sends.
@@ -42,14 +36,8 @@ impl World {
 
     /// COPY of lines, each a message of its own.
     async fn copy(&mut self, command: &str, lines: &[String]) -> Result<Vec<String>, SqlError> {
-        let mut told = Told::default();
-        let step = self.session.simple_query(command, &mut told).await?;
-        assert!(matches!(step, Step::CopyIn { .. }));
-        for line in lines {
-            self.session.copy_data(format!("{line}\n").as_bytes()).await?;
-        }
-        self.session.copy_done(&mut told).await?;
-        Ok(told.lines)
+        let chunks: Vec<_> = lines.iter().map(|line| format!("{line}\n")).collect();
+        Ok(copy_chunks(&mut self.session, command, &chunks).await?.lines)
     }
 }
 
@@ -62,8 +50,7 @@ fn lines(numbers: impl Iterator<Item = u32>) -> Vec<String> {
 async fn a_block_of_single_rows_may_be_larger_than_its_buffer() {
     let cluster = LocalCluster::new();
     let config = Config { flush_keys: 20, max_buffer_keys: 50, ..Config::default() };
-    let db = Db::new(cluster.env.clone(), cluster.clone(), config);
-    let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
+    let engine = configured(&cluster, config);
     let mut session = session(&engine);
     ok(&mut session, "create table t (id int primary key)").await;
     ok(&mut session, "begin").await;
@@ -75,7 +62,7 @@ async fn a_block_of_single_rows_may_be_larger_than_its_buffer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_statement_sends_a_request_a_row() {
+async fn no_statement_sends_a_request_per_row() {
     let mut world = World::new();
     world.ok("create table t (id int primary key, n int unique, c int)").await;
     world.ok("create index t_c on t (c)").await;
@@ -102,7 +89,7 @@ async fn no_statement_sends_a_request_a_row() {
     world.ok("create table h (a int, b int)").await;
     // With a cached descriptor, inserting into a table without a primary key needs no read.
     world.ok("insert into h values (1, 2)").await;
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     assert_eq!(world.requests_of("insert into h values (1, 2)").await, 1, "the commit");
     for text in [
         "truncate h",
@@ -118,19 +105,19 @@ async fn no_statement_sends_a_request_a_row() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn copy_inserts_in_portions_and_names_the_line_that_fails() {
+async fn copy_inserts_in_batches_and_names_the_failing_line() {
     let mut world = World::new();
     world.ok("create table t (a int primary key, b int)").await;
     let before = world.cluster.sent().len();
-    let told = world.copy("copy t from stdin", &lines(1..=2_500)).await.unwrap();
-    assert_eq!(told, ["COPY 2500"]);
+    let output = world.copy("copy t from stdin", &lines(1..=2_500)).await.unwrap();
+    assert_eq!(output, ["COPY 2500"]);
     let requests = world.cluster.sent().len() - before;
     assert!(requests < 30, "{requests}");
     let failure = async |world: &mut World, lines: &[String]| {
         let error = world.copy("copy t from stdin", lines).await.unwrap_err();
         world.session.copy_fail(error.clone());
         let context = error.object.and_then(|object| object.context).unwrap_or_default();
-        (error.state.0, error.detail.unwrap_or_default(), context)
+        (code_of(error.state), error.detail.unwrap_or_default(), context)
     };
     // Duplicate an existing row, then a row of the input.
     let (state, detail, context) = failure(&mut world, &lines((3_001..4_200).chain([7]))).await;
@@ -158,14 +145,14 @@ async fn copy_after_truncate_in_one_transaction() {
     world.ok("begin; truncate table t").await;
     world.copy("copy t from stdin with (freeze on)", &lines(600..=2_000)).await.unwrap();
     world.ok("commit").await;
-    let told = world.ok("select count(*) from t; select min(a) from t").await;
-    assert_eq!(told, ["1401", "SELECT 1", "600", "SELECT 1"]);
+    let output = world.ok("select count(*) from t; select min(a) from t").await;
+    assert_eq!(output, ["1401", "SELECT 1", "600", "SELECT 1"]);
 }
 
 /// A standalone full-table DELETE writes one range tombstone per index, in either protocol.
 /// Otherwise it deletes row by row.
 #[tokio::test(start_paused = true)]
-async fn a_table_is_emptied_by_an_entry_an_index() {
+async fn truncate_writes_one_entry_per_index() {
     let cluster = LocalCluster::new();
     let engine = engine(&cluster);
     let mut session = session(&engine);
@@ -184,17 +171,17 @@ async fn a_table_is_emptied_by_an_entry_an_index() {
     session.parse("d", "delete from t", &[]).await.unwrap();
     for last in [true, false] {
         session.bind("", "d", &[]).await.unwrap();
-        let mut told = Told::default();
-        session.execute("", 0, last, &mut told).await.unwrap();
+        let mut output = Transcript::default();
+        session.execute("", 0, last, &mut output).await.unwrap();
         if !last {
             session.parse("", "select count(*) from t", &[]).await.unwrap();
             session.bind("", "", &[]).await.unwrap();
-            session.execute("", 0, true, &mut told).await.unwrap();
+            session.execute("", 0, true, &mut output).await.unwrap();
         }
         session.sync().await.unwrap();
         let expected: &[&str] =
             if last { &["DELETE 1500"] } else { &["DELETE 1500", "0", "SELECT 1"] };
-        assert_eq!(told.lines, expected);
+        assert_eq!(output.lines, expected);
         erased(4);
         ok(&mut session, fill).await;
     }
@@ -212,7 +199,7 @@ async fn a_table_is_emptied_by_an_entry_an_index() {
     let mut other = crate::session(&engine);
     ok(&mut other, "begin; select a from t where a = 1400 for key share").await;
     let deleting = tokio::spawn(async move { (ok(&mut session, "delete from t").await, session) });
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    pause(2_000).await;
     assert!(!deleting.is_finished());
     ok(&mut other, "commit").await;
     let (deleted, mut session) = deleting.await.unwrap();

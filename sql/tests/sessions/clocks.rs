@@ -6,15 +6,12 @@ use std::time::Duration;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use kv::clock::{Clock, TimeSource};
 use kv::ids::NodeId;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine};
 use txn::Env;
-use txn::db::{Config, Db};
-use txn::testing::{FaultTrigger, LocalCluster, MAX_OFFSET, SendFault};
+use txn_testing::{FaultTrigger, LocalCluster, MAX_OFFSET, SendFault};
 
 use super::jobs::youngest;
-use super::schema::pause;
-use super::{engine, ok, run, session, state};
+use super::{code_of, engine, engine_in, ok, pause, run, session, state};
 
 /// Four fifths of the maximum offset behind another clock.
 struct Behind(Clock);
@@ -37,8 +34,7 @@ impl TimeSource for Behind {
 fn node_behind(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
     let clock = Clock::new(Arc::new(Behind(cluster.env.clock.clone())), MAX_OFFSET);
     let env = Env { node_id: NodeId(2), clock, ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES))
+    engine_in(cluster, env)
 }
 
 /// Opens a session on a node with a slow clock.
@@ -187,7 +183,7 @@ async fn change_beside(commit: impl AsyncFn(&Arc<LocalCluster>, LocalBoxFuture<'
             let (mut changer, mut refusal) = (behind(&cluster), None);
             ok(&mut changer, &format!("set default_transaction_isolation = '{level}'")).await;
             let changed = async {
-                refusal = run(&mut changer, change).await.err().map(|error| error.state.0)
+                refusal = run(&mut changer, change).await.err().map(|error| code_of(error.state))
             };
             let made = commit(&cluster, Box::pin(changed)).await;
             let (condition, expected) = match outcome {
@@ -283,7 +279,7 @@ async fn a_lease_is_not_given_up_below_the_reads_of_its_transaction() {
 
 /// An advisory lock's new holder sees the previous holder's writes.
 #[tokio::test(start_paused = true)]
-async fn who_has_waited_for_a_lock_sees_what_was_committed_meanwhile() {
+async fn a_lock_waiter_sees_commits_made_during_its_wait() {
     let cluster = LocalCluster::new();
     tables(&cluster, 1).await;
     let (mut other, mut behind) = (session(&engine(&cluster)), behind(&cluster));

@@ -3,15 +3,11 @@
 use std::cell::Cell;
 
 use sql::session::{Session, resume_jobs};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::jobs::{agrees, begin, comes_to, on_mortal_node, write, youngest};
-use super::schema::{large, lock_row, pause};
-use super::{engine, ok, session, state};
-
-async fn first(session: &mut Session, text: &str) -> String {
-    ok(session, text).await.swap_remove(0)
-}
+use super::schema::{large, lock_row};
+use super::{engine, first, new_session, ok, pause, session, state};
 
 /// Returns the table's column and index definitions.
 async fn shape(session: &mut Session) -> Vec<String> {
@@ -22,7 +18,7 @@ async fn shape(session: &mut Session) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_node_goes_on_where_a_filler_has_died() {
+async fn another_node_resumes_a_column_backfill_after_a_crash() {
     let cases = [
         ("alter table t alter b type numeric", "pg_typeof(b) = 'numeric'::regtype and b >= 0"),
         ("alter table t alter c type bytea using decode(md5(c), 'hex')", "length(c) = 16"),
@@ -100,7 +96,7 @@ async fn a_row_keeps_the_default_that_it_has_got_first() {
 
 #[tokio::test(start_paused = true)]
 async fn a_column_that_cannot_be_filled_leaves_nothing() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     large(&mut one).await;
     ok(&mut one, "alter table t add unique (c), alter b set not null, add j json").await;
     let before = shape(&mut one).await;
@@ -135,7 +131,7 @@ async fn a_column_that_cannot_be_filled_leaves_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_view_that_comes_meanwhile_keeps_its_columns_type() {
+async fn a_concurrent_view_prevents_a_type_change() {
     let cluster = LocalCluster::new();
     let here = engine(&cluster);
     let mut one = session(&here);
@@ -145,14 +141,14 @@ async fn a_view_that_comes_meanwhile_keeps_its_columns_type() {
     pause(1_000).await;
     ok(&mut one, "create view v as select b + 1 as n from t").await;
     drop(lock);
-    assert_eq!(client.await.unwrap().unwrap_err().state.0, "0A000");
+    assert_eq!(client.await.unwrap().unwrap_err().state.as_str(), "0A000");
     assert_eq!(first(&mut one, "select max(n) from v").await, "700");
 }
 
 /// Each change uses a new stored column ID, while rows retain the earlier values.
 #[tokio::test(start_paused = true)]
 async fn a_column_changes_its_type_again_and_again() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     large(&mut one).await;
     ok(&mut one, "create index by_job on t (b desc); comment on column t.b is 'kept'").await;
     for change in [
@@ -172,7 +168,7 @@ async fn a_column_changes_its_type_again_and_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn integers_get_wider_where_they_lie() {
+async fn integers_are_widened_in_place() {
     let cluster = LocalCluster::new();
     let mut one = session(&engine(&cluster));
     large(&mut one).await;
@@ -204,7 +200,7 @@ async fn integers_get_wider_where_they_lie() {
 
 #[tokio::test(start_paused = true)]
 async fn a_view_over_a_function_survives_changes_of_its_row_type() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     let schema = "create type pair as (x int, y int);
         create table t as select array[(7, 8)::pair] pairs;
         create view numbered as select n from t, unnest(pairs) with ordinality u (a, b, n);

@@ -6,17 +6,11 @@ use super::*;
 
 /// A COPY FROM STDIN with its data.
 async fn copy_in(session: &mut Session, text: &str, data: &str) -> Result<Vec<String>, SqlError> {
-    let mut told = Told::default();
-    let step = session.simple_query(text, &mut told).await?;
-    assert!(matches!(step, Step::CopyIn { .. }));
-    session.copy_data(data.as_bytes()).await?;
-    session.copy_done(&mut told).await?;
-    Ok(told.lines)
+    Ok(copy_chunks(session, text, &[data]).await?.lines)
 }
 
 async fn filled() -> Session {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table cf (a int primary key, b text, c text)").await;
     let options = "format csv, force_not_null (b), force_null (c)";
     let data = "1,,\n2,\"\",\"\"\n3,x,\"x\"\n";
@@ -77,7 +71,7 @@ async fn a_header_must_match_where_it_is_asked_for() {
     ] {
         let text = format!("copy cf from stdin (format csv, header match{options})");
         let error = copy_in(&mut session, &text, &format!("{header}\n9,2,3\n")).await.unwrap_err();
-        assert_eq!((error.state.0, error.message), ("22P04", message));
+        assert_eq!((error.state.as_str(), error.message), ("22P04", message));
     }
 }
 
@@ -134,11 +128,14 @@ async fn options_that_do_not_fit_are_refused() {
         ),
     ] {
         let error = run(&mut session, &format!("copy cf {text}")).await.unwrap_err();
-        assert_eq!((error.state.0, error.message.as_str()), (state, message), "{text}");
+        assert_eq!((error.state.as_str(), error.message.as_str()), (state, message), "{text}");
     }
     let query = "copy (select 1 as x) to stdout (format csv, force_quote (y))";
     let error = run(&mut session, query).await.unwrap_err();
-    assert_eq!((error.state.0, error.message.as_str()), ("42703", "column \"y\" does not exist"));
+    assert_eq!(
+        (error.state.as_str(), error.message.as_str()),
+        ("42703", "column \"y\" does not exist")
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,13 +148,13 @@ async fn names_are_looked_up() {
     let insert = "insert into names values (2, $1, $2)";
     session.parse("i", insert, &[]).await.unwrap();
     session.bind("", "i", &[text("names"), text("{names}")]).await.unwrap();
-    session.execute("", 0, true, &mut Told::default()).await.unwrap();
+    session.execute("", 0, true, &mut Transcript::default()).await.unwrap();
     let expected = ["1\tcf\t{cf,pg_class,NULL}", "2\tnames\t{names}", "COPY 2"];
     assert_eq!(ok(&mut session, "copy (select * from names order by a) to stdout").await, expected);
     let error =
         copy_in(&mut session, "copy names from stdin", "3\tno_such\t{}\n").await.unwrap_err();
     assert_eq!(
-        (error.state.0, error.message.as_str()),
+        (error.state.as_str(), error.message.as_str()),
         ("42P01", "relation \"no_such\" does not exist")
     );
 }
@@ -171,47 +168,46 @@ const BINARY: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\
 
 #[tokio::test(start_paused = true)]
 async fn the_binary_form_is_postgresqls_however_it_is_cut() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table cb (a int4, b text, c int8, d int2[])").await;
     for size in [1, 7, BINARY.len()] {
-        let mut told = Told::default();
+        let mut output = Transcript::default();
         let text = "copy cb from stdin (format binary)";
-        let step = session.simple_query(text, &mut told).await.unwrap();
+        let step = session.simple_query(text, &mut output).await.unwrap();
         assert!(matches!(step, Step::CopyIn { format: CopyFormat::Binary, columns: 4 }));
         for piece in BINARY.chunks(size) {
             session.copy_data(piece).await.unwrap();
         }
-        session.copy_done(&mut told).await.unwrap();
-        assert_eq!(told.lines, ["COPY 1"]);
+        session.copy_done(&mut output).await.unwrap();
+        assert_eq!(output.lines, ["COPY 1"]);
     }
     let rows = ok(&mut session, "select a, b, c, d from cb").await;
     let row = "1,ab,,{1,NULL}";
     assert_eq!(rows, [row, row, row, "SELECT 3"]);
-    let mut told = Told::default();
+    let mut output = Transcript::default();
     session
-        .simple_query("copy (select * from cb limit 1) to stdout binary", &mut told)
+        .simple_query("copy (select * from cb limit 1) to stdout binary", &mut output)
         .await
         .unwrap();
-    assert_eq!(told.copied, BINARY);
+    assert_eq!(output.copied, BINARY);
     for (data, state) in [
         (&b"1\tab\t\\N\t{1}\n"[..], "22P04"),
         (&BINARY[..BINARY.len() - 9], "22P04"),
         (&[&BINARY[..19], b"\0\x01\0\0\0\0"].concat(), "22P04"),
         (&[&BINARY[..21], b"\0\0\0\x01\0"].concat(), "22P04"),
     ] {
-        let mut told = Told::default();
-        session.simple_query("copy cb from stdin binary", &mut told).await.unwrap();
+        let mut output = Transcript::default();
+        session.simple_query("copy cb from stdin binary", &mut output).await.unwrap();
         let error = match session.copy_data(data).await {
-            Ok(()) => session.copy_done(&mut told).await.map(|_| ()),
+            Ok(()) => session.copy_done(&mut output).await.map(|_| ()),
             error => error,
         };
-        assert_eq!(error.unwrap_err().state.0, state);
+        assert_eq!(error.unwrap_err().state.as_str(), state);
     }
     let error = session
-        .simple_query("copy cb to stdout (format binary, null 'x')", &mut Told::default())
+        .simple_query("copy cb to stdout (format binary, null 'x')", &mut Transcript::default())
         .await;
-    assert_eq!(error.map(|_| ()).unwrap_err().state.0, "42601");
+    assert_eq!(error.map(|_| ()).unwrap_err().state.as_str(), "42601");
 }
 
 #[tokio::test(start_paused = true)]
@@ -227,14 +223,14 @@ async fn only_rows_that_satisfy_a_condition_are_taken() {
     let copy = "copy cf (a) from stdin where 10 / a < 1";
     for (data, state, line) in [("20\n0\n", "22012", 2), ("1\n2\n11\n", "23505", 3)] {
         let error = copy_in(&mut session, copy, data).await.unwrap_err();
-        assert_eq!(error.state.0, state);
+        assert_eq!(error.state.as_str(), state);
         assert!(format!("{error:?}").contains(&format!("COPY cf, line {line}")), "{error:?}");
     }
 }
 
 /// The ENCODING option converts data in both directions.
 #[tokio::test(start_paused = true)]
-async fn lines_are_in_the_encoding_that_is_said() {
+async fn lines_use_the_specified_encoding() {
     let mut session = filled().await;
     // The two bytes of an ä are two letters in Latin-1.
     copy_in(&mut session, "copy cf (a, b) from stdin (encoding 'latin1')", "9\tä\n").await.unwrap();
@@ -243,7 +239,7 @@ async fn lines_are_in_the_encoding_that_is_said() {
     assert_eq!(ok(&mut session, back).await[0], "ä");
     for (encoding, state) in [("latin1", "22P05"), ("sjis", "0A000"), ("none", "22023")] {
         let copy = format!("copy (select '€') to stdout (encoding '{encoding}')");
-        let error = session.simple_query(&copy, &mut Told::default()).await.unwrap_err();
-        assert_eq!(error.state.0, state);
+        let error = session.simple_query(&copy, &mut Transcript::default()).await.unwrap_err();
+        assert_eq!(error.state.as_str(), state);
     }
 }

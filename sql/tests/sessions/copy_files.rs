@@ -5,19 +5,15 @@ use super::*;
 const CSV: &str = "(format csv, header)";
 
 async fn people() -> Session {
-    let mut session = session(&engine(&LocalCluster::new()));
+    let mut session = new_session();
     ok(&mut session, "create table people (id int not null, name varchar(9), joined date)").await;
     session
 }
 
 /// Sends the data one byte per message, so that every boundary is tried.
 async fn load(session: &mut Session, options: &str, data: &[u8]) -> Result<(), SqlError> {
-    let mut told = Told::default();
-    session.simple_query(&format!("copy people from stdin {options}"), &mut told).await?;
-    for byte in data {
-        session.copy_data(&[*byte]).await?;
-    }
-    session.copy_done(&mut told).await.map(drop)
+    let bytes: Vec<_> = data.chunks(1).collect();
+    copy_chunks(session, &format!("copy people from stdin {options}"), &bytes).await.map(drop)
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,10 +57,13 @@ async fn an_error_names_the_line_the_column_and_the_likely_cause() {
         let error = load(&mut session, options, data).await.unwrap_err();
         assert!(error.hint.as_deref().unwrap_or("").contains(hint), "{error:?}");
         let context = error.object.and_then(|object| object.context).unwrap();
-        assert_eq!((error.state.0, context), (state, format!("COPY people, line {position}")));
+        assert_eq!(
+            (error.state.as_str(), context),
+            (state, format!("COPY people, line {position}"))
+        );
     }
     for data in [&b""[..], b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\xff\xffmore"] {
-        assert_eq!(load(&mut session, "binary", data).await.unwrap_err().state.0, "22P04");
+        assert_eq!(load(&mut session, "binary", data).await.unwrap_err().state.as_str(), "22P04");
     }
     assert_eq!(ok(&mut session, "select count(*) from people").await[0], "0");
 }

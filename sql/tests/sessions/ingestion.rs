@@ -6,7 +6,6 @@ use sql::session::resume_jobs;
 use txn::db::TxnOptions;
 
 use super::jobs::{comes_to, on_mortal_node, youngest};
-use super::schema::pause;
 use super::*;
 
 const TABLES: &str = "create table p (id int primary key); insert into p values (0), (1), (2);
@@ -24,7 +23,11 @@ pub(super) async fn ingested(cluster: &Arc<LocalCluster>) -> usize {
     let mut txn = db(cluster).begin(TxnOptions::default());
     let tables =
         sql_schema::store::descriptors_of(&mut txn, DatabaseId::FIRST).await.expect("reads");
-    let table = tables.iter().find(|table| table.name == "t").expect("a table");
+    let table = tables
+        .iter()
+        .find(|table| table.name == "t")
+        .and_then(|it| it.relation())
+        .expect("a table");
     assert_eq!(table.layout.change_logs, []);
     table.indexes.iter().filter(|index| index.id.0 >= table.next_index).count()
 }
@@ -36,19 +39,15 @@ async fn keys(cluster: &Arc<LocalCluster>) -> usize {
 }
 
 async fn count(session: &mut Session) -> String {
-    ok(session, "select count(*) from t").await.swap_remove(0)
+    first(session, "select count(*) from t").await
 }
 
 /// Runs a statement. `copy` loads 150 rows and then the lines that follow the word.
 async fn step(session: &mut Session, text: &str) -> Result<Vec<String>, SqlError> {
     let Some(more) = text.strip_prefix("copy") else { return run(session, text).await };
-    let mut told = Told::default();
-    session.simple_query("copy t from stdin (format csv, header)", &mut told).await?;
     let rows: String = (1..=150).map(|a| format!("{a},-{a},{}\n", a % 3)).collect();
-    session.copy_data(format!("a,b,c\n{rows}").as_bytes()).await?;
-    session.copy_data(more.trim().replace(' ', "\n").as_bytes()).await?;
-    session.copy_done(&mut told).await?;
-    Ok(told.lines)
+    let chunks = [format!("a,b,c\n{rows}"), more.trim().replace(' ', "\n")];
+    Ok(copy_chunks(session, "copy t from stdin (format csv, header)", &chunks).await?.lines)
 }
 
 /// Scripts, with the number of indexes that they leave ingested.
@@ -84,15 +83,15 @@ async fn ingestion_gives_the_same_rows_and_errors_as_intents() {
             let cluster = LocalCluster::new();
             let mut one = session(&engine(&cluster));
             ok(&mut one, &format!("{TABLES}; set ingest_threshold = {threshold}")).await;
-            let mut told = Vec::new();
+            let mut output = Vec::new();
             let all =
                 format!("{script}; table t; select a from t where b = -77").replace("FILL", FILL);
             for text in all.split(';') {
-                told.push(step(&mut one, text.trim()).await);
+                output.push(step(&mut one, text.trim()).await);
             }
-            assert_eq!(ingested(&cluster).await, expected, "{script}: {told:?}");
+            assert_eq!(ingested(&cluster).await, expected, "{script}: {output:?}");
             pause(17_000).await;
-            results.push((told, keys(&cluster).await));
+            results.push((output, keys(&cluster).await));
         }
         assert_eq!(results[0], results[1], "{script}");
     }

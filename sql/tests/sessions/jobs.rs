@@ -4,26 +4,21 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use sql::error::SqlError;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, resume_jobs};
 use tokio::task::JoinHandle;
-use txn::Env;
-use txn::db::{Config, Db};
-use txn::testing::{CrashableScope, LocalCluster};
+use txn_testing::{CrashableScope, LocalCluster};
 
-use super::schema::{large, lock_row, pause};
-use super::{engine, ok, run, session};
+use super::schema::{large, lock_row};
+use super::{code_of, crashable, engine, new_session, ok, pause, rows, run, session};
 
 /// A node that can crash, and a statement that runs there.
 pub(super) fn on_mortal_node(
     cluster: &Arc<LocalCluster>,
     text: &'static str,
 ) -> Arc<CrashableScope> {
-    let life = Arc::new(CrashableScope::default());
-    let env = Env { tasks: life.clone(), ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut session = session(&SqlEngine::new(db, env.clone(), Memory::new(DEFAULT_NODE_BYTES)));
-    env.tasks.spawn("client", Box::pin(async move { drop(run(&mut session, text).await) }));
+    let (engine, life) = crashable(cluster);
+    let mut session = session(&engine);
+    engine.env.tasks.spawn("client", Box::pin(async move { drop(run(&mut session, text).await) }));
     life
 }
 
@@ -91,7 +86,7 @@ pub(super) async fn write(engine: &Arc<SqlEngine>, stop: &Cell<bool>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_node_goes_on_where_a_builder_has_died() {
+async fn another_node_resumes_an_index_build_after_a_crash() {
     let cases = [
         ("create index by_job on t (b)", "b between 0 and 9999", "b + 0 >= 0"),
         ("create unique index by_job on t (upper(c))", "upper(c) between 'X' and 'Y'", "c >= 'x'"),
@@ -153,24 +148,27 @@ async fn a_job_is_paused_resumed_and_canceled() {
             paused.1 == "paused" && youngest(&mut one).await == paused && !client.is_finished()
         );
         ok(&mut one, &format!("{end} job {id}")).await;
-        let told = client.await.unwrap().map_err(|error| error.state.0);
+        let output = client.await.unwrap().map_err(|error| code_of(error.state));
         let (status, expected) = match end {
             "resume" => ("succeeded", Ok(vec!["CREATE INDEX".to_owned()])),
             _ => ("canceled", Err("57014")),
         };
-        assert_eq!((told, youngest(&mut one).await.1.as_str()), (expected, status));
-        assert_eq!(run(&mut one, &format!("pause job {id}")).await.unwrap_err().state.0, "55000");
+        assert_eq!((output, youngest(&mut one).await.1.as_str()), (expected, status));
+        assert_eq!(
+            run(&mut one, &format!("pause job {id}")).await.unwrap_err().state.as_str(),
+            "55000"
+        );
         assert_eq!(ok(&mut one, &format!("show job {id}")).await.len(), 2);
     }
     agrees(&mut one, "b between 0 and 9999", "b + 0 >= 0").await;
     ok(&mut one, "create table j (); create role other; set role other").await;
     assert_eq!(ok(&mut one, "show jobs").await, ["SHOW"]);
-    assert_eq!(run(&mut one, "cancel job 1").await.unwrap_err().state.0, "42704");
+    assert_eq!(run(&mut one, "cancel job 1").await.unwrap_err().state.as_str(), "42704");
 }
 
 /// Deleting a duplicate ahead of the backfill must keep the already indexed row's entry.
 #[tokio::test(start_paused = true)]
-async fn a_duplicate_that_goes_takes_no_other_rows_entry_along() {
+async fn deleting_a_duplicate_keeps_the_other_rows_index_entry() {
     let cluster = LocalCluster::new();
     let here = engine(&cluster);
     let mut one = session(&here);
@@ -180,7 +178,7 @@ async fn a_duplicate_that_goes_takes_no_other_rows_entry_along() {
     let client = begin(&here, "create unique index by_job on t (c)");
     pause(1_000).await;
     assert_eq!(
-        run(&mut one, "update t set a = -1 where a = 1393").await.unwrap_err().state.0,
+        run(&mut one, "update t set a = -1 where a = 1393").await.unwrap_err().state.as_str(),
         "23505"
     );
     ok(&mut one, "delete from t where a in (1391, 1393); update t set c = 'x' where a = 1392")
@@ -205,7 +203,7 @@ async fn columns_come_go_and_change_beside_writers_and_a_job() {
         ok(&mut one, "alter table t add e text not null default 'e'").await;
         ok(&mut one, "alter table t drop d").await;
         assert_eq!(
-            run(&mut one, "alter table t alter b type bigint").await.unwrap_err().state.0,
+            run(&mut one, "alter table t alter b type bigint").await.unwrap_err().state.as_str(),
             "55006"
         );
         drop(lock);
@@ -220,16 +218,12 @@ async fn columns_come_go_and_change_beside_writers_and_a_job() {
 
 /// Whether the table has a constraint of this name, and whether that is valid.
 async fn validity(session: &mut Session, name: &str) -> Vec<String> {
-    let mut lines =
-        ok(session, &format!("select convalidated from pg_constraint where conname = '{name}'"))
-            .await;
-    lines.pop();
-    lines
+    rows(session, &format!("select convalidated from pg_constraint where conname = '{name}'")).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_constraint_that_a_row_violates_is_not_added() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     large(&mut one).await;
     ok(&mut one, "create table p as select g as b from generate_series(0, 699) g; alter table p add primary key (b)").await;
     ok(&mut one, "update t set b = 700 where a = 1399; update t set b = null where a = 3").await;
@@ -237,13 +231,13 @@ async fn a_constraint_that_a_row_violates_is_not_added() {
         let error =
             run(&mut one, &format!("alter table t add constraint k {what}")).await.unwrap_err();
         assert_eq!(
-            (error.state.0, error.object.and_then(|of| of.constraint).as_deref()),
+            (error.state.as_str(), error.object.and_then(|of| of.constraint).as_deref()),
             (state, Some("k"))
         );
         assert!(validity(&mut one, "k").await.is_empty() && youngest(&mut one).await.1 == "failed");
         ok(&mut one, &format!("alter table t add constraint k {what} not valid")).await;
         assert_eq!(
-            run(&mut one, "alter table t validate constraint k").await.unwrap_err().state.0,
+            run(&mut one, "alter table t validate constraint k").await.unwrap_err().state.as_str(),
             state
         );
         assert_eq!(validity(&mut one, "k").await, ["f"]);
@@ -271,9 +265,12 @@ async fn a_validation_goes_on_after_a_crash_and_keeps_its_table_as_it_is() {
     validator.crash();
     let (_, status, rows) = youngest(&mut one).await;
     assert_eq!((status.as_str(), rows), ("running", 500));
-    assert_eq!(run(&mut one, "insert into t values (0, -1)").await.unwrap_err().state.0, "23514");
     assert_eq!(
-        run(&mut one, "alter table t drop constraint k").await.unwrap_err().state.0,
+        run(&mut one, "insert into t values (0, -1)").await.unwrap_err().state.as_str(),
+        "23514"
+    );
+    assert_eq!(
+        run(&mut one, "alter table t drop constraint k").await.unwrap_err().state.as_str(),
         "55006"
     );
     comes_to(&mut one, "succeeded").await;
@@ -305,7 +302,7 @@ async fn a_foreign_key_is_added_under_deletes() {
             }
             pause(20).await;
         }
-        let added = client.await.unwrap().map(|_| ()).map_err(|error| error.state.0);
+        let added = client.await.unwrap().map(|_| ()).map_err(|error| code_of(error.state));
         let orphans =
             ok(&mut one, "select count(*) > 0 from t left join p using (b) where p.b is null")
                 .await;

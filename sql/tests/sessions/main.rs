@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "plays clients, on tokio's paused clock")]
 
 mod added_objects;
+mod as_of;
 mod authority;
 mod backup_chains;
 mod backups;
@@ -16,9 +17,11 @@ mod columns;
 mod copy;
 mod copy_files;
 mod copy_input;
+mod copy_lines;
 mod cursors;
 mod damage;
 mod denials;
+mod earlier_syntax;
 mod enums;
 mod explain;
 mod function_prepare;
@@ -50,9 +53,10 @@ mod snapshots;
 mod space;
 mod sql_json;
 mod statistics;
+mod support;
 mod templates;
 mod temporary;
-mod told;
+mod transcript;
 mod transitions;
 mod unblocked;
 mod upgrade;
@@ -65,51 +69,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql::error::SqlError;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, Step, TxnStatus, Value};
 use sql::types::SqlType;
-use txn::db::{Config, Db};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
-use told::Told;
+use support::*;
+use transcript::Transcript;
 
-fn db(cluster: &Arc<LocalCluster>) -> Db {
-    cluster.server().set_scan_processor(sql::scan_processor());
-    Db::new(cluster.env.clone(), cluster.clone(), Config::default())
-}
-
-fn engine(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
-    SqlEngine::new(db(cluster), cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES))
-}
-
-fn session(engine: &Arc<SqlEngine>) -> Session {
-    Session::new(engine.clone(), "postgres", "postgres", &[]).expect("opens")
-}
-
-async fn run(session: &mut Session, text: &str) -> Result<Vec<String>, SqlError> {
-    let mut told = Told::default();
-    session.simple_query(text, &mut told).await?;
-    Ok(told.lines)
-}
-
-/// Runs a text that must succeed.
-async fn ok(session: &mut Session, text: &str) -> Vec<String> {
-    run(session, text).await.unwrap_or_else(|error| panic!("{text}: {error} {:?}", error.detail))
-}
-
-/// The SQLSTATE of a text that has to fail.
-async fn state(session: &mut Session, text: &str) -> &'static str {
-    run(session, text).await.expect_err(text).state.0
-}
-
-fn text(value: &str) -> Value {
-    Value::Text(value.as_bytes().to_vec().into())
-}
+/// The server's allocator, with which statements run faster.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[tokio::test(start_paused = true)]
-async fn a_portal_gives_its_rows_in_portions() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+async fn a_portal_returns_its_rows_in_batches() {
+    let mut session = new_session();
     ok(&mut session, "create table t (a int primary key, b text)").await;
     ok(&mut session, "insert into t select g, 'x' || g from generate_series(1, 5) g").await;
     session.parse("s", "select a, b from t where a >= $1 order by a", &[]).await.unwrap();
@@ -117,58 +90,59 @@ async fn a_portal_gives_its_rows_in_portions() {
     assert_eq!(described.parameters, [SqlType::Int4]);
     assert_eq!(described.columns.unwrap().len(), 2);
     session.bind("p", "s", &[text("2")]).await.unwrap();
-    let mut told = Told::default();
-    assert_eq!(session.execute("p", 3, false, &mut told).await.unwrap(), Step::Done);
-    assert_eq!(told.lines, ["2,x2", "3,x3", "4,x4", "suspended"]);
-    let mut told = Told::default();
-    session.execute("p", 3, false, &mut told).await.unwrap();
-    assert_eq!(told.lines, ["5,x5", "SELECT 1"]);
+    let mut output = Transcript::default();
+    assert_eq!(session.execute("p", 3, false, &mut output).await.unwrap(), Step::Done);
+    assert_eq!(output.lines, ["2,x2", "3,x3", "4,x4", "suspended"]);
+    let mut output = Transcript::default();
+    session.execute("p", 3, false, &mut output).await.unwrap();
+    assert_eq!(output.lines, ["5,x5", "SELECT 1"]);
     session.sync().await.unwrap();
     assert_eq!(session.status(), TxnStatus::Idle);
     // The portal ended with its transaction, the statement lives on.
-    assert_eq!(session.execute("p", 0, false, &mut told).await.unwrap_err().state.0, "34000");
+    assert_eq!(
+        session.execute("p", 0, false, &mut output).await.unwrap_err().state.as_str(),
+        "34000"
+    );
     session.bind("", "s", &[Value::Binary(vec![0, 0, 0, 5].into())]).await.unwrap();
-    let mut told = Told::default();
-    session.execute("", 0, false, &mut told).await.unwrap();
-    assert_eq!(told.lines, ["5,x5", "SELECT 1"]);
+    let mut output = Transcript::default();
+    session.execute("", 0, false, &mut output).await.unwrap();
+    assert_eq!(output.lines, ["5,x5", "SELECT 1"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_is_one_transaction() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table t (a int primary key)").await;
     session.parse("i", "insert into t values ($1)", &[]).await.unwrap();
-    let mut told = Told::default();
+    let mut output = Transcript::default();
     for value in ["1", "2", "2"] {
         session.bind("", "i", &[text(value)]).await.unwrap();
-        if let Err(error) = session.execute("", 0, false, &mut told).await {
-            assert_eq!((value, error.state.0), ("2", "23505"));
+        if let Err(error) = session.execute("", 0, false, &mut output).await {
+            assert_eq!((value, error.state.as_str()), ("2", "23505"));
         }
     }
     session.sync().await.unwrap();
     assert_eq!(ok(&mut session, "select count(*) from t").await, ["0", "SELECT 1"]);
     session.parse("", "", &[]).await.unwrap();
     session.bind("", "", &[]).await.unwrap();
-    let mut told = Told::default();
-    session.execute("", 0, false, &mut told).await.unwrap();
-    assert_eq!(told.lines, ["empty"]);
+    let mut output = Transcript::default();
+    session.execute("", 0, false, &mut output).await.unwrap();
+    assert_eq!(output.lines, ["empty"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn copy_takes_and_gives_lines() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table t (a int primary key, b text)").await;
-    let mut told = Told::default();
-    let step = session.simple_query("copy t from stdin; select count(*) from t", &mut told).await;
+    let mut output = Transcript::default();
+    let step = session.simple_query("copy t from stdin; select count(*) from t", &mut output).await;
     assert!(matches!(step, Ok(Step::CopyIn { columns: 2, .. })));
     // Chunks need not end at line boundaries.
     for piece in ["1\to", "ne\n2\t", "\\N\n3\ta\\tb", "\n\\.\n"] {
         session.copy_data(piece.as_bytes()).await.unwrap();
     }
-    assert_eq!(session.copy_done(&mut told).await.unwrap(), Step::Done);
-    assert_eq!(told.lines, ["COPY 3", "3", "SELECT 1"]);
+    assert_eq!(session.copy_done(&mut output).await.unwrap(), Step::Done);
+    assert_eq!(output.lines, ["COPY 3", "3", "SELECT 1"]);
     assert_eq!(
         ok(&mut session, "copy (select * from t order by a) to stdout").await,
         ["1\tone", "2\t\\N", "3\ta\\tb", "COPY 3"]
@@ -177,10 +151,13 @@ async fn copy_takes_and_gives_lines() {
         ok(&mut session, "copy t (b, a) to stdout with (format csv, header)").await,
         ["b,a", "one,1", ",2", "a\tb,3", "COPY 3"]
     );
-    session.simple_query("copy t from stdin", &mut told).await.unwrap();
+    session.simple_query("copy t from stdin", &mut output).await.unwrap();
     let error = session.copy_data(b"4\tx\ty\n").await.unwrap_err();
     let context = error.object.and_then(|object| object.context);
-    assert_eq!((error.state.0, context.as_deref()), ("22P04", Some("COPY t, line 1: \"4\tx\ty\"")));
+    assert_eq!(
+        (error.state.as_str(), context.as_deref()),
+        ("22P04", Some("COPY t, line 1: \"4\tx\ty\""))
+    );
     assert_eq!(ok(&mut session, "select count(*) from t").await, ["3", "SELECT 1"]);
 }
 
@@ -199,7 +176,7 @@ async fn conflicts_are_retried_while_nobody_has_seen_anything() {
     ok(&mut one, "insert into t values (3, 1)").await;
     ok(&mut two, "insert into t values (4, 1)").await;
     ok(&mut one, "commit").await;
-    assert_eq!(run(&mut two, "commit").await.unwrap_err().state.0, "40001");
+    assert_eq!(run(&mut two, "commit").await.unwrap_err().state.as_str(), "40001");
     assert_eq!(two.status(), TxnStatus::Idle);
     // Increments of one row from many sessions all count.
     let tasks = (0..10).map(|_| {
@@ -225,10 +202,10 @@ async fn the_commit_of_a_batch_is_retried_with_its_last_statement() {
             let text = "insert into t select max(a) + 1 from t returning a";
             session.parse("", text, &[]).await?;
             session.bind("", "", &[]).await?;
-            let mut told = Told::default();
-            session.execute("", 0, true, &mut told).await?;
+            let mut output = Transcript::default();
+            session.execute("", 0, true, &mut output).await?;
             session.sync().await?;
-            Ok::<_, SqlError>(told.lines)
+            Ok::<_, SqlError>(output.lines)
         }
     });
     let mut rows = Vec::new();
@@ -246,14 +223,13 @@ async fn the_commit_of_a_batch_is_retried_with_its_last_statement() {
 #[tokio::test(start_paused = true)]
 async fn a_prepared_statement_is_planned_anew_when_what_it_names_has_changed() {
     async fn execute(session: &mut Session, name: &str) -> Result<Vec<String>, SqlError> {
-        let mut told = Told::default();
+        let mut output = Transcript::default();
         session.bind("", name, &[]).await?;
-        session.execute("", 0, false, &mut told).await?;
+        session.execute("", 0, false, &mut output).await?;
         session.sync().await?;
-        Ok(told.lines)
+        Ok(output.lines)
     }
-    let engine = engine(&LocalCluster::new());
-    let (mut one, mut two) = (session(&engine), session(&engine));
+    let (mut one, mut two) = two_sessions();
     ok(&mut one, "create table t (a int primary key, n int default 1)").await;
     ok(&mut one, "insert into t values (1, 10)").await;
     one.parse("s", "select n from t where a = 1", &[]).await.unwrap();
@@ -268,15 +244,15 @@ async fn a_prepared_statement_is_planned_anew_when_what_it_names_has_changed() {
     assert_eq!(execute(&mut one, "s").await.unwrap(), ["10", "SELECT 1"]);
     ok(&mut one, "rollback").await;
     ok(&mut two, "alter table t drop column n").await;
-    assert_eq!(execute(&mut one, "s").await.unwrap_err().state.0, "42703");
+    assert_eq!(execute(&mut one, "s").await.unwrap_err().state.as_str(), "42703");
     ok(&mut two, "alter table t add column n text default 'x'").await;
-    assert_eq!(execute(&mut one, "s").await.unwrap_err().state.0, "0A000");
+    assert_eq!(execute(&mut one, "s").await.unwrap_err().state.as_str(), "0A000");
     // Names resolve with the current search path.
     ok(&mut one, "set search_path to information_schema").await;
     one.parse("p", "select count(*) > 0 from schemata", &[]).await.unwrap();
     assert_eq!(execute(&mut one, "p").await.unwrap(), ["t", "SELECT 1"]);
     ok(&mut one, "set search_path to public").await;
-    assert_eq!(execute(&mut one, "p").await.unwrap_err().state.0, "42P01");
+    assert_eq!(execute(&mut one, "p").await.unwrap_err().state.as_str(), "42P01");
 }
 
 /// A point read in the steady state is one request: its table's descriptor is leased.
@@ -288,7 +264,7 @@ async fn a_leased_descriptor_is_not_read() {
     ok(&mut session, "create table t (a int primary key, n int)").await;
     ok(&mut session, "insert into t values (1, 10)").await;
     ok(&mut session, "select n from t where a = 1").await;
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     let before = cluster.sent().len();
     assert_eq!(ok(&mut session, "select n from t where a = 1").await, ["10", "SELECT 1"]);
     assert_eq!(cluster.sent().len() - before, 1);
@@ -297,21 +273,19 @@ async fn a_leased_descriptor_is_not_read() {
 /// A block can outlive its initial leases if its tables do not change.
 #[tokio::test(start_paused = true)]
 async fn a_block_may_stay_open_for_longer_than_a_lease() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine);
+    let mut session = new_session();
     ok(&mut session, "create table t (a int primary key)").await;
     ok(&mut session, "select * from t").await;
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     ok(&mut session, "begin; insert into t values (1)").await;
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    pause(60_000).await;
     ok(&mut session, "commit").await;
     assert_eq!(ok(&mut session, "select * from t").await, ["1", "SELECT 1"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_statement_fails_its_block() {
-    let engine = engine(&LocalCluster::new());
-    let (mut one, mut two) = (session(&engine), session(&engine));
+    let (mut one, mut two) = two_sessions();
     ok(&mut one, "create table t (a int primary key, n int)").await;
     ok(&mut one, "insert into t values (1, 0)").await;
     ok(&mut one, "begin").await;
@@ -322,14 +296,14 @@ async fn a_cancelled_statement_fails_its_block() {
         let timeout = tokio::time::timeout(Duration::from_millis(100), waits).await;
         assert!(timeout.is_err(), "it waits for the other's lock");
     }
-    assert_eq!(two.cancelled().state.0, "57014");
+    assert_eq!(two.cancelled().state.as_str(), "57014");
     assert_eq!(two.status(), TxnStatus::Failed);
     ok(&mut two, "rollback").await;
     ok(&mut one, "commit").await;
     ok(&mut two, "set statement_timeout = '50ms'").await;
     ok(&mut one, "begin; update t set n = 3 where a = 1").await;
     let error = run(&mut two, "update t set n = 2 where a = 1").await.unwrap_err();
-    assert_eq!(error.state.0, "57014");
+    assert_eq!(error.state.as_str(), "57014");
     assert_eq!(two.status(), TxnStatus::Idle);
 }
 
@@ -341,25 +315,24 @@ async fn a_cancelled_commit_ends_its_block() {
     let mut session = session(&engine);
     ok(&mut session, "create table t (a int primary key)").await;
     ok(&mut session, "select * from t").await;
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    pause(10).await;
     ok(&mut session, "begin; insert into t values (1)").await;
     // Stall writes until the lease expires, so the commit must renew it first.
     cluster.set_apply_delay(Duration::from_secs(20));
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    pause(60_000).await;
     {
         let commit = run(&mut session, "commit");
         assert!(tokio::time::timeout(Duration::from_millis(100), commit).await.is_err());
     }
-    assert_eq!(session.cancelled().state.0, "57014");
+    assert_eq!(session.cancelled().state.as_str(), "57014");
     assert_eq!(session.status(), TxnStatus::Idle);
     cluster.set_apply_delay(Duration::ZERO);
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    pause(60_000).await;
     assert_eq!(ok(&mut session, "select * from t").await, ["SELECT 0"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_session_knows_the_number_of_its_connection() {
-    let engine = engine(&LocalCluster::new());
-    let mut session = session(&engine).with_number(7);
+    let mut session = new_session().with_connection_id(7);
     assert_eq!(ok(&mut session, "select pg_backend_pid()").await, ["7", "SELECT 1"]);
 }

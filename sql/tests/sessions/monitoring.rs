@@ -1,14 +1,13 @@
 //! Statement statistics, counters, metrics, table locks and the detail of a 40001, on one node.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use sql::auth::normalize;
 use sql::session::{Session, SqlEngine};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
-use super::told::Told;
-use super::{engine, ok, run, session, state, text};
+use super::transcript::Transcript;
+use super::{engine, ok, pause, rows, run, session, state, text};
 
 /// Returns an engine with the table `t`, and an internal session, whose statements do not count.
 async fn setup() -> (Arc<SqlEngine>, Session) {
@@ -17,12 +16,6 @@ async fn setup() -> (Arc<SqlEngine>, Session) {
     ok(&mut admin, "CREATE TABLE t (id int PRIMARY KEY, n int); CREATE ROLE guest").await;
     ok(&mut admin, "INSERT INTO t SELECT g, 0 FROM generate_series(1, 100) g").await;
     (engine, admin)
-}
-
-async fn rows(session: &mut Session, query: &str) -> Vec<String> {
-    let mut lines = ok(session, query).await;
-    lines.pop();
-    lines
 }
 
 #[test]
@@ -43,14 +36,14 @@ fn normalization_removes_every_literal() {
 #[tokio::test(start_paused = true)]
 async fn statements_are_grouped_across_literals_and_protocols() {
     let (engine, mut admin) = setup().await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     ok(&mut admin, "CREATE EXTENSION pg_stat_statements").await;
     for id in [1, 2, -3] {
         ok(&mut client, &format!("SELECT n FROM t WHERE id = {id}")).await;
     }
     client.parse("s", "select n from t where id=$1", &[]).await.unwrap();
     client.bind("", "s", &[text("4")]).await.unwrap();
-    client.execute("", 0, true, &mut Told::default()).await.unwrap();
+    client.execute("", 0, true, &mut Transcript::default()).await.unwrap();
     ok(&mut client, "EXECUTE s(5)").await;
     state(&mut client, "SELECT 1 / 0").await;
     assert_eq!(
@@ -75,7 +68,7 @@ async fn statements_are_grouped_across_literals_and_protocols() {
 #[tokio::test(start_paused = true)]
 async fn the_statements_function_can_omit_the_text() {
     let (engine, mut admin) = setup().await;
-    ok(&mut session(&engine).with_number(1), "SELECT 1").await;
+    ok(&mut session(&engine).with_connection_id(1), "SELECT 1").await;
     let query = |argument| {
         format!("SELECT calls, length(s.query) IS NULL FROM pg_stat_statements({argument}) s")
     };
@@ -90,7 +83,7 @@ async fn the_statements_function_can_omit_the_text() {
 #[tokio::test(start_paused = true)]
 async fn other_roles_statements_need_pg_monitor() {
     let (engine, mut guest) = setup().await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     ok(&mut client, "SELECT hmac('text', 'secret', 'md5')").await;
     ok(&mut guest, "SET ROLE guest").await;
     let queries =
@@ -116,7 +109,7 @@ async fn other_roles_statements_need_pg_monitor() {
 async fn tables_and_databases_count_their_use() {
     let (engine, mut admin) = setup().await;
     ok(&mut admin, "SELECT pg_stat_reset()").await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     for statement in [
         "SELECT * FROM t WHERE n = 1",
         "SET scan_pushdown = always; SELECT sum(n) FROM t",
@@ -142,7 +135,7 @@ async fn a_conflict_names_what_the_role_may_read() {
     let read =
         "CREATE FUNCTION peek() RETURNS bigint SECURITY DEFINER RETURN (SELECT sum(n) FROM t)";
     ok(&mut admin, read).await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     ok(&mut client, "SET ROLE guest").await;
     for (change, shown) in [
         ("GRANT INSERT ON t TO guest", ""),
@@ -158,7 +151,7 @@ async fn a_conflict_names_what_the_role_may_read() {
         ok(&mut admin, "UPDATE t SET n = (SELECT count(*) FROM t) WHERE id = 7").await;
         let error = run(&mut client, "INSERT INTO t VALUES (0); COMMIT").await.unwrap_err();
         let expected = format!("a concurrent transaction changed data that was read{shown}");
-        assert_eq!((error.state.0, error.detail), ("40001", Some(expected)));
+        assert_eq!((error.state.as_str(), error.detail), ("40001", Some(expected)));
         assert_eq!(error.object.unwrap().table.is_none(), shown.is_empty());
         ok(&mut client, "ROLLBACK").await;
     }
@@ -168,17 +161,17 @@ async fn a_conflict_names_what_the_role_may_read() {
 #[tokio::test(start_paused = true)]
 async fn automatic_retries_are_not_errors() {
     let (engine, mut admin) = setup().await;
-    let mut client = session(&engine).with_number(1);
+    let mut client = session(&engine).with_connection_id(1);
     for retried in [
         "INSERT INTO t SELECT max(id) + 1, length(pg_sleep(2)::text) FROM t WHERE n >= 0",
         "SELECT sum(n) FROM t; SELECT pg_sleep(2); INSERT INTO t VALUES (0)",
     ] {
         let interfere = async {
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            pause(1_000).await;
             ok(&mut admin, "UPDATE t SET n = (SELECT count(*) FROM t) WHERE id >= 100").await
         };
         tokio::join!(ok(&mut client, retried), interfere);
-        client.note_rest();
+        client.set_idle();
     }
     let metrics = engine.monitor.metrics();
     assert!(metrics.retries.contains(&("conflict", 2)), "{metrics:?}");
@@ -191,17 +184,16 @@ async fn automatic_retries_are_not_errors() {
 async fn a_queue_behind_a_schema_change_is_visible() {
     let (engine, mut admin) = setup().await;
     let [mut holder, mut changer, mut reader] =
-        [1, 2, 3].map(|pid| session(&engine).with_number(pid));
-    let pause = |seconds| tokio::time::sleep(Duration::from_secs(seconds));
+        [1, 2, 3].map(|pid| session(&engine).with_connection_id(pid));
     ok(&mut holder, "BEGIN; SELECT count(*) FROM t").await;
     let read = async {
-        pause(2).await;
+        pause(2_000).await;
         reader.parse("", "TABLE t", &[]).await.unwrap();
     };
     let locks = "SELECT pid, mode, granted, pg_blocking_pids(pid), wait_event FROM pg_locks
         JOIN pg_stat_activity USING (pid) WHERE relation = 't'::regclass AND NOT granted ORDER BY 1";
     let observe = async {
-        pause(4).await;
+        pause(4_000).await;
         assert_eq!(
             rows(&mut admin, locks).await,
             ["2,AccessExclusiveLock,f,{1},relation", "3,AccessShareLock,f,{2},relation"]
@@ -210,4 +202,15 @@ async fn a_queue_behind_a_schema_change_is_visible() {
     };
     tokio::join!(ok(&mut changer, "ALTER TABLE t ADD c int"), read, observe);
     assert!(rows(&mut admin, locks).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_printed_view_keeps_the_built_in_reset_function() {
+    let (_engine, mut admin) = setup().await;
+    ok(&mut admin, "CREATE FUNCTION pg_stat_statements_reset() RETURNS int LANGUAGE sql RETURN 7")
+        .await;
+    ok(&mut admin, "CREATE VIEW v AS SELECT pg_catalog.pg_stat_statements_reset()::text AS r")
+        .await;
+    let printed = rows(&mut admin, "SELECT pg_get_viewdef('v')").await.concat();
+    assert!(printed.contains("pg_catalog.pg_stat_statements_reset()"), "{printed}");
 }

@@ -7,23 +7,21 @@ use std::time::Duration;
 use sql::catalog::descriptor::database::DatabaseId;
 use sql::catalog::descriptor::{FIRST_INDEX, TableId};
 use sql::error::SqlError;
-use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::row::{encode_key_datum, index_prefix};
-use sql::session::{Session, SqlEngine};
+use sql::session::Session;
 use sql::types::{Datum, SqlType};
 use tokio::time::Instant;
 use txn::Env;
 use txn::db::{Config, Db, Txn, TxnOptions};
-use txn::testing::{CrashableScope, LocalCluster};
+use txn_testing::{CrashableScope, LocalCluster};
 
-use super::{engine, ok, run, session};
+use super::{
+    code_of, configured, engine, engine_over, new_session, ok, pause, run, session,
+    sessions_on_two_nodes,
+};
 
 /// Time limit for an unblocked change: schema lock polling and a few requests.
 const SHORT: Duration = Duration::from_secs(2);
-
-pub(super) async fn pause(millis: u64) {
-    tokio::time::sleep(Duration::from_millis(millis)).await;
-}
 
 /// A change waits only for another node's open block, and new statements wait for the change.
 /// Nothing fails, and the index is complete.
@@ -72,11 +70,11 @@ async fn a_change_waits_for_open_blocks_and_new_statements_for_the_change() {
 /// A node whose lease expired must not read newer rows with a stale descriptor
 /// (C4 of `sql_schema::store`).
 #[tokio::test(start_paused = true)]
-async fn who_has_outlived_a_lease_reads_on_only_if_the_table_is_the_same() {
+async fn a_reader_outlives_its_lease_only_if_the_table_is_unchanged() {
     let cluster = LocalCluster::new();
     let life = Arc::new(CrashableScope::default());
     let env = Env { tasks: life.clone(), ..cluster.env.clone() };
-    let cut_off = SqlEngine::new(super::db(&cluster), env, Memory::new(DEFAULT_NODE_BYTES));
+    let cut_off = engine_over(super::db(&cluster), &env);
     let (mut changer, mut reader) = (session(&engine(&cluster)), session(&cut_off));
     ok(&mut changer, "create table t (a int primary key, b int); create index t_b on t (b)").await;
     ok(&mut changer, "insert into t values (1, 7)").await;
@@ -89,7 +87,7 @@ async fn who_has_outlived_a_lease_reads_on_only_if_the_table_is_the_same() {
     assert_eq!(ok(&mut reader, query).await, ["1", "SELECT 1"]);
     ok(&mut changer, "drop index t_b").await;
     ok(&mut changer, "insert into t values (2, 7)").await;
-    assert_eq!(run(&mut reader, query).await.map_err(|error| error.state.0), Err("40001"));
+    assert_eq!(run(&mut reader, query).await.map_err(|error| code_of(error.state)), Err("40001"));
 }
 
 /// Every node holds an idle lease on the table.
@@ -176,9 +174,7 @@ async fn changes_under_load_end_and_fail_nobody() {
 /// Mutual waits between multi-table blocks and schema changes always end.
 #[tokio::test(start_paused = true)]
 async fn blocks_and_changes_that_wait_for_each_other_end() {
-    let cluster = LocalCluster::new();
-    let (here, there) = (engine(&cluster), engine(&cluster));
-    let (mut one, mut two) = (session(&here), session(&there));
+    let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create table t (a int primary key); create table u (a int primary key)").await;
     ok(&mut two, "select * from t, u").await;
     pause(10).await;
@@ -201,9 +197,7 @@ async fn blocks_and_changes_that_wait_for_each_other_end() {
 /// A rolled-back change has no effect and stops blocking others.
 #[tokio::test(start_paused = true)]
 async fn a_change_in_a_block_is_rolled_back() {
-    let cluster = LocalCluster::new();
-    let (here, there) = (engine(&cluster), engine(&cluster));
-    let (mut one, mut two) = (session(&here), session(&there));
+    let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create table t (a int primary key, b int)").await;
     ok(&mut two, "insert into t values (1, 1)").await;
     ok(&mut one, "begin; create unique index t_b on t (b); alter table t add c int default 3")
@@ -215,15 +209,13 @@ async fn a_change_in_a_block_is_rolled_back() {
     });
     waited.unwrap();
     assert_eq!(ok(&mut one, "select a, b from t where b = 1 order by a").await.len(), 3);
-    assert_eq!(run(&mut one, "select c from t").await.unwrap_err().state.0, "42703");
+    assert_eq!(run(&mut one, "select c from t").await.unwrap_err().state.as_str(), "42703");
 }
 
 /// Timeouts bound both waits for a change and waits by it.
 #[tokio::test(start_paused = true)]
 async fn lock_timeout_and_statement_timeout_end_the_waits() {
-    let cluster = LocalCluster::new();
-    let (here, there) = (engine(&cluster), engine(&cluster));
-    let (mut one, mut two) = (session(&here), session(&there));
+    let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create table t (a int primary key)").await;
     ok(&mut two, "select * from t").await;
     pause(10).await;
@@ -232,7 +224,7 @@ async fn lock_timeout_and_statement_timeout_end_the_waits() {
         ok(&mut one, &format!("set {setting} = '1s'")).await;
         let begun = Instant::now();
         let error = run(&mut one, "alter table t add b int").await.unwrap_err();
-        assert_eq!(error.state.0, state);
+        assert_eq!(error.state.as_str(), state);
         assert!(begun.elapsed() >= Duration::from_secs(1) && begun.elapsed() < SHORT);
         ok(&mut one, &format!("reset {setting}")).await;
     }
@@ -240,7 +232,7 @@ async fn lock_timeout_and_statement_timeout_end_the_waits() {
     ok(&mut one, "begin; alter table t add b int").await;
     for (setting, state) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
         ok(&mut two, &format!("set {setting} = '1s'")).await;
-        assert_eq!(run(&mut two, "select * from t").await.unwrap_err().state.0, state);
+        assert_eq!(run(&mut two, "select * from t").await.unwrap_err().state.as_str(), state);
         ok(&mut two, &format!("reset {setting}")).await;
     }
     ok(&mut one, "commit").await;
@@ -279,22 +271,20 @@ pub(super) async fn large(session: &mut Session) {
 /// A failed online unique index reports the usual error and leaves nothing behind.
 #[tokio::test(start_paused = true)]
 async fn a_large_unique_index_with_duplicates_is_refused() {
-    let cluster = LocalCluster::new();
-    let here = engine(&cluster);
-    let mut one = session(&here);
+    let mut one = new_session();
     large(&mut one).await;
     for change in
         ["create unique index t_b on t (b)", "alter table t add constraint t_b unique (b)"]
     {
         let error = run(&mut one, change).await.unwrap_err();
-        assert_eq!(error.state.0, "23505");
+        assert_eq!(error.state.as_str(), "23505");
         assert_eq!(error.message, "could not create unique index \"t_b\"");
         assert!(error.detail.is_some_and(|detail| detail.ends_with(" is duplicated.")));
     }
     ok(&mut one, "create index t_b on t (b)").await;
     ok(&mut one, "alter table t add constraint t_c unique (c)").await;
     let error = run(&mut one, "insert into t values (0, 0, 'x7')").await.unwrap_err();
-    assert_eq!(error.state.0, "23505");
+    assert_eq!(error.state.as_str(), "23505");
     assert_eq!(ok(&mut one, "select count(*) from t where b = 5").await, ["2", "SELECT 1"]);
 }
 
@@ -311,7 +301,7 @@ async fn writers_maintain_an_index_that_is_being_built() {
         pause(1_000).await;
         let mut three = session(&there);
         let taken = run(&mut three, "insert into t values (0, 0, 'x7')").await.unwrap_err();
-        assert_eq!(taken.state.0, "23505");
+        assert_eq!(taken.state.as_str(), "23505");
         let lines =
             ok(&mut three, "insert into t values (0, 0, 'x7') on conflict do nothing").await;
         assert_eq!(lines, ["INSERT 0 0"]);
@@ -337,16 +327,14 @@ async fn writers_maintain_an_index_that_is_being_built() {
 /// As in PostgreSQL, a failed block stops blocking others: it releases its leases and schema locks.
 #[tokio::test(start_paused = true)]
 async fn a_failed_block_is_not_waited_for() {
-    let cluster = LocalCluster::new();
-    let (here, there) = (engine(&cluster), engine(&cluster));
-    let (mut one, mut two) = (session(&here), session(&there));
+    let (mut one, mut two) = sessions_on_two_nodes();
     ok(&mut one, "create table t (a int primary key)").await;
     ok(&mut two, "begin; select * from t").await;
-    assert_eq!(run(&mut two, "select 1 / 0").await.unwrap_err().state.0, "22012");
+    assert_eq!(run(&mut two, "select 1 / 0").await.unwrap_err().state.as_str(), "22012");
     let begun = Instant::now();
     ok(&mut one, "alter table t add b int").await;
     ok(&mut one, "begin; alter table t add c int").await;
-    assert_eq!(run(&mut one, "select 1 / 0").await.unwrap_err().state.0, "22012");
+    assert_eq!(run(&mut one, "select 1 / 0").await.unwrap_err().state.as_str(), "22012");
     ok(&mut two, "rollback; alter table t add c int").await;
     assert!(begun.elapsed() < SHORT, "{:?}", begun.elapsed());
     ok(&mut one, "rollback").await;
@@ -367,7 +355,7 @@ async fn a_build_that_is_cancelled_is_undone() {
         pause(1_000).await;
         ok(&mut two, "commit").await;
     });
-    assert_eq!(built.unwrap_err().state.0, "57014");
+    assert_eq!(built.unwrap_err().state.as_str(), "57014");
     drop(lock);
     pause(1_000).await;
     ok(&mut one, "create index t_b on t (c)").await;
@@ -378,7 +366,7 @@ async fn a_build_that_is_cancelled_is_undone() {
 /// Adding a column with a constant default touches no row. Existing rows keep that original
 /// default.
 #[tokio::test(start_paused = true)]
-async fn rows_of_before_have_the_default_of_then() {
+async fn existing_rows_keep_the_original_default() {
     let cluster = LocalCluster::new();
     let here = engine(&cluster);
     let mut one = session(&here);
@@ -406,8 +394,7 @@ async fn rows_of_before_have_the_default_of_then() {
 async fn a_change_commits_although_new_ids_lie_between_its_reads() {
     let cluster = LocalCluster::new();
     let config = Config { max_read_spans: 1, ..Config::default() };
-    let db = Db::new(cluster.env.clone(), cluster.clone(), config);
-    let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
+    let engine = configured(&cluster, config);
     let (mut one, mut two) = (session(&engine), session(&engine));
     ok(&mut one, "begin").await;
     ok(&mut one, "create table t (a int primary key, b int unique)").await;

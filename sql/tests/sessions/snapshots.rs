@@ -1,9 +1,9 @@
 //! Exported snapshots, and what a client is told about a serialization failure.
 
 use sql::session::Session;
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
-use super::{engine, ok, run, session, state};
+use super::{engine, first, ok, run, session, state};
 
 const BEGIN: &str = "begin isolation level repeatable read";
 
@@ -15,7 +15,7 @@ async fn exported() -> ([Session; 3], String) {
         .await;
     ok(&mut exporter, "insert into t values (1, 1), (2, 1)").await;
     ok(&mut exporter, BEGIN).await;
-    let name = ok(&mut exporter, "select pg_export_snapshot()").await.remove(0);
+    let name = first(&mut exporter, "select pg_export_snapshot()").await;
     ([exporter, session(&there), session(&there)], format!("set transaction snapshot '{name}'"))
 }
 
@@ -47,7 +47,7 @@ async fn an_importer_writes_only_rows_that_have_not_changed() {
         .await;
     ok(&mut importer, &format!("{BEGIN}; {import}")).await;
     let error = run(&mut importer, "update t set n = n + 1 where a = 1").await.unwrap_err();
-    assert_eq!(error.state.0, "40001");
+    assert_eq!(error.state.as_str(), "40001");
     let hint = error.hint.unwrap();
     assert!(hint.contains("retried") && hint.contains("default_transaction_isolation"), "{hint}");
     assert_eq!(ok(&mut writer, "select n from t order by a").await[..2], ["10", "2"]);

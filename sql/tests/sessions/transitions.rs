@@ -8,12 +8,11 @@ use sql::session::{Session, TxnStatus, resume_jobs};
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{FIRST_INDEX, TableId};
 use txn::db::{Txn, TxnOptions};
-use txn::testing::LocalCluster;
+use txn_testing::LocalCluster;
 
 use super::ingestion::{change_with_writes, ingested};
 use super::jobs::{begin, comes_to, on_mortal_node, youngest};
-use super::schema::pause;
-use super::{db, engine, ok, run, session, state};
+use super::{db, engine, new_session, ok, pause, run, session, state};
 
 /// Returns the setup SQL. A blocked job has processed about two thirds of `t`.
 fn tables(key: &str) -> String {
@@ -111,7 +110,7 @@ const CHANGES: &[(&str, &str)] = &[
 ];
 
 #[tokio::test(start_paused = true)]
-async fn a_job_makes_of_a_table_what_a_block_does() {
+async fn a_job_and_a_block_produce_the_same_table() {
     for (key, change) in CHANGES {
         let cluster = LocalCluster::new();
         let there = engine(&cluster);
@@ -154,7 +153,7 @@ async fn a_job_makes_of_a_table_what_a_block_does() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_that_fails_says_what_a_block_says_and_leaves_nothing() {
+async fn a_failed_job_reports_the_same_error_as_a_block_and_leaves_nothing() {
     let cluster = LocalCluster::new();
     let mut one = session(&engine(&cluster));
     ok(&mut one, &tables("")).await;
@@ -212,7 +211,7 @@ async fn writers_obey_both_forms_and_see_the_first() {
     ] {
         let error = run(&mut one, text).await.expect_err(text);
         assert!(
-            error.state.0 == expected && !format!("{error:?}").contains("\\0"),
+            error.state.as_str() == expected && !format!("{error:?}").contains("\\0"),
             "{text}: {error:?}"
         );
     }
@@ -242,7 +241,7 @@ async fn a_job_makes_no_row_refer_to_a_key_that_is_being_deleted() {
     drop(lock);
     pause(4_000).await;
     ok(&mut one, "commit").await;
-    assert_eq!(client.await.unwrap().unwrap_err().state.0, "23503");
+    assert_eq!(client.await.unwrap().unwrap_err().state.as_str(), "23503");
 }
 
 #[tokio::test(start_paused = true)]
@@ -270,7 +269,7 @@ async fn a_statement_that_has_come_to_mean_something_else_fails() {
 
 #[tokio::test(start_paused = true)]
 async fn an_index_that_is_built_anew_keeps_its_zone() {
-    let mut one = session(&engine(&LocalCluster::new()));
+    let mut one = new_session();
     ok(&mut one, &tables("")).await;
     ok(&mut one, "alter index t_c_key configure zone using num_replicas = 5").await;
     let before = ok(&mut one, "show zone configurations").await;
@@ -280,8 +279,8 @@ async fn an_index_that_is_built_anew_keeps_its_zone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn changes_in_a_block_are_jobs_for_who_asks() {
-    let mut one = session(&engine(&LocalCluster::new()));
+async fn changes_in_a_block_run_as_jobs_on_request() {
+    let mut one = new_session();
     ok(&mut one, &tables("")).await;
     ok(&mut one, "begin; alter table t add primary key (a); rollback").await;
     assert_eq!(ok(&mut one, "show jobs").await.len(), 1);

@@ -1,9 +1,7 @@
 //! What the transactions see that a change of a function, a type or a parent did not wait for.
 
-use super::denials::outcome;
 use super::lock_levels::{LONG, pair};
-use super::schema::pause;
-use super::{ok, run, state};
+use super::{code_of, ok, outcome, pause, run, state};
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
 
@@ -29,9 +27,8 @@ async fn the_next_statement_calls_a_replaced_function() {
         let overload = "create function f(int) returns int language sql as 'select 7'";
         assert_eq!(outcome(changer, overload, LONG).await, "00000");
         assert_eq!(ok(user, "select f(1)").await[0], "7", "{level}");
-        // Plans depend on the volatility.
-        let volatile = "create or replace function f() returns int language sql as 'select 3'";
-        assert_eq!(outcome(changer, volatile, LONG).await, "waits");
+        // Plans depend on whether a function is strict.
+        assert_eq!(outcome(changer, "alter function f() strict", LONG).await, "waits");
         ok(user, "commit").await;
     }
 }
@@ -156,7 +153,13 @@ async fn a_row_type_does_not_carry_a_value_past_a_new_domain_constraint() {
 }
 
 /// A parent `t` with one row, and a statement that gives it a child with a second one.
-const FAMILIES: [(&str, &str); 2] = [
+const FAMILIES: [(&str, &str); 3] = [
+    (
+        "create table t (id int primary key) partition by list (id);
+        create table a partition of t default; insert into t values (1)",
+        "create table b (id int primary key); insert into b values (2);
+        alter table t attach partition b for values in (2)",
+    ),
     (
         "create table t (id int primary key) partition by list (id);
         create table a partition of t for values in (1); insert into t values (1)",
@@ -193,7 +196,7 @@ async fn a_new_child_is_no_phantom() {
         ok(reader, "begin; select count(*) from t").await;
         ok(changer, &format!("begin; select count(*) from log; {add}; commit")).await;
         let end = run(reader, "insert into log values (1); commit").await;
-        assert_eq!(end.map_err(|error| error.state.0), Err("40001"), "{add}");
+        assert_eq!(end.map_err(|error| code_of(error.state)), Err("40001"), "{add}");
     }
 }
 
@@ -305,5 +308,96 @@ async fn an_ingested_expression_index_keeps_readers_from_the_old_rows() {
         ok(builder, &build).await;
         let expected = if before.is_empty() { "00000" } else { "waits" };
         assert_eq!(outcome(reader, "select from t", LONG).await, expected, "{build}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_default_partition_takes_no_row_of_a_new_partition() {
+    let setup = "create table t (id int, n int) partition by list (id);
+        create table a partition of t for values in (1);
+        create table rest partition of t default partition by list (n);
+        create table leaf partition of rest for values in (0); create table b (id int, n int)";
+    let attach = "alter table t attach partition b for values in (2)";
+    for level in LEVELS {
+        for target in ["rest", "leaf"] {
+            let [changer, user] = &mut *pair(setup).await;
+            let (begin, insert) = (
+                format!("begin isolation level {level}"),
+                format!("insert into {target} values (2, 0)"),
+            );
+            ok(user, &format!("{begin}; {insert}")).await;
+            assert_eq!(outcome(changer, attach, LONG).await, "waits", "{level}");
+            ok(user, &format!("rollback; {begin}; select from t; insert into a values (1, 0)"))
+                .await;
+            assert_eq!(outcome(changer, attach, 5_000).await, "00000", "{level}");
+            let expected = if level == "read committed" { "23514" } else { "40001" };
+            assert_eq!(state(user, &format!("{insert}; commit")).await, expected, "{level}");
+        }
+    }
+}
+
+/// `t` has a default partition, which has partitions, and `t` is a partition itself.
+const THREE_LEVELS: &str = "create table top (id int, n int) partition by range (n);
+    create table t partition of top for values from (0) to (10) partition by list (id);
+    create table rest partition of t default partition by list (n);
+    create table leaf partition of rest for values in (0);
+    create table b (id int, n int); create table c (id int, n int)";
+
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_waits_for_rows_that_reach_the_default_one_indirectly() {
+    let attach = "alter table t attach partition b for values in (2)";
+    for level in LEVELS {
+        for write in [
+            "insert into top values (2, 0)",
+            "update top set id = 2",
+            "alter table rest attach partition c for values in (1)",
+        ] {
+            let [changer, user] = &mut *pair(THREE_LEVELS).await;
+            ok(changer, "insert into top values (1, 0); insert into c values (2, 1)").await;
+            ok(user, &format!("begin isolation level {level}; {write}")).await;
+            assert_eq!(outcome(changer, attach, LONG).await, "waits", "{level}: {write}");
+            ok(user, "commit").await;
+            assert_eq!(state(changer, attach).await, "23514", "{level}: {write}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attached_table_must_fit_the_bounds_of_all_ancestors() {
+    let [changer, _] = &mut *pair(THREE_LEVELS).await;
+    ok(changer, "alter table t attach partition b for values in (2)").await;
+    for (row, bound, expected) in [
+        ("2, 1", "for values in (1)", "23514"),
+        ("3, 10", "for values in (10)", "23514"),
+        ("3, 10", "default", "23514"),
+        ("3, 1", "for values in (1)", "00000"),
+    ] {
+        ok(changer, &format!("delete from c; insert into c values ({row})")).await;
+        let attach = format!("alter table rest attach partition c {bound}");
+        assert_eq!(outcome(changer, &attach, LONG).await, expected, "{row} {bound}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_volatility_applies_from_the_next_statement() {
+    let setup = "create table log (n int); create function f(n int) returns int stable
+        language plpgsql as 'begin if n > 0 then insert into log values (n); end if; return n; end'";
+    for level in LEVELS {
+        let [changer, user] = &mut *pair(setup).await;
+        ok(user, &format!("begin isolation level {level}; select f(0)")).await;
+        ok(user, "declare early cursor for select f(1)").await;
+        assert_eq!(outcome(changer, "alter function f volatile", LONG).await, "00000");
+        assert_eq!(ok(user, "select f(2)").await[0], "2", "{level}");
+        // READ COMMITTED starts the cursor before it takes a new snapshot, with a plan that expects
+        // no write. At the other levels the cursor starts later, with a new plan.
+        let has_old_plan = level == "read committed";
+        let expected = if has_old_plan { "0A000" } else { "00000" };
+        assert_eq!(outcome(user, "savepoint s; fetch early", LONG).await, expected, "{level}");
+        ok(user, "rollback to s").await;
+        assert_eq!(outcome(changer, "alter function f stable", LONG).await, "00000");
+        assert_eq!(state(user, "savepoint s; select f(3)").await, "0A000", "{level}");
+        ok(user, "rollback to s; commit").await;
+        let sum = if has_old_plan { "2" } else { "3" };
+        assert_eq!(ok(changer, "select sum(n) from log").await[0], sum, "{level}");
     }
 }

@@ -103,7 +103,7 @@ impl Txn {
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.
     pub fn end_nested_statement(&mut self, outer: OuterReads) {
         self.state.reads = outer.0;
-        self.track_local_locks();
+        self.locks.track_local(&mut self.state.reads);
         for span in self.firm.iter() {
             self.state.reads.insert(span.start, span.end);
         }
@@ -133,7 +133,7 @@ impl Txn {
         keys: &[Bytes],
     ) -> Result<(Vec<Option<Bytes>>, BTreeSet<Bytes>), TxnError> {
         keys.iter().try_for_each(|key| self.ready(key))?;
-        self.see_until(None);
+        self.set_visible_sequence(None);
         let read = self.read_keys(keys, Some(RowLock::UPDATE), None).await;
         let read = self.settle(read)?;
         Ok((read.values, self.since_pin(keys, read.own)))
@@ -143,7 +143,7 @@ impl Txn {
     #[kv::boxed]
     pub async fn written_since_pin(&mut self, keys: &[Bytes]) -> Result<BTreeSet<Bytes>, TxnError> {
         keys.iter().try_for_each(|key| self.ready(key))?;
-        self.see_until(None);
+        self.set_visible_sequence(None);
         let read = self.read_keys(keys, None, None).await;
         let own = self.settle(read)?.own;
         Ok(self.since_pin(keys, own))
@@ -163,14 +163,8 @@ impl Txn {
         self.hold(&first);
         let keys = self.buffer.iter().map(|(key, ..)| key.clone());
         let keys: Vec<Bytes> = keys.filter(|key| !self.buffer.is_withheld(key)).collect();
-        self.laid.cover(&keys, &self.sender.config);
+        self.sent_spans.cover(&keys, &self.sender.config);
         keys
-    }
-
-    /// Forgets a lock that an intent has replaced.
-    pub(super) fn replace_lock(&mut self, key: &Bytes) {
-        self.locks.remove(key);
-        self.kept.remove(key);
     }
 
     async fn flush(&mut self) -> Result<(), TxnError> {
@@ -181,7 +175,7 @@ impl Txn {
         }
         self.write_intents().await?;
         for key in &keys {
-            self.replace_lock(key);
+            self.locks.forget(key);
         }
         self.buffer.forget();
         Ok(())

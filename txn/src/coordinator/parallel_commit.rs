@@ -44,7 +44,7 @@ impl Txn {
         let deadline = self.op_deadline();
         let ts = self.state.write_ts();
         self.refresh_reads(ts, deadline).await?;
-        self.check_commit_deadline(ts)?;
+        self.commit.check_deadline(ts)?;
         // A record is staged only at the timestamp at which all reads are valid
         // (G1 of `command::stage`). Otherwise commit in two phases.
         if self.state.read_ts() != self.state.write_ts() {
@@ -53,17 +53,17 @@ impl Txn {
         }
         let in_flight =
             |put: &crate::api::Put| InFlight { key: put.key.clone(), sequence: put.sequence };
-        let (keys, spans) = named_or_covered(keys, &self.laid, &self.sender.config);
+        let (keys, spans) = named_or_covered(keys, &self.sent_spans, &self.sender.config);
         let stage = Stage {
             writes: self.buffer.send().iter().map(in_flight).collect(),
             keys,
             spans,
-            deadline: self.commit_deadline().map_or(0, Timestamp::raw),
+            deadline: self.commit.deadline().map_or(0, Timestamp::raw),
         };
         let batch = self.state.fixed_batch(vec![request(RequestKind::Stage(Box::new(stage)))]);
         let (sender, anchor) = (self.sender.clone(), self.state.meta.anchor.clone());
         // Set this before sending, so that a dropped future still lets the record decide.
-        self.staged = Some(sender.env.clock.monotonic());
+        self.commit.staged = Some(sender.env.clock.monotonic());
         let staging = async {
             // Send without retries first, so that an error shows whether the request may have
             // arrived.
@@ -77,12 +77,12 @@ impl Txn {
                 sent => sent,
             }
         };
-        let (laid, staged) = future::join(self.write_intents(), staging).await;
+        let (written, staged) = future::join(self.write_intents(), staging).await;
         // The request never reached the anchor, so recovery cannot commit the transaction (G2).
         if staged.as_ref().is_err_and(|error| *error != SendError::Unknown) {
-            self.staged = None;
+            self.commit.staged = None;
         }
-        laid?;
+        written?;
         // Staging is unconfirmed, so write the record in a second phase.
         let Ok(answer) = staged else { return Ok(None) };
         if let Some(error) = &answer.response.error
@@ -113,13 +113,13 @@ impl Txn {
         error: TxnError,
     ) -> Result<Timestamp, TxnError> {
         // An unstaged commit has simply failed. An ambiguous one has already tried the record.
-        let Some(since) = self.staged.filter(|_| error != TxnError::Ambiguous) else {
+        let Some(since) = self.commit.staged.filter(|_| error != TxnError::Ambiguous) else {
             return Err(error);
         };
         if self.sender.env.mutation(Mutant::StagedTakenForFailed) {
             return Err(error);
         }
-        let (keys, spans) = named_or_covered(keys, &self.laid, &self.sender.config);
+        let (keys, spans) = named_or_covered(keys, &self.sent_spans, &self.sender.config);
         let end = EndTxn { keys, spans, ..EndTxn::default() };
         let batch = self.state.fixed_batch(vec![request(RequestKind::EndTxn(end))]);
         // Use a fresh deadline, since the failure may have exhausted the old one.

@@ -25,12 +25,15 @@ pub(super) const RIGHT: &str = "r";
 /// Where a drill may split the right range.
 pub(super) const EXTRA: &str = "x";
 /// A healed cluster must be whole and serve within this time.
-const RECOVERY_MAX: Duration = Duration::from_secs(60);
+const MAX_RECOVERY: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
-pub(super) struct Fixture {
-    pub(super) cluster: Rc<Cluster>,
-    pub(super) observer: Observer,
+/// A nearly idle cluster with two ranges, under an observer.
+pub struct Fixture {
+    /// The nodes.
+    pub cluster: Rc<Cluster>,
+    /// Checks the protocol rules and reports the steps.
+    pub observer: Observer,
     pub(super) rng: SeedRng,
 }
 
@@ -49,7 +52,8 @@ pub(super) async fn update(node: Node, keys: Vec<Bytes>) -> Result<(), TxnError>
 }
 
 impl Fixture {
-    pub(super) fn new(cluster: Rc<Cluster>, observer: Observer) -> Self {
+    /// Wraps a running cluster.
+    pub fn new(cluster: Rc<Cluster>, observer: Observer) -> Self {
         Fixture { rng: SeedRng::stream(cluster.seed, "drills", 0), cluster, observer }
     }
 
@@ -82,7 +86,8 @@ impl Fixture {
         [others[0], others[1]]
     }
 
-    pub(super) async fn pause(&self, min_ms: u64, max_ms: u64) {
+    /// Sleeps for a random time between the bounds.
+    pub async fn pause(&self, min_ms: u64, max_ms: u64) {
         sleep(Duration::from_millis(self.rng.between(min_ms, max_ms))).await;
     }
 
@@ -113,7 +118,7 @@ impl Fixture {
     }
 
     /// Heals every fault and restores the two ranges on the founding nodes.
-    pub(super) async fn recover(&self) -> Result<(), String> {
+    pub async fn recover(&self) -> Result<(), String> {
         self.cluster.network.heal_all();
         self.observer.delay_engine_syncs(Duration::ZERO);
         for id in ALL {
@@ -124,10 +129,10 @@ impl Fixture {
             }
         }
         self.observer.set_calm(true);
-        let deadline = Instant::now() + RECOVERY_MAX;
+        let deadline = Instant::now() + MAX_RECOVERY;
         while let Err(problem) = self.restore().await {
             if Instant::now() > deadline {
-                return Err(format!("{RECOVERY_MAX:?} after healing, {problem}"));
+                return Err(format!("{MAX_RECOVERY:?} after healing, {problem}"));
             }
             sleep(POLL).await;
         }
@@ -138,7 +143,7 @@ impl Fixture {
     async fn restore(&self) -> Result<(), String> {
         // Before any request: a request would wake a range that has left a member behind.
         self.observer.unfinished().map_or(Ok(()), Err)?;
-        if !self.cluster.bring_home() {
+        if !self.cluster.move_one_back() {
             return Err("replicas have not returned to the founding nodes".into());
         }
         let is_split = |at| {
@@ -156,7 +161,7 @@ impl Fixture {
             update(node, keys).await.map_err(|error| failed(&error))
         };
         let restored = self.start(NODES[self.rng.below(3) as usize], restore);
-        match tokio::time::timeout(RECOVERY_MAX, restored).await {
+        match tokio::time::timeout(MAX_RECOVERY, restored).await {
             Ok(result) => result.unwrap_or_else(|_| Err("a node is down".into())),
             Err(_) => Err("a request hangs".into()),
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::world::{SimNetwork, SimScope, SimTime, SimTransport};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use kv::clock::{Clock, Timestamp};
@@ -12,14 +13,13 @@ use kv::ids::NodeId;
 use kv::log::{LogError, RaftLog};
 use kv::mutant::Mutant;
 use kv::range::bootstrap::StoreIdent;
-use kv::sim::disk::SimDisk;
-use kv::sim::engine::SimEngine;
-use kv::sim::log::SimLog;
 use kv::store::StoreConfig;
 use kv::store::salvage::{NewStore, Survey, Survivor};
 use kv::version::{NodeVersion, VersionRange};
+use kv_sim::disk::SimDisk;
+use kv_sim::engine::SimEngine;
+use kv_sim::log::SimLog;
 use node::node::{Node, NodeConfig};
-use node::sim::{SimNetwork, SimScope, SimTime, SimTransport};
 use txn::db::{TxnError, TxnOptions};
 use txn::salvage::{Cut, Mode};
 
@@ -28,7 +28,7 @@ use crate::rng::SeedRng;
 use crate::sim::cluster::{EPOCH_MS, MAX_OFFSET};
 
 const NODE: NodeId = NodeId(1);
-const SERVE_MAX: Duration = Duration::from_secs(60);
+const MAX_SERVE: Duration = Duration::from_secs(60);
 
 /// A node's disk after a power loss.
 #[derive(Clone)]
@@ -86,7 +86,7 @@ pub(super) async fn recover(
         let config = NodeConfig::from(StoreConfig::recommended());
         let node = Node::start(env, config, Arc::new(engine), Arc::new(log))?;
         transport.register(node.inbound());
-        let rows = tokio::time::timeout(SERVE_MAX, Box::pin(read_and_write(&node))).await;
+        let rows = tokio::time::timeout(MAX_SERVE, Box::pin(read_and_write(&node))).await;
         Ok(Some((cut, rows.context("the recovered node hangs")??)))
     }
     .await;

@@ -27,8 +27,9 @@ use kv::env::Rng;
 use kv::mutant::Mutant;
 use sql::auth::audit::AuditLog;
 use sql::error::{SqlError, SqlResult, SqlState};
+use sql::session::Keepalive;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use self::formats::PortalFormats;
 pub use self::login::Arrival;
@@ -38,20 +39,20 @@ use self::pipeline::Pipeline;
 use super::cancel::{CancelHandle, CancelTable, Registration, Signal};
 use super::codec::backend::{self, Severity};
 use super::codec::frontend::Message;
-use super::session::{PgSession, SessionFactory};
+use super::session::{PgSession, SessionFactory, SessionHandles};
 use super::values::ValueFormat;
 use super::wire::{Reader, Wire, WireError};
 use crate::auth::Authenticator;
 
 /// Output above this size is flushed between messages.
-const OUTPUT_BYTES_MAX: usize = 64 << 10;
+const MAX_OUTPUT_BYTES: usize = 64 << 10;
 
 /// How long a statement keeps running after its client disconnects; commits always finish. Also the
 /// read timeout after a write has failed.
-const GONE_PATIENCE: Duration = Duration::from_millis(50);
+const DISCONNECT_GRACE: Duration = Duration::from_millis(50);
 
 /// Timeout for the final writes to a closing connection.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Bounds of a server.
 #[derive(Clone, Copy, Debug)]
@@ -168,25 +169,25 @@ impl<F: SessionFactory> Server<F> {
         let end = match welcomed {
             Some(Ok(Some((mut session, registration, permit)))) => {
                 self.audit.record(attempt, &arrival, Ok(registration.pid), &self.clock);
-                if let Some(interrupt) = session.interrupt() {
-                    registration.signals.cancel.attach(interrupt);
-                }
-                session.reached_by(Arc::new(CancelHandle {
+                let mut handles = session.attach(Arc::new(CancelHandle {
                     signals: registration.signals.clone(),
                     addresses: arrival.addresses,
                     tls: arrival.tls,
                 }));
+                if let Some(interrupt) = handles.interrupt.take() {
+                    registration.signals.cancel.attach(interrupt);
+                }
                 // The connection may have registered after shutdown was signalled.
                 if self.stop.is_raised() {
                     registration.signals.end.raise();
                 }
                 let clock = self.clock.clone();
-                return Some(Established { wire, session, registration, permit, clock });
+                return Some(Established { wire, session, handles, registration, permit, clock });
             }
             Some(Ok(None)) => {
                 // After a cancel request, TLS clients expect an orderly close.
                 if arrival.tls.is_some() {
-                    let _ = self.clock.timeout(LAST_WORDS, wire.shutdown()).await;
+                    let _ = self.clock.timeout(CLOSE_TIMEOUT, wire.shutdown()).await;
                 }
                 return None;
             }
@@ -203,7 +204,7 @@ impl<F: SessionFactory> Server<F> {
         if let End::Fatal(error) = &end {
             self.audit.record(attempt, &arrival, Err(error), &self.clock);
         }
-        let _ = self.clock.timeout(LAST_WORDS, part(&mut wire, end)).await;
+        let _ = self.clock.timeout(CLOSE_TIMEOUT, send_fatal(&mut wire, end)).await;
         None
     }
 }
@@ -212,6 +213,7 @@ impl<F: SessionFactory> Server<F> {
 pub struct Established<T, S> {
     wire: Wire<T>,
     session: S,
+    handles: SessionHandles,
     registration: Registration,
     permit: OwnedSemaphorePermit,
     clock: Clock,
@@ -222,9 +224,9 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
-    /// The connection's session.
-    pub fn session(&self) -> &S {
-        &self.session
+    /// Takes the receiver of the session's TCP keepalive settings.
+    pub fn take_keepalive(&mut self) -> Option<watch::Receiver<Keepalive>> {
+        self.handles.keepalive.take()
     }
 
     /// Returns a function that ends the session, as `pg_terminate_backend` does.
@@ -238,14 +240,21 @@ where
         self,
         change: impl FnOnce(T) -> std::io::Result<U>,
     ) -> std::io::Result<Established<U, S>> {
-        let Established { wire, session, registration, permit, clock } = self;
-        Ok(Established { wire: wire.map_io(change)?, session, registration, permit, clock })
+        let Established { wire, session, handles, registration, permit, clock } = self;
+        Ok(Established {
+            wire: wire.map_io(change)?,
+            session,
+            handles,
+            registration,
+            permit,
+            clock,
+        })
     }
 
     /// Serves the connection until it closes.
     pub async fn serve(self) {
-        let Established { wire, session, registration, permit: _permit, clock } = self;
-        let mut values = ValueFormat::new(session.row_aliases());
+        let Established { wire, session, handles, registration, permit: _permit, clock } = self;
+        let mut values = ValueFormat::new(handles.row_aliases);
         for (name, value) in session.parameters() {
             values.setting(&name, &value);
         }
@@ -265,10 +274,10 @@ where
             // No client is left to receive an error.
             let _ = connection.session.sync().await;
         }
-        connection.session.close().await;
+        connection.session.disconnect();
         let clock = connection.clock.clone();
         // A client that does not read must not hold the session slot.
-        let _ = clock.timeout(LAST_WORDS, part(&mut connection.wire, end)).await;
+        let _ = clock.timeout(CLOSE_TIMEOUT, send_fatal(&mut connection.wire, end)).await;
     }
 }
 
@@ -301,10 +310,10 @@ impl From<std::io::Error> for End {
 }
 
 /// Sends the FATAL error, if any, on a best-effort basis.
-async fn part<T: AsyncRead + AsyncWrite + Unpin + Send>(wire: &mut Wire<T>, end: End) {
+async fn send_fatal<T: AsyncRead + AsyncWrite + Unpin + Send>(wire: &mut Wire<T>, end: End) {
     let End::Fatal(error) = end else { return };
     // The message may quote a client's text, so it is escaped.
-    tracing::debug!(state = error.state.0, error = ?error.message, "connection ended");
+    tracing::debug!(state = error.state.as_str(), error = ?error.message, "connection ended");
     backend::error_response(&mut wire.writer.out, Severity::Fatal, &error);
     // It may be gone already.
     let _ = wire.shutdown().await;
@@ -344,7 +353,7 @@ where
 
     /// Handles one message. Returns false when the client is done.
     async fn turn(&mut self) -> Result<bool, End> {
-        if self.wire.writer.out.len() > OUTPUT_BYTES_MAX {
+        if self.wire.writer.out.len() > MAX_OUTPUT_BYTES {
             self.flush().await;
         }
         // The later messages of a batch have usually arrived with its first.
@@ -353,10 +362,10 @@ where
             frame = self.wire.reader.buffered_frame()?;
         }
         if frame.is_none() {
-            frame = self.read_or_tell().await?;
+            frame = self.read_or_notify().await?;
         }
         let Some(frame) = frame else { return Ok(false) };
-        if let Some(error) = self.session.must_end() {
+        if let Some(error) = self.session.fatal_error() {
             return Err(End::Fatal(error));
         }
         let tag = frame.tag;
@@ -393,7 +402,7 @@ where
         let (end, clock) = (&self.registration.signals.end, &self.clock);
         let is_over = async {
             end.wait().await;
-            clock.sleep(LAST_WORDS).await;
+            clock.sleep(CLOSE_TIMEOUT).await;
         };
         tokio::select! {
             biased;
@@ -411,7 +420,7 @@ where
         let clock = self.clock.clone();
         let (state, text) = match self.session.status() {
             sql::session::TxnStatus::Idle => {
-                (SqlState("57P05"), "terminating connection due to idle-session timeout")
+                (SqlState::new("57P05"), "terminating connection due to idle-session timeout")
             }
             _ => (
                 SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
@@ -420,7 +429,7 @@ where
         };
         let frame = clock.timeout(limit, self.read()).await;
         // The limit may have been the rest of `transaction_timeout`.
-        let cause = || self.session.must_end().unwrap_or_else(|| SqlError::new(state, text));
+        let cause = || self.session.fatal_error().unwrap_or_else(|| SqlError::new(state, text));
         frame.unwrap_or_else(|| Err(End::Fatal(cause())))
     }
 
@@ -431,7 +440,7 @@ where
         }
         // Writing has failed, so wait only briefly for remaining input.
         let clock = self.clock.clone();
-        clock.timeout(GONE_PATIENCE, self.read_or_stop()).await.unwrap_or(Ok(None))
+        clock.timeout(DISCONNECT_GRACE, self.read_or_stop()).await.unwrap_or(Ok(None))
     }
 
     async fn read_or_stop(&mut self) -> Result<Option<super::codec::Frame>, End> {
@@ -460,9 +469,9 @@ where
     }
 
     /// The error of a statement that a cancel request has ended.
-    async fn cancelled(&mut self) -> SqlError {
+    fn cancelled(&mut self) -> SqlError {
         self.registration.signals.cancel.clear();
-        self.session.cancelled().await
+        self.session.cancelled()
     }
 }
 
@@ -516,7 +525,7 @@ where
 {
     let gone = async {
         reader.hung_up().await;
-        clock.sleep(GONE_PATIENCE).await;
+        clock.sleep(DISCONNECT_GRACE).await;
         // No waker is needed: only `call` changes the flag, and it is polled just before this.
         poll_fn(|_| if cancel.is_committing() { Poll::Pending } else { Poll::Ready(()) }).await;
     };
@@ -533,6 +542,3 @@ where
 fn violation(what: &str) -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, what)
 }
-
-#[cfg(test)]
-mod tests;

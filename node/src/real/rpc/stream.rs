@@ -11,22 +11,22 @@ use tonic::codegen::{BoxFuture, Service};
 use tonic::transport::{Channel, Endpoint};
 
 use super::address::Address;
-use crate::liveness::HANDSHAKE_MAX;
+use crate::liveness::MAX_HANDSHAKE;
 use crate::real::pki::{Connector, Peer, Serial};
 
 /// A TCP or TLS stream.
-pub(in crate::real) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// What a node's certificate says.
-pub(in crate::real) struct Certified {
+pub struct Certified {
     pub(in crate::real) peer: Peer,
     pub(in crate::real) serial: Option<Serial>,
 }
 
 /// Connects to a node, with a timeout on each step. With TLS, also returns the node's identity.
-pub(in crate::real) async fn connect(
+pub async fn connect(
     address: Address,
     tls: Option<&Connector>,
 ) -> io::Result<(Box<dyn Stream>, Option<Certified>)> {
@@ -34,13 +34,13 @@ pub(in crate::real) async fn connect(
     let Some(tls) = tls else { return Ok((Box::new(io), None)) };
     let host = address.host();
     let handshake = Box::pin(tls.connect(&host, io));
-    let (io, peer) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await??;
+    let (io, peer) = tokio::time::timeout(MAX_HANDSHAKE, handshake).await??;
     let serial = Serial::of(io.get_ref().1.peer_certificates());
     Ok((Box::new(io), Some(Certified { peer, serial })))
 }
 
 /// Opens a channel for unary calls, each limited to `timeout`.
-pub(in crate::real) async fn channel(
+pub async fn channel(
     address: Address,
     timeout: Duration,
     tls: Option<&Connector>,

@@ -22,7 +22,7 @@ use super::proto::Chunk;
 use crate::real::rpc::Driver;
 
 /// A sender writes on its own thread only if at most this many bytes are queued.
-const INLINE_BYTES_MAX: usize = 64 << 10;
+const MAX_INLINE_BYTES: usize = 64 << 10;
 
 /// A link's shared write queue.
 pub(super) struct FrameWriter {
@@ -99,7 +99,7 @@ impl FrameWriter {
     pub(super) fn write(&self) {
         let mut state = self.state();
         let Some(stream) = state.stream.take() else { return };
-        let is_small = state.bytes <= INLINE_BYTES_MAX;
+        let is_small = state.bytes <= MAX_INLINE_BYTES;
         drop(state);
         if is_small { self.driver.wake_inline(stream) } else { stream.wake() }
     }
@@ -112,7 +112,7 @@ impl FrameWriter {
     }
 
     /// Like [`FrameWriter::send`], but waits for space. A closed connection discards the frame.
-    pub(super) async fn send_when_there_is_room(&self, frame: Bytes) {
+    pub(super) async fn send_when_ready(&self, frame: Bytes) {
         loop {
             let room = self.room.notified();
             if self.send(frame.clone()) != Err(NotQueued::Full) {
@@ -172,5 +172,34 @@ impl FrameWriter {
             self.room.notify_waiters();
         }
         if frame.is_some() { Poll::Ready(frame) } else { Poll::Pending }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{frame, proto};
+    use super::*;
+
+    #[tokio::test]
+    async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
+        let (frame_writer, chunks) = FrameWriter::new(Default::default(), 200);
+        let hello = |n: u64| frame::encode(&proto::Hello { to: n + 1, ..Default::default() });
+        let sent = (0..).take_while(|n| frame_writer.send(hello(*n)).is_ok()).count() as u64;
+        assert!((50..150).contains(&sent), "{sent}");
+        // A waiting sender eventually gets space.
+        let last = frame_writer.send_when_ready(hello(sent));
+        let read = async {
+            let mut frame_reader = frame::FrameReader::new(futures::StreamExt::map(chunks, Ok));
+            for n in 0..=sent {
+                assert_eq!(frame_reader.next::<proto::Hello>(1_000).await.unwrap().to, n + 1);
+            }
+        };
+        futures::future::join(last, read).await;
+        assert_eq!(frame_writer.queued(), sent + 1);
+        // Frames that were queued but never written are reported as unsent.
+        let before = frame_writer.queued();
+        (0..100).for_each(|n| frame_writer.queue(hello(n)).map(drop).unwrap_or_default());
+        assert_eq!(frame_writer.end(), before);
+        assert_eq!(frame_writer.queue(hello(0)), Err(NotQueued::Ended));
     }
 }

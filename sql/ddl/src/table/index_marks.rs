@@ -3,28 +3,31 @@
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor};
 use sql_parse::Cluster;
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run};
 use crate::columns::column_name;
+use crate::errors::{invalid_table, not_supported, undefined_object};
 
 impl Run for Cluster {
     const NAME: &str = "CLUSTER";
 
     /// Only marks the index, because rows are always stored in the order of their primary key.
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let done = (Self::NAME.into(), Vec::new());
         let Some(name) = &self.table else { return Ok(done) };
-        let table = changer.cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
-        changer.cx.check_owns(&table)?;
+        let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
+        cx.check_owns(&table)?;
         match &self.index {
             Some(index) if table.is_partitioned() => named(&table, index).map(|_| ())?,
             Some(index) if table.clustered_index != Some(clustered(&table, index)?) => {
-                changer.cx.check_not_read_only(Self::NAME)?;
-                let old = changer.cx.begin_change(table.id).await?;
+                cx.check_not_read_only(Self::NAME)?;
+                let old = cx.begin_change(table.id).await?;
                 let clustered_index = Some(clustered(&old, index)?);
-                changer.put_table(&old, TableDescriptor { clustered_index, ..(*old).clone() })?;
+                Catalog::of(cx)
+                    .update(&old, TableDescriptor { clustered_index, ..(*old).clone() })?;
             }
             // Earlier releases did not record the index, so a table without one is no error.
             _ => {}
@@ -35,8 +38,7 @@ impl Run for Cluster {
 
 fn named<'t>(table: &'t TableDescriptor, name: &str) -> SqlResult<&'t IndexDescriptor> {
     table.maintained().find(|index| index.name == name).ok_or_else(|| {
-        let text = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
-        SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+        undefined_object(format!("index \"{name}\" for table \"{}\" does not exist", table.name))
     })
 }
 
@@ -51,8 +53,7 @@ pub(super) fn clustered(table: &TableDescriptor, name: &str) -> SqlResult<u32> {
         () if table.is_partitioned() => "partitioned",
         () => return Ok(index.oid),
     };
-    let text = format!("cannot cluster on {kind} index \"{name}\"");
-    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+    Err(not_supported(format!("cannot cluster on {kind} index \"{name}\"")))
 }
 
 /// Returns the OID of the index for REPLICA IDENTITY USING INDEX.
@@ -82,7 +83,7 @@ pub(super) fn check_may_be_null(table: &TableDescriptor, column: ColumnId) -> Sq
     if index.is_some_and(|index| has_column(index, column)) {
         let name = column_name(table, column);
         let text = format!("column \"{name}\" is in index used as replica identity");
-        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+        return Err(invalid_table(text));
     }
     Ok(())
 }

@@ -2,17 +2,13 @@
 
 use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_exec::row::key_column;
-use sql_system::tables::operator_classes;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_rows::row::key_column;
+use sql_statement::context::StatementContext;
+use sql_system::operator_classes;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
-use crate::changer::SchemaChanger;
-use crate::errors::undefined_object;
-
-fn invalid(text: String) -> SqlError {
-    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
-}
+use crate::errors::{invalid_value, not_supported, undefined_object, wrong_type};
 
 /// Resolves the name in a USING clause.
 pub(super) fn named(name: Option<&str>) -> SqlResult<IndexMethod> {
@@ -42,10 +38,12 @@ pub(super) fn class_clause(
             "values_per_range" if class.ends_with("_multi_ops") => 8.0..=256.0,
             "n_distinct_per_range" if class.ends_with("_bloom_ops") => -1.0..=f64::from(i32::MAX),
             "false_positive_rate" if class.ends_with("_bloom_ops") => 0.0001..=0.25,
-            _ => return Err(invalid(format!("unrecognized parameter \"{name}\""))),
+            _ => return Err(invalid_value(format!("unrecognized parameter \"{name}\""))),
         };
         if !value.parse::<f64>().is_ok_and(|value| valid.contains(&value)) {
-            return Err(invalid(format!("value {value} out of bounds for option \"{name}\"")));
+            return Err(invalid_value(format!(
+                "value {value} out of bounds for option \"{name}\""
+            )));
         }
         shown.push(format!("{name}='{value}'"));
     }
@@ -63,12 +61,12 @@ pub(super) fn check(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResu
 
 /// Checks that the extensions of a new index's operator classes are installed.
 pub(super) async fn check_extensions(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
     for (at, ty, extension) in operator_classes::extensions_of(table, index) {
-        if changer.cx.bind_with(&[], |it| it.catalog.installed(extension)).await?.is_none() {
+        if cx.bind_with(&[], |it| it.catalog.installed(extension)).await?.is_none() {
             let hint = format!("Run CREATE EXTENSION {}.", extension.name());
             return Err(operator_classes::undefined(index.method, index.class(at), ty).hint(hint));
         }
@@ -92,15 +90,14 @@ fn check_clauses(index: &IndexDescriptor) -> SqlResult<()> {
         () if index.buckets > 0 => "hash sharding",
         () => return Ok(()),
     };
-    let text = format!("access method \"{}\" does not support {feature}", method.name());
-    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+    Err(not_supported(format!("access method \"{}\" does not support {feature}", method.name())))
 }
 
 /// Checks that the key column at a position can have a type.
 pub(super) fn check_column(index: &IndexDescriptor, at: usize, ty: SqlType) -> SqlResult<()> {
     operator_classes::is_default(index.method, index.class(at), ty)?;
     if index.method.is_vector() && ty.underlying().typmod() < 0 {
-        return Err(invalid("column does not have dimensions".into()));
+        return Err(invalid_value("column does not have dimensions"));
     }
     let Some(operator) = index.exclusion.get(at) else { return Ok(()) };
     let (name, method) = (operator.name(), index.method.name());
@@ -114,7 +111,7 @@ pub(super) fn check_column(index: &IndexDescriptor, at: usize, ty: SqlType) -> S
         && matches!(index.method, IndexMethod::Btree | IndexMethod::Hash)
     {
         let text = format!("operator {name} is not supported by access method \"{method}\"");
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint("Add USING gist."));
+        return Err(wrong_type(text).hint("Add USING gist."));
     }
     Ok(())
 }

@@ -6,21 +6,24 @@
 //!   inherited definitions.
 
 use sql_catalog::descriptor::family::Child;
-use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, DescriptorKind, TableDescriptor, TableId,
-};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, RelationKind, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Name};
 use sql_planner::bind::Usage;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::key;
-use crate::changer::{SchemaChanger, Table};
-use crate::columns::column;
-use crate::definition;
-use crate::errors::{notice, wrong_type};
+use crate::catalog::Catalog;
+use crate::change::Table;
+use crate::columns::{column, plain_spec};
+use crate::errors::{
+    duplicate_object, invalid_table, not_supported, notice, type_mismatch, wrong_type,
+};
 use crate::level;
+use crate::recursion::{Alter, Propagate};
+use crate::{definition, lookup};
 
 /// A new table's definition, merged with its parents'.
 pub(super) struct Inherited {
@@ -50,14 +53,6 @@ impl Inherited {
     }
 }
 
-fn invalid(text: String) -> SqlError {
-    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
-}
-
-fn mismatch(text: String) -> SqlError {
-    SqlError::new(SqlState::DATATYPE_MISMATCH, text)
-}
-
 /// Returns the circular inheritance error (42P07).
 pub(super) fn circular(parent: &str, child: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
@@ -76,17 +71,12 @@ fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDescriptor> {
 /// Returns a column's definition for a child. Identity is not inherited.
 fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
     ColumnSpec {
-        name: column.name.clone(),
-        position: None,
-        ty: column.ty,
-        named: None,
-        collation: None,
         not_null: column.not_null,
-        null: false,
+        not_null_name: column.not_null_name.clone(),
         default: column.default.clone().filter(|_| column.identity.is_none()),
-        generated: Vec::new(),
         computed: column.generated.clone(),
         is_virtual: column.is_virtual,
+        ..plain_spec(&column.name, column.ty)
     }
 }
 
@@ -118,38 +108,41 @@ pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> S
         let what = if parent.is_partitioned() { "a partition" } else { "an inheritance child" };
         let (name, table) = (&trigger.name, &child.name);
         let text = format!("trigger \"{name}\" prevents table \"{table}\" from becoming {what}");
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+        return Err(not_supported(text)
             .detail("ROW triggers with transition tables are not supported on child tables."));
     }
     for above in visible(parent) {
         let own = visible(child).find(|own| own.name == above.name);
         let name = &above.name;
         let own =
-            own.ok_or_else(|| mismatch(format!("child table is missing column \"{name}\"")))?;
+            own.ok_or_else(|| type_mismatch(format!("child table is missing column \"{name}\"")))?;
         if own.ty != above.ty {
             let text =
                 format!("child table \"{}\" has different type for column \"{name}\"", child.name);
-            return Err(mismatch(text));
+            return Err(type_mismatch(text));
         }
         if above.not_null && !own.not_null {
             let text = format!("column \"{name}\" in child table must be marked NOT NULL");
-            return Err(mismatch(text));
+            return Err(type_mismatch(text));
         }
         // A generated column may inherit from a plain one, but not the reverse.
         if above.generated.is_some() && own.generated.is_none() {
             let text = format!("column \"{name}\" in child table must be a generated column");
-            return Err(mismatch(text));
+            return Err(type_mismatch(text));
         }
         if above.generated.is_some() && above.is_virtual != own.is_virtual {
-            return Err(mismatch(other_kind(name)));
+            return Err(type_mismatch(other_kind(name)));
         }
     }
     for check in parent.checks.iter().filter(|check| !check.no_inherit) {
         let Some(own) = child.checks.iter().find(|own| own.name == check.name) else {
-            return Err(mismatch(format!("child table is missing constraint \"{}\"", check.name)));
+            return Err(type_mismatch(format!(
+                "child table is missing constraint \"{}\"",
+                check.name
+            )));
         };
         if own.expr != check.expr {
-            return Err(mismatch(format!(
+            return Err(type_mismatch(format!(
                 "child table \"{}\" has different definition for check constraint \"{}\"",
                 child.name, check.name
             )));
@@ -167,7 +160,7 @@ fn expr_of(constraint: &ConstraintSpec) -> Option<&str> {
 
 /// The columns and constraints of a new table with those of the tables that it inherits from.
 pub(super) async fn with_parents(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     create: &CreateTable,
     own: Vec<ColumnSpec>,
     constraints: Vec<ConstraintSpec>,
@@ -184,14 +177,13 @@ pub(super) async fn with_parents(
         return Ok(Inherited { columns: own, constraints, ..all });
     }
     if create.partition_by.is_some() {
-        let text = "cannot create partitioned table as inheritance child";
-        return Err(invalid(text.into()));
+        return Err(invalid_table("cannot create partitioned table as inheritance child"));
     }
     // Columns whose parents have conflicting defaults.
     let mut torn: Vec<String> = Vec::new();
     for name in &create.inherits {
-        let parent = changer.cx.stored_table(name).await?;
-        let parent = changer.cx.begin_change(parent.id).await?;
+        let parent = cx.stored_table(name).await?;
+        let parent = cx.begin_change(parent.id).await?;
         check_may_inherit(&parent, create.persistence.is_temporary())?;
         if all.parents.iter().any(|known| known.id == parent.id) {
             return Err(twice(&parent.name));
@@ -206,7 +198,7 @@ pub(super) async fn with_parents(
             all.notices.push(notice(text));
             if known.ty != column.ty {
                 let text = format!("inherited column \"{name}\" has a type conflict");
-                return Err(mismatch(text).detail(versus(known.ty, column.ty)));
+                return Err(type_mismatch(text).detail(versus(known.ty, column.ty)));
             }
             known.not_null |= column.not_null;
             if known.default.is_some()
@@ -226,7 +218,7 @@ pub(super) async fn with_parents(
                     let text = format!(
                         "check constraint name \"{name}\" appears multiple times but with different expressions"
                     );
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+                    return Err(duplicate_object(text));
                 }
             }
         }
@@ -235,7 +227,7 @@ pub(super) async fn with_parents(
     all.only = all.columns.iter().map(|column| column.name.clone()).collect();
     all.checks = all.constraints.iter().filter_map(|check| check.name.clone()).collect();
     for own in own {
-        let own = changer.typed(&own).await?;
+        let own = lookup::typed(cx, &own).await?;
         let name = own.name.clone();
         let Some(known) = all.columns.iter_mut().find(|known| known.name == name) else {
             all.columns.push(own);
@@ -244,7 +236,7 @@ pub(super) async fn with_parents(
         all.notices.push(notice(format!("merging column \"{name}\" with inherited definition")));
         if known.ty != own.ty {
             let text = format!("column \"{name}\" has a type conflict");
-            return Err(mismatch(text).detail(versus(known.ty, own.ty)));
+            return Err(type_mismatch(text).detail(versus(known.ty, own.ty)));
         }
         if own.default.is_some() {
             torn.retain(|torn| *torn != name);
@@ -257,6 +249,7 @@ pub(super) async fn with_parents(
         *known = ColumnSpec {
             is_virtual: own.is_virtual || known.is_virtual,
             not_null: own.not_null || known.not_null,
+            not_null_name: own.not_null_name.or(known.not_null_name.take()),
             default: own.default.or(known.default.take()),
             computed: own.computed.or(known.computed.take()),
             generated: own.generated,
@@ -279,9 +272,9 @@ pub(super) async fn with_parents(
                     ColumnDescriptor::new(ColumnId(id), &column.name, column.ty)
                 });
                 let scope =
-                    TableDescriptor::new(TableId(0), "", &create.name.name, DescriptorKind::Table);
+                    TableDescriptor::new(TableId(0), "", &create.name.name, RelationKind::Table);
                 let scope = Table::new(scope.with_columns(columns.collect()));
-                definition::expression(changer, text, Usage::Check(&scope)).await?
+                definition::expression(cx, text, Usage::Check(&scope)).await?
             }
             _ => {
                 all.constraints.push(own);
@@ -290,7 +283,7 @@ pub(super) async fn with_parents(
         };
         if known.and_then(expr_of) != Some(&kept) {
             let text = format!("constraint \"{name}\" conflicts with inherited constraint");
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+            return Err(duplicate_object(text));
         }
         all.checks.retain(|known| *known != name);
         let text = format!("merging constraint \"{name}\" with inherited definition");
@@ -301,72 +294,72 @@ pub(super) async fn with_parents(
 
 /// Links a parent and an already compatible child.
 pub(super) async fn enter_child(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     parent: TableId,
     child: TableId,
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(parent).await?;
+    let old = cx.begin_change(parent).await?;
     let mut table = (*old).clone();
     table.family.children.push(Child { table: child, bound: None });
-    changer.put_table(&old, table)?;
-    let old = changer.cx.begin_change(child).await?;
+    Catalog::of(cx).update(&old, table)?;
+    let old = cx.begin_change(child).await?;
     let mut table = (*old).clone();
     if !table.family.parents.contains(&parent) {
         table.family.parents.push(parent);
     }
-    changer.put_table(&old, table)
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Runs ALTER TABLE INHERIT.
 pub(super) async fn inherit(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     child: &Table,
     name: &Name,
 ) -> SqlResult<()> {
     check_may_change(child)?;
-    let parent = changer.cx.stored_table(name).await?;
-    let parent = changer.cx.begin_change(parent.id).await?;
+    let parent = cx.stored_table(name).await?;
+    let parent = cx.begin_change(parent.id).await?;
     check_may_inherit(&parent, child.is_temporary())?;
     if child.family.parents.contains(&parent.id) {
         return Err(twice(&parent.name));
     }
-    if parent.id == child.id || changer.tables_below(child.id).await?.contains(&parent.id) {
+    if parent.id == child.id || Catalog::of(cx).tables_below(child.id).await?.contains(&parent.id) {
         return Err(circular(&parent.name, &child.name));
     }
     check_fits(&parent, child)?;
-    enter_child(changer, parent.id, child.id).await
+    enter_child(cx, parent.id, child.id).await
 }
 
 /// Runs NO INHERIT. Inherited columns and checks become local.
 pub(super) async fn disinherit(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     child: &Table,
     name: &Name,
 ) -> SqlResult<()> {
     check_may_change(child)?;
-    let parent = changer.cx.stored_table(name).await?;
+    let parent = cx.stored_table(name).await?;
     if !child.family.parents.contains(&parent.id) {
         let text =
             format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name);
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text));
     }
-    let old = changer.cx.begin_change(parent.id).await?;
+    let old = cx.begin_change(parent.id).await?;
     let mut table = (*old).clone();
     table.family.children.retain(|other| other.table != child.id);
-    changer.put_table(&old, table)?;
-    leave_parents(changer, child.id, &[parent.id]).await
+    Catalog::of(cx).update(&old, table)?;
+    leave_parents(cx, child.id, &[parent.id]).await
 }
 
 /// Removes `gone` from a table's parents.
 pub(crate) async fn leave_parents(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     child: TableId,
     gone: &[TableId],
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(child).await?;
+    let old = cx.begin_change(child).await?;
     let mut table = (*old).clone();
     table.family.parents.retain(|parent| !gone.contains(parent));
-    let left = changer.parents(&table).await?;
+    let left = Catalog::of(cx).parents(&table).await?;
     for column in table.columns.iter_mut().filter(|column| column.inherited) {
         column.inherited = left.iter().any(|parent| parent.counterpart(column).is_some());
     }
@@ -376,21 +369,21 @@ pub(crate) async fn leave_parents(
         };
         check.inherited = left.iter().any(is_there);
     }
-    changer.put_table(&old, table)
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Fails with 42P16 if an action alters an inherited definition or must include children (H2).
 pub(super) async fn check_family(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     action: &AlterAction,
     only: bool,
 ) -> SqlResult<()> {
     let family = &table.family;
     let is_only = only && !family.children.is_empty();
-    let key = key::columns_of_key(changer, table).await?;
+    let key = key::columns_of_key(cx, table).await?;
     let in_key = |name: &str| column(table, name).is_ok_and(|column| key.contains(&column.id));
-    let parents = changer.parents(table).await?;
+    let parents = Catalog::of(cx).parents(table).await?;
     let is_inherited =
         |name: &str| parents.iter().any(|p| visible(p).any(|column| column.name == name));
     let refused = match action {
@@ -409,7 +402,7 @@ pub(super) async fn check_family(
         ),
         AlterAction::DropColumn { .. } if is_only && table.is_partitioned() => {
             let text = "cannot drop column from only the partitioned table when partitions exist";
-            return Err(invalid(text.into()).hint("Do not specify the ONLY keyword."));
+            return Err(invalid_table(text).hint("Do not specify the ONLY keyword."));
         }
         AlterAction::RenameColumn { from, .. } if is_inherited(from) => {
             format!("cannot rename inherited column \"{from}\"")
@@ -429,7 +422,7 @@ pub(super) async fn check_family(
         }
         AlterAction::SetType { column: name, .. }
         | AlterAction::RenameColumn { from: name, .. } => {
-            if !is_inherited_from_outside(changer, table, name).await? {
+            if !is_inherited_from_outside(cx, table, name).await? {
                 return Ok(());
             }
             let verb =
@@ -446,7 +439,7 @@ pub(super) async fn check_family(
         {
             format!("inherited constraint \"{from}\" must be renamed in child tables too")
         }
-        AlterAction::SetNotNull { column: name, not_null: false } if family.is_partition => {
+        AlterAction::SetNotNull { column: name, not_null: false, .. } if family.is_partition => {
             let is_demanded = |parent: &Table| {
                 visible(parent).any(|column| column.name == *name && column.not_null)
             };
@@ -474,20 +467,20 @@ pub(super) async fn check_family(
         }
         _ => return Ok(()),
     };
-    Err(invalid(refused))
+    Err(invalid_table(refused))
 }
 
 /// True if a descendant also inherits a column from a table that is not below `table`.
 async fn is_inherited_from_outside(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
     name: &str,
 ) -> SqlResult<bool> {
-    let below = changer.tables_below(table.id).await?;
+    let below = Catalog::of(cx).tables_below(table.id).await?;
     for id in &below {
-        let child = changer.cx.begin_change(*id).await?;
+        let child = cx.begin_change(*id).await?;
         let is_outside = |parent: &&Table| parent.id != table.id && !below.contains(&parent.id);
-        if changer
+        if Catalog::of(cx)
             .parents(&child)
             .await?
             .iter()
@@ -502,7 +495,7 @@ async fn is_inherited_from_outside(
 
 /// Propagates an action to all descendants. `old` is the table before the action.
 pub(super) async fn alter_below(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     action: &AlterAction,
     notices: &mut Vec<Notice>,
@@ -512,21 +505,21 @@ pub(super) async fn alter_below(
         return Ok(());
     }
     for child in &old.family.children {
-        let Some(changed) = change_below(changer, old, child.table, action, notices).await? else {
+        let Some(changed) = change_below(cx, old, child.table, action, notices).await? else {
             continue;
         };
-        Box::pin(alter_below(changer, &changed, action, notices)).await?;
+        Box::pin(alter_below(cx, &changed, action, notices)).await?;
     }
     // The descendants have their inherited columns by now.
     match action {
         AlterAction::AddConstraint(ConstraintSpec {
             kind: ConstraintKind::Check { .. }, ..
-        }) => changer.fit_checks_below(old.id, notices).await,
+        }) => cx.propagate_checks_below(old.id, notices).await,
         AlterAction::AddColumn { .. }
         | AlterAction::AddConstraint(_)
         | AlterAction::AdoptIndex { .. } => match level::adds_foreign_key(action) {
-            true => changer.fit_write_rules_below(old.id).await,
-            false => changer.fit_below(old.id, notices).await,
+            true => cx.propagate_write_rules_below(old.id).await,
+            false => cx.propagate_below(old.id, notices).await,
         },
         _ => Ok(()),
     }
@@ -534,16 +527,16 @@ pub(super) async fn alter_below(
 
 /// Applies an action to a direct child. Returns its old descriptor if it changed.
 async fn change_below(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     above: &Table,
     child: TableId,
     action: &AlterAction,
     notices: &mut Vec<Notice>,
 ) -> SqlResult<Option<Table>> {
-    let old = changer.cx.begin_change(child).await?;
+    let old = cx.begin_change(child).await?;
     match action {
         AlterAction::AddColumn { column, .. } => {
-            let now = changer.cx.begin_change(above.id).await?;
+            let now = cx.begin_change(above.id).await?;
             let Some(added) = visible(&now).find(|known| known.name == column.name) else {
                 return Ok(None);
             };
@@ -553,7 +546,7 @@ async fn change_below(
                         "child table \"{}\" has different type for column \"{}\"",
                         old.name, own.name
                     );
-                    return Err(mismatch(text));
+                    return Err(type_mismatch(text));
                 }
                 let text = format!(
                     "merging definition of column \"{}\" for child \"{}\"",
@@ -563,18 +556,18 @@ async fn change_below(
                 return Ok(None);
             }
             let spec = spec_of(added);
-            Box::pin(definition::convert_rows(changer, &old, action)).await?;
-            changer.alter_add_column(&old, &spec, &[]).await?;
-            let now = changer.cx.begin_change(child).await?;
+            Box::pin(definition::convert_rows(cx, &old, action)).await?;
+            cx.alter_add_column(&old, &spec, &[]).await?;
+            let now = cx.begin_change(child).await?;
             let mut table = (*now).clone();
             if let Some(own) = table.columns.iter_mut().find(|own| own.name == spec.name) {
                 own.inherited = true;
             }
-            changer.put_table(&now, table)?;
+            Catalog::of(cx).update(&now, table)?;
         }
         AlterAction::DropColumn { name, cascade, .. } => {
             let Ok(own) = column(&old, name) else { return Ok(None) };
-            let parents = changer.parents(&old).await?;
+            let parents = Catalog::of(cx).parents(&old).await?;
             let others = parents.iter().filter(|parent| parent.id != above.id);
             let is_kept = !own.inherited
                 || others.flat_map(|other| visible(other)).any(|other| other.name == *name);
@@ -583,7 +576,7 @@ async fn change_below(
             }
             let (name, cascade) = (name.clone(), *cascade);
             let drop = AlterAction::DropColumn { name, if_exists: true, cascade };
-            changer.alter(old.clone(), &drop, notices).await?;
+            cx.alter(old.clone(), &drop, notices).await?;
         }
         AlterAction::DropConstraint { name, .. } => {
             let was_check =
@@ -592,7 +585,7 @@ async fn change_below(
             if !was_check || !own.is_some_and(|own| own.inherited) {
                 return Ok(None);
             }
-            let parents = changer.parents(&old).await?;
+            let parents = Catalog::of(cx).parents(&old).await?;
             if parents
                 .iter()
                 .flat_map(|parent| &parent.checks)
@@ -600,16 +593,17 @@ async fn change_below(
             {
                 return Ok(None);
             }
-            changer.alter(old.clone(), action, notices).await?;
+            cx.alter(old.clone(), action, notices).await?;
         }
         AlterAction::AddConstraint(ConstraintSpec {
             kind: ConstraintKind::PrimaryKey(columns),
             ..
         }) => {
             for column in columns {
-                let action = AlterAction::SetNotNull { column: column.clone(), not_null: true };
-                let now = changer.cx.begin_change(child).await?;
-                changer.alter(now, &action, notices).await?;
+                let action =
+                    AlterAction::SetNotNull { column: column.clone(), not_null: true, name: None };
+                let now = cx.begin_change(child).await?;
+                cx.alter(now, &action, notices).await?;
             }
         }
         // A table with several parents is reached once through each.
@@ -627,20 +621,20 @@ async fn change_below(
             if !was_check || !old.checks.iter().any(|check| check.name == *from) {
                 return Ok(None);
             }
-            changer.alter(old.clone(), action, notices).await?;
+            cx.alter(old.clone(), action, notices).await?;
         }
         AlterAction::ValidateConstraint(name) | AlterAction::AlterConstraint { name, .. } => {
             if !old.constraint_names().any(|known| known == name) {
                 return Ok(None);
             }
-            changer.alter(old.clone(), action, notices).await?;
+            cx.alter(old.clone(), action, notices).await?;
         }
         AlterAction::RenameColumn { .. }
         | AlterAction::SetDefault { .. }
         | AlterAction::SetNotNull { .. }
         | AlterAction::SetExpression { .. }
         | AlterAction::DropExpression { .. } => {
-            changer.alter(old.clone(), action, notices).await?;
+            cx.alter(old.clone(), action, notices).await?;
         }
         _ => return Ok(None),
     }

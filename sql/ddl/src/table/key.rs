@@ -4,12 +4,13 @@ use sql_catalog::descriptor::family::KeySource;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, Environment};
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use crate::changer::{SchemaChanger, Table};
+use crate::change::Table;
 use crate::columns::{column_name, columns_in};
-use crate::errors::undefined_object;
+use crate::errors::{not_supported, undefined_object};
 
 /// Maximum key columns per index.
 pub(super) const MAX_KEY: usize = 32;
@@ -59,11 +60,10 @@ pub(super) fn check_covers(
     what: &str,
 ) -> SqlResult<()> {
     for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
-        let unsupported = |text: &str| SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
         match &part.of {
             KeySource::Expression(_) => {
                 let text = format!("unsupported {what} constraint with partition key definition");
-                return Err(unsupported(&text).detail(format!(
+                return Err(not_supported(text).detail(format!(
                     "{what} constraints cannot be used when partition keys include expressions."
                 )));
             }
@@ -71,7 +71,7 @@ pub(super) fn check_covers(
             KeySource::Column(id) => {
                 let text =
                     "unique constraint on partitioned table must include all partitioning columns";
-                return Err(unsupported(text).detail(format!(
+                return Err(not_supported(text).detail(format!(
                     "{what} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.",
                     table.name,
                     column_name(table, *id)
@@ -84,7 +84,7 @@ pub(super) fn check_covers(
 
 /// Returns the columns that the partition key uses, including in expressions.
 pub(super) async fn columns_of_key(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: &Table,
 ) -> SqlResult<Vec<ColumnId>> {
     let mut found = Vec::new();
@@ -96,7 +96,7 @@ pub(super) async fn columns_of_key(
                 let bind = |environment: &Environment<'_>| {
                     bind::bind_partition_key(&expression, table, environment)
                 };
-                found.extend(columns_in(&changer.cx.bind_with(&[], bind).await?, table));
+                found.extend(columns_in(&cx.bind_with(&[], bind).await?, table));
             }
         }
     }

@@ -3,119 +3,149 @@
 use sql_catalog::descriptor::sequence::{
     SequenceDescriptor, SequenceOwner, SequenceState, bounds_of, columns,
 };
-use sql_catalog::descriptor::{DescriptorKind, OnCommit, Persistence, TableDescriptor, TableId};
+use sql_catalog::descriptor::{OnCommit, Persistence, RelationKind, TableDescriptor, TableId};
 use sql_catalog::system;
-use sql_exec::OrSql;
 use sql_parse::{
     AlterSequence, AlterSequenceAction, CreateSequence, Name, OwnedBy, SequenceOption,
 };
+use sql_rows::OrSql;
 use sql_schema::sequence::{self, Stored, not_a_sequence};
-use sql_statement::context::undefined;
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::temporary;
 use crate::access::owner;
-use crate::bodies;
-use crate::changer::{Done, Run, SchemaChanger, Table};
-use crate::errors::{notice, taken};
+use crate::catalog::Catalog;
+use crate::change::{Done, Run, Table};
+use crate::errors::{invalid_value, not_supported, notice, syntax_error, taken, wrong_type};
+use crate::{bodies, names, relocate};
 
 impl Run for CreateSequence {
     const NAME: &str = "CREATE SEQUENCE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        create_sequence(changer, self).await
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let (schema, persistence) = names::place_of(cx, &self.name, self.persistence).await?;
+        let name = &self.name.name;
+        if Catalog::of(cx).is_named(&schema, name).await? {
+            if !self.if_not_exists {
+                return Err(taken(name));
+            }
+            let text = format!("relation \"{name}\" already exists, skipping");
+            return Ok((Self::NAME.into(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
+        }
+        let (mut sequence, state) = described(&self.options, None, SqlType::Int8)?;
+        sequence.owner = owner_in(cx, &self.options, &schema).await?.flatten();
+        make_sequence(cx, (&schema, name), persistence, sequence, state).await?;
+        Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
 impl Run for AlterSequence {
     const NAME: &str = "ALTER SEQUENCE";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        alter_sequence(changer, self).await
-    }
-}
-
-async fn create_sequence(
-    changer: &mut SchemaChanger<'_>,
-    create: &CreateSequence,
-) -> SqlResult<Done> {
-    let tag = || "CREATE SEQUENCE".to_owned();
-    let (schema, persistence) = changer.place_of(&create.name, create.persistence).await?;
-    let name = &create.name.name;
-    if changer.is_named(&schema, name).await? {
-        if !create.if_not_exists {
-            return Err(taken(name));
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let Some(found) = sequence_named(cx, &self.name).await? else {
+            if self.if_exists {
+                let name = &self.name.name;
+                let text = format!("relation \"{name}\" does not exist, skipping");
+                return Ok((Self::NAME.into(), vec![notice(text)]));
+            }
+            return Err(undefined(&self.name));
+        };
+        match &self.action {
+            AlterSequenceAction::Options(options) => {
+                change_sequence(cx, found.id, options).await?;
+            }
+            AlterSequenceAction::Rename(name) => {
+                let actions = [sql_parse::AlterAction::Rename(name.clone())];
+                let renamed = bodies::before_rename(cx, &found, &actions).await?;
+                rename_sequence(cx, found.id, name).await?;
+                bodies::follow_rename(cx, renamed, &found, &actions).await?;
+            }
+            AlterSequenceAction::SetSchema(schema) => {
+                if let Some(SequenceOwner { table, .. }) =
+                    found.sequence().and_then(|sequence| sequence.owner)
+                {
+                    let table = Catalog::of(cx).table_by_id(table).await?;
+                    let table = table.map_or(String::new(), |table| table.name.clone());
+                    let text = "cannot move an owned sequence into another schema";
+                    return Err(not_supported(text).detail(format!(
+                        "Sequence \"{}\" is linked to table \"{table}\".",
+                        found.name
+                    )));
+                }
+                relocate::set_schema(cx, &found.into(), schema).await?;
+            }
+            AlterSequenceAction::SetLogged(logged) => {
+                let old = cx.begin_change(found.id).await?;
+                temporary::set_logged(cx, &old, *logged).await?;
+            }
+            AlterSequenceAction::Owner(to) => owner::give_to(cx, found.id, to).await?,
         }
-        let text = format!("relation \"{name}\" already exists, skipping");
-        return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
+        Ok((Self::NAME.into(), Vec::new()))
     }
-    let (mut sequence, state) = described(&create.options, None, SqlType::Int8)?;
-    sequence.owner = owner_in(changer, &create.options, &schema).await?.flatten();
-    make_sequence(changer, (&schema, name), persistence, sequence, state).await?;
-    Ok((tag(), Vec::new()))
 }
 
 /// Writes a new sequence.
 pub(super) async fn make_sequence(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     (schema, name): (&str, &str),
     persistence: Persistence,
     sequence: SequenceDescriptor,
     state: SequenceState,
 ) -> SqlResult<TableId> {
-    let id = TableId(changer.allocate(1).await?);
+    let id = TableId(Catalog::of(cx).allocate(1).await?);
     // The sequence of a column belongs to the table's owner, whoever adds the column.
-    let (role, roles) = (changer.cx.current_role.role, changer.cx.roles().await?);
-    let owning = sequence.owner.and_then(|owner| changer.cx.open.catalog.known_by_id(owner.table));
+    let (role, roles) = (cx.current_role.role, cx.roles().await?);
+    let owning = sequence.owner.and_then(|owner| cx.open.catalog.known_by_id(owner.table));
     let owner = owning.map_or(role, |table| table.rights.own.owner);
-    let kind = DescriptorKind::Sequence(sequence);
+    let kind = RelationKind::Sequence(sequence);
     let mut table = TableDescriptor::new(id, schema, name, kind).with_columns(columns());
     table.persistence = match persistence {
         _ if system::is_temporary_schema(schema) => Persistence::Temporary(OnCommit::PreserveRows),
         persistence => persistence,
     };
-    changer.cx.open.catalog.make_for(owner, roles.clone());
-    let created = changer.cx.open.catalog.create(&mut changer.cx.open.txn, table);
-    changer.cx.open.catalog.make_for(role, roles);
+    cx.open.catalog.set_creator(owner, roles.clone());
+    let created = Catalog::of(cx).create(table);
+    cx.open.catalog.set_creator(role, roles);
     created?;
-    sequence::put(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id), state)
-        .or_sql()?;
-    changer.cx.open.call_state.lock().sequences.note_reset(id, state);
+    sequence::put(&mut cx.open.txn, cx.session.engine.database.place(id), state).or_sql()?;
+    cx.open.call_state.lock().sequences.note_reset(id, state);
     Ok(id)
 }
 
 /// Resolves OWNED BY: `None` if absent, `Some(None)` for NONE.
 async fn owner_in(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     options: &[SequenceOption],
     schema: &str,
 ) -> SqlResult<Option<Option<SequenceOwner>>> {
-    let said = options.iter().find_map(|option| match option {
+    let owned_by = options.iter().find_map(|option| match option {
         SequenceOption::Owned(owned) => Some(owned),
         _ => None,
     });
-    let (name, column) = match said {
+    let (name, column) = match owned_by {
         None => return Ok(None),
         Some(OwnedBy::None) => return Ok(Some(None)),
         Some(OwnedBy::Unclear) => {
-            let error = SqlError::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option");
+            let error = syntax_error("invalid OWNED BY option");
             return Err(error.hint("Specify OWNED BY table.column or OWNED BY NONE."));
         }
         Some(OwnedBy::Column { table, column }) => (table, column),
     };
-    let Some(table) = changer.cx.find_table(name).await? else {
+    let Some(table) = cx.find_table(name).await? else {
         return Err(SqlError { position: None, ..undefined(name) });
     };
     if !table.is_stored() {
         let text = format!("sequence cannot be owned by relation \"{}\"", table.name);
-        let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
+        let error = wrong_type(text);
         return Err(match table.sequence() {
             Some(_) => error.detail("This operation is not supported for sequences."),
             None => error,
         });
     }
-    if changer.cx.check_owns(&table).is_err() {
+    if cx.check_owns(&table).is_err() {
         let text = "sequence must have same owner as table it is linked to";
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
     }
@@ -128,130 +158,73 @@ async fn owner_in(
 }
 
 /// Looks up a sequence by name.
-async fn sequence_named(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlResult<Option<Table>> {
-    match changer.cx.find_table(name).await? {
+async fn sequence_named(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Option<Table>> {
+    match cx.find_table(name).await? {
         Some(table) if table.sequence().is_some() => Ok(Some(table)),
         Some(table) => Err(not_a_sequence(&table)),
-        None => match changer.cx.find_object(name).await? {
-            Some(_) => {
-                let text = format!("\"{}\" is not a sequence", name.name);
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
-            }
+        None => match cx.find_object(name).await? {
+            Some(_) => Err(wrong_type(format!("\"{}\" is not a sequence", name.name))),
             None => Ok(None),
         },
     }
 }
 
-async fn alter_sequence(changer: &mut SchemaChanger<'_>, alter: &AlterSequence) -> SqlResult<Done> {
-    let tag = || "ALTER SEQUENCE".to_owned();
-    let Some(found) = sequence_named(changer, &alter.name).await? else {
-        if alter.if_exists {
-            let name = &alter.name.name;
-            let text = format!("relation \"{name}\" does not exist, skipping");
-            return Ok((tag(), vec![notice(text)]));
-        }
-        return Err(undefined(&alter.name));
-    };
-    match &alter.action {
-        AlterSequenceAction::Options(options) => {
-            change_sequence(changer, found.id, options).await?;
-        }
-        AlterSequenceAction::Rename(name) => {
-            let actions = [sql_parse::AlterAction::Rename(name.clone())];
-            let renamed = bodies::before_rename(changer, &found, &actions).await?;
-            rename_sequence(changer, found.id, name).await?;
-            bodies::follow_rename(changer, renamed, &found, &actions).await?;
-        }
-        AlterSequenceAction::SetSchema(schema) => {
-            if let Some(SequenceOwner { table, .. }) =
-                found.sequence().and_then(|sequence| sequence.owner)
-            {
-                let open = &mut *changer.cx.open;
-                let table = open.catalog.table_by_id(&mut open.txn, table).await?;
-                let table = table.map_or(String::new(), |table| table.name.clone());
-                let text = "cannot move an owned sequence into another schema";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(format!(
-                    "Sequence \"{}\" is linked to table \"{table}\".",
-                    found.name
-                )));
-            }
-            changer.set_schema(&found, schema).await?;
-        }
-        AlterSequenceAction::SetLogged(logged) => {
-            let old = changer.cx.begin_change(found.id).await?;
-            temporary::set_logged(changer, &old, *logged).await?;
-        }
-        AlterSequenceAction::Owner(to) => owner::give_to(changer, found.id, to).await?,
-    }
-    Ok((tag(), Vec::new()))
-}
-
 /// RENAME TO.
 pub(super) async fn rename_sequence(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
     name: &str,
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(id).await?;
-    changer.check_free(&old.schema, name).await?;
-    let table = TableDescriptor { name: name.to_owned(), ..(*old).clone() };
-    changer.put_table(&old, table)
+    let old = cx.begin_change(id).await?;
+    Catalog::of(cx).check_free(&old.schema, name).await?;
+    let mut table = (*old).clone();
+    name.clone_into(&mut table.name);
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Acquires a sequence's schema lock and locks its state.
 async fn begin_change_of_sequence(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
 ) -> SqlResult<(Table, Stored)> {
-    let old = changer.cx.begin_change(id).await?;
+    let old = cx.begin_change(id).await?;
     let stored =
-        sequence::lock(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id))
-            .await
-            .or_sql()??;
+        sequence::lock(&mut cx.open.txn, cx.session.engine.database.place(id)).await.or_sql()??;
     let stored = stored.ok_or_else(|| SqlError::internal("sequence not found"))?;
     Ok((old, stored))
 }
 
 /// Alters a sequence's definition and, with RESTART, its state.
 pub(super) async fn change_sequence(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     id: TableId,
     options: &[SequenceOption],
 ) -> SqlResult<()> {
-    let (old, stored) = begin_change_of_sequence(changer, id).await?;
+    let (old, stored) = begin_change_of_sequence(cx, id).await?;
     let Some(before) = old.sequence().copied() else { return Err(not_a_sequence(&old)) };
     let state = stored.state.unwrap_or_else(|| before.beginning());
     let (mut sequence, next) = described(options, Some((before, state)), before.ty)?;
-    if let Some(owner) = owner_in(changer, options, &old.schema).await? {
+    if let Some(owner) = owner_in(cx, options, &old.schema).await? {
         if let Some(SequenceOwner { table, identity: true, .. }) = before.owner {
-            let table =
-                changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, table).await?;
+            let table = Catalog::of(cx).table_by_id(table).await?;
             let text = "cannot change ownership of identity sequence";
             let linked = table.map_or(String::new(), |table| table.name.clone());
             let detail = format!("Sequence \"{}\" is linked to table \"{linked}\".", old.name);
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(detail));
+            return Err(not_supported(text).detail(detail));
         }
         sequence.owner = owner;
     }
     if next != state {
-        sequence::put(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id), next)
-            .or_sql()?;
-        changer.cx.open.call_state.lock().sequences.note_reset(id, next);
+        sequence::put(&mut cx.open.txn, cx.session.engine.database.place(id), next).or_sql()?;
+        cx.open.call_state.lock().sequences.note_reset(id, next);
     }
-    let table = TableDescriptor { kind: DescriptorKind::Sequence(sequence), ..(*old).clone() };
-    changer.put_table(&old, table)
+    let table = TableDescriptor { kind: RelationKind::Sequence(sequence), ..(*old).clone() };
+    Catalog::of(cx).update(&old, table)
 }
 
 /// Runs TRUNCATE … RESTART IDENTITY. The new descriptor version invalidates cached values.
-pub(super) async fn restart_sequence(
-    changer: &mut SchemaChanger<'_>,
-    id: TableId,
-) -> SqlResult<()> {
-    change_sequence(changer, id, &[SequenceOption::Restart(None)]).await
-}
-
-fn invalid(text: String) -> SqlError {
-    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+pub(super) async fn restart_sequence(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+    change_sequence(cx, id, &[SequenceOption::Restart(None)]).await
 }
 
 /// Applies options to a new or existing sequence. Returns its definition and state.
@@ -285,7 +258,7 @@ pub(super) fn described(
                 sequence.ty = *ty;
             }
             SequenceOption::Increment(0) => {
-                return Err(invalid("INCREMENT must not be zero".into()));
+                return Err(invalid_value("INCREMENT must not be zero"));
             }
             SequenceOption::Increment(increment) => sequence.increment = *increment,
             SequenceOption::Cycle(cycle) => sequence.cycle = *cycle,
@@ -295,7 +268,7 @@ pub(super) fn described(
         }
     }
     let Some((least, greatest)) = bounds_of(sequence.ty) else {
-        return Err(invalid("sequence type must be smallint, integer, or bigint".into()));
+        return Err(invalid_value("sequence type must be smallint, integer, or bigint"));
     };
     let ascends = sequence.increment > 0;
     if reset_max || type_max {
@@ -316,22 +289,22 @@ pub(super) fn described(
         if !(least..=greatest).contains(&bound) {
             let ty = sequence.ty.name();
             let text = format!("{word} ({bound}) is out of range for sequence data type {ty}");
-            return Err(invalid(text));
+            return Err(invalid_value(text));
         }
     }
     if min >= max {
-        return Err(invalid(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
+        return Err(invalid_value(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
     }
     if before.is_none() {
         sequence.start = if ascends { min } else { max };
     }
     let within = |word: &str, value: i64| match value {
-        value if value < min => {
-            Err(invalid(format!("{word} value ({value}) cannot be less than MINVALUE ({min})")))
-        }
-        value if value > max => {
-            Err(invalid(format!("{word} value ({value}) cannot be greater than MAXVALUE ({max})")))
-        }
+        value if value < min => Err(invalid_value(format!(
+            "{word} value ({value}) cannot be less than MINVALUE ({min})"
+        ))),
+        value if value > max => Err(invalid_value(format!(
+            "{word} value ({value}) cannot be greater than MAXVALUE ({max})"
+        ))),
         _ => Ok(()),
     };
     if let Some(SequenceOption::Start(start)) =
@@ -355,6 +328,6 @@ pub(super) fn described(
     within("RESTART", state.last_value)?;
     match sequence.cache {
         1.. => Ok((sequence, state)),
-        cache => Err(invalid(format!("CACHE ({cache}) must be greater than zero"))),
+        cache => Err(invalid_value(format!("CACHE ({cache}) must be greater than zero"))),
     }
 }

@@ -1,32 +1,38 @@
 //! CREATE, ALTER and DROP of triggers. A trigger is a part of its table's descriptor (T1 and T2 of
 //! `sql_catalog::descriptor::trigger`).
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::trigger::{Enabled, Event, Events, Timing, TriggerDescriptor};
-use sql_catalog::descriptor::{ColumnId, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{Callable, ParamType};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTrigger, CreateTrigger, DropTrigger, RoutineKind, RoutineName, Triggers};
 use sql_plan::Expr;
 use sql_planner::bind::{self, Environment};
 use sql_statement::context::authority::{denied, denied_for};
-use sql_statement::context::{FIRST_USER_ID, StatementContext, undefined};
+use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use txn::version::Gate;
 
 use super::foreign_key::deferral_of;
-use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::catalog::Catalog;
+use crate::change::{self, Done, Run, Table};
 use crate::columns::column;
-use crate::definition;
-use crate::errors::{not_supported_for, notice, undefined_object};
+use crate::errors::{
+    duplicate_object, invalid_object, not_supported, not_supported_for, notice, undefined_object,
+    wrong_type,
+};
 use crate::object_address::{ObjectAddress, Part};
+use crate::recursion::{Cascade, Propagate};
+use crate::{definition, lookup};
 
 impl Run for CreateTrigger {
     const NAME: &str = "CREATE TRIGGER";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        create_trigger(changer, self).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        create_trigger(cx, self).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -34,18 +40,18 @@ impl Run for CreateTrigger {
 impl Run for AlterTrigger {
     const NAME: &str = "ALTER TRIGGER";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let table = triggered(changer, &self.table, false).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let table = triggered(cx, &self.table, false).await?;
         let trigger = table.trigger(&self.name).ok_or_else(|| no_trigger(&table, &self.name))?;
 
-        if let Some((_, above)) = above(changer, &table, trigger).await? {
+        if let Some((_, above)) = above(&mut Catalog::of(cx), &table, trigger).await? {
             let text =
                 format!("cannot rename trigger \"{}\" on table \"{}\"", self.name, table.name);
-            return Err(unsupported(&text).hint(format!(
+            return Err(not_supported(text).hint(format!(
                 "Rename the trigger on the partitioned table \"{above}\" instead."
             )));
         }
-        rename_trigger(changer, table.id, trigger.oid, &self.to).await?;
+        rename_trigger(cx, table.id, trigger.oid, &self.to).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -53,18 +59,10 @@ impl Run for AlterTrigger {
 impl Run for DropTrigger {
     const NAME: &str = "DROP TRIGGER";
 
-    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let notices = drop_trigger(changer, self).await?;
+    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        let notices = drop_trigger(cx, self).await?;
         Ok((Self::NAME.into(), notices))
     }
-}
-
-fn unsupported(text: &str) -> SqlError {
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
-}
-
-fn invalid(text: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
 /// Returns the undefined trigger error (42704).
@@ -75,10 +73,8 @@ pub(crate) fn no_trigger(table: &TableDescriptor, name: &str) -> SqlError {
 /// Fails with 42809 if the relation kind does not support the trigger.
 fn check_kind(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> {
     let name = &table.name;
-    let wrong = |is: &str, detail: &str| {
-        let text = format!("\"{name}\" is {is}");
-        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).detail(detail))
-    };
+    let wrong =
+        |is: &str, detail: &str| Err(wrong_type(format!("\"{name}\" is {is}")).detail(detail));
     match table.object_kind() {
         _ if table.is_virtual() => {
             let text = format!("permission denied: \"{name}\" is a system catalog");
@@ -106,10 +102,10 @@ fn check_kind(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> 
 /// Rejects incompatible trigger clauses.
 fn check_parts(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> {
     if create.is_constraint && create.replace {
-        return Err(unsupported("CREATE OR REPLACE CONSTRAINT TRIGGER is not supported"));
+        return Err(not_supported("CREATE OR REPLACE CONSTRAINT TRIGGER is not supported"));
     }
     if create.is_row && create.events.contains(&"TRUNCATE") {
-        return Err(unsupported("TRUNCATE FOR EACH ROW triggers are not supported"));
+        return Err(not_supported("TRUNCATE FOR EACH ROW triggers are not supported"));
     }
     if create.timing != "INSTEAD OF" {
         return check_referencing(table, create);
@@ -120,7 +116,7 @@ fn check_parts(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()>
         () if !create.columns.is_empty() => "INSTEAD OF triggers cannot have column lists",
         () => return check_referencing(table, create),
     };
-    Err(unsupported(refused))
+    Err(not_supported(refused))
 }
 
 /// Validates the REFERENCING clause.
@@ -133,24 +129,23 @@ fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResu
     if all.iter().any(|(_, is_table, _)| !is_table) {
         let text = "ROW variable naming in the REFERENCING clause is not supported";
         return Err(
-            unsupported(text).hint("Use OLD TABLE or NEW TABLE for naming transition tables.")
+            not_supported(text).hint("Use OLD TABLE or NEW TABLE for naming transition tables.")
         );
     }
     if table.is_view() {
         let text = format!("\"{}\" is a view", table.name);
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
-            .detail("Triggers on views cannot have transition tables."));
+        return Err(wrong_type(text).detail("Triggers on views cannot have transition tables."));
     }
     let refused = match () {
         () if create.timing != "AFTER" => {
-            return Err(invalid(
+            return Err(invalid_object(
                 "transition table name can only be specified for an AFTER trigger",
             ));
         }
         () if does("TRUNCATE") => "TRUNCATE triggers with transition tables are not supported",
         () if create.is_row && table.is_partitioned() => {
             let text = format!("\"{}\" is a partitioned table", table.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).detail(
+            return Err(wrong_type(text).detail(
                 "ROW triggers with transition tables are not supported on partitioned tables.",
             ));
         }
@@ -169,7 +164,7 @@ fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResu
         () => "",
     };
     if !refused.is_empty() {
-        return Err(unsupported(refused));
+        return Err(not_supported(refused));
     }
     for is_new in [true, false] {
         let (word, other) = if is_new { ("NEW", "INSERT") } else { ("OLD", "DELETE") };
@@ -178,15 +173,15 @@ fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResu
             let text = format!("{word} TABLE can only be specified for ");
             let which =
                 if is_new { "an INSERT or UPDATE trigger" } else { "a DELETE or UPDATE trigger" };
-            return Err(invalid(text + which));
+            return Err(invalid_object(text + which));
         }
         if count > 1 {
-            return Err(invalid(format!("{word} TABLE cannot be specified multiple times")));
+            return Err(invalid_object(format!("{word} TABLE cannot be specified multiple times")));
         }
     }
     match all.as_slice() {
         [(.., one), (.., other)] if one == other => {
-            Err(invalid("OLD TABLE name and NEW TABLE name cannot be the same"))
+            Err(invalid_object("OLD TABLE name and NEW TABLE name cannot be the same"))
         }
         _ => Ok(()),
     }
@@ -208,21 +203,20 @@ fn check_condition(table: &TableDescriptor, create: &CreateTrigger, when: &Expr)
             "DELETE trigger's WHEN condition cannot reference NEW values"
         }
         () if when.any(&mut |part| matches!(part, Expr::Subquery { .. })) => {
-            return Err(unsupported("cannot use subquery in trigger WHEN condition"));
+            return Err(not_supported("cannot use subquery in trigger WHEN condition"));
         }
         () => "",
     };
     if !refused.is_empty() {
-        return Err(invalid(refused));
+        return Err(invalid_object(refused));
     }
     let read = new.iter().filter_map(|slot| table.columns.get(slot - width));
     if create.timing == "BEFORE"
         && let Some(column) = read.into_iter().find(|column| column.generated.is_some())
     {
         let text = "BEFORE trigger's WHEN condition cannot reference NEW generated columns";
-        return Err(
-            invalid(text).detail(format!("Column \"{}\" is a generated column.", column.name))
-        );
+        return Err(invalid_object(text)
+            .detail(format!("Column \"{}\" is a generated column.", column.name)));
     }
     Ok(())
 }
@@ -234,36 +228,36 @@ fn events_of(words: &[&'static str]) -> Events {
 
 /// Resolves the table of a trigger statement.
 async fn triggered(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &sql_parse::Name,
     is_new: bool,
 ) -> SqlResult<Table> {
-    let table = changer.cx.find_table(name).await?;
+    let table = cx.find_table(name).await?;
     let table = table.ok_or_else(|| SqlError { position: None, ..undefined(name) })?;
-    if table.id.0 < FIRST_USER_ID {
+    if table.id.0 < FIRST_USER_OID {
         return Ok(table);
     }
     match is_new {
         true => {
-            let check = |cx: &StatementContext<'_>, table: &TableDescriptor| {
-                cx.check_may(table, Privileges::TRIGGER, &[])
+            let check = |cx: &StatementContext<'_>, table: &Descriptor| {
+                cx.check_may(change::as_relation(table)?, Privileges::TRIGGER, &[])
             };
-            changer.cx.begin_checked_change(table.id, check).await
+            change::as_relation(&cx.begin_checked_change(table.id, check).await?).cloned()
         }
-        false => changer.cx.begin_change(table.id).await,
+        false => cx.begin_change(table.id).await,
     }
 }
 
 /// Resolves a trigger's function.
 async fn trigger_function(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     name: &sql_parse::Name,
 ) -> SqlResult<Callable> {
     let wanted = RoutineName { name: name.clone(), parameters: Some(Vec::new()) };
-    let found = changer.find_routine(RoutineKind::Function, &wanted).await?;
+    let found = lookup::find_routine(cx, RoutineKind::Function, &wanted).await?;
     let (callable, result) = match &found {
         Some((group, oid)) => {
-            if let Some(bound) = &changer.cx.current_role.bound
+            if let Some(bound) = &cx.current_role.bound
                 && !bound
                     .privileges(&group.rights.of_routine(*oid), Securable::Routine)
                     .has(Privileges::EXECUTE)
@@ -278,37 +272,37 @@ async fn trigger_function(
             let known = sql_functions::registry().functions(&name.name).iter();
             let known = known.into_iter().find(|function| function.args.is_empty());
             let Some(known) = known else {
-                return Err(changer.no_routine(RoutineKind::Function, &wanted).await);
+                return Err(lookup::no_routine(cx, RoutineKind::Function, &wanted).await);
             };
             (Callable { group: 0, oid: known.oid }, Some(known.result))
         }
     };
     if result != Some(ParamType::Exact(SqlType::Trigger)) {
-        return Err(invalid(format!("function {} must return type trigger", name.name)));
+        return Err(invalid_object(format!("function {} must return type trigger", name.name)));
     }
     Ok(callable)
 }
 
-async fn create_trigger(changer: &mut SchemaChanger<'_>, create: &CreateTrigger) -> SqlResult<()> {
-    let table = triggered(changer, &create.table, true).await?;
+async fn create_trigger(cx: &mut StatementContext<'_>, create: &CreateTrigger) -> SqlResult<()> {
+    let table = triggered(cx, &create.table, true).await?;
     check_kind(&table, create)?;
     check_parts(&table, create)?;
     let about = match &create.about {
-        Some(name) => Some(changer.cx.find_table(name).await?.ok_or_else(|| undefined(name))?.id.0),
+        Some(name) => Some(cx.find_table(name).await?.ok_or_else(|| undefined(name))?.id.0),
         None => None,
     };
     let condition = match &create.condition {
         Some(text) => {
-            let text = definition::expression(changer, text, bind::Usage::Trigger(&table)).await?;
+            let text = definition::expression(cx, text, bind::Usage::Trigger(&table)).await?;
             let bind = |environment: &Environment<'_>| {
                 bind::bind_trigger_condition(&table, &text, environment)
             };
-            check_condition(&table, create, &changer.cx.bind_with(&[], bind).await?)?;
+            check_condition(&table, create, &cx.bind_with(&[], bind).await?)?;
             Some(text)
         }
         None => None,
     };
-    let function = trigger_function(changer, &create.function).await?;
+    let function = trigger_function(cx, &create.function).await?;
     let mut columns: Vec<ColumnId> = Vec::with_capacity(create.columns.len());
     for name in &create.columns {
         let id = column(&table, name)?.id;
@@ -323,13 +317,13 @@ async fn create_trigger(changer: &mut SchemaChanger<'_>, create: &CreateTrigger)
         let mut all = create.referencing.iter();
         all.find(|(new, ..)| *new == is_new).map(|(.., name)| name.clone())
     };
-    let role = &changer.cx.current_role;
-    let is_recorded = changer.cx.open.txn.version().is_active(Gate::ObjectGrants);
+    let role = &cx.current_role;
+    let is_recorded = cx.open.txn.version().is_active(Gate::ObjectGrants);
     let creator = (is_recorded && role.bound.is_some()).then_some(role.role);
     let trigger = TriggerDescriptor {
         oid: match known {
             Some(oid) => oid,
-            None => changer.allocate(1).await?,
+            None => Catalog::of(cx).allocate(1).await?,
         },
         name: create.name.clone(),
         function,
@@ -353,12 +347,12 @@ async fn create_trigger(changer: &mut SchemaChanger<'_>, create: &CreateTrigger)
     };
     let mut new = (*table).clone();
     new.put_trigger(trigger);
-    changer.put_table(&table, new)?;
+    Catalog::of(cx).update(&table, new)?;
     if let Some(oid) = known {
-        drop_parts(changer, table.id, oid).await?;
+        drop_parts(cx, table.id, oid).await?;
     }
     if table.is_partitioned() && create.is_row {
-        changer.fit_write_rules_below(table.id).await
+        cx.propagate_write_rules_below(table.id).await
     } else {
         Ok(())
     }
@@ -374,78 +368,77 @@ fn replaced(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<Option
         () if known.constraint.is_some() => format!("{what} is a constraint trigger"),
         () => return Ok(Some(known.oid)),
     };
-    Err(SqlError::new(SqlState::DUPLICATE_OBJECT, refused))
+    Err(duplicate_object(refused))
 }
 
 /// Drops a trigger's copies from partitions.
-async fn drop_parts(changer: &mut SchemaChanger<'_>, above: TableId, oid: u32) -> SqlResult<()> {
-    let Some(above) = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, above).await?
-    else {
+async fn drop_parts(cx: &mut StatementContext<'_>, above: TableId, oid: u32) -> SqlResult<()> {
+    let Some(above) = Catalog::of(cx).table_by_id(above).await? else {
         return Ok(());
     };
     for child in &above.family.children {
-        let old = changer.cx.begin_change(child.table).await?;
+        let old = cx.begin_change(child.table).await?;
         let Some(part) = old.triggers.iter().find(|part| part.parent == Some(oid)) else {
             continue;
         };
         let part = part.oid;
         let mut table = (*old).clone();
         table.triggers.retain(|trigger| trigger.oid != part);
-        changer.put_table(&old, table)?;
-        Box::pin(drop_parts(changer, child.table, part)).await?;
+        Catalog::of(cx).update(&old, table)?;
+        Box::pin(drop_parts(cx, child.table, part)).await?;
     }
     Ok(())
 }
 
 /// Removes a detached partition's inherited triggers.
-pub(super) async fn part_triggers(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<()> {
-    let old = changer.cx.begin_change(id).await?;
+pub(super) async fn detach_triggers(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+    let old = cx.begin_change(id).await?;
     let gone: Vec<u32> =
         old.triggers.iter().filter(|t| t.parent.is_some()).map(|t| t.oid).collect();
     let mut table = (*old).clone();
     table.triggers.retain(|trigger| trigger.parent.is_none());
-    changer.put_table(&old, table)?;
+    Catalog::of(cx).update(&old, table)?;
     for oid in gone {
-        drop_parts(changer, id, oid).await?;
+        drop_parts(cx, id, oid).await?;
     }
     Ok(())
 }
 
 /// Copies the parent's row triggers to a partition.
-pub(super) async fn fit_triggers(
-    changer: &mut SchemaChanger<'_>,
+pub(super) async fn propagate_triggers(
+    cx: &mut StatementContext<'_>,
     above: &Table,
     id: TableId,
 ) -> SqlResult<()> {
     for whole in above.triggers.iter().filter(|trigger| trigger.is_row) {
-        let old = changer.cx.begin_change(id).await?;
+        let old = cx.begin_change(id).await?;
         if old.triggers.iter().any(|part| part.parent == Some(whole.oid)) {
             continue;
         }
         if old.trigger(&whole.name).is_some() {
             let (name, table) = (&whole.name, &old.name);
             let text = format!("trigger \"{name}\" for relation \"{table}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+            return Err(duplicate_object(text));
         }
         let columns = super::counterpart::there(above, &whole.columns, &old);
         let columns = columns.ok_or_else(|| SqlError::internal("a partition without a column"))?;
-        let (oid, parent) = (changer.allocate(1).await?, Some(whole.oid));
+        let (oid, parent) = (Catalog::of(cx).allocate(1).await?, Some(whole.oid));
         let mut table = (*old).clone();
         table.put_trigger(TriggerDescriptor { oid, columns, parent, ..whole.clone() });
-        changer.put_table(&old, table)?;
+        Catalog::of(cx).update(&old, table)?;
     }
     Ok(())
 }
 
 /// Returns the names of the parent trigger and its table.
 pub(crate) async fn above(
-    changer: &mut SchemaChanger<'_>,
+    catalog: &mut Catalog<'_>,
     table: &TableDescriptor,
     trigger: &TriggerDescriptor,
 ) -> SqlResult<Option<(String, String)>> {
     let Some(parent) = trigger.parent else { return Ok(None) };
     for id in &table.family.parents {
-        let above = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, *id).await?;
+        let above = catalog.table_by_id(*id).await?;
         if let Some(above) = above
             && let Some(whole) = above.triggers.iter().find(|whole| whole.oid == parent)
         {
@@ -456,25 +449,25 @@ pub(crate) async fn above(
 }
 
 async fn rename_trigger(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     table: TableId,
     oid: u32,
     to: &str,
 ) -> SqlResult<()> {
-    let old = changer.cx.begin_change(table).await?;
+    let old = cx.begin_change(table).await?;
     if old.trigger(to).is_some() {
         let text = format!("trigger \"{to}\" for relation \"{}\" already exists", old.name);
-        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+        return Err(duplicate_object(text));
     }
     let mut table = (*old).clone();
     if let Some(trigger) = old.triggers.iter().find(|trigger| trigger.oid == oid) {
         table.put_trigger(TriggerDescriptor { name: to.to_owned(), ..trigger.clone() });
     }
-    changer.put_table(&old, table)?;
+    Catalog::of(cx).update(&old, table)?;
     for child in &old.family.children {
-        let below = changer.cx.begin_change(child.table).await?;
+        let below = cx.begin_change(child.table).await?;
         if let Some(part) = below.triggers.iter().find(|part| part.parent == Some(oid)) {
-            Box::pin(rename_trigger(changer, child.table, part.oid, to)).await?;
+            Box::pin(rename_trigger(cx, child.table, part.oid, to)).await?;
         }
     }
     Ok(())
@@ -482,7 +475,7 @@ async fn rename_trigger(
 
 /// Runs ENABLE or DISABLE TRIGGER, including on partitions unless `only`.
 pub(super) async fn enable_triggers(
-    changer: &mut SchemaChanger<'_>,
+    cx: &mut StatementContext<'_>,
     old: &Table,
     which: &Triggers,
     enabled: char,
@@ -499,7 +492,7 @@ pub(super) async fn enable_triggers(
     if *which == Triggers::All {
         let references = old.references.iter().map(|key| key.oid);
         let keys: Vec<u32> = old.foreign_keys.iter().map(|key| key.oid).chain(references).collect();
-        if !keys.is_empty() && changer.cx.current_role.bound.is_some() {
+        if !keys.is_empty() && cx.current_role.bound.is_some() {
             let text = "permission denied: the triggers of a foreign key are system triggers";
             return Err(denied(text).hint("Use TRIGGER USER, or run this as a superuser."));
         }
@@ -510,25 +503,22 @@ pub(super) async fn enable_triggers(
         Triggers::Named(name) => trigger.name == *name,
     };
     table.triggers.iter_mut().filter(|t| is_meant(t)).for_each(|t| t.enabled = way);
-    changer.put_table(old, table)?;
+    Catalog::of(cx).update(old, table)?;
     if only || !old.is_partitioned() {
         return Ok(());
     }
     for child in &old.family.children {
-        let below = changer.cx.begin_change(child.table).await?;
+        let below = cx.begin_change(child.table).await?;
         let mut parts = below.triggers.iter().filter(|part| part.parent.is_some());
         if *which == Triggers::All || parts.any(is_meant) {
-            Box::pin(enable_triggers(changer, &below, which, enabled, only)).await?;
+            Box::pin(enable_triggers(cx, &below, which, enabled, only)).await?;
         }
     }
     Ok(())
 }
 
-async fn drop_trigger(
-    changer: &mut SchemaChanger<'_>,
-    drop: &DropTrigger,
-) -> SqlResult<Vec<Notice>> {
-    let found = changer.cx.find_table(&drop.table).await?;
+async fn drop_trigger(cx: &mut StatementContext<'_>, drop: &DropTrigger) -> SqlResult<Vec<Notice>> {
+    let found = cx.find_table(&drop.table).await?;
     let Some(found) = found else {
         if !drop.if_exists {
             return Err(SqlError { position: None, ..undefined(&drop.table) });
@@ -545,6 +535,6 @@ async fn drop_trigger(
         let text = format!("trigger \"{name}\" for relation \"{table}\" does not exist, skipping");
         return Ok(vec![notice(text)]);
     };
-    let table = changer.cx.begin_change(found.id).await?;
-    changer.drop_all(vec![ObjectAddress::Part(table, Part::Trigger(oid))], drop.cascade).await
+    let table = cx.begin_change(found.id).await?;
+    cx.drop_all(vec![ObjectAddress::Part(table, Part::Trigger(oid))], drop.cascade).await
 }

@@ -10,14 +10,16 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{IndexId, TableId};
-use sql_catalog::function::{ExecutorRequest, Function, RequestFn, SizeTarget, UserFunctionCall};
+use sql_catalog::function::{
+    ExecutorRequest, Function, FunctionRef, RequestFn, SizeTarget, UserFunctionCall,
+};
 use sql_plan::Expr;
+use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
 use super::{Evaluator, Stop, Value};
 use crate::context::Run;
-use crate::{OrSql, row};
 
 /// Returns the address that identifies a call.
 pub(super) fn address(call: &Expr) -> usize {
@@ -26,7 +28,7 @@ pub(super) fn address(call: &Expr) -> usize {
 
 impl Evaluator<'_> {
     /// Returns a call's cached result, or stops with the request to execute.
-    pub(super) fn question<'e>(
+    pub(super) fn request<'e>(
         &self,
         call: &'e Expr,
         function: &Function,
@@ -45,7 +47,7 @@ impl Evaluator<'_> {
         if function.strict && args.iter().any(Datum::is_null) {
             return Ok(Datum::Null);
         }
-        Err(Stop::Question(call, body(&self.ctx.eval, &args)?))
+        Err(Stop::Request(call, body(&self.ctx.eval, &args)?))
     }
 
     /// Evaluates a built-in call whose value may change between two evaluations. An expression
@@ -71,7 +73,7 @@ impl Evaluator<'_> {
     pub(super) fn written<'e>(
         &self,
         call: &'e Expr,
-        function: &'static Function,
+        function: &FunctionRef,
         args: &'e [Expr],
         ty: SqlType,
         row: &[Datum],
@@ -84,8 +86,9 @@ impl Evaluator<'_> {
         if function.strict && args.iter().any(Datum::is_null) {
             return Ok(Datum::Null);
         }
-        let call_of = UserFunctionCall { function, args, types, result: vec![ty] };
-        Err(Stop::Question(call, ExecutorRequest::Written(Box::new(call_of))))
+        let call_of =
+            UserFunctionCall { function: function.clone(), args, types, result: vec![ty] };
+        Err(Stop::Request(call, ExecutorRequest::Written(Box::new(call_of))))
     }
 }
 
@@ -118,13 +121,13 @@ impl Run<'_> {
         if unwritten.is_given() {
             self.shared.pending.keep_own();
         }
-        let returned = self.shared.pending.take_back(unwritten, self.txn).await;
+        let returned = self.shared.pending.reclaim(unwritten, self.txn).await;
         values.and_then(|values| returned.map(|()| values))
     }
 
     /// Executes an asynchronous request.
-    pub(super) async fn ask(&mut self, question: ExecutorRequest) -> SqlResult<Datum> {
-        match question {
+    pub(super) async fn execute_request(&mut self, request: ExecutorRequest) -> SqlResult<Datum> {
+        match request {
             ExecutorRequest::Sequence(request) => {
                 // A sequence that this transaction created keeps its state among its writes.
                 let pin = self.txn.lift_pin();

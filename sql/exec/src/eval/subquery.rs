@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_plan::{Expr, Node, SubqueryKind};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{datum_bytes, row_bytes};
 use sql_values::types::{Array, Datum, SqlType};
@@ -18,7 +19,6 @@ use super::{Evaluator, Stop, Value, request};
 use crate::context::{ExecContext, Run};
 use crate::lookup_cache::hash_alike;
 use crate::result_cache::{ResultCache, SubqueryResult, address, identity};
-use crate::row::Row;
 use crate::row_set::RowSet;
 use crate::spill::pace;
 
@@ -63,8 +63,11 @@ impl Run<'_> {
                 Ok(value) => return Ok(value),
                 Err(Stop::Error(error)) => return Err(error),
                 Err(Stop::Subquery(needed)) => needed,
-                Err(Stop::Question(call, request)) => {
-                    calls.insert(request::address(call), Box::pin(self.ask(request)).await?);
+                Err(Stop::Request(call, request)) => {
+                    calls.insert(
+                        request::address(call),
+                        Box::pin(self.execute_request(request)).await?,
+                    );
                     // Charge for re-evaluating the expression up to this call.
                     interrupt.spend(u32::try_from(calls.len()).unwrap_or(u32::MAX))?;
                     if interrupt.is_due() {

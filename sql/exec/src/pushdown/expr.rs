@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use sql_catalog::function::{Body, Function, Registry, Volatility};
 use sql_plan::Expr;
+use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::types::json::text_of;
 use sql_values::types::jsonpath::Conversion;
 use sql_values::types::{Datum, Form, SqlType, TypeId};
 
 use crate::eval::Evaluator;
-use crate::row::{decode_datum, encode_datum};
 
 /// Deeper expressions stay at the gateway. This is well within protobuf's recursion limit.
 const MAX_DEPTH: usize = 24;
@@ -142,6 +142,15 @@ impl WireExpr {
             }
             _ => return None,
         };
+        // A node of an earlier release would compare text search values by their bytes.
+        let scalar = |part: &Expr| part.ty().element().unwrap_or(part.ty());
+        if let [left, right, ..] = args[..]
+            && matches!(scalar(left), SqlType::TsVector | SqlType::TsQuery)
+            && scalar(left) == scalar(right)
+            && (matches!(kind, Kind::Extreme) || expr.ty() != left.ty())
+        {
+            return None;
+        }
         let args = args.into_iter().map(|arg| Self::at_depth(arg, evaluator, depth + 1));
         let args = args.collect::<Option<_>>()?;
         Some(WireExpr { kind: kind.into(), ty, number, value: Bytes::new(), args })
@@ -155,7 +164,7 @@ impl WireExpr {
         Some(match Kind::try_from(self.kind).ok()? {
             Kind::Const => Expr::Const(ty.adopt(decode_datum(&self.value).ok()?), ty),
             Kind::Slot => Expr::Slot(self.number as usize, ty),
-            Kind::Call => Expr::Call { function: function()?, args: args.collect(), ty },
+            Kind::Call => Expr::Call { function: function()?.into(), args: args.collect(), ty },
             Kind::Cast => Expr::Cast { input: args.next()?.into(), ty, explicit: self.number == 1 },
             Kind::And => Expr::And(args.collect()),
             Kind::Or => Expr::Or(args.collect()),

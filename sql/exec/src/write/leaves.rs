@@ -10,6 +10,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing, TriggerDescriptor};
 use sql_catalog::partition::key_names;
 use sql_plan::{Expr, Leaf, Leaves, OnConflict, Part, PartitionRouting, PolicyStage, WriteRules};
+use sql_rows::Row;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -18,7 +19,6 @@ use super::policy::Policies;
 use super::shown;
 use crate::context::Run;
 use crate::eval::output;
-use crate::row::Row;
 
 /// Returns an input row's leaf index, its leaf, and the row in the leaf's layout.
 fn lies_in<'l>(
@@ -149,7 +149,7 @@ impl Run<'_> {
     ) -> SqlResult<Option<Row>> {
         self.check_partition(table, row, rules).await?;
         let (leaf, placed) = self.placed(table, leaves, row).await?;
-        let conflict = on_conflict.map(|said| Conflict { said, leaf: Some((leaf, leaves)) });
+        let conflict = on_conflict.map(|clause| Conflict { clause, leaf: Some((leaf, leaves)) });
         let policies = Policies::of(table, rules, PolicyStage::Inserted).in_leaf(leaf);
         let written =
             self.insert(&leaf.table, placed, (&leaf.rules, policies), conflict.as_ref()).await?;

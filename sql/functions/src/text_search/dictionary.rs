@@ -12,13 +12,13 @@ use sql_catalog::descriptor::text_search::{
 use sql_values::case::fold;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::regconfig::{SIMPLE_DICTIONARY, UNACCENT_DICTIONARY, configurations};
-use sql_values::types::tsvector::WORD_MAX;
+use sql_values::types::tsvector::MAX_WORD;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use crate::unaccent::without_accents;
 
 /// Longer words are only lower-cased, because some stemmers need more than linear time.
-const STEMMED_MAX: usize = 1_000;
+const MAX_STEMMED: usize = 1_000;
 
 /// Returns a language's stemmer and the code of its stop word list, which is empty if it has none.
 fn language(name: &str) -> Option<(Algorithm, &'static str)> {
@@ -67,6 +67,21 @@ fn stop_words_of(code: &str) -> Vec<&'static str> {
         "es" => ("vosotras vosotros", "vosostras vosostros"),
         "fr" => ("ils les", ""),
         "hu" => ("elsõ elõ elõször elõtt õ õk õket", "első elő először előtt ő ők őket"),
+        "ne" => (
+            "अन्यत्र अरुलाई आजको आफूलाई उनको उनले उहालाई कसैले कहाँबाट कहिलेकाहीं गए गरि गरी \
+             गरेका गरेको गरेर गरौं गर्छ गर्छु गर्दै गर्न गर्नु गर्नुपर्छ गर्ने गैर जसको जसबाट \
+             जसमा जसलाई जसले जस्तै तपाईको तिनिहरुलाई तिनीहरुको तिनीहरू बीचमा भएको भन भने \
+             भन्छन् भन्छु भन्दा भन्नुभयो भन्ने मलाई यसको यसपछि यसबाहेक यहाँसम्म सबैलाई हुन \
+             हुने हुन् हो",
+            "अगाडि अरू अर्का अर्की अर्ब अलिकति असार आइतवार आज आठ आश्विन उन उही एकै कति कत्रा \
+             कत्री कत्रो करोड कस कस्ता कस्ती कस्तो कहिल्यै कहीं कार्तिक कुन केहि खर्ब चाँडै \
+             चैत चौथो छौँ जति जत्रा जत्री जत्रो जस जस्ता जस्ती जेठ जोसुकै तपाईं तापनि तिन \
+             त्यसकारण त्यसपछि त्यसमा त्यसैले थिएनन् थोरै दस देख देख्न दोश्रो पर्सी पौष \
+             प्रत्येक प्रथम फागुन फेरि बन्द बन्न बाटो बिहिवार बुधवार भदौ भोलि भोली मंसिर \
+             मङ्गलवार महिना माघ यत्ति यत्रा यत्री यत्रो यस्ता यस्ती यिन यिनी लाख वरिपरि वर्ष \
+             वाहेक विरुद्ध विशेष वैशाख शनिवार शुक्रवार सँग सँगै सधैं सय साउन सुन्ना सोध्न \
+             सोमवार हजार हप्ता हामी हाम्रो हिजो होला होस्",
+        ),
         "pt" => ("estar haver ser é", ""),
         _ => ("", ""),
     };
@@ -148,7 +163,7 @@ fn invalid(text: String) -> SqlError {
 }
 
 fn no_file(kind: &str, name: &str) -> SqlError {
-    SqlError::new(SqlState("F0000"), format!("{kind} file \"{name}\" does not exist"))
+    SqlError::new(SqlState::new("F0000"), format!("{kind} file \"{name}\" does not exist"))
         .hint("Only the built-in files are available.")
 }
 
@@ -181,7 +196,11 @@ impl Dictionary {
         if let Some(language) = LANGUAGES.iter().find(|language| language.oid == oid) {
             return Ok(language.dictionary());
         }
-        match catalog.table_by_id(TableId(oid))?.as_ref().and_then(|found| found.search_object()) {
+        match catalog
+            .descriptor_by_id(TableId(oid))?
+            .as_ref()
+            .and_then(|found| found.search_object())
+        {
             Some((_, SearchObject::Dictionary(definition))) => Dictionary::defined(oid, definition),
             _ => Err(undefined("dictionary", oid)),
         }
@@ -256,13 +275,13 @@ impl Dictionary {
         if !self.accepts && !word.is_empty() {
             return Lookup::Unknown;
         }
-        let stemmer = self.stemmer.filter(|_| token.len() <= STEMMED_MAX);
+        let stemmer = self.stemmer.filter(|_| token.len() <= MAX_STEMMED);
         let stem = match stemmer.map(|stemmer| stemmer.stem(&word)) {
             Some(Cow::Owned(stem)) if !stem.is_empty() => Some(Cow::Owned(stem)),
             _ => None,
         };
         Lookup::Known(
-            Some(stem.unwrap_or(word)).filter(|lexeme| (1..=WORD_MAX).contains(&lexeme.len())),
+            Some(stem.unwrap_or(word)).filter(|lexeme| (1..=MAX_WORD).contains(&lexeme.len())),
         )
     }
 }

@@ -90,6 +90,8 @@ pub enum AlterAction {
         column: String,
         /// True for SET, false for DROP.
         not_null: bool,
+        /// The name in ADD CONSTRAINT … NOT NULL.
+        name: Option<String>,
     },
     /// ALTER COLUMN … TYPE.
     SetType {
@@ -161,7 +163,7 @@ pub enum AlterAction {
     /// SET (…) and RESET (…), which take effect only on views.
     Options {
         /// Names and values.
-        said: Vec<(String, String)>,
+        options: Vec<(String, String)>,
         /// RESET.
         is_reset: bool,
     },
@@ -273,9 +275,9 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     let is_reset = cursor.is("reset");
     if has_list && (is_reset || cursor.is("set")) {
         cursor.index += 1;
-        let said = super::view::option_list(cursor)?;
+        let options = super::view::option_list(cursor)?;
         cursor.finish()?;
-        return Ok(Some(AlterAction::Options { said, is_reset }));
+        return Ok(Some(AlterAction::Options { options, is_reset }));
     }
     if cursor.eat("owner to") {
         let role = RoleSpec::parse(cursor)?;
@@ -297,9 +299,11 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     }
     cursor.index = start;
     if cursor.eat("add")
-        && let Some(column) = table_element::not_null(cursor)?
+        && let Some((column, name)) = table_element::not_null(cursor)?
     {
-        return cursor.finish().map(|()| Some(AlterAction::SetNotNull { column, not_null: true }));
+        return cursor
+            .finish()
+            .map(|()| Some(AlterAction::SetNotNull { column, not_null: true, name }));
     }
     cursor.index = start;
     if let Some(action) = of_partition(cursor)? {

@@ -35,8 +35,8 @@ pub struct CreateTable {
     pub partition_of: Option<PartitionOf>,
     /// INHERITS.
     pub inherits: Vec<Name>,
-    /// The columns of NOT NULL table constraints, which may be inherited.
-    pub not_null: Vec<String>,
+    /// The NOT NULL table constraints. Their columns may be inherited.
+    pub not_null: Vec<NotNull>,
     /// Storage parameters.
     pub options: Vec<(String, String)>,
 }
@@ -59,11 +59,11 @@ impl CreateTable {
         let (tokens, options) =
             without_own_clauses(&Cursor { tokens: &tokens, index: 0, ..*cursor })?;
         let (tokens, likes) = like::taken(cursor, &tokens)?;
-        let (tree, mut said) = identity::tree(cursor, &tokens)?;
+        let (tree, mut clauses) = identity::tree(cursor, &tokens)?;
         cursor.index = cursor.tokens.len();
         match &*tree {
             ast::Statement::CreateTable(create) => {
-                let mut create = of(create, &cursor.source.source_map, &mut said, persistence)?;
+                let mut create = of(create, &cursor.source.source_map, &mut clauses, persistence)?;
                 create.not_null = not_null;
                 create.likes = likes;
                 create.options = options;
@@ -80,7 +80,7 @@ impl CreateTable {
 fn of(
     create: &ast::CreateTable,
     source_map: &SourceMap,
-    said: &mut ExtractedClauses,
+    clauses: &mut ExtractedClauses,
     mut persistence: PersistenceSpec,
 ) -> SqlResult<CreateTable> {
     if create.query.is_some() {
@@ -96,10 +96,10 @@ fn of(
     let mut columns = Vec::new();
     let mut constraints = Vec::new();
     for column in &create.columns {
-        columns.push(column_spec(column, source_map, said, &mut constraints)?);
+        columns.push(column_spec(column, source_map, clauses, &mut constraints)?);
     }
     for constraint in &create.constraints {
-        constraints.push(constraint_spec(constraint, source_map, said, false)?);
+        constraints.push(constraint_spec(constraint, source_map, clauses, false)?);
     }
     let (name, likes) = (object(&create.name, source_map)?, Vec::new());
     let if_not_exists = create.if_not_exists;
@@ -118,8 +118,8 @@ fn of(
     })
 }
 
-/// Removes the NOT NULL table constraints, and returns their columns.
-fn without_not_null(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Vec<String>)> {
+/// Removes the NOT NULL table constraints, and returns them.
+fn without_not_null(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Vec<NotNull>)> {
     let mut rest = Cursor { ..*cursor };
     let (mut kept, mut columns): (Vec<TokenWithSpan>, _) = (Vec::new(), Vec::new());
     let mut depth = 0usize;
@@ -181,3 +181,6 @@ fn without_own_clauses(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Pa
     }
     Ok((kept, parameters))
 }
+
+/// The column of a NOT NULL table constraint, and the constraint's name if given.
+type NotNull = (String, Option<String>);

@@ -15,19 +15,14 @@ use sqlparser::ast::{
     self, FunctionArg, FunctionArgExpr, TableFactor, TableSampleKind, TableWithJoins,
 };
 
-use super::domain::with_domain_checks;
-use super::family::expand_hierarchy;
 use super::function_columns::reads_rows;
-use super::inline::inline_table_function;
-use super::join::{Source, bind_join, move_outer, pair, reads_row};
+use super::join::{Source, move_outer, pair, reads_row};
 use super::level::{Clause, Level};
-use super::policy::{protect_read, row_use};
 use super::scope::{Item, Scope};
-use super::suggest::with_lateral_hint;
 use super::udf::Callee;
-use super::view::{relation_columns, relation_rows};
-use super::with::{CteReference, resolve_cte};
-use super::{Binder, call};
+use super::view::relation_columns;
+use super::with::CteReference;
+use super::{Binder, Functions, call};
 
 impl Binder<'_> {
     /// Binds FROM. A missing clause yields one empty row.
@@ -52,7 +47,7 @@ impl Binder<'_> {
 
     /// Cross joins two items.
     pub(crate) fn cross(&mut self, left: Source, right: Source) -> SqlResult<Source> {
-        self.joined()?;
+        self.budget.joined()?;
         let mut scope = left.scope;
         scope.append(right.scope)?;
         let node = pair(JoinKind::Inner, left.node, right.node, right.lateral, None);
@@ -105,7 +100,7 @@ impl Binder<'_> {
 
     fn joins(&mut self, mut source: Source, joins: &[ast::Join]) -> SqlResult<Source> {
         for join in joins {
-            source = self.deeper(|binder| bind_join(binder, source, join))?;
+            source = self.deeper(|binder| binder.bind_join(source, join))?;
         }
         Ok(source)
     }
@@ -124,14 +119,14 @@ impl Binder<'_> {
                 if let Some(rows) = self.shown_rows(name, alias.as_ref())? {
                     return Ok(rows);
                 }
-                if let Some(mut row) = value_function::bind(self, name, alias.as_ref())? {
+                if let Some(mut row) = self.bind_value_function_item(name, alias.as_ref())? {
                     rename(&mut row.scope, alias.as_ref())?;
                     return Ok(row);
                 }
-                let row_use = row_use(self, name, alias.as_ref());
-                let outer_use = std::mem::replace(&mut self.policies.view_use, row_use);
+                let row_use = self.row_use(name, alias.as_ref());
+                let outer_use = std::mem::replace(&mut self.access.policies.view_use, row_use);
                 let source = self.named_table(name);
-                self.policies.view_use = outer_use;
+                self.access.policies.view_use = outer_use;
                 let mut source = source?;
                 rename(&mut source.scope, alias.as_ref())?;
                 self.record_table_alias(&mut source.scope, name, alias.as_ref())?;
@@ -173,7 +168,7 @@ impl Binder<'_> {
                     }
                     source.node = self.sample(source.node, sample)?;
                 }
-                protect_read(self, &mut source.node, &source.scope, row_use)?;
+                self.protect_read(&mut source.node, &source.scope, row_use)?;
                 Ok(source)
             }
             TableFactor::Table { name, alias, args: Some(args), with_ordinality, .. } => {
@@ -190,7 +185,7 @@ impl Binder<'_> {
                 let arrays = array_exprs.iter();
                 let calls = arrays.map(|array| {
                     let array = FunctionArg::Unnamed(FunctionArgExpr::Expr(array.clone()));
-                    (callee.clone(), vec![array], position)
+                    RowSource::Call((callee.clone(), vec![array], position))
                 });
                 self.function_source(
                     calls.collect(),
@@ -214,7 +209,7 @@ impl Binder<'_> {
                         let level = Level::new(left.clone(), Clause::From);
                         self.laterally(level, |b| b.query(subquery, None))?
                     }
-                    None => with_lateral_hint(self, before, |b| b.query(subquery, None))?,
+                    None => self.with_lateral_hint(before, |b| b.query(subquery, None))?,
                 };
                 let mut scope = Scope::default();
                 scope.add(
@@ -259,20 +254,20 @@ impl Binder<'_> {
         written: &ast::ObjectName,
         alias: Option<&ast::TableAlias>,
     ) -> SqlResult<Option<Source>> {
-        let (Some(arguments), [part]) = (self.arguments, written.0.as_slice()) else {
+        let (Some(arguments), [part]) = (self.parameters.arguments, written.0.as_slice()) else {
             return Ok(None);
         };
         let Some(ident) = part.as_ident() else { return Ok(None) };
         let name = name::fold(ident);
-        let is_with = || self.withs.iter().any(|with| with.name == name);
+        let is_with = || self.subplans.withs.iter().any(|with| with.name == name);
         let found = arguments.tables.iter().find(|(known, _)| *known == name);
-        let Some((_, at)) = found.filter(|_| self.view.is_none() && !is_with()) else {
+        let Some((_, at)) = found.filter(|_| self.origin.view.is_none() && !is_with()) else {
             return Ok(None);
         };
         let parameter = ast::Expr::value(ast::Value::Placeholder(format!("${}", at + 1)));
         let rows = FunctionArg::Unnamed(FunctionArgExpr::Expr(parameter));
         let unnest = Callee::built_in("unnest");
-        let call = (unnest, vec![rows], self.source_map.of_name(written));
+        let call = RowSource::Call((unnest, vec![rows], self.origin.source_map.of_name(written)));
         let mut source = self.function_source(vec![call], Vec::new(), false, None, None, None)?;
         if let Some(item) = source.scope.items.first_mut() {
             item.name = name;
@@ -313,9 +308,9 @@ impl Binder<'_> {
 
     /// A table, or a WITH query of that name.
     fn named_table(&mut self, written: &ast::ObjectName) -> SqlResult<Source> {
-        let name = name::object(written, &self.source_map)?;
+        let name = name::object(written, &self.origin.source_map)?;
         if name.schema.is_none()
-            && let Some(CteReference { node, columns, hidden }) = resolve_cte(self, &name.name)?
+            && let Some(CteReference { node, columns, hidden }) = self.resolve_cte(&name.name)?
         {
             let mut scope = Scope::default();
             scope.add(
@@ -332,17 +327,17 @@ impl Binder<'_> {
         self.require_on(&table, Privileges::SELECT);
         let mut scope = Scope::default();
         let item = Item { name: name.name.clone(), ..Item::of(&table) };
-        scope.add(item, relation_columns(self, &table, &name));
-        let family = match self.source_map.is_only(written) {
+        scope.add(item, relation_columns(&self.origin, &table, &name));
+        let family = match self.origin.source_map.is_only(written) {
             true => None,
-            false => expand_hierarchy(self, &table)?,
+            false => self.expand_hierarchy(&table)?,
         };
         let node = match family {
             Some(family) => {
                 scope.add_more();
                 family.rows(None)
             }
-            None => relation_rows(self, &table)?,
+            None => self.relation_rows(&table)?,
         };
         Ok(Source { node, scope, lateral: false })
     }
@@ -357,39 +352,50 @@ impl Binder<'_> {
     ) -> SqlResult<Source> {
         let is_rows_from = syntax::is_rows_from(name);
         let (name, args, position) = self.written_call(name, args)?;
-        if !ordinality
-            && let Some(mut rows) = system_views::bind_call(self, &name, &args, position)?
-        {
+        if !ordinality && let Some(mut rows) = self.bind_system_view_call(&name, &args, position)? {
             rename(&mut rows.scope, alias)?;
             return Ok(rows);
         }
-        if let Some(call) = super::sql_json::syntax_of(self, &name, &args, position) {
+        if let Some(call) = self.json_syntax_of(&name, &args, position) {
             let written = sql_json::Written { name: &name.name, call, ordinality, position };
-            return sql_json::bind(self, &written, alias, left);
+            return self.bind_sql_json_item(&written, alias, left);
         }
-        let mut said = Vec::new();
+        let mut declared = Vec::new();
         let calls = match name.name.as_str() {
             // Multi-argument `unnest` zips one call per array.
             "unnest" if args.len() > 1 && name.schema.is_none() => {
                 let name = Callee::built_in("unnest");
-                let arrays = args.into_iter().map(|array| (name.clone(), vec![array], position));
+                let arrays = args
+                    .into_iter()
+                    .map(|array| RowSource::Call((name.clone(), vec![array], position)));
                 arrays.collect()
+            }
+            "trim"
+                if name.schema.is_none() && !self.resolver.catalog.has_routines(None, "trim") =>
+            {
+                self.origin.record_newer_write();
+                vec![RowSource::Call((Callee::built_in("btrim"), args, position))]
             }
             _ if is_rows_from => {
                 let mut calls = Vec::with_capacity(args.len());
                 for arg in &args {
-                    let FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Function(call))) =
-                        arg
-                    else {
-                        let text = "ROWS FROM requires function calls";
-                        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+                    let expr = match arg {
+                        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) if is_call(expr) => expr,
+                        _ => {
+                            let text = "ROWS FROM requires function calls";
+                            let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
+                            return Err(error.at_if(position));
+                        }
                     };
-                    let ast::FunctionArguments::List(list) = &call.args else {
-                        return Err(SqlError::unsupported("this function in ROWS FROM"));
+                    let Some((call, (name, args, position))) = self.ordinary_call(expr)? else {
+                        // Earlier releases cannot bind it.
+                        self.origin.record_newer_write();
+                        declared.push(None);
+                        calls.push(RowSource::Value(Box::new(expr.clone())));
+                        continue;
                     };
-                    let source_map = self.source_map.clone();
-                    let columns = self.columns_said(source_map.row_columns(&call.name))?;
-                    let (name, args, position) = self.written_call(&call.name, &list.args)?;
+                    let source_map = self.origin.source_map.clone();
+                    let columns = self.declared_columns(source_map.row_columns(&call.name))?;
                     let is_several =
                         name.name == "unnest" && args.len() > 1 && name.schema.is_none();
                     let name = if is_several { Callee::built_in("unnest") } else { name };
@@ -398,30 +404,42 @@ impl Binder<'_> {
                         false => vec![args],
                     };
                     for args in parts {
-                        said.push(columns.clone());
-                        calls.push((name.clone(), args, position));
+                        declared.push(columns.clone());
+                        calls.push(RowSource::Call((name.clone(), args, position)));
                     }
                 }
                 calls
             }
-            _ => vec![(name, args, position)],
+            _ => vec![RowSource::Call((name, args, position))],
         };
-        self.function_source(calls, said, ordinality, alias, left, position)
+        self.function_source(calls, declared, ordinality, alias, left, position)
+    }
+
+    /// Returns the parts of a call in ROWS FROM, unless it has a syntax of its own.
+    fn ordinary_call<'e>(
+        &mut self,
+        expr: &'e ast::Expr,
+    ) -> SqlResult<Option<(&'e ast::Function, CallSyntax)>> {
+        let ast::Expr::Function(call) = expr else { return Ok(None) };
+        let ast::FunctionArguments::List(list) = &call.args else { return Ok(None) };
+        let (name, args, position) = self.written_call(&call.name, &list.args)?;
+        let is_json = self.json_syntax_of(&name, &args, position).is_some();
+        Ok((!is_json).then_some((call, (name, args, position))))
     }
 
     /// Extracts a call's name, arguments and source position.
     fn written_call(&self, name: &ast::ObjectName, args: &[FunctionArg]) -> SqlResult<CallSyntax> {
-        let position = self.source_map.of_name(name);
-        let name = call::function_name(name, self.catalog.database())
+        let position = self.origin.source_map.of_name(name);
+        let name = call::function_name(name, self.resolver.catalog.database())
             .map_err(|error| error.at_if(position))?;
         Ok((name, args.to_vec(), position))
     }
 
-    /// Binds zipped function calls. `said` holds each call's ROWS FROM column definition list.
+    /// Binds zipped function calls. `declared` holds each call's ROWS FROM column definition list.
     fn function_source(
         &mut self,
-        calls: Vec<CallSyntax>,
-        said: Vec<Option<Vec<(String, SqlType)>>>,
+        calls: Vec<RowSource>,
+        declared: Vec<Option<Vec<(String, SqlType)>>>,
         ordinality: bool,
         alias: Option<&ast::TableAlias>,
         left: Option<&Scope>,
@@ -429,40 +447,46 @@ impl Binder<'_> {
     ) -> SqlResult<Source> {
         let level = Level::new(left.cloned().unwrap_or_default(), Clause::Function);
         let is_only = calls.len() == 1;
-        let first = calls.first().map(|(name, ..)| name.name.clone()).unwrap_or_default();
+        let first = calls.first().map(RowSource::name).unwrap_or_default();
         let written = match is_only {
-            true => alias.map(|alias| self.columns_said(&alias.columns)).transpose()?.flatten(),
+            true => alias.map(|alias| self.declared_columns(&alias.columns)).transpose()?.flatten(),
             false => None,
         };
         let mut rows = Vec::with_capacity(calls.len());
         let bound = self.laterally(level, |binder| {
             let mut bound = Vec::with_capacity(calls.len());
             let mut start = 0;
-            for (at, (name, args, position)) in calls.iter().enumerate() {
-                // A subquery among the arguments calls no procedure.
-                let is_call = std::mem::take(&mut binder.is_call);
-                let args = binder.arguments_of(name, args, *position)?;
-                binder.is_call = is_call;
-                let own = said.get(at).cloned().flatten().or_else(|| written.clone());
+            for (at, call) in calls.iter().enumerate() {
                 let mut row = SqlType::Unknown;
-                let function = binder.table_function(name, args, own, &mut row, *position)?;
+                let (function, args, columns) = match call {
+                    RowSource::Call((name, args, position)) => {
+                        // A subquery among the arguments calls no procedure.
+                        let is_call = std::mem::take(&mut binder.mode.is_call);
+                        let args = binder.arguments_of(name, args, *position)?;
+                        binder.mode.is_call = is_call;
+                        let own = declared.get(at).cloned().flatten().or_else(|| written.clone());
+                        binder.table_function(name, args, own, &mut row, *position)?
+                    }
+                    RowSource::Value(expr) => {
+                        let value = binder.expr(expr)?;
+                        let value = binder.settle(value, position)?;
+                        let columns = vec![(call.name(), value.ty())];
+                        (None, vec![value], columns)
+                    }
+                };
                 rows.push((row, start));
-                start += function.2.len();
-                bound.push((name, function));
+                start += columns.len();
+                bound.push((call.name(), function, args, columns));
             }
-            Ok(bound
-                .into_iter()
-                .map(|(callee, (function, args, columns))| {
-                    (callee.name.clone(), function, args, columns)
-                })
-                .collect::<Vec<_>>())
+            Ok(bound)
         })?;
         // Functions are implicitly LATERAL, but need an Apply only if they read a preceding item.
         let mut args = bound.iter().flat_map(|(_, _, args, _)| args);
         let lateral = args.any(|arg| !arg.slots().is_empty());
         let is_scalar = matches!(bound.as_slice(), [(_, function, args, columns)]
-            if !ordinality && columns.len() == 1 && !returns_rows(*function, args));
+            if !ordinality && columns.len() == 1 && !returns_rows(function.as_deref(), args));
         let (mut columns, mut set_calls, mut row) = (Vec::new(), Vec::new(), Vec::new());
+        let mut scalars = Vec::new();
         for (name, function, mut args, mut of_function) in bound {
             for arg in &mut args {
                 // The arguments were bound over the preceding row, which is now an outer row.
@@ -483,10 +507,10 @@ impl Binder<'_> {
                 // A scalar function yields one row.
                 None if is_only => row = args,
                 None => {
-                    let Some(Expr::Call { function, args, .. }) = args.pop() else {
-                        return Err(SqlError::unsupported("this expression in ROWS FROM"));
-                    };
-                    set_calls.push(SetCall { function, args, slots });
+                    for (slot, value) in (columns.len() - slots..).zip(args) {
+                        set_calls.push(one_row(self.resolver.functions)?);
+                        scalars.push((slot, value));
+                    }
                 }
             }
         }
@@ -495,7 +519,7 @@ impl Binder<'_> {
         }
         let types: Vec<SqlType> = columns.iter().map(|(_, ty)| *ty).collect();
         let inlined = match set_calls.as_slice() {
-            [only] if !ordinality => inline_table_function(self, only.function, &only.args, &types),
+            [only] if !ordinality => self.inline_table_function(&only.function, &only.args, &types),
             _ => None,
         };
         let node = if let Some(rows) = inlined {
@@ -504,15 +528,18 @@ impl Binder<'_> {
             row.extend(ordinality.then_some(Expr::Const(Datum::Int8(1), SqlType::Int8)));
             Node::Values(node::Values { rows: vec![row], types })
         } else {
-            self.function_rows(node::TableFunction { calls: set_calls, types, ordinality })?
+            self.function_rows(
+                node::TableFunction { calls: set_calls, types, ordinality },
+                scalars,
+            )?
         };
         let mut scope = Scope::default();
         let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
         scope.add(Item { is_scalar, ..Item::derived(first) }, columns);
         rename(&mut scope, alias)?;
-        let place = alias.map_or(position, |alias| self.source_map.of_ident(&alias.name));
+        let place = alias.map_or(position, |alias| self.origin.source_map.of_ident(&alias.name));
         if let (Some(position), Some(item), true) =
-            (place, scope.items.first(), self.recorder.is_some())
+            (place, scope.items.first(), self.origin.recorder.is_some())
         {
             let columns = scope.entries.iter().map(|entry| entry.name.clone()).collect();
             let (name, is_written) = (item.name.clone(), alias.is_some());
@@ -523,17 +550,28 @@ impl Binder<'_> {
     }
 
     /// Builds the function scan, with domain checks on columns parsed from documents.
-    fn function_rows(&mut self, functions: node::TableFunction) -> SqlResult<Node> {
-        let is_read = |call: &SetCall| std::iter::repeat_n(reads_rows(call.function), call.slots);
+    /// Each of `scalars` takes the place of the [`one_row`] in its slot.
+    fn function_rows(
+        &mut self,
+        mut functions: node::TableFunction,
+        scalars: Vec<(usize, Expr)>,
+    ) -> SqlResult<Node> {
+        let is_read = |call: &SetCall| std::iter::repeat_n(reads_rows(&call.function), call.slots);
         let mut are_read = functions.calls.iter().flat_map(is_read);
         let mut exprs = Vec::with_capacity(functions.types.len());
         for (slot, ty) in functions.types.iter().enumerate() {
             let value = Expr::Slot(slot, *ty);
             exprs.push(if are_read.next() == Some(true) {
-                with_domain_checks(self, value, *ty)?
+                self.with_domain_checks(value, *ty)?
             } else {
                 value
             });
+        }
+        for (slot, value) in scalars {
+            functions.types[slot] = SqlType::Int4;
+            let (ty, marker) = (value.ty(), Box::new(Expr::Slot(slot, SqlType::Int4)));
+            let branches = vec![(Expr::IsNull(marker), Expr::Const(Datum::Null, ty))];
+            exprs[slot] = Expr::Case { branches, otherwise: Some(Box::new(value)), ty };
         }
         let node = Node::TableFunction(functions);
         Ok(match exprs.iter().all(|expr| matches!(expr, Expr::Slot(..))) {
@@ -546,9 +584,50 @@ impl Binder<'_> {
 /// A call's name, arguments and source position.
 type CallSyntax = (Callee, Vec<FunctionArg>, Option<u32>);
 
+/// One of the functions that a FROM item zips.
+enum RowSource {
+    Call(CallSyntax),
+    /// A form such as CAST or JSON_VALUE, which yields one row.
+    Value(Box<ast::Expr>),
+}
+
+impl RowSource {
+    fn name(&self) -> String {
+        match self {
+            RowSource::Call((callee, ..)) => callee.name.clone(),
+            RowSource::Value(expr) => super::output::column_name(expr),
+        }
+    }
+}
+
+/// True for the expressions that PostgreSQL's grammar counts as function calls.
+fn is_call(expr: &ast::Expr) -> bool {
+    use ast::Expr as E;
+    matches!(
+        expr,
+        E::Function(_)
+            | E::Cast { kind: ast::CastKind::Cast, .. }
+            | E::Trim { .. }
+            | E::Substring { .. }
+            | E::Extract { .. }
+            | E::Position { .. }
+            | E::Overlay { .. }
+            | E::Ceil { .. }
+            | E::Floor { .. }
+    )
+}
+
+/// Returns a call that yields one integer, which marks the row in which a scalar has its value.
+fn one_row(functions: &'static Functions) -> SqlResult<SetCall> {
+    let mut series = functions.functions("generate_series").iter();
+    let function = series.find(|it| *it.args == [ParamType::Exact(SqlType::Int4); 2]).cloned();
+    let function = function.ok_or_else(|| SqlError::internal("generate_series is missing"))?;
+    Ok(SetCall { function, args: vec![Expr::Const(Datum::Int4(1), SqlType::Int4); 2], slots: 1 })
+}
+
 impl Binder<'_> {
     /// Binds a column definition list, if present.
-    fn columns_said(
+    fn declared_columns(
         &mut self,
         columns: &[ast::TableAliasColumnDef],
     ) -> SqlResult<Option<Vec<(String, SqlType)>>> {
@@ -565,7 +644,7 @@ impl Binder<'_> {
 fn returns_rows(function: Option<&Function>, args: &[Expr]) -> bool {
     let is_row = |arg: &Expr| arg.ty().element().unwrap_or(arg.ty()).form() == Form::Record;
     match function.map(|function| function.result) {
-        None => !matches!(args, [Expr::Call { .. }]),
+        None => args.len() != 1,
         Some(ParamType::Exact(ty)) => ty.form() == Form::Record,
         Some(_) => args.iter().any(is_row),
     }

@@ -1,7 +1,9 @@
 //! Per-query binder state: the current clause, and the aggregate, window and set-returning calls
 //! found so far.
 
-use sql_catalog::function::Function;
+use std::ops::{Deref, DerefMut};
+
+use sql_catalog::function::FunctionRef;
 use sql_plan::{AggregateCall, Expr, Frame, SortKey};
 use sql_values::types::SqlType;
 
@@ -120,6 +122,24 @@ pub(crate) struct Level {
     pub(crate) is_before: bool,
 }
 
+/// The queries that are being bound, with the innermost last.
+#[derive(Clone, Default)]
+pub(crate) struct Levels(Vec<Level>);
+
+impl Deref for Levels {
+    type Target = Vec<Level>;
+
+    fn deref(&self) -> &Vec<Level> {
+        &self.0
+    }
+}
+
+impl DerefMut for Levels {
+    fn deref_mut(&mut self) -> &mut Vec<Level> {
+        &mut self.0
+    }
+}
+
 /// The first placeholder slot for aggregates.
 pub(crate) const AGGREGATES: usize = 1 << 40;
 /// The first placeholder slot for set-returning calls.
@@ -174,7 +194,7 @@ impl Level {
 /// A set-returning call and its result type.
 #[derive(Clone, Debug)]
 pub(crate) struct SetOf {
-    pub(crate) function: &'static Function,
+    pub(crate) function: FunctionRef,
     pub(crate) args: Vec<Expr>,
     pub(crate) ty: SqlType,
     /// Its slot, once it has one.

@@ -245,7 +245,7 @@ pub(super) fn choose_tentatively(node: Node, facts: &Facts<'_>) -> Node {
 }
 
 /// Sets the index and spans but keeps the whole filter, so that the choice can be made again.
-pub(super) fn tentative(mut scan: node::Scan, facts: &Facts<'_>) -> Node {
+fn tentative(mut scan: node::Scan, facts: &Facts<'_>) -> Node {
     if let Some(path) = best(&scan, &conditions(&scan), facts) {
         (scan.index, scan.spans) = (path.index, path.found.spans);
         scan.implies_predicate = None;
@@ -346,10 +346,10 @@ fn has_prefix(spans: &[IndexSpan], facts: &Facts<'_>) -> Option<Expr> {
             KeyBound::Prefix(text, pattern) if !text.waits() => Some((text, pattern)),
             _ => None,
         })?;
-    let function = facts.functions.functions("starts_with").first().copied()?;
+    let function = facts.functions.functions("starts_with").first()?;
     let starts_with = |start: &str| {
         let args = vec![text.clone(), Expr::Const(Datum::text(start), SqlType::Text)];
-        is_true(Expr::Call { function, args, ty: SqlType::Bool })
+        is_true(Expr::Call { function: function.clone(), args, ty: SqlType::Bool })
     };
     Some(match pattern {
         Pattern::Regex => starts_with("^"),

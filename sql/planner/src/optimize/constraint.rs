@@ -126,6 +126,9 @@ impl KeyColumn {
         value: SqlType,
         facts: &Facts<'_>,
     ) -> Option<KeyMatch> {
+        if how != Comparison::Equal && !self.ty.has_ordered_keys() {
+            return None;
+        }
         let is_key = match (self.ty.text_order(), side) {
             (Some(order), Expr::Call { function, args, .. }) if function.name == KEY => {
                 !self.is_partition_key

@@ -140,7 +140,8 @@ fn combine(
         }
         Node::Values(values) => generated(values.rows.len() as f64),
         Node::VirtualScan(scan) if scan.object_keys().next().is_some() => generated(1.0),
-        Node::VirtualScan(_) => generated(DEFAULT_ROWS),
+        // Without a key, the scan may have to load every descriptor.
+        Node::VirtualScan(_) => Cost { startup: cost::FULL_SCAN, ..generated(DEFAULT_ROWS) },
         Node::TableFunction(node) => {
             generated(node.calls.iter().map(call_rows).fold(1.0, f64::max))
         }
@@ -224,7 +225,7 @@ fn combine(
 }
 
 fn call_rows(call: &SetCall) -> f64 {
-    match (call.function.name, call.args.as_slice()) {
+    match (&*call.function.name, call.args.as_slice()) {
         ("generate_series", [Expr::Const(first, _), Expr::Const(last, _)]) => {
             let ends = first.as_f64().zip(last.as_f64());
             ends.map_or(FUNCTION_ROWS, |(first, last)| last - first + 1.0)

@@ -8,13 +8,16 @@ use sql_plan::node::JoinMethod;
 
 use super::cost::{self, Cost};
 use super::facts::Facts;
-use super::join_graph::{Edge, Graph, Set, is_subset};
+use super::few_rows::is_narrow;
+use super::join_graph::{Edge, Graph, Set, is_open_ended, is_subset};
 use super::join_lookup::{Lookup, Lookups};
 
 /// The most relations for dynamic programming, which examines 3^n pairs of sets.
 const MAX_EXHAUSTIVE: usize = 8;
 /// The number of first relations that the greedy search tries.
 const GREEDY_STARTS: usize = 4;
+/// The most relations for several starts, each of which takes cubic time.
+const MAX_RESTARTED: usize = 32;
 /// Added for a departure from the written order, so that small inputs keep their row order.
 const REORDERING: f64 = 5.0;
 
@@ -46,6 +49,7 @@ impl Search<'_> {
     pub(super) fn best(&mut self) -> Rc<Candidate> {
         let count = self.graph.relations.len();
         let is_small = count <= MAX_EXHAUSTIVE
+            && self.facts.may_continue(1 << count)
             && self.facts.spend((1 << count) * self.graph.predicates.len().max(1));
         is_small.then(|| self.exhaustive()).flatten().unwrap_or_else(|| self.greedy())
     }
@@ -100,7 +104,8 @@ impl Search<'_> {
             None => self.graph.dependent(one.set).is_none(),
         });
         starts.sort_by(|a, b| self.outlook(a).total_cmp(&self.outlook(b)));
-        starts.truncate(if self.facts.spend(all.len().pow(2)) { GREEDY_STARTS } else { 1 });
+        let restarts = self.facts.spend(all.len().pow(2)) && all.len() <= MAX_RESTARTED;
+        starts.truncate(if restarts { GREEDY_STARTS } else { 1 });
         let plans: Vec<_> = starts.into_iter().map(|start| self.extend(start, &all)).collect();
         let best = plans.into_iter().min_by(|a, b| self.price(a).total_cmp(&self.price(b)));
         best.expect("the first relation is independent")
@@ -115,10 +120,14 @@ impl Search<'_> {
     fn extend(&mut self, mut joined: Rc<Candidate>, all: &[Rc<Candidate>]) -> Rc<Candidate> {
         for _ in 1..all.len() {
             let mut found = Vec::new();
+            let is_cancelled = !self.facts.may_continue(all.len() + self.graph.predicates.len());
             for allow_product in [false, true] {
                 for next in all.iter().filter(|next| !is_subset(next.set, joined.set)) {
                     self.joins(&joined, next, allow_product, &mut found);
                     self.joins(next, &joined, allow_product, &mut found);
+                    if is_cancelled && !found.is_empty() {
+                        break;
+                    }
                 }
                 if !found.is_empty() {
                     break;
@@ -165,17 +174,34 @@ impl Search<'_> {
         };
         let has_keys =
             edge.on.iter().any(|at| graph.predicates[*at].key(left.set, right.set).is_some());
-        add(Method::Hash(JoinMethod::BuildRight), left.cost.hash_join(right.cost, has_keys, rows));
-        if kind != JoinKind::Inner && has_keys && !self.has_driver(left.set) {
+        let is_pinned = graph.pinned & (left.set | right.set) != 0;
+        let is_commuted = kind == JoinKind::Inner
+            && !self.has_driver(left.set)
+            && right.set.trailing_zeros() < left.set.trailing_zeros();
+        // G1 of `join_graph`. The caller also tries the opposite order.
+        if !(is_pinned && is_commuted) {
+            let cost = left.cost.hash_join(right.cost, has_keys, rows);
+            add(Method::Hash(JoinMethod::BuildRight), cost);
+        }
+        if kind != JoinKind::Inner && has_keys && !is_pinned && !self.has_driver(left.set) {
             add(Method::Hash(JoinMethod::BuildLeft), left.cost.build_left_join(right.cost, rows));
         }
-        if let Some(lookup) = self.lookup(right.set, &edge) {
+        // A subquery with SKIP LOCKED or NOWAIT must run before the left side waits for its row.
+        let runs_first = kind == JoinKind::Semi
+            && graph.locking & left.set != 0
+            && graph.locking & right.set != 0
+            && is_narrow(&graph.relations[right.set.trailing_zeros() as usize].node);
+        if !runs_first && let Some(lookup) = self.lookup(right.set, &edge) {
             // The lookup's own estimate assumes that every unique key exists. A semi or anti join
             // stops early only if the join's estimate also expects many matches.
             let matches = matching.rows(JoinKind::Inner, 1.0, right.cost.rows);
             let inner =
                 Cost { rows: cost::clamp_rows(matches).min(lookup.cost.rows), ..lookup.cost };
-            let cost = left.cost.apply(kind, inner, lookup.is_batched, rows);
+            let mut cost = left.cost.apply(kind, inner, lookup.is_batched, rows);
+            // Each open-ended lookup may lock as much as the scan that it replaces.
+            if is_open_ended(&lookup.node) {
+                cost.startup += graph.relations[right.set.trailing_zeros() as usize].surcharge;
+            }
             add(Method::Lookup(lookup), cost);
         }
     }

@@ -25,7 +25,7 @@ pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
         && limit.ties.is_empty()
         && let Some(rows) = total_expr(limit, facts)
     {
-        tell(&mut limit.input, &rows);
+        push_limit(&mut limit.input, &rows);
     }
     node
 }
@@ -40,8 +40,9 @@ pub(super) fn total_expr(node: &node::Limit, facts: &Facts<'_>) -> Option<Expr> 
         return Some(number(i64::try_from(rows).unwrap_or(i64::MAX)));
     }
     let Some(offset) = &node.offset else { return Some(limit.clone()) };
-    let call =
-        |oid, args, ty| Some(Expr::Call { function: facts.functions.function(oid)?, args, ty });
+    let call = |oid, args, ty| {
+        Some(Expr::Call { function: facts.functions.function(oid)?.into(), args, ty })
+    };
     let is_small =
         |rows: &Expr| call(INT8_LESS, vec![rows.clone(), number(i32::MAX.into())], SqlType::Bool);
     let sum = call(INT8_PLUS, vec![limit.clone(), offset.clone()], SqlType::Int8)?;
@@ -67,15 +68,15 @@ pub(super) fn total(limit: &Expr, offset: Option<&Expr>) -> Option<u64> {
 }
 
 /// Pushes a row limit into a node.
-fn tell(node: &mut Node, rows: &Expr) {
+fn push_limit(node: &mut Node, rows: &Expr) {
     grow_stack(|| match node {
-        Node::Project(node::Project { input, .. }) => tell(input, rows),
+        Node::Project(node::Project { input, .. }) => push_limit(input, rows),
         Node::Scan(node::Scan { limit, .. }) => {
             *limit = limit.iter().copied().chain(total(rows, None)).min();
         }
         Node::Sort(node::Sort { limit, .. }) => *limit = Some(rows.clone()),
         Node::Append(node::Append { inputs, .. }) => {
-            inputs.iter_mut().for_each(|input| tell(input, rows))
+            inputs.iter_mut().for_each(|input| push_limit(input, rows))
         }
         _ => {}
     });
@@ -185,6 +186,7 @@ pub(super) fn direction(
         let is_alike = table
             .position(*column)
             .is_some_and(|at| table.columns[at].ty.orders_like(key.expr.ty()));
+        let is_alike = is_alike && key.expr.ty().has_ordered_keys();
         if next != column || !is_alike || !(without_nulls || key.nulls_first == key.descending) {
             return None;
         }

@@ -1,11 +1,11 @@
 //! The stored form of types: an OID for built-in types, the full definition for user-defined ones.
 
 use prost::Message;
+use sql_values::accounts::stored;
 use sql_values::error::SqlResult;
-use sql_values::interner::stored;
 use sql_values::types::{
     CollationDef, CompositeType, Derivation, DomainCheck, DomainType, EnumType, Field, Handle,
-    Identity, Label, NamedCollation, RangeType, SqlType, UserType,
+    Identity, Label, Loaded, NamedCollation, RangeType, SqlType, UserType,
 };
 
 use super::corrupted;
@@ -176,15 +176,15 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
     let made = UserType::of(element_of(ty))?;
     let Identity { oid, array_oid, schema, name } = made.identity();
     let (schema, name) = (schema.into_owned(), name.into_owned());
+    let mut encoded = StoredUserType { oid, array_oid, schema, name, ..StoredUserType::default() };
     match made {
-        UserType::Enum(_) => None,
+        UserType::Enum(_) => return None,
         UserType::Composite(ty) => {
             let field = |field: &Field| StoredField {
                 name: field.name.to_string(),
                 ty: Some(encode_any(field.ty)),
             };
-            let fields = ty.get().fields.iter().map(field).collect();
-            Some(StoredUserType { oid, array_oid, schema, name, fields, domain: None, range: None })
+            encoded.fields = ty.get().fields.iter().map(field).collect();
         }
         UserType::Domain(ty) => {
             let check = |check: &DomainCheck| DomainCondition {
@@ -200,8 +200,7 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
                 default: ty.default.as_deref().map(str::to_owned),
                 checks: ty.checks.iter().map(check).collect(),
             };
-            let (fields, domain) = (Vec::new(), Some(Box::new(domain)));
-            Some(StoredUserType { oid, array_oid, schema, name, fields, domain, range: None })
+            encoded.domain = Some(Box::new(domain));
         }
         UserType::Range(ty) | UserType::Multirange(ty) => {
             let ty = ty.get();
@@ -215,10 +214,10 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
                 schema: other.schema.to_string(),
                 name: other.name.to_string(),
             };
-            let (fields, domain, range) = (Vec::new(), None, Some(Box::new(range)));
-            Some(StoredUserType { oid, array_oid, schema, name, fields, domain, range })
+            encoded.range = Some(Box::new(range));
         }
     }
+    Some(encoded)
 }
 
 pub(super) fn encode_any(ty: SqlType) -> AnyType {
@@ -242,7 +241,7 @@ pub(super) fn encode_collation(collation: &NamedCollation) -> Collation {
     Collation { oid, schema, name, locale, is_icu, is_deterministic }
 }
 
-pub(super) fn decode_collation(collation: Collation) -> SqlResult<&'static NamedCollation> {
+pub(super) fn decode_collation(collation: Collation) -> SqlResult<Loaded<NamedCollation>> {
     let Collation { oid, schema, name, locale, is_icu, is_deterministic } = collation;
     stored(|| CollationDef { oid, schema, name, locale, is_icu, is_deterministic }.kept())
 }
@@ -250,12 +249,13 @@ pub(super) fn decode_collation(collation: Collation) -> SqlResult<&'static Named
 /// Encodes the type's own collation, if any.
 pub(super) fn collation_of(ty: SqlType) -> Option<Collation> {
     let SqlType::Collated(ty) = ty else { return None };
-    ty.derivation.collation().map(encode_collation)
+    ty.get().derivation.collation().as_deref().map(encode_collation)
 }
 
 /// See [`collation_of`].
 pub(super) fn with_collation(ty: SqlType, collation: Option<Collation>) -> SqlResult<SqlType> {
-    let derivation = collation.map(decode_collation).transpose()?.map(Derivation::Implicit);
+    let collation = collation.map(decode_collation).transpose()?;
+    let derivation = collation.as_ref().map(|known| Derivation::Implicit(known.handle()));
     stored(|| ty.collated(derivation))
 }
 

@@ -12,22 +12,22 @@
 //!   so it advances or fails. The same holds for a further child and for a changed domain.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use sql_catalog::descriptor::roles::ROLES;
-use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
-use sql_exec::OrSql;
+use sql_catalog::descriptor::{Descriptor, Object, TableDescriptor, TableId};
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
 use txn::version::{Gate, NodeVersion};
 
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
-use crate::activity::ActivityEntry;
-use crate::deadlock::{SessionWaits, Waiter};
+use crate::deadlock::{Holder, SessionWaits, Waiter};
 use crate::lease_state::Lease;
 use crate::level::{Level, differ_in_domains, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
-use crate::schema_lock_state::closed_by;
+use crate::schema_lock_state::held_lock;
+use crate::table_lock::TableLocks;
 use crate::{codec, keys, staging};
 
 /// Maximum lookups of a name whose table changes concurrently.
@@ -35,17 +35,36 @@ const MAX_NAMESAKES: usize = 10;
 /// How often a transaction at READ COMMITTED asks for a lease.
 const LEASE_ATTEMPTS: u32 = 5;
 
-pub(super) type Found = SqlResult<Option<Arc<TableDescriptor>>>;
+pub(super) type Found = SqlResult<Option<Descriptor>>;
+pub(super) type FoundTable = SqlResult<Option<Arc<TableDescriptor>>>;
 
 /// Decodes the result of reading a descriptor's key.
 pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>, node: &NodeVersion) -> Found {
-    read.or_sql()?.map(|bytes| codec::read_table(&bytes, node).map(Arc::new)).transpose()
+    read.or_sql()?.map(|bytes| codec::read_table(&bytes, node)).transpose()
 }
 
 impl TxnCatalog {
-    /// The table of this name, leased or read.
+    /// Returns the relation of this name, leased or read.
     #[txn::boxed]
-    pub async fn table(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
+    pub async fn table(&mut self, txn: &mut Txn, schema: &str, name: &str) -> FoundTable {
+        Ok(self.descriptor(txn, schema, name).await?.and_then(Descriptor::into_relation))
+    }
+
+    /// Returns the relation with this ID, leased or read.
+    #[txn::boxed]
+    pub async fn table_by_id(&mut self, txn: &mut Txn, id: TableId) -> FoundTable {
+        Ok(self.descriptor_by_id(txn, id).await?.and_then(Descriptor::into_relation))
+    }
+
+    /// As [`TxnCatalog::table_by_id`], for a statement that writes.
+    #[txn::boxed]
+    pub async fn table_for_writes(&mut self, txn: &mut Txn, id: TableId) -> FoundTable {
+        Ok(self.descriptor_for_writes(txn, id).await?.and_then(Descriptor::into_relation))
+    }
+
+    /// Returns the descriptor of this name, leased or read.
+    #[txn::boxed]
+    pub async fn descriptor(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
         let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
         if known.is_none() && !self.is_past {
             known = self.leases.id_of(self.database, schema, name, txn.read_ts());
@@ -61,7 +80,7 @@ impl TxnCatalog {
                     _ => return Ok(None),
                 },
             };
-            let table = self.table_by_id(txn, id).await?;
+            let table = self.descriptor_by_id(txn, id).await?;
             // The awaited change may have dropped the table or reassigned its name.
             if table.as_ref().is_some_and(|table| table.schema == schema && table.name == name) {
                 return Ok(table);
@@ -154,9 +173,9 @@ impl TxnCatalog {
         Ok(found.filter(|object| !self.changing.contains(&object.table)))
     }
 
-    /// The table with this id, leased or read.
+    /// Returns the descriptor with this ID, leased or read.
     #[txn::boxed]
-    pub async fn table_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
+    pub async fn descriptor_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
         if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
         }
@@ -176,10 +195,10 @@ impl TxnCatalog {
         Ok(self.known_by_id(id).cloned())
     }
 
-    /// As [`TxnCatalog::table_by_id`], for a statement that writes.
+    /// As [`TxnCatalog::descriptor_by_id`], for a statement that writes.
     #[txn::boxed]
-    pub async fn table_for_writes(&mut self, txn: &mut Txn, id: TableId) -> Found {
-        self.table_by_id(txn, id).await?;
+    pub async fn descriptor_for_writes(&mut self, txn: &mut Txn, id: TableId) -> Found {
+        self.descriptor_by_id(txn, id).await?;
         self.prepare_writes(txn, id).await?;
         Ok(self.known_by_id(id).cloned())
     }
@@ -187,8 +206,8 @@ impl TxnCatalog {
     /// The table that defines a constraint which a write must obey. The written table may be newer
     /// than the snapshot, so the commit depends on the result even if it lacks the constraint.
     #[txn::boxed]
-    pub async fn table_of_constraint(&mut self, txn: &mut Txn, id: TableId) -> Found {
-        let table = self.table_for_writes(txn, id).await?;
+    pub async fn table_of_constraint(&mut self, txn: &mut Txn, id: TableId) -> FoundTable {
+        let table = self.descriptor_for_writes(txn, id).await?.and_then(Descriptor::into_relation);
         if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
             txn.rely_on(&keys::descriptor(self.database, id));
         }
@@ -246,7 +265,7 @@ impl TxnCatalog {
         // renew one lease per table.
         let keeps_snapshot = self.statement.is_read_only && !is_free;
         if keeps_snapshot && txn.peek(key.clone()).await.or_sql()?.is_some() {
-            schema_lock::pass(&self.leases, id, Level::Structure, self.patience(txn)).await?;
+            schema_lock::pass(&self.leases, id, Level::Structure, self.wait_options(txn)).await?;
             self.leases.want(self.place(id));
             return Ok(false);
         }
@@ -312,16 +331,18 @@ impl TxnCatalog {
         SessionWaits(self.holder.clone())
     }
 
-    /// Lets `pg_locks` list the transaction's table locks under a session.
-    pub fn show_locks(&self, session: &ActivityEntry) {
+    /// Returns the handle through which `pg_locks` lists the transaction's table locks, unless the
+    /// session already has it.
+    pub fn table_locks(&self) -> Option<Weak<dyn TableLocks>> {
         // Only sessions and waits refer to the holder weakly.
-        if Arc::weak_count(&self.holder) == 0 {
-            let locks = Arc::downgrade(&self.holder);
-            session.set_locks(locks);
+        if Arc::weak_count(&self.holder) > 0 {
+            return None;
         }
+        let locks: Weak<Holder> = Arc::downgrade(&self.holder);
+        Some(locks)
     }
 
-    pub(super) fn patience(&self, txn: &Txn) -> WaitOptions {
+    pub(super) fn wait_options(&self, txn: &Txn) -> WaitOptions {
         let used = self.used.iter().filter(|(id, used)| **id != ROLES && !used.is_browsed);
         let holds = used.map(|(id, _)| id).chain(&self.changing).copied().collect();
         let is_scoped = txn.version().is_active(Gate::ScopedLocks);
@@ -341,7 +362,7 @@ impl TxnCatalog {
         }
     }
 
-    /// Takes a lease, and says whether it had to wait for a change. Without a lease the next change
+    /// Takes a lease, and returns whether it had to wait for a change. Without a lease the next change
     /// can abort the transaction, so READ COMMITTED tries harder (L8 of `sql_schema::lease`).
     pub(super) async fn wait_for_lease(
         &self,
@@ -349,25 +370,25 @@ impl TxnCatalog {
         id: TableId,
         level: Level,
     ) -> SqlResult<(Option<Lease>, bool)> {
-        let mut insists = txn.isolation() == Isolation::ReadCommitted;
+        let mut needs_lease = txn.isolation() == Isolation::ReadCommitted;
         let (mut lease, mut has_waited) = (self.cached_lease(id, level), false);
-        for _ in 0..if insists { LEASE_ATTEMPTS } else { 1 } {
+        for _ in 0..if needs_lease { LEASE_ATTEMPTS } else { 1 } {
             if lease.is_some() {
                 break;
             }
-            let patience = WaitOptions { needs_lease: insists, ..self.patience(txn) };
-            match schema_lock::pass(&self.leases, id, level, patience).await? {
+            let options = WaitOptions { needs_lease, ..self.wait_options(txn) };
+            match schema_lock::pass(&self.leases, id, level, options).await? {
                 WaitOutcome::Open => {}
                 WaitOutcome::Waited => has_waited = true,
                 WaitOutcome::Awaited => {
-                    insists = true;
+                    needs_lease = true;
                     break;
                 }
             }
             self.leases.acquire(self.place(id)).await;
             lease = self.cached_lease(id, level);
         }
-        if lease.is_none() && insists {
+        if lease.is_none() && needs_lease {
             lease = self.leases.jump_queue(self.place(id), level).await;
         }
         Ok((lease, has_waited))
@@ -475,11 +496,9 @@ impl TxnCatalog {
             }
             // A grant on the new definition must not reveal what the old one showed.
             Some(current) if !Level::Structure.agrees(&used.table, &current) => {
-                Arc::make_mut(&mut used.table)
-                    .rights
-                    .intersect(&current.rights, current.securable());
+                used.table.rights.intersect(&current.rights, current.securable());
             }
-            Some(current) => Arc::make_mut(&mut used.table).rights.clone_from(&current.rights),
+            Some(current) => used.table.rights.clone_from(&current.rights),
             None => {}
         }
         Ok(())
@@ -514,7 +533,7 @@ impl TxnCatalog {
             beside.peek(keys::descriptor(self.database, id)).await,
             self.leases.db().version(),
         )?;
-        if table.is_some() && closed_by(&mut beside, id).await == Ok(None) {
+        if table.is_some() && held_lock(&mut beside, id).await == Ok(None) {
             self.leases.want(self.place(id));
         }
         Ok(table)
@@ -560,8 +579,8 @@ impl TxnCatalog {
                 |used: &Used| used.is_browsed || is_written && used.lacks_write_protection();
             if self.used.get(&id).is_some_and(is_exposed) {
                 let (table, level) = match is_written {
-                    true => (self.table_for_writes(txn, id).await?, Level::Writes),
-                    false => (Box::pin(self.table_by_id(txn, id)).await?, Level::Structure),
+                    true => (self.descriptor_for_writes(txn, id).await?, Level::Writes),
+                    false => (Box::pin(self.descriptor_by_id(txn, id)).await?, Level::Structure),
                 };
                 if table.is_none_or(|table| level.epoch(table.version) != level.epoch(version)) {
                     return Err(concurrent_change());

@@ -4,27 +4,16 @@
 //! commit does not depend on what it saw, as in PostgreSQL. A browsed descriptor is acquired like
 //! any other before a statement reads or writes its table (C1 of `sql_schema::store`).
 
-use std::sync::Arc;
-
 use sql_catalog::CatalogPreload;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::ROLES;
-use sql_exec::OrSql;
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, Txn};
 
 use super::TxnCatalog;
 use crate::{MAX_TABLES, codec, comments, databases, keys};
-
-/// How much of the catalog a transaction has loaded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Loaded {
-    /// Only the descriptors that it asked for.
-    Partly,
-    /// All descriptors, outside the read set.
-    Browsed,
-}
 
 impl TxnCatalog {
     /// Browses as much as a statement may ask for.
@@ -60,7 +49,7 @@ impl TxnCatalog {
     /// Loads all descriptors, schemas and comments. The commit does not depend on them.
     #[txn::boxed]
     pub async fn browse(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        if self.loaded == Loaded::Partly {
+        if !self.is_whole {
             Box::pin(self.load_descriptors(txn)).await?;
         }
         if self.comments.is_none() {
@@ -73,7 +62,7 @@ impl TxnCatalog {
     #[txn::boxed]
     pub async fn browse_present(&mut self, txn: &mut Txn) -> SqlResult<()> {
         txn.catch_up().await.or_sql()?;
-        self.loaded = Loaded::Partly;
+        self.is_whole = false;
         self.browse(txn).await
     }
 
@@ -90,15 +79,12 @@ impl TxnCatalog {
         if !has_roles {
             self.roles(txn).await?;
         }
-        self.loaded = Loaded::Browsed;
+        self.is_whole = true;
         Ok(())
     }
 
     /// Reads all descriptors and schemas at one timestamp: the read timestamp on return.
-    pub(super) async fn peek_descriptors(
-        &mut self,
-        txn: &mut Txn,
-    ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    pub(super) async fn peek_descriptors(&mut self, txn: &mut Txn) -> SqlResult<Vec<Descriptor>> {
         // The timestamp advances only within the uncertainty interval, so this loop ends.
         let rows = loop {
             let read_ts = txn.read_ts();

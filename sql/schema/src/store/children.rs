@@ -10,28 +10,26 @@
 
 use std::collections::BTreeSet;
 
-use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_exec::OrSql;
+use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Txn, TxnOptions};
 
 use super::acquire::decoded;
 use super::{TxnCatalog, Used, concurrent_change};
 use crate::keys;
-use crate::level::{Level, may_gain_children};
+use crate::level::{Level, child_count, may_gain_children};
 
 /// Whether the table may have gained a child since the transaction acquired it.
 fn is_exposed(used: &Used) -> bool {
-    used.lease.is_some() && used.write_lease.is_none() && may_gain_children(&used.table)
+    used.lease.is_some()
+        && used.write_lease.is_none()
+        && used.table.relation().is_some_and(|table| may_gain_children(table))
 }
 
 /// Writes the marker if a change has extended the list of children (G2).
-pub(super) fn mark_growth(
-    txn: &mut Txn,
-    old: &TableDescriptor,
-    new: &TableDescriptor,
-) -> SqlResult<()> {
-    match new.family.children.len() > old.family.children.len() {
+pub(super) fn mark_growth(txn: &mut Txn, old: &Descriptor, new: &Descriptor) -> SqlResult<()> {
+    match child_count(new) > child_count(old) {
         true => txn.delete(keys::children(old.id)).or_sql(),
         false => Ok(()),
     }
@@ -56,13 +54,9 @@ impl TxnCatalog {
     pub async fn check_children(&self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
         let used_by_plan: BTreeSet<TableId> = tables.iter().map(|(id, _)| *id).collect();
         for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
-            if !is_exposed(used) {
-                continue;
-            }
-            let (table, read_ts) = (&used.table, txn.read_ts());
-            let is_known = |other: &TableDescriptor| {
-                other.family.children.len() <= table.family.children.len()
-            };
+            let Some(table) = used.table.relation().filter(|_| is_exposed(used)) else { continue };
+            let read_ts = txn.read_ts();
+            let is_known = |other: &Descriptor| child_count(other) <= table.family.children.len();
             // No change can commit at or below `read_ts` once the lease's release has to follow it.
             let cached = self.leases.by_id(table.place(), Level::Privileges);
             if cached.as_ref().is_some_and(|it| read_ts < it.end && is_known(&it.table)) {
@@ -80,7 +74,7 @@ impl TxnCatalog {
             // A write to one partition needs only its own bound, which a new sibling leaves alone.
             if table.family.children.iter().all(|child| used_by_plan.contains(&child.table)) {
                 let marker = keys::children(table.id);
-                txn.track_read((marker.clone(), sql_exec::store::after(&marker)));
+                txn.track_read((marker.clone(), sql_rows::row::after(&marker)));
             }
         }
         Ok(())

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_ddl::{SchemaChanger, zone};
-use sql_exec::row;
+use sql_catalog::descriptor::{Descriptor, IndexDescriptor, TableDescriptor};
+use sql_ddl::zone;
 use sql_exec::sink::ResultSink;
 use sql_parse::{ShowRanges, ZoneTarget};
 use sql_plan::OutputColumn;
+use sql_rows::row;
 use sql_schema::store::descriptors_of;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, TextFormat};
@@ -31,21 +31,20 @@ impl Run for ShowRanges {
         cx.current_role = cx.current_role().await?;
         cx.check_superuser("see ranges")?;
         let database = ZoneTarget::Database(cx.session.database.to_owned());
-        let zone =
-            zone::resolve(&mut SchemaChanger::new(&mut cx), self.of.as_ref().unwrap_or(&database))
-                .await?;
+        let zone = zone::resolve(&mut cx, self.of.as_ref().unwrap_or(&database)).await?;
         let ranges =
-            cx.session.engine.db.ranges(zone.span.clone()).await.map_err(sql_exec::from_txn)?;
+            cx.session.engine.db.ranges(zone.span.clone()).await.map_err(sql_rows::from_txn)?;
         let mut all = Vec::new();
         if zone.table.is_none() {
-            for database in SchemaChanger::new(&mut cx).all_databases().await? {
+            for database in sql_ddl::all_databases(&mut cx).await? {
                 if zone.span.contains(&bytes::Bytes::from(row::database_prefix(database.id))) {
                     all.extend(descriptors_of(&mut cx.open.txn, database.id).await?);
                 }
             }
         }
         let mut tables = Tables::default();
-        all.iter().chain(zone.table.as_deref()).for_each(|table| tables.add(table));
+        all.extend(zone.table.as_ref().map(Descriptor::from));
+        all.iter().for_each(|table| tables.add(table));
         sink.columns(&output(&COLUMNS))?;
         for range in ranges {
             // Show boundaries outside the span as NULL.
@@ -79,10 +78,10 @@ fn list(nodes: &[u64]) -> Datum {
 
 /// Tables by key prefix.
 #[derive(Default)]
-struct Tables<'t>(BTreeMap<Vec<u8>, &'t TableDescriptor>);
+struct Tables<'t>(BTreeMap<Vec<u8>, &'t Descriptor>);
 
 impl<'t> Tables<'t> {
-    fn add(&mut self, table: &'t TableDescriptor) {
+    fn add(&mut self, table: &'t Descriptor) {
         self.0.insert(row::table_prefix(table.place()), table);
     }
 
@@ -92,7 +91,7 @@ impl<'t> Tables<'t> {
             let (prefix, table) = self.0.range(..=key.to_vec()).next_back()?;
             match key.strip_prefix(&prefix[..]) {
                 Some([]) => Some(table.name.clone()),
-                Some(_) => within(table, key),
+                Some(_) => within(table.relation()?, key),
                 None => {
                     let is_end = row::table_span(table.place()).end == key;
                     is_end.then(|| format!("{} (end)", table.name))

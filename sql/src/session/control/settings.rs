@@ -11,12 +11,12 @@ use sql_values::types::Datum;
 
 use super::{Run, Tag, transaction};
 use crate::session::Session;
-use crate::session::reply::{tell, text_column, text_rows};
+use crate::session::reply::{report_parameters, text_column, text_rows};
 
 impl Run for Set {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let Set { name, value, local } = self;
-        if *local && !session.in_block() && !session.in_text {
+        if *local && !session.state.in_block() && !session.query.is_block {
             let text = "SET LOCAL can only be used in transaction blocks";
             session.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
         }
@@ -58,7 +58,7 @@ async fn search_configuration(session: &mut Session, name: String) -> SqlResult<
         let oid = sql_functions::resolve_search_object(catalog, ty, &name)?.as_i64().unwrap_or(0);
         let id = sql_catalog::descriptor::TableId(oid as u32);
         let is_built_in = id.0 < sql_catalog::descriptor::definition::FIRST_USER_OID;
-        if is_built_in { Ok(None) } else { catalog.table_by_id(id) }
+        if is_built_in { Ok(None) } else { catalog.descriptor_by_id(id) }
     };
     let found = session.statement_context()?.bind_with(&[], find).await.map_err(|error| {
         let text =
@@ -86,7 +86,7 @@ impl Run for Reset {
             }
             None => session.settings.reset(),
         };
-        tell(sink, &changes)?;
+        report_parameters(sink, &changes)?;
         Ok("RESET".into())
     }
 }

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
-use sql_ddl::SchemaChanger;
 use sql_parse::{Parsed, Prepare, Query, Statement};
 use sql_plan::Plan;
+use sql_statement::clock_literals;
 use sql_statement::context::StatementContext;
 use sql_statement::context::prepared::{PreparedStatement, SessionStatements};
-use sql_system::tables::PreparedInfo;
+use sql_system::session_objects::PreparedInfo;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::SqlType;
@@ -127,7 +127,7 @@ async fn declared_types(
     let mut types = Vec::with_capacity(prepare.types.len());
     for (ty, named) in &prepare.types {
         types.push(match named {
-            Some(named) => SchemaChanger::new(cx).type_named(named).await?,
+            Some(named) => sql_ddl::type_named(cx, named).await?,
             None => *ty,
         });
     }
@@ -148,7 +148,9 @@ impl SessionStatements for Statements {
             };
             let plan = Box::pin(cx.plan_ahead(query, &parsed.text, &types)).await?;
             let (types, columns) = signature(query, &plan);
-            let mut prepared = Prepared::new(Some(parsed.clone()), types, columns);
+            let mut parsed = parsed.clone();
+            clock_literals::fix(&mut parsed, cx.open.started);
+            let mut prepared = Prepared::new(Some(parsed), types, columns);
             prepared.written = Some(prepare.text.clone());
             prepared.since = cx.session.statement_time;
             self.before_change();

@@ -20,7 +20,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::function::{AdvisoryKey, AdvisoryRequest};
-use sql_exec::{AdvisoryLocks, OrSql};
+use sql_exec::AdvisoryLocks;
+use sql_rows::OrSql;
 use sql_schema::keys;
 use sql_schema::store::SessionWaits;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -80,7 +81,7 @@ impl State {
     }
 
     /// Releases unreferenced locks.
-    fn give_back(&mut self) -> Vec<Released> {
+    fn release_all(&mut self) -> Vec<Released> {
         self.undo.clear();
         let free: Vec<_> = self.held.extract_if(.., |_, (_, c)| *c == Counts::default()).collect();
         let Some(cluster) = &self.cluster else { return Vec::new() };
@@ -128,21 +129,20 @@ impl SessionAdvisory {
 
     /// Starts releasing unreferenced locks when a statement succeeds or fails.
     pub fn settle(&self) {
-        drop(self.state().give_back());
+        drop(self.state().release_all());
     }
 
     /// Like [`SessionAdvisory::settle`], but waits for the releases.
-    #[txn::boxed]
     pub async fn settled(&self, clock: &txn::Clock) {
         let released = {
             let mut state = self.state();
             if state.cluster.is_none() {
                 return;
             }
-            state.give_back()
+            state.release_all()
         };
         // A timeout needs no handling.
-        let _ = clock.timeout(RELEASE, futures::future::join_all(released)).await;
+        let _ = Box::pin(clock.timeout(RELEASE, futures::future::join_all(released))).await;
     }
 
     /// Queues a function's notice. Fails with 53200 if the session's memory is used up.
@@ -151,7 +151,7 @@ impl SessionAdvisory {
     }
 
     /// Queues a warning about the cluster, unless notices have used up the session's memory.
-    pub(crate) fn say(&self, warning: SqlError) {
+    pub(crate) fn warn(&self, warning: SqlError) {
         drop(self.raise(warning));
     }
 
@@ -216,12 +216,14 @@ impl SessionAdvisory {
     }
 
     /// Associates `txn` with the session's locks and, if it `commits`, sets its deadline (A4).
-    pub fn bind(&self, txn: &mut Txn, commits: bool) {
+    /// Returns whether the session has ever asked for a lock.
+    pub fn bind(&self, txn: &mut Txn, commits: bool) -> bool {
         let state = self.state();
         txn.belongs_to(state.cluster.as_ref().map(|cluster| cluster.owner()));
         if let Some(lasts) = state.cluster.as_ref().filter(|_| commits).and_then(|c| c.lasts()) {
             txn.commit_before(lasts);
         }
+        state.cluster.is_some()
     }
 
     /// Returns the owner of the session's locks in the lock table, if it has any.

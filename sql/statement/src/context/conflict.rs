@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges};
 use sql_catalog::descriptor::roles::{Authority, ROLES, Roles, role_of_name};
-use sql_exec::row;
+use sql_rows::row;
 use sql_schema::store::TxnCatalog;
 use sql_system::settings::ParsedSettings;
 use sql_values::error::SqlError;
@@ -27,7 +27,8 @@ pub fn describe(
 ) -> SqlError {
     if let Some(object) = &mut error.object
         && let Some(key) = object.conflict_key.take()
-        && let Some(table) = row::table_of_key(&key).and_then(|of| catalog.known_by_id(of.id))
+        && let Some(table) =
+            row::table_of_key(&key).and_then(|of| catalog.known_by_id(of.id)?.relation())
         && let Some(authority) = authority(catalog, connected, settings)
         && authority.may_with_columns(table, Privileges::SELECT, &BTreeSet::new())
     {

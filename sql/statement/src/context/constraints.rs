@@ -21,13 +21,15 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
+};
 use sql_exec::changes::{AffectedConstraint, ChangeLog, ConstraintChanges, Side};
 use sql_exec::exclusion::ExclusionCheck;
-use sql_exec::row::{encode_key_datum, index_prefix};
-use sql_exec::{OrSql, Row};
 use sql_parse::{Name, Statement};
 use sql_plan::{Node, node};
+use sql_rows::row::{encode_key_datum, index_prefix};
+use sql_rows::{OrSql, Row};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
@@ -65,8 +67,8 @@ pub struct Constraints {
 impl Constraints {
     /// Queues a statement's recorded changes.
     pub(crate) fn take(&mut self, log: ChangeLog) {
-        let (noted, calls) = log.into_parts();
-        self.now.extend(noted.map(Arc::new));
+        let (queued, calls) = log.into_parts();
+        self.now.extend(queued.map(Arc::new));
         self.triggers.take(calls);
     }
 
@@ -96,11 +98,11 @@ impl Constraints {
     }
 
     pub(crate) fn is_deferred(&self, oid: u32, deferral: Deferral) -> bool {
-        let said = self.each.get(&oid).copied().or(self.all);
+        let setting = self.each.get(&oid).copied().or(self.all);
         match deferral {
             Deferral::Never => false,
-            Deferral::Allowed => said.unwrap_or(false),
-            Deferral::Initially => said.unwrap_or(true),
+            Deferral::Allowed => setting.unwrap_or(false),
+            Deferral::Initially => setting.unwrap_or(true),
         }
     }
 
@@ -222,16 +224,16 @@ impl StatementContext<'_> {
     /// Runs pending immediate constraint checks, then triggers.
     #[txn::boxed]
     pub async fn settle(&mut self) -> SqlResult<()> {
-        match self.settle_noted().await {
+        match self.settle_queued().await {
             Ok(()) => Ok(()),
             Err(error) => Err(Box::pin(self.redact(error)).await),
         }
     }
 
-    async fn settle_noted(&mut self) -> SqlResult<()> {
+    async fn settle_queued(&mut self) -> SqlResult<()> {
         self.look_at_constraints().await?;
         while let Some(fired) = self.open.constraints.triggers.next() {
-            if let Err(error) = self.fire_noted(fired).await {
+            if let Err(error) = self.fire_queued(fired).await {
                 self.open.constraints.triggers.forget();
                 return Err(error);
             }
@@ -241,8 +243,8 @@ impl StatementContext<'_> {
 
     /// Runs pending immediate constraint checks.
     pub(crate) async fn look_at_constraints(&mut self) -> SqlResult<()> {
-        while let Some(noted) = self.open.constraints.now.pop_front() {
-            if let Err(error) = Box::pin(self.look_at(noted)).await {
+        while let Some(queued) = self.open.constraints.now.pop_front() {
+            if let Err(error) = Box::pin(self.look_at(queued)).await {
                 self.open.constraints.now.clear();
                 self.open.constraints.triggers.forget();
                 return Err(error);
@@ -286,8 +288,8 @@ impl StatementContext<'_> {
         self.open.catalog.browse(&mut self.open.txn).await?;
         let schemas = self.session.settings.present().schemas_of(name);
         for schema in schemas {
-            let tables = self.open.catalog.known().filter(|table| table.schema == schema);
-            let all = tables.flat_map(|table| {
+            let tables = self.open.catalog.known().filter_map(Descriptor::relation);
+            let all = tables.filter(|table| table.schema == schema).flat_map(|table| {
                 let indexes = table.maintained().filter(|index| index.constraint);
                 let indexes = indexes.map(|index| (&index.name, index.oid, index.deferral));
                 let keys = table.foreign_keys.iter();
@@ -306,15 +308,18 @@ impl StatementContext<'_> {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
             }
             found.extend(named.iter().map(|(_, oid, _)| *oid));
-            add_partition_constraints(self.open.catalog.known(), found);
+            add_partition_constraints(
+                self.open.catalog.known().filter_map(Descriptor::relation),
+                found,
+            );
             return Ok(());
         }
         let text = format!("constraint \"{}\" does not exist", name.name);
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text))
     }
 
-    async fn look_at(&mut self, noted: Arc<ConstraintChanges>) -> SqlResult<()> {
-        let AffectedConstraint { side, oid, table } = noted.concern;
+    async fn look_at(&mut self, queued: Arc<ConstraintChanges>) -> SqlResult<()> {
+        let AffectedConstraint { side, oid, table } = queued.concern;
         // A dropped table needs no check.
         let Some(table) = self.open.catalog.table_of_constraint(&mut self.open.txn, table).await?
         else {
@@ -327,18 +332,18 @@ impl StatementContext<'_> {
             if self.open.constraints.is_deferred(oid, index.deferral) {
                 self.open
                     .call_state
-                    .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
-                self.open.constraints.later.push(noted);
+                    .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                self.open.constraints.later.push(queued);
                 return Ok(());
             }
-            let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
             if index.is_exclusion() {
                 let commits_next = self.open.alone && !self.calls.is_nested();
                 if ExclusionCheck::is_provisional(commits_next, &self.open.txn) {
                     self.open
                         .call_state
-                        .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
-                    self.open.constraints.unconfirmed.push((table.clone(), noted.clone()));
+                        .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                    self.open.constraints.unconfirmed.push((table.clone(), queued.clone()));
                 }
                 let (pool, interrupt) = (&self.memory(), self.session.interrupt);
                 let check = ExclusionCheck { table: &table, index, pool, interrupt };
@@ -364,21 +369,21 @@ impl StatementContext<'_> {
             if is_deferred {
                 self.open
                     .call_state
-                    .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
-                self.open.constraints.later.push(noted);
+                    .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                self.open.constraints.later.push(queued);
                 return Ok(());
             }
-            let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
             return self.require_referred(&link, &keys, true).await;
         }
         for (action, is_deleted) in [(link.key.on_delete, true), (link.key.on_update, false)] {
-            let Some(part) = noted.only(|change| change.new.is_none() == is_deleted) else {
+            let Some(part) = queued.only(|change| change.new.is_none() == is_deleted) else {
                 continue;
             };
             if action == ReferentialAction::NoAction && is_deferred {
                 self.open
                     .call_state
-                    .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
+                    .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
                 self.open.constraints.later.push(Arc::new(part));
                 continue;
             }
@@ -422,9 +427,9 @@ impl StatementContext<'_> {
         link: &Link,
         action: ReferentialAction,
         is_deleted: bool,
-        noted: &ConstraintChanges,
+        queued: &ConstraintChanges,
     ) -> SqlResult<()> {
-        let changes = &noted.changes;
+        let changes = &queued.changes;
         let gone: Vec<&Key> = changes.iter().filter_map(|change| change.old.as_deref()).collect();
         let table = own(&link.referring.table);
         let nothing = |value: &str| {
@@ -657,7 +662,7 @@ impl StatementContext<'_> {
 
     /// Repeats the provisional exclusion checks (C4 of `sql_exec::exclusion`).
     async fn confirm_exclusions(&mut self) -> SqlResult<()> {
-        for (then, noted) in std::mem::take(&mut self.open.constraints.unconfirmed) {
+        for (then, queued) in std::mem::take(&mut self.open.constraints.unconfirmed) {
             let table = self.open.catalog.table_of_constraint(&mut self.open.txn, then.id).await?;
             let Some(table) = table else { continue };
             // A change of type has checked all rows, and the recorded keys no longer fit.
@@ -665,9 +670,9 @@ impl StatementContext<'_> {
                 let ty = |of: &TableDescriptor| of.position(*id).map(|at| of.columns[at].ty.base());
                 ty(&then).zip(ty(&table)).is_some_and(|(a, b)| a == b || a.is_text() && b.is_text())
             };
-            let index = table.indexes.iter().find(|index| index.oid == noted.concern.oid);
+            let index = table.indexes.iter().find(|index| index.oid == queued.concern.oid);
             let Some(index) = index.filter(|index| index.key.iter().all(fits)) else { continue };
-            let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
             if let Err(error) = self.check_exclusion(&table, index, &keys, false).await {
                 return Err(Box::pin(self.redact(error)).await);
             }
@@ -827,7 +832,7 @@ impl StatementContext<'_> {
         let mut cx = self.as_role(owner.as_ref());
         // A foreign key requires no SELECT on either table.
         let mut cx = exempt(&mut cx, Exemption::NamedTables);
-        cx.execute_noting(values, &plan, RunMode::Run(&mut rows)).await?;
+        cx.execute_plan(values, &plan, RunMode::Run(&mut rows)).await?;
         Ok(rows.0)
     }
 }

@@ -11,7 +11,7 @@ use sql_exec::{Authorized, ExecContext, Execution};
 use sql_plan::{Expr, Node, Plan};
 use sql_planner::bind::Environment;
 use sql_schema::store::{Missing, QualifiedName, concurrent_change};
-use sql_schema::view::PolicyDecisions;
+use sql_system::view::PolicyDecisions;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
@@ -55,7 +55,8 @@ pub(crate) async fn bind<T>(
     policies.is_historical = cx.open.past().is_some();
     while repeated < MAX_REPEATED_ROUNDS {
         let (missing, failure) = {
-            let view = cx.view(&absent).with_policies(&policies);
+            let view =
+                cx.view(&absent).with_policies(&policies).with_interrupt(cx.session.interrupt);
             let bound = bind(&Environment {
                 catalog: &view,
                 functions: sql_functions::registry(),
@@ -92,8 +93,10 @@ pub(crate) async fn bind<T>(
         for what in missing {
             cx.session.interrupt.spend(1)?;
             let exists = match &what {
-                Missing::Name((schema, name)) => catalog.table(txn, schema, name).await?.is_some(),
-                Missing::Id(id) => catalog.table_by_id(txn, *id).await?.is_some(),
+                Missing::Name((schema, name)) => {
+                    catalog.descriptor(txn, schema, name).await?.is_some()
+                }
+                Missing::Id(id) => catalog.descriptor_by_id(txn, *id).await?.is_some(),
                 Missing::Owner(_) => {
                     catalog.browse_keys(txn, &BTreeSet::from([what.clone()])).await?
                 }
@@ -160,7 +163,7 @@ async fn load_by_key(
     cx.open.catalog.browse_context(&mut cx.open.txn).await?;
     for _ in 0..MAX_DRY_RUNS {
         let mut missing = BTreeSet::new();
-        Box::pin(cx.execute_noting(params, plan, RunMode::Dry(&mut missing))).await?;
+        Box::pin(cx.execute_plan(params, plan, RunMode::Dry(&mut missing))).await?;
         // A search of the whole catalog may be only the fallback for a descriptor not yet loaded.
         if !cx.open.catalog.browse_keys(&mut cx.open.txn, &missing).await? {
             return Ok(!missing.contains(&Missing::Whole) && cx.open.txn.read_ts() == read_ts);
@@ -177,7 +180,7 @@ pub(crate) async fn dry_run(
 ) -> SqlResult<bool> {
     match discard_rows(plan, txn, context).await {
         // Cancellation.
-        Err(error) if error.state.0.starts_with("57") => Err(error),
+        Err(error) if error.state.as_str().starts_with("57") => Err(error),
         // A missing descriptor may be the cause. If not, the real run reports the error.
         result => Ok(result.unwrap_or(false)),
     }

@@ -20,10 +20,12 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
-use sql_exec::bulk::{self, BulkWriter, Load, Pages, Stager};
-use sql_exec::{OrSql, Row, row, store};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_exec::bulk::{self, BulkWriter, Load, Stager};
+use sql_exec::store;
 use sql_plan::{Effects, Node, Plan};
+use sql_rows::pages::{Pages, snapshot};
+use sql_rows::{OrSql, Row, row};
 use sql_schema::staging::Staging;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
@@ -33,7 +35,7 @@ use txn::mvcc::Order;
 use txn::version::Gate;
 use txn::{Mutant, Timestamp};
 
-use super::transaction::OpenTxn;
+use super::transaction::{OpenTxn, runs_code};
 use super::{RunMode, RunResult, StatementContext};
 use crate::engine::SqlEngine;
 
@@ -102,7 +104,7 @@ impl Loader {
             && insert.rules.demands.is_empty()
             && insert.rules.policies.is_empty()
             && !cx.calls.is_nested()
-            && !plan.ctes.iter().any(super::writes_itself)
+            && !plan.ctes.iter().any(super::plan_writes::writes_itself)
             && plan.ctes.iter().chain([&plan.root]).all(|node| node.effects() <= Effects::Sequence);
         let is_ready = table.primary().is_some()
             && table.building.is_empty()
@@ -163,7 +165,7 @@ impl Loader {
         error: SqlError,
     ) -> LoadError {
         cx.open.constraints.loading = None;
-        let is_of_row = matches!(error.state.0.get(..2), Some("22" | "23"));
+        let is_of_row = matches!(error.state.as_str().get(..2), Some("22" | "23"));
         if let Some(writer) = self.load.as_mut().and_then(|load| load.writer())
             && is_of_row
             && writer.may_have_duplicate()
@@ -218,12 +220,7 @@ async fn duplicate(
 /// Applies the pending loads of the tables that `plan` may access (L1). The plan names the old
 /// indexes, so the entries are copied.
 pub(super) async fn before_plan(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<()> {
-    // Functions and triggers may read any table.
-    let calls = |id: TableId| {
-        let table = cx.open.catalog.known_by_id(id);
-        table.is_some_and(|table| table.is_routine_group() || !table.triggers.is_empty())
-    };
-    let reads_any = plan.tables.iter().any(|(id, _)| calls(*id));
+    let reads_any = plan.tables.iter().any(|(id, _)| runs_code(&cx.open.catalog, *id));
     for (staging, ts) in cx.open.catalog.staged.loads.clone() {
         let is_used = reads_any || plan.tables.iter().any(|(id, _)| *id == staging.table.id);
         if is_used && staging.is_pending(&mut cx.open.txn).await? {
@@ -296,7 +293,7 @@ async fn copy_entries(
     staging: &Staging,
     ts: Timestamp,
 ) -> SqlResult<()> {
-    let (table, mut source) = (&*staging.table, bulk::snapshot(&cx.session.engine.db, ts));
+    let (table, mut source) = (&*staging.table, snapshot(&cx.session.engine.db, ts));
     staging.check_claimed(&mut source).await?;
     for (index, target) in table.indexes.iter().zip(&staging.replaced) {
         let [from, to] = [index.id, *target].map(|id| row::index_prefix(table.place(), id));

@@ -12,19 +12,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::{
     Body, EvalContext, LargeObjectRequest, ParamType, SettingChange, UserFunctionCall, Volatility,
 };
 use sql_catalog::{CatalogPreload, system};
 use sql_exec::changes::TriggerCall;
-use sql_exec::{BufferedWrites, OrSql, Routines};
+use sql_exec::{BufferedWrites, Routines};
 use sql_parse::{Parsed, Statement};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
+use sql_rows::OrSql;
 use sql_schema::store::SchemaLocks;
-use sql_schema::view::StatementCatalog;
+use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, Names, Record, SqlType};
@@ -37,7 +39,7 @@ use super::set_config::{self, Clauses};
 use super::transaction::{OpenTxn, Outer};
 use super::{SessionContext, StatementContext, schema_change};
 use crate::call_state::Location;
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 /// Maximum call depth.
 const MAX_CALLS: usize = 100;
@@ -119,8 +121,8 @@ impl Depth {
 
 /// The context for a statement's function calls.
 pub(crate) struct StatementRoutines<'a> {
-    pub(crate) session: SessionContext<'a>,
-    pub(crate) outer: Outer<'a>,
+    pub(crate) session: &'a SessionContext<'a>,
+    pub(crate) outer: &'a Outer<'a>,
     /// The enclosing function calls.
     pub(crate) calls: Depth,
     /// The calling statement.
@@ -202,7 +204,7 @@ impl StatementRoutines<'_> {
             progress.calls += 1;
             calls.count_call(progress.calls);
             progress.open.take().unwrap_or_else(|| {
-                let mut open = OpenTxn::within(self.session.engine, &self.outer);
+                let mut open = OpenTxn::within(self.session.engine, self.outer);
                 open.active_tables.extend(schema_change::tables_of(self.plan));
                 open
             })
@@ -218,7 +220,7 @@ impl StatementRoutines<'_> {
             calls.pin = Some(lent.suspended);
             let mut cx = StatementContext {
                 calls,
-                ..StatementContext::new(self.session, lent.open, &mut schema_locks)
+                ..StatementContext::new(*self.session, lent.open, &mut schema_locks)
             };
             match called {
                 CallTarget::Written(call) => cx.run_written(call).await,
@@ -292,7 +294,7 @@ impl Routines for StatementRoutines<'_> {
     fn with_current_settings(&self, eval: EvalContext<'_>, run: &mut dyn FnMut(EvalContext<'_>)) {
         let Ok(Some(settings)) = self.outer.assignments.current() else { return run(eval) };
         let (present, absent) = (settings.present(), BTreeSet::new());
-        let identity = super::identity(&self.session.identity, self.session.database, present);
+        let identity = self.session.catalog_identity(present);
         let inner = self.progress().open.take();
         let changed = inner.as_ref().map(|open| &open.catalog).filter(|fork| {
             fork.has_nested_change() && self.plan.looks_up >= CatalogPreload::Objects
@@ -328,11 +330,11 @@ impl Routines for StatementRoutines<'_> {
 impl StatementContext<'_> {
     /// Runs a user-defined function and returns its results.
     async fn run_written(mut self, call: UserFunctionCall) -> SqlResult<Vec<Datum>> {
-        let Body::UserFunction(written) = call.function.body else {
+        let Body::UserFunction(ref written) = call.function.body else {
             return Err(SqlError::internal("a function without statements"));
         };
         let group = TableId(written.group);
-        let group = self.open.catalog.table_by_id(&mut self.open.txn, group).await?;
+        let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, group).await?;
         if call.function.result == ParamType::Exact(SqlType::Trigger) {
             let text = "trigger functions can only be called as triggers";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
@@ -343,9 +345,15 @@ impl StatementContext<'_> {
             let text = format!("function {} does not exist any more", call.function.name);
             SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
         })?;
+        let pin = self.calls.pin;
         let definer = self.enter_routine(group, routine).await?;
+        // The function may have become VOLATILE since this statement or cursor was planned.
+        if call.function.volatility != Volatility::Volatile || routine.writes && !written.writes {
+            self.calls.is_read_only = true;
+            self.calls.pin = pin;
+        }
         let mut cx = self.as_role(definer.as_ref());
-        cx.arguments = Some(arguments_of(call.function.name, routine));
+        cx.arguments = Some(arguments_of(&call.function.name, routine));
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
         cx.run_routine(routine, &call).await
     }
@@ -353,7 +361,7 @@ impl StatementContext<'_> {
     /// Applies a function's volatility, and returns its owner if it is SECURITY DEFINER.
     pub(crate) async fn enter_routine(
         &mut self,
-        group: &TableDescriptor,
+        group: &Descriptor,
         routine: &RoutineDescriptor,
     ) -> SqlResult<Option<Definer>> {
         self.calls.is_read_only = routine.volatility != Volatility::Volatile;
@@ -386,8 +394,7 @@ impl StatementContext<'_> {
             Some((last, before)) if !gives_nothing => (Some(last), before),
             _ => (None, statements.as_slice()),
         };
-        let name = call.function.name;
-        let frame = self.open.call_state.push(Location::Sql(name, 1));
+        let frame = self.open.call_state.push(Location::Sql(call.function.clone(), 1));
         for (statement, next) in before.iter().zip(2..) {
             let done = nested::run(
                 self,
@@ -398,7 +405,7 @@ impl StatementContext<'_> {
             )
             .await;
             done.map_err(|error| frame.locate(error))?;
-            frame.move_to(Location::Sql(name, next));
+            frame.move_to(Location::Sql(call.function.clone(), next));
         }
         let Some(last) = last else { return Ok(vec![Datum::Null]) };
         let wanted = if routine.is_set { Wanted::All } else { Wanted::First(1) };
@@ -451,7 +458,7 @@ impl StatementContext<'_> {
         };
         if let SqlType::Composite(row) = result
             && let Some((id, _)) = system::table_of_row_type(row.oid())
-            && id >= super::FIRST_USER_ID
+            && id >= FIRST_USER_OID
             && let Some(table) =
                 self.open.catalog.table_by_id(&mut self.open.txn, TableId(id)).await?
         {
@@ -467,11 +474,11 @@ impl StatementContext<'_> {
         call: &UserFunctionCall,
     ) -> SqlResult<(Arc<Plan>, Option<Names>)> {
         let query = query_of(statement)?;
-        let function = call.function;
+        let function = &call.function;
         let result = self.result_type(call).await?;
         let fields: Option<Vec<SqlType>> = match result.underlying() {
             SqlType::Composite(ty) => Some(ty.get().fields.iter().map(|field| field.ty).collect()),
-            SqlType::Record if has_types(function.columns) => Some(function.columns.to_vec()),
+            SqlType::Record if has_types(&function.columns) => Some(function.columns.to_vec()),
             SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
                 Some(call.result.clone())
             }
@@ -487,7 +494,7 @@ impl StatementContext<'_> {
         if is_whole {
             return Ok((plan, None));
         }
-        let declared: Option<Names> = match (result.underlying(), function.body) {
+        let declared: Option<Names> = match (result.underlying(), &function.body) {
             (SqlType::Composite(ty), _) => {
                 Some(ty.get().fields.iter().map(|field| Arc::from(&*field.name)).collect())
             }

@@ -14,7 +14,8 @@
 //!   sequence is altered.
 //! - N4. A transaction that created, altered or restarted a sequence reserves values itself. A
 //!   separate one would block on it and must not see the change.
-//! - N5. Concurrent calls that each need one value share a reservation ([`crate::sequence_queue`]).
+//! - N5. Concurrent calls that each need one value share a reservation
+//!   ([`sql_schema::sequence_queue`]).
 //! - N6. A node reserves values ahead for a busy sequence ([`crate::sequence_reserve`]).
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
@@ -29,19 +30,22 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::{Block, SequenceState};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::SequenceRequest;
-use sql_exec::{OrSql, Sequences, from_txn};
+use sql_exec::Sequences;
+use sql_rows::{OrSql, from_txn};
 use sql_schema::sequence::{self, Stored, not_a_sequence};
+use sql_schema::sequence_queue::SequenceQueues;
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 
+use super::SessionContext;
+use super::transaction::Outer;
 use crate::call_state::CallState;
 use crate::engine::SqlEngine;
-use crate::sequence_queue::SequenceQueues;
 use crate::sequence_reserve::{IDLE, Reserves, Revision};
 
 /// Maximum block size.
@@ -179,7 +183,7 @@ fn missing(id: TableId) -> SqlError {
 }
 
 /// Unwraps a stored sequence, failing if it is missing or another kind.
-fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(TableDescriptor, SequenceState)> {
+fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(Descriptor, SequenceState)> {
     let Stored { table, state } = stored.ok_or_else(|| missing(id))?;
     let sequence = table.sequence().ok_or_else(|| not_a_sequence(&table))?;
     let state = state.unwrap_or_else(|| sequence.beginning());
@@ -194,7 +198,7 @@ struct ReservedBlock {
     is_cached: bool,
 }
 
-fn revision_of(table: &TableDescriptor, state: SequenceState) -> Revision {
+fn revision_of(table: &Descriptor, state: SequenceState) -> Revision {
     Revision { stamp: state.stamp, descriptor_version: table.version }
 }
 
@@ -296,22 +300,18 @@ fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, T
 
 impl<'a> StatementSequences<'a> {
     pub(crate) fn new(
-        engine: &'a SqlEngine,
-        catalog: &'a TxnCatalog,
-        session: &'a SessionSequences,
-        call_state: &'a CallState,
-        read_only: bool,
-        lock_timeout: Option<Duration>,
+        session: &SessionContext<'a>,
+        outer: &Outer<'a>,
         bound: Option<Bound>,
     ) -> Self {
         StatementSequences {
-            db: &engine.db,
-            engine,
-            catalog,
-            session,
-            call_state,
-            read_only,
-            lock_timeout,
+            db: &session.engine.db,
+            engine: session.engine,
+            catalog: outer.catalog,
+            session: &session.resources.sequences,
+            call_state: outer.call_state,
+            read_only: outer.modes.read_only,
+            lock_timeout: session.settings.present().lock_timeout,
             bound,
             taken: Mutex::default(),
             announced: Mutex::default(),
@@ -380,7 +380,7 @@ impl<'a> StatementSequences<'a> {
         let Some(id) = id else { return Ok(()) };
         let mut table = match self.catalog.known_by_id(id) {
             Some(table) => table.clone(),
-            None => Arc::new(self.read(txn, id).await?.0),
+            None => self.read(txn, id).await?.0,
         };
         // A sequence has no history, so its current privileges apply.
         if self.catalog.may_be_outdated(txn, id) {
@@ -402,7 +402,7 @@ impl<'a> StatementSequences<'a> {
         if let Some(table) = sql_catalog::system::table_by_id(id) {
             return Err(not_a_sequence(&table));
         }
-        let indexes = self.catalog.known().flat_map(|table| &table.indexes);
+        let indexes = self.catalog.known().flat_map(Descriptor::indexes);
         match indexes.into_iter().find(|index| index.oid == id.0) {
             Some(index) => {
                 let text = format!("\"{}\" is not a sequence", index.name);
@@ -451,11 +451,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Reads a sequence's latest descriptor and state.
-    async fn read(
-        &self,
-        txn: &mut Txn,
-        id: TableId,
-    ) -> SqlResult<(TableDescriptor, SequenceState)> {
+    async fn read(&self, txn: &mut Txn, id: TableId) -> SqlResult<(Descriptor, SequenceState)> {
         let place = self.catalog.database().place(id);
         let stored = if self.is_changed(id) {
             sequence::read(txn, place).await
@@ -604,7 +600,7 @@ impl<'a> StatementSequences<'a> {
         }
         let (table, _) = self.read(txn, id).await?;
         last.ok_or_else(|| {
-            let name = table.name;
+            let name = &table.name;
             let text = format!("currval of sequence \"{name}\" is not yet defined in this session");
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
         })
@@ -624,7 +620,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     /// Returns unused values at statement end (N2). A failure leaves a gap.
-    pub(crate) async fn give_back(&self) {
+    pub(crate) async fn return_unused(&self) {
         let taken = std::mem::take(&mut *self.taken());
         for (id, Taken { rest, last, stamp, .. }) in taken {
             if rest.is_empty() {

@@ -11,21 +11,25 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use sql_catalog::descriptor::{OnCommit, Persistence, TableId};
-use sql_exec::{BufferedWrites, OrSql};
+use sql_catalog::descriptor::{Descriptor, OnCommit, Persistence, TableId};
+use sql_exec::BufferedWrites;
 use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
+use sql_rows::OrSql;
 use sql_schema::jobs::JobKey;
 use sql_schema::statistics::TxnStatistics;
 use sql_schema::store::{LockMark, RoleChanges, SchemaLocks, TxnCatalog};
+use sql_system::session_objects::SessionObjects;
 use sql_system::settings::{Assignment, Assignments, Modes, Saved};
-use sql_system::tables::SessionObjects;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Memory;
 use txn::db::{Isolation, Savepoint, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
+use super::SessionContext;
+use super::advisory::StatementAdvisory;
 use super::constraints::Constraints;
 use crate::call_state::CallState;
 use crate::dry_run::DryRun;
@@ -39,6 +43,15 @@ fn of_txn(level: IsolationLevel) -> Isolation {
         IsolationLevel::RepeatableRead => Isolation::Snapshot,
         IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted => Isolation::ReadCommitted,
     }
+}
+
+/// Returns whether a plan that uses this object may call functions or triggers, which may read any
+/// table.
+pub(super) fn runs_code(catalog: &TxnCatalog, id: TableId) -> bool {
+    catalog.known_by_id(id).is_some_and(|object| match object.relation() {
+        Some(table) => !table.triggers.is_empty(),
+        None => object.is_routine_group(),
+    })
 }
 
 /// Savepoints that a transaction may have at a time.
@@ -56,6 +69,29 @@ pub enum State {
     Open(Box<OpenTxn>),
     /// A failed block. The transaction is kept for its savepoints unless it was aborted.
     Failed(Option<Box<OpenTxn>>),
+}
+
+impl State {
+    /// Returns whether a transaction block is open and has not failed.
+    pub fn in_block(&self) -> bool {
+        matches!(self, State::Open(open) if open.explicit)
+    }
+
+    /// Sets whether the commit must validate subsequent reads.
+    pub fn validate_reads(&mut self, validates: bool) {
+        if let State::Open(open) = self {
+            open.txn.rely(validates);
+        }
+    }
+
+    /// Ensures that the remaining reads need no retry, which is impossible once rows are sent.
+    #[txn::boxed]
+    pub async fn resolve_uncertainty(&mut self) -> SqlResult<()> {
+        match self {
+            State::Open(open) => open.txn.resolve_uncertainty().await.or_sql(),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// A historical read timestamp.
@@ -154,7 +190,7 @@ pub struct OpenTxn {
     committing: bool,
 }
 
-/// The calling statement's state that nested statements inherit.
+/// The transaction's state as a running statement reads it, and as nested statements inherit it.
 pub(crate) struct Outer<'a> {
     pub(crate) catalog: &'a TxnCatalog,
     pub(crate) constraints: &'a Constraints,
@@ -162,11 +198,11 @@ pub(crate) struct Outer<'a> {
     pub(crate) call_state: &'a CallState,
     pub(crate) active_tables: &'a [TableId],
     pub(crate) has_locked_table: bool,
-    pub(crate) past: Option<HistoricalRead>,
+    pub(crate) past: Option<&'a HistoricalRead>,
     pub(crate) modes: Modes,
     pub(crate) started: i64,
     pub(crate) depth: usize,
-    pub(crate) shown: Option<Arc<SessionObjects>>,
+    pub(crate) shown: Option<&'a Arc<SessionObjects>>,
 }
 
 impl OpenTxn {
@@ -242,6 +278,24 @@ impl OpenTxn {
         open
     }
 
+    /// Splits the transaction into the parts that a running statement changes, and the rest.
+    pub(crate) fn lend(&mut self) -> (&mut Txn, &mut NotifyActions, Outer<'_>) {
+        let outer = Outer {
+            modes: self.modes(),
+            depth: self.depth(),
+            catalog: &self.catalog,
+            constraints: &self.constraints,
+            assignments: &self.assignments,
+            call_state: &self.call_state,
+            active_tables: &self.active_tables,
+            has_locked_table: self.has_locked_table,
+            past: self.past.as_ref(),
+            started: self.started,
+            shown: self.shown.as_ref(),
+        };
+        (&mut self.txn, &mut self.notes, outer)
+    }
+
     /// Creates the state for nested statements, which borrow the caller's transaction.
     pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<OpenTxn> {
         let mut open = Self::begin(engine, true, outer.modes, outer.started);
@@ -251,9 +305,9 @@ impl OpenTxn {
         open.call_state = outer.call_state.clone();
         open.active_tables = outer.active_tables.to_vec();
         open.has_locked_table = outer.has_locked_table;
-        open.past = outer.past.clone();
+        open.past = outer.past.cloned();
         (open.below, open.statements) = (outer.depth, 1);
-        open.shown = outer.shown.clone();
+        open.shown = outer.shown.cloned();
         open
     }
 
@@ -261,14 +315,10 @@ impl OpenTxn {
     /// `plan`.
     pub(crate) fn show_unwritten(&mut self, plan: &Plan) -> SqlResult<()> {
         let Some(unwritten) = &mut self.unwritten else { return Ok(()) };
-        // Further calls may read any table.
-        let calls = |id: TableId| {
-            let table = self.catalog.known_by_id(id);
-            table.is_some_and(|table| table.is_routine_group() || !table.triggers.is_empty())
-        };
         let database = self.catalog.database();
-        let concerns =
-            |id: TableId| unwritten.concerns(database.place(id), plan.writes) || calls(id);
+        let concerns = |id: TableId| {
+            unwritten.concerns(database.place(id), plan.writes) || runs_code(&self.catalog, id)
+        };
         if plan.tables.iter().any(|(id, _)| concerns(*id)) {
             unwritten.give(&mut self.txn)?;
         }
@@ -295,15 +345,15 @@ impl OpenTxn {
     }
 
     /// Records whether any accessed table is temporary.
-    pub(crate) fn note_used(&mut self, mut tables: impl Iterator<Item = TableId>) {
+    pub(crate) fn record_temporary_use(&mut self, mut tables: impl Iterator<Item = TableId>) {
         let is_temporary = |id| self.catalog.known_by_id(id).is_some_and(|t| t.is_temporary());
         self.uses_temporary = self.uses_temporary || tables.any(is_temporary);
     }
 
     /// Records written tables that have an ON COMMIT action.
-    pub fn note_temporary(&mut self, tables: impl Iterator<Item = TableId>) {
+    pub fn record_on_commit(&mut self, tables: impl Iterator<Item = TableId>) {
         let ends = |id: &TableId| {
-            let table = self.catalog.known_by_id(*id);
+            let table = self.catalog.known_by_id(*id).and_then(Descriptor::relation);
             table.is_some_and(|table| {
                 matches!(
                     table.persistence,
@@ -317,7 +367,7 @@ impl OpenTxn {
     /// Switches a new transaction, including its catalog, to read-only historical reads.
     pub fn look_back(&mut self, past: HistoricalRead) -> SqlResult<()> {
         self.txn.look_back(past.ts).or_sql()?;
-        self.catalog.look_back();
+        self.catalog.set_historical();
         (self.read_only, self.past) = (true, Some(past));
         Ok(())
     }
@@ -376,7 +426,7 @@ impl OpenTxn {
     }
 
     /// Records whether the running statement is the whole transaction.
-    pub fn note_whole(&mut self, alone: bool) {
+    pub fn set_alone(&mut self, alone: bool) {
         self.alone = alone;
         // A single statement can simply retry if its commit finds a lock lost.
         self.txn.replicate_locks(self.is_read_committed() && !alone);
@@ -497,6 +547,22 @@ impl OpenTxn {
         })
     }
 
+    /// Returns a statement's access to the session's advisory locks.
+    pub(crate) fn advisory<'a>(
+        &self,
+        session: &SessionContext<'a>,
+        lock_timeout: Option<Duration>,
+    ) -> StatementAdvisory<'a> {
+        StatementAdvisory {
+            db: &session.engine.db,
+            session: &session.resources.advisory,
+            connection: session.connection_id,
+            lock_timeout,
+            depth: self.depth(),
+            waits: self.catalog.session_waits(),
+        }
+    }
+
     /// How many savepoints there are.
     pub fn depth(&self) -> usize {
         self.below + self.savepoints.len()
@@ -554,7 +620,7 @@ impl OpenTxn {
 
     /// After an error, rolls back to the last savepoint at once, so that others need not wait for
     /// the client, as in PostgreSQL. Without a savepoint, rolls back fully and returns true.
-    pub fn give_back(&mut self) -> bool {
+    pub fn release_after_error(&mut self) -> bool {
         self.active_tables.clear();
         match self.savepoints.last() {
             // This fails only if the transaction was aborted, which released everything.
@@ -564,7 +630,7 @@ impl OpenTxn {
             }
             None => {
                 self.txn.rollback();
-                self.catalog.give_back();
+                self.catalog.release_all_leases();
             }
         }
         self.savepoints.is_empty()

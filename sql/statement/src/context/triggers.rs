@@ -135,7 +135,7 @@ impl PendingTriggers {
 
 impl StatementContext<'_> {
     /// Fires or defers a queued trigger.
-    pub(crate) fn fire_noted(&mut self, pending: Pending) -> BoxFuture<'_, SqlResult<()>> {
+    pub(crate) fn fire_queued(&mut self, pending: Pending) -> BoxFuture<'_, SqlResult<()>> {
         Box::pin(GrowStack::new(async move {
             let fired = pending.fired.clone();
             let table = self.open.catalog.table_by_id(&mut self.open.txn, fired.table).await?;
@@ -240,7 +240,7 @@ impl StatementContext<'_> {
             return suppress(firing);
         }
         let group = TableId(function.group);
-        let group = self.open.catalog.table_by_id(&mut self.open.txn, group).await?;
+        let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, group).await?;
         let found = group.as_ref().and_then(|group| Some((group, group.routine(function.oid)?)));
         let Some((group, routine)) = found else {
             let text = format!("trigger \"{}\" has no function any more", firing.trigger.name);
@@ -270,7 +270,7 @@ impl StatementContext<'_> {
 fn suppress(firing: &TriggerCall<'_>) -> SqlResult<Datum> {
     let violated = |what: &str| {
         let text = format!("suppress_redundant_updates_trigger: must be called {what}");
-        Err(SqlError::new(SqlState("39P01"), text))
+        Err(SqlError::new(SqlState::new("39P01"), text))
     };
     let (Some(old), Some(new)) = (firing.old, firing.new) else { return violated("on update") };
     if firing.trigger.function.oid != SUPPRESS {

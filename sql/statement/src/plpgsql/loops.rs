@@ -9,7 +9,7 @@ use sql_values::types::{Array, Datum, SqlType};
 use super::procedure::Position;
 use super::values::Variable;
 use super::{Flow, Interpreter};
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 /// Whether a loop continues after an iteration.
 pub(super) enum LoopControl {
@@ -52,7 +52,7 @@ impl Interpreter<'_, '_> {
         };
         let Some(steps) = branches.get(index).map(|(_, steps)| steps.as_slice()).or(otherwise)
         else {
-            let error = SqlError::new(SqlState("20000"), "case not found");
+            let error = SqlError::new(SqlState::new("20000"), "case not found");
             return Err(error.hint("CASE statement is missing ELSE part."));
         };
         Ok(self.steps(steps).await?.at(|| Position::Index(index)))

@@ -11,7 +11,7 @@
 //!   result rows, and the syntax trees of a long body.
 
 mod assignment;
-mod conditions;
+pub mod conditions;
 mod cursors;
 mod extra_checks;
 mod loops;
@@ -43,11 +43,11 @@ use crate::call_state::{Frame, Location};
 use crate::context::StatementContext;
 use crate::context::nested::Wanted;
 use crate::context::routines::is_row;
-use crate::parse_cache::ENTRY_BYTES_MAX;
+use crate::parse_cache::MAX_ENTRY_BYTES;
 use procedure::{Checkpoint, Position};
 use values::Variable;
 
-pub use validation::{validate, validate_function};
+pub use validation::{check_body_gate, validate, validate_function};
 
 /// How a list of statements has ended.
 enum Flow {
@@ -107,6 +107,8 @@ pub(crate) struct Interpreter<'m, 'w> {
     resuming: Vec<Position>,
     /// The arguments' collation, which variables take unless they declare their own.
     collation: Option<Derivation>,
+    /// The ID of the function's descriptor, and its OID. A DO block has none.
+    function: Option<(u32, u32)>,
 }
 
 /// The variable that records whether the last statement processed a row.
@@ -149,7 +151,7 @@ fn name_of(action: &Action) -> &'static str {
 /// Returns the memory to charge for a body's syntax trees. Those of a short body are in the node's
 /// caches, which have their own limits.
 pub fn body_bytes(text: &str) -> usize {
-    if text.len() <= ENTRY_BYTES_MAX { 0 } else { Script::tree_bytes(text) }
+    if text.len() <= MAX_ENTRY_BYTES { 0 } else { Script::tree_bytes(text) }
 }
 
 /// Checks for cancellation, and yields to other tasks when the time slice is over.
@@ -204,6 +206,9 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         let result = cx.result_type(call).await?;
         let mut interpreter =
             Interpreter::of(cx, signature, result::columns_of(call, result), result);
+        if let sql_catalog::function::Body::UserFunction(ref written) = call.function.body {
+            interpreter.function = Some((written.group, routine.oid));
+        }
         let mut collated = call.types.iter().filter(|ty| matches!(ty, SqlType::Collated(_)));
         interpreter.collation = collated.find_map(|ty| ty.derivation()?.of_column());
         let mut given = call.args.iter().zip(&call.types);
@@ -290,6 +295,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             procedure: None,
             resuming: Vec::new(),
             collation: None,
+            function: None,
         }
     }
 
@@ -402,14 +408,14 @@ impl<'m, 'w> Interpreter<'m, 'w> {
                         None => None,
                     };
                     let text = text.unwrap_or_else(|| "assertion failed".to_owned());
-                    return Err(SqlError::new(SqlState("P0004"), text));
+                    return Err(SqlError::new(SqlState::new("P0004"), text));
                 }
             }
             Action::Perform(query) => {
                 let text = format!("SELECT {query}");
                 let count =
-                    self.query(&text, crate::engine::Shape::Plain, Wanted::Count).await?.count;
-                self.note(count)?;
+                    self.query(&text, crate::plan_cache::Shape::Plain, Wanted::Count).await?.count;
+                self.set_row_count(count)?;
             }
             Action::Sql(text, None) if procedure::keyword_of(text).is_some() => {
                 return Box::pin(procedure::step(self, text)).await;
@@ -469,10 +475,11 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         };
         let is_refusal = raise::is_refusal(&error);
         let fits = |condition: &String| {
-            !(is_refusal && condition == "others") && conditions::catches(condition, error.state.0)
+            !(is_refusal && condition == "others")
+                && conditions::catches(condition, error.state.as_str())
         };
         let handler = block.handlers.iter().position(|handler| handler.conditions.iter().any(fits));
-        let Some(handler) = handler.filter(|_| !error.asks_for_another_attempt()) else {
+        let Some(handler) = handler.filter(|_| !error.is_retryable()) else {
             // An enclosing block must roll back to its own savepoint. If the release fails, the
             // transaction has ended and `error` says why.
             drop(self.cx.open.release(NAME));
@@ -483,7 +490,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         self.simple.clear();
         self.cx.open.release(NAME)?;
         self.forget(before);
-        self.declare(Variable::new("sqlstate", SqlType::Text, Datum::text(error.state.0)))?;
+        self.declare(Variable::new("sqlstate", SqlType::Text, Datum::text(error.state.as_str())))?;
         let message = Datum::text(error.message.as_str());
         self.declare(Variable::new("sqlerrm", SqlType::Text, message))?;
         let outer = self.caught.replace(error).map(Box::new);

@@ -11,13 +11,15 @@ use sql_values::types::{Datum, Names, Record, SqlType};
 
 use super::{Flow, Interpreter, pace};
 use crate::context::routines::{has_types, is_row};
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 /// The types of the columns of a call's result, if it has rows.
 pub(super) fn columns_of(call: &UserFunctionCall, result: SqlType) -> Option<Vec<SqlType>> {
     match result.underlying() {
         SqlType::Composite(ty) => Some(ty.get().fields.iter().map(|field| field.ty).collect()),
-        SqlType::Record if has_types(call.function.columns) => Some(call.function.columns.to_vec()),
+        SqlType::Record if has_types(&call.function.columns) => {
+            Some(call.function.columns.to_vec())
+        }
         SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
             Some(call.result.clone())
         }
@@ -42,7 +44,7 @@ impl Interpreter<'_, '_> {
             Flow::Return(Some(value)) => value,
             _ => {
                 let text = "control reached end of function without RETURN";
-                let error = SqlError::new(SqlState("2F005"), text);
+                let error = SqlError::new(SqlState::new("2F005"), text);
                 return Err(self.frame.locate(error));
             }
         };
@@ -160,6 +162,6 @@ impl Interpreter<'_, '_> {
             held.shrink(bytes);
             self.add_row(value)?;
         }
-        self.note(count)
+        self.set_row_count(count)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_parse::procedural::{Destination, Rows, call_arguments};
 use sql_parse::{Control, Parsed, QueryKind, Script, Statement};
@@ -13,14 +14,15 @@ use sql_values::types::{Datum, SqlType};
 use super::extra_checks::ExtraCheck;
 use super::{Interpreter, pace, procedure};
 use crate::call_state::Location;
+use crate::clock_literals;
 use crate::context::nested::{self, Outcome, Wanted};
-use crate::engine::Shape;
+use crate::plan_cache::Shape;
 
 /// Cost of parsing and binding a text, relative to scanning it.
 const PARSE_WORK: usize = 64;
 
 fn more_than_one_row() -> SqlError {
-    let error = SqlError::new(SqlState("P0003"), "query returned more than one row");
+    let error = SqlError::new(SqlState::new("P0003"), "query returned more than one row");
     error.hint("Make sure the query returns a single row, or use LIMIT 1.")
 }
 
@@ -37,8 +39,26 @@ impl Interpreter<'_, '_> {
             };
             Ok(only)
         })?;
+        let only = self.with_first_time(only);
         self.parsed.insert(text.to_owned(), only.clone());
         Ok(only)
+    }
+
+    /// Makes literals such as `'now'` stand for the time of the statement's first run in the session.
+    fn with_first_time(&self, mut parsed: Arc<Parsed>) -> Arc<Parsed> {
+        let Some((group, oid)) = self.function else { return parsed };
+        // An expression that is only a literal is text, which each execution converts.
+        let is_bare = parsed.text.strip_prefix("SELECT '").is_some_and(|rest| {
+            rest.trim_end().strip_suffix('\'').is_some_and(|content| !content.contains('\''))
+        });
+        if !is_bare && clock_literals::may_be_in(&parsed.text) {
+            let open = &*self.cx.open;
+            let version = open.catalog.known_by_id(TableId(group)).map(|group| group.version);
+            let first_runs = &self.cx.session.resources.first_runs;
+            let time = first_runs.time_of((oid, version, &parsed.text), open.started);
+            clock_literals::fix(Arc::make_mut(&mut parsed), time);
+        }
+        parsed
     }
 
     /// Runs a static statement, which appears in the context of errors.
@@ -166,7 +186,9 @@ impl Interpreter<'_, '_> {
                 let text = "INTO used with a command that cannot return data";
                 Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
             }
-            0 if into.is_strict => Err(SqlError::new(SqlState("P0002"), "query returned no rows")),
+            0 if into.is_strict => {
+                Err(SqlError::new(SqlState::new("P0002"), "query returned no rows"))
+            }
             2.. if into.is_strict => Err(SqlError { hint: None, ..more_than_one_row() }),
             _ => self.put(&into.targets, &outcome.columns, outcome.rows.into_iter().next()).await,
         }

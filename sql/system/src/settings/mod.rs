@@ -27,7 +27,7 @@ use sql_values::types::TextStyle;
 
 use list::{KNOWN, Kind, SettingDef, Unit};
 use newer::NEWER;
-use value::{AMOUNT_MAX, LEVELS};
+use value::{LEVELS, MAX_AMOUNT};
 use values::{Value, Values};
 
 pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, is_for_superusers};
@@ -48,18 +48,27 @@ const MAX_VALUE: usize = 64 << 10;
 pub type Change = (String, String);
 
 /// A row of `pg_settings`.
-pub(crate) struct Described {
-    pub(crate) name: &'static str,
+pub struct Described {
+    /// The setting's name.
+    pub name: &'static str,
     /// In its base unit, as `boot` and `reset`.
-    pub(crate) setting: String,
-    pub(crate) unit: Option<&'static str>,
-    pub(crate) context: &'static str,
-    pub(crate) vartype: &'static str,
-    pub(crate) source: &'static str,
-    pub(crate) range: Option<(i64, i64)>,
-    pub(crate) values: &'static [&'static str],
-    pub(crate) boot: String,
-    pub(crate) reset: String,
+    pub setting: String,
+    /// The base unit.
+    pub unit: Option<&'static str>,
+    /// Who may change it, and when.
+    pub context: &'static str,
+    /// The kind of value.
+    pub vartype: &'static str,
+    /// Where the value came from.
+    pub source: &'static str,
+    /// The bounds of a number.
+    pub range: Option<(i64, i64)>,
+    /// The values of an enumeration.
+    pub values: &'static [&'static str],
+    /// The built-in default.
+    pub boot: String,
+    /// The value that RESET restores.
+    pub reset: String,
 }
 
 /// The settings of a session.
@@ -175,7 +184,7 @@ pub fn on_or_off(value: bool) -> &'static str {
 
 impl ParsedSettings {
     /// Resolves `pg_temp` to the session's temporary schema.
-    pub fn schema_said<'s>(&'s self, schema: &'s str) -> &'s str {
+    pub fn resolve_temporary<'s>(&'s self, schema: &'s str) -> &'s str {
         match &self.temporary {
             Some(own) if schema == TEMPORARY_SCHEMA => own,
             _ => schema,
@@ -185,7 +194,7 @@ impl ParsedSettings {
     /// The schemas in which a name is looked up.
     pub fn schemas_of(&self, name: &Name) -> Vec<String> {
         match &name.schema {
-            Some(schema) => vec![self.schema_said(schema).to_owned()],
+            Some(schema) => vec![self.resolve_temporary(schema).to_owned()],
             None => search_order(&self.search_path, &name.name).cloned().collect(),
         }
     }
@@ -432,9 +441,9 @@ impl Settings {
                 .and_then(|name| Encoding::named(&name))
                 .unwrap_or_default(),
             keepalive: Keepalive::from_settings(|name| self.get(name)),
-            session_role: self.said("session_authorization"),
+            session_role: self.assigned_shared("session_authorization"),
             role: self
-                .said("role")
+                .assigned_shared("role")
                 .or_else(|| self.default_role())
                 .filter(|role| **role != *"none"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
@@ -465,7 +474,7 @@ impl Settings {
     }
 
     /// Returns a value explicitly set since the session began.
-    fn said(&self, key: &str) -> Option<Arc<str>> {
+    fn assigned_shared(&self, key: &str) -> Option<Arc<str>> {
         self.assigned(key).map(|value| value.as_str().into())
     }
 
@@ -604,7 +613,7 @@ impl Settings {
     }
 
     /// Returns the rows of `pg_settings`.
-    pub(crate) fn described(&self) -> Vec<Described> {
+    pub fn described(&self) -> Vec<Described> {
         self.listed().into_iter().map(|known| self.describe(known)).collect()
     }
 
@@ -622,8 +631,8 @@ impl Settings {
         let (vartype, range, values): (_, _, &[&str]) = match known.kind {
             Kind::Bool | Kind::Only(_) => ("bool", None, &[]),
             Kind::Integer(min, max) => ("integer", Some((min, max)), &[]),
-            Kind::Amount(_, min) => ("integer", Some((min, AMOUNT_MAX)), &[]),
-            Kind::SocketOption(_) => ("integer", Some((0, AMOUNT_MAX)), &[]),
+            Kind::Amount(_, min) => ("integer", Some((min, MAX_AMOUNT)), &[]),
+            Kind::SocketOption(_) => ("integer", Some((0, MAX_AMOUNT)), &[]),
             Kind::Real(..) => ("real", None, &[]),
             Kind::OneOf(all) | Kind::Switch(all) => ("enum", None, all),
             Kind::Isolation => ("enum", None, LEVELS),
@@ -725,53 +734,4 @@ fn is_word(text: &str) -> bool {
     let begins = |sign: char| sign == '_' || sign.is_ascii_alphabetic() || !sign.is_ascii();
     text.starts_with(begins)
         && text.chars().all(|sign| begins(sign) || sign.is_ascii_digit() || sign == '$')
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn settings() -> Settings {
-        Settings::new("ann", &[]).unwrap()
-    }
-
-    #[test]
-    fn changes_end_with_a_rolled_back_transaction() {
-        let mut settings = settings();
-        let change = settings.set("timezone", Some("Europe/Berlin"), false).unwrap();
-        assert_eq!(change, Some(("TimeZone".into(), "Europe/Berlin".into())));
-        let told = settings.end_transaction(false);
-        assert_eq!(told, [("TimeZone".to_owned(), "UTC".to_owned())]);
-        settings.set("work_mem", Some("1MB"), true).unwrap();
-        assert_eq!(settings.get("work_mem").unwrap(), "1MB");
-        settings.end_transaction(true);
-        assert_eq!(settings.get("work_mem").unwrap(), "64MB");
-    }
-
-    #[test]
-    fn what_is_set_is_checked() {
-        let mut settings = settings();
-        let state = |result: SqlResult<Option<Change>>| result.unwrap_err().state.0;
-        assert_eq!(state(settings.set("nonsense", Some("1"), false)), "42704");
-        assert_eq!(state(settings.set("statement_timeout", Some("soon"), false)), "22023");
-        assert_eq!(state(settings.set("server_version", Some("16"), false)), "55P02");
-        settings.set("client_encoding", Some("'utf-8'"), false).unwrap();
-        settings.set("app.user", Some("7"), false).unwrap();
-        assert_eq!(settings.get("app.user").unwrap(), "7");
-        assert_eq!(state(settings.set("work_mem", Some("63kB"), false)), "22023");
-        settings.set("work_mem", Some("1 MB"), false).unwrap();
-        assert_eq!(settings.present().work_mem, 1 << 20);
-        settings.set("work_mem", Some("100000"), false).unwrap();
-        assert_eq!(settings.present().work_mem, 100_000 << 10);
-        settings.set("statement_timeout", Some("2s"), false).unwrap();
-        assert_eq!(settings.present().statement_timeout, Some(Duration::from_secs(2)));
-    }
-
-    #[test]
-    fn the_search_path_begins_with_the_system() {
-        let mut settings = settings();
-        assert_eq!(*settings.present().search_path, ["pg_catalog", "public"]);
-        settings.set_schema_of_user(Some(true));
-        assert_eq!(*settings.present().search_path, ["pg_catalog", "ann", "public"]);
-    }
 }

@@ -88,7 +88,7 @@ impl SqlType {
     /// Returns the display name with any modifier, as `format_type` does.
     pub fn name(self) -> String {
         match (self, self.def().modifier) {
-            (SqlType::Collated(ty), _) => ty.over.name(),
+            (SqlType::Collated(ty), _) => ty.get().over.name(),
             (SqlType::Array(element), _) => format!("{}[]", element.scalar().name()),
             (_, Some(modifier)) if self.typmod() != -1 => (modifier.name)(self),
             _ => match UserType::of(self) {
@@ -144,7 +144,7 @@ impl SqlType {
         match (self, self.def().modifier) {
             (SqlType::Array(element), _) => element.typmod,
             (SqlType::Domain(_), _) => -1,
-            (SqlType::Collated(ty), _) => ty.over.typmod(),
+            (SqlType::Collated(ty), _) => ty.get().over.typmod(),
             (_, Some(modifier)) => (modifier.typmod)(self),
             (_, None) => -1,
         }
@@ -154,7 +154,7 @@ impl SqlType {
     pub fn with_typmod(self, typmod: i32) -> SqlType {
         match (self, self.def().modifier) {
             (SqlType::Array(ElementType { user: Some(_), .. }) | SqlType::Domain(_), _) => self,
-            (SqlType::Collated(ty), _) => ty.over.with_typmod(typmod),
+            (SqlType::Collated(ty), _) => ty.get().over.with_typmod(typmod),
             (SqlType::Array(element), _) => {
                 let scalar = element.def().ty.with_typmod(typmod);
                 scalar.array_of().unwrap_or(self)
@@ -169,7 +169,7 @@ impl SqlType {
         match self {
             SqlType::Array(element) => Some(element.scalar()),
             SqlType::Domain(domain) => domain.get().over.element(),
-            SqlType::Collated(ty) => ty.element,
+            SqlType::Collated(ty) => ty.get().element,
             SqlType::Int2Vector => Some(SqlType::Int2),
             SqlType::OidVector => Some(SqlType::Oid),
             _ => None,
@@ -180,7 +180,9 @@ impl SqlType {
     pub fn array(self) -> Option<SqlType> {
         match self {
             SqlType::Domain(_) => self.array_of(),
-            SqlType::Collated(ty) => ty.over.array()?.collated(Some(ty.derivation)).ok(),
+            SqlType::Collated(ty) => {
+                ty.get().over.array()?.collated(Some(ty.get().derivation)).ok()
+            }
             _ => self.base().array_of(),
         }
     }
@@ -188,7 +190,7 @@ impl SqlType {
     /// Returns the array type, keeping the modifier.
     pub fn array_of(self) -> Option<SqlType> {
         if let SqlType::Collated(ty) = self {
-            return ty.over.array_of()?.collated(Some(ty.derivation)).ok();
+            return ty.get().over.array_of()?.collated(Some(ty.get().derivation)).ok();
         }
         let user = UserType::of(self);
         let id = TypeId::of(self)?;
@@ -268,57 +270,5 @@ fn quoted(name: &str) -> String {
     match name.chars().all(is_plain) && !name.starts_with(|c: char| c.is_ascii_digit()) {
         true => name.to_owned(),
         false => format!("\"{}\"", name.replace('"', "\"\"")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::types::IntervalModifier;
-
-    #[test]
-    fn every_type_is_found_again_by_its_oid_and_names() {
-        for ty in SqlType::all() {
-            assert_ne!(ty.oid(), 0, "{ty:?}");
-            assert_eq!(SqlType::from_oid(ty.oid()), Some(ty));
-            assert_eq!(SqlType::from_any_name(&ty.name()), Some(ty), "{}", ty.name());
-            if ty != SqlType::InternalChar && !matches!(ty, SqlType::Array(_)) {
-                assert_eq!(SqlType::from_any_name(&ty.typname()), Some(ty), "{}", ty.typname());
-            }
-            if let Some(array) = ty.array() {
-                assert_eq!(array.element(), Some(ty));
-            }
-        }
-        assert_eq!(SqlType::from_oid(0), None);
-        assert_eq!(SqlType::from_name("int[]").map(SqlType::oid), Some(1007));
-        assert_eq!(TypeId::Text.array().typname(), "_text");
-    }
-
-    fn interval(fields: i32, digits: i32) -> SqlType {
-        SqlType::Interval(IntervalModifier::of_typmod((fields << 16) | digits))
-    }
-
-    #[test]
-    fn modifiers_are_postgresqls() {
-        let cases = [
-            (SqlType::Numeric(Some((10, 2))), 655_366, "numeric(10,2)"),
-            (SqlType::Numeric(Some((3, -2))), 198_658, "numeric(3,-2)"),
-            (SqlType::Varchar(Some(20)), 24, "character varying(20)"),
-            (SqlType::Char(Some(1)), 5, "character(1)"),
-            (SqlType::Time(Some(0)), 0, "time(0) without time zone"),
-            (SqlType::TimestampTz(Some(3)), 3, "timestamp(3) with time zone"),
-            (interval(1032, 1), (1032 << 16) | 1, "interval day to hour(1)"),
-            (interval(0x7fff, 2), (0x7fff << 16) | 2, "interval(2)"),
-            (interval(4, 0xffff), (4 << 16) | 0xffff, "interval year"),
-            (SqlType::Varchar(Some(2)).array_of().unwrap(), 6, "character varying(2)[]"),
-            (SqlType::Time(Some(3)).array_of().unwrap(), 3, "time(3) without time zone[]"),
-        ];
-        for (ty, typmod, name) in cases {
-            assert_eq!(ty.typmod(), typmod);
-            assert_eq!(ty.base().with_typmod(typmod), ty);
-            assert_eq!(ty.name(), name);
-        }
-        assert_eq!(SqlType::Int4.typmod(), -1);
-        assert_eq!(SqlType::Varchar(Some(5)).with_typmod(-1), SqlType::Varchar(None));
     }
 }

@@ -40,6 +40,7 @@ mod refcursor;
 pub mod regconfig;
 mod size;
 mod snapshot;
+mod sort_key;
 mod string;
 mod style;
 mod text;
@@ -55,13 +56,13 @@ mod xid;
 pub mod xml;
 
 pub use array::{
-    ARRAY_DIMENSIONS_MAX, ARRAY_LEN_MAX, Array, Bounds, Dimension, too_many_dimensions,
+    Array, Bounds, Dimension, MAX_ARRAY_DIMENSIONS, MAX_ARRAY_LEN, too_many_dimensions,
 };
-pub use bit::{BITS_MAX, Bits};
+pub use bit::{Bits, MAX_BITS};
 pub use catalog::AclItem;
 pub use collation::{
-    C_COLLATION, CollatedType, CollationDef, DEFAULT_COLLATION, Derivation, IcuOrder,
-    NamedCollation,
+    C_COLLATION, CollatedHandle, CollatedType, CollationDef, DEFAULT_COLLATION, Derivation,
+    IcuOrder, NamedCollation, TextOrder,
 };
 pub use composite::{CompositeType, Field};
 pub use datetime::{Interval, IntervalFields, IntervalModifier, MAX_TIME_DIGITS, Zone};
@@ -80,13 +81,13 @@ pub use range_type::RangeType;
 pub use record::{Names, Record};
 pub use size::{datum_bytes, heap_bytes};
 pub use snapshot::snapshot_of;
-pub use string::{NAME_MAX, byte_in, cut_bytes, internal_char, shown_byte};
+pub use sort_key::{as_key, sort_key};
+pub use string::{MAX_NAME, byte_in, cut_bytes, internal_char, shown_byte};
 pub use style::{DateOrder, DateStyle, IntervalStyle, TextStyle};
 pub use text::TextFormat;
 pub use user::{Identity, UserType};
 pub use wire::checked_text;
 
-pub use crate::interner::kept;
 pub use crate::loaded::{Handle, Held, Loaded};
 
 /// Generates the type enums from a list of variants, each with an optional modifier and a
@@ -104,7 +105,7 @@ macro_rules! types {
             /// A domain.
             Domain(Handle<DomainType>),
             /// A string or string array type with a collation.
-            Collated(&'static CollatedType),
+            Collated(CollatedHandle),
         }
 
         /// A built-in non-array type, without its modifier.
@@ -129,7 +130,7 @@ macro_rules! types {
                     SqlType::Array(_) => None,
                     SqlType::Composite(_) => Some(TypeId::Record),
                     SqlType::Domain(domain) => TypeId::of(domain.get().over),
-                    SqlType::Collated(ty) => TypeId::of(ty.over),
+                    SqlType::Collated(ty) => ty.id,
                 }
             }
         }
@@ -143,7 +144,7 @@ macro_rules! types {
                     SqlType::Array(_) => &array::ARRAY,
                     SqlType::Composite(_) => &composite::COMPOSITE,
                     SqlType::Domain(domain) => domain.get().over.def(),
-                    SqlType::Collated(ty) => ty.over.def(),
+                    SqlType::Collated(ty) => ty.id.map_or(&array::ARRAY, TypeId::def),
                 }
             }
 
@@ -155,7 +156,7 @@ macro_rules! types {
                     SqlType::Array(_) => Form::Array,
                     SqlType::Composite(_) => Form::Record,
                     SqlType::Domain(domain) => domain.get().over.form(),
-                    SqlType::Collated(ty) => ty.over.form(),
+                    SqlType::Collated(ty) => ty.id.map_or(Form::Array, |id| id.def().form),
                 }
             }
 
@@ -371,6 +372,3 @@ impl TypeId {
         SqlType::Array(ElementType { id: self, typmod: -1, user: None })
     }
 }
-
-#[cfg(test)]
-mod tests;

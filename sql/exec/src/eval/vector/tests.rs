@@ -4,16 +4,15 @@ use kv::env::Rng;
 use sql_catalog::function::{Body, Function, ParamType};
 use sql_functions::registry;
 use sql_plan::Expr;
+use sql_rows::Row;
 use sql_values::memory::Pool;
 use sql_values::types::{EnumType, Label};
-use txn::testing::TestRng;
+use txn_testing::TestRng;
 
 use super::*;
 use crate::batch::BatchBuilder;
 use crate::batch::column;
-use crate::row::Row;
-use crate::tests::columns::{batch_of, samples};
-use crate::tests::support::Session;
+use crate::tests::{Session, batch_of, samples};
 
 const TYPES: [SqlType; 14] = [
     SqlType::Numeric(None),
@@ -107,7 +106,7 @@ impl ExprGenerator {
                     let operators = registry().operators("=");
                     let mut equals =
                         operators.iter().filter_map(|op| registry().function_of(op).ok());
-                    let equals = equals.find(|f| f.args == [ParamType::Exact(any); 2]).unwrap();
+                    let equals = equals.find(|f| *f.args == [ParamType::Exact(any); 2]).unwrap();
                     let input = Box::new(self.expr(any, depth));
                     return Expr::InList { input, list: some(any), equals };
                 }
@@ -121,7 +120,7 @@ impl ExprGenerator {
             return self.expr(ty, 0);
         };
         let args = args.iter().map(|arg| self.expr(*arg, depth)).collect();
-        Expr::Call { function, args, ty }
+        Expr::Call { function: (*function).into(), args, ty }
     }
 }
 
@@ -146,7 +145,7 @@ fn functions(ty: SqlType) -> Vec<(&'static Function, [SqlType; 2])> {
 }
 
 #[test]
-fn a_batch_is_what_its_rows_are() {
+fn batch_evaluation_matches_row_evaluation() {
     let session = Session::default();
     let context = session.context();
     let evaluator = Evaluator::new(&context, &[]);

@@ -14,10 +14,12 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
-use super::{Enclosing, Fragment, ITEM, Printer, Shape, unknown};
+use super::{Enclosing, Fragment, ITEM, Printer, Shape, bare, unknown};
+use crate::bind::overloads::Signature;
 use crate::bind::resolve::operator_name;
 use crate::bind::scope::{Entry, Scope};
 use crate::bind::system_column::is_system_column;
+use crate::bind::udf::Callee;
 
 /// Returns a column's FROM item index and current name.
 fn column_text(scope: &Scope, entry: &Entry) -> Option<(usize, String)> {
@@ -82,16 +84,6 @@ impl Printer<'_, '_> {
         None
     }
 
-    /// Returns whether a column that the query calls `name` has been renamed.
-    pub(super) fn is_renamed(&self, name: &str) -> bool {
-        let Some(level) = self.binder.levels.last() else { return false };
-        let mut entries = level.scope.entries.iter();
-        entries.any(|entry| {
-            quoted_identifier(&entry.name) == name
-                && column_text(&level.scope, entry).is_some_and(|(_, now)| now != entry.name)
-        })
-    }
-
     /// Returns whether the query calls a column of this FROM item by another name than its table.
     pub(super) fn has_renamed_column(&self, item: usize) -> bool {
         let Some(level) = self.binder.levels.last() else { return false };
@@ -122,7 +114,19 @@ impl Printer<'_, '_> {
         let Some((level, entry)) = self.find(parts) else {
             // A whole-row reference or a keyword.
             let ty = self.binder.expr(expr)?.ty();
-            let [name] = parts else { return Err(unknown(expr)) };
+            let [name] = parts else {
+                let [.., table, name] = parts else { return Err(unknown(expr)) };
+                let (table, _) = self.row_name(table).ok_or_else(|| unknown(expr))?;
+                return Ok(match is_system_column(name) || name == "tableoid" {
+                    true if self.is_bare => Fragment::new(name.clone(), ty, Shape::Column),
+                    true => Fragment::new(format!("{table}.{name}"), ty, Shape::Column),
+                    // `table.function` calls the function with the row.
+                    false => {
+                        let name = self.computed_name(expr, name)?;
+                        Fragment::new(format!("{name}({table}.*)"), ty, Shape::Call)
+                    }
+                });
+            };
             return match self.row_name(name) {
                 Some(_) if self.is_bare => Err(unknown(expr)),
                 Some((name, _)) => Ok(Fragment::new(format!("{name}.*"), ty, Shape::Column)),
@@ -130,6 +134,14 @@ impl Printer<'_, '_> {
                 None => Ok(Fragment::new(name.to_uppercase(), ty, Shape::Plain)),
             };
         };
+        // An inner table's system column takes precedence over an outer query's output.
+        if let [name] = parts
+            && is_system_column(name)
+            && entry.source.is_none()
+            && level + 1 < self.binder.levels.len()
+        {
+            return Ok(Fragment::new(name.clone(), entry.expr.ty(), Shape::Plain));
+        }
         let scope = &self.binder.levels[level].scope;
         // Print a merged USING column as the input column it equals, if any.
         let own = match entry.table {
@@ -152,6 +164,17 @@ impl Printer<'_, '_> {
             _ => quoted_identifier(&entry.name),
         };
         Ok(Fragment::new(text, entry.expr.ty(), Shape::Column))
+    }
+
+    /// Returns the name of the function that `table.name` calls.
+    fn computed_name(&mut self, expr: &ast::Expr, name: &str) -> SqlResult<String> {
+        match self.binder.expr(expr)? {
+            Expr::Call { function, args, .. } => {
+                let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
+                self.resolving_name(&Callee::bare(name), &function, Signature::positional(&types))
+            }
+            _ => Ok(quoted_identifier(name)),
+        }
     }
 
     /// Resolves an untyped constant to text.
@@ -178,7 +201,7 @@ impl Printer<'_, '_> {
         }
         let (sides, ty) = self.coerced_operands(name, sides)?;
         let types: Vec<SqlType> = sides.iter().map(|side| side.ty).collect();
-        let shown = match self.binder.find_operator(name, &types, None) {
+        let shown = match self.binder.resolver.find_operator(name, &types, None) {
             Ok(operator) => self.operator_called(&operator)?,
             Err(_) => name.to_owned(),
         };
@@ -197,7 +220,7 @@ impl Printer<'_, '_> {
     /// form has another precedence, so it is used only where all operations are parenthesized.
     fn operator_called(&self, operator: &sql_catalog::function::Operator) -> SqlResult<String> {
         let extension = Extension::of_oid(operator.oid).filter(|_| !self.pretty);
-        let name = self.binder.catalog.member_called(extension, operator.name)?;
+        let name = self.binder.resolver.catalog.member_called(extension, operator.name)?;
         Ok(if name == operator.name { name } else { format!("OPERATOR({name})") })
     }
 
@@ -248,14 +271,14 @@ impl Printer<'_, '_> {
             let tests = tests.collect::<SqlResult<Vec<_>>>()?;
             return Ok(self.logic(if name == "=" { "AND" } else { "OR" }, &tests));
         }
-        let mut rows: [Vec<String>; 2] = Default::default();
+        let mut rows: [Vec<Fragment>; 2] = Default::default();
         for pair in pairs {
             for (row, field) in rows.iter_mut().zip(self.coerced_operands(name, pair)?.0) {
-                row.push(field.text);
+                row.push(field);
             }
         }
-        let [left, right] = rows.map(|row| row.join(", "));
-        let text = format!("(ROW({left}) {name} ROW({right}))");
+        let [left, right] = rows;
+        let text = format!("({} {name} {})", self.row(left)?.text, self.row(right)?.text);
         Ok(Fragment::new(text, SqlType::Bool, Shape::Quantified))
     }
 
@@ -297,22 +320,24 @@ impl Printer<'_, '_> {
         right: &ast::Expr,
     ) -> SqlResult<Fragment> {
         let (mut all, mut first) = (vec![right], left);
-        loop {
-            match first {
-                ast::Expr::Nested(inner) if matches!(&**inner, ast::Expr::BinaryOp { op: own, .. } if own == op) =>
-                {
-                    first = inner;
-                }
-                ast::Expr::BinaryOp { left, op: own, right } if own == op => {
-                    all.push(right);
-                    first = left;
-                }
-                _ => break,
-            }
+        while let ast::Expr::BinaryOp { left, op: own, right } = bare(first)
+            && own == op
+        {
+            all.push(right);
+            first = left;
         }
         all.push(first);
         let parts = all.into_iter().rev().map(|part| self.expr(part));
-        let parts = parts.collect::<SqlResult<Vec<_>>>()?;
+        let mut parts = parts.collect::<SqlResult<Vec<_>>>()?;
+        // An operand that merged into the chain would no longer match its group key. Parentheses
+        // do not keep the first one apart, but a cast to its own type does.
+        for (at, part) in parts.iter_mut().enumerate() {
+            if self.has_logic_key && part.shape == Shape::Logic(word) {
+                let text = self.within(part, Enclosing::Other);
+                let cast = if at == 0 { "::boolean" } else { "" };
+                *part = Fragment::new(text + cast, SqlType::Bool, Shape::Plain);
+            }
+        }
         Ok(self.logic(word, &parts))
     }
 
@@ -327,15 +352,9 @@ impl Printer<'_, '_> {
                 self.column(&parts, expr)
             }
             E::QualifiedWildcard(table, _) if !self.is_bare => {
-                let table = name::object(table, &self.binder.source_map)?;
+                let table = name::object(table, &self.binder.origin.source_map)?;
                 let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
                 Ok(Fragment::new(format!("{name}.*"), self.binder.expr(expr)?.ty(), Shape::Column))
-            }
-            E::QualifiedWildcard(table, _) if !self.is_bare => {
-                let ty = self.binder.expr(expr)?.ty();
-                let table = name::object(table, &self.binder.source_map)?;
-                let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
-                Ok(Fragment::new(format!("{name}.*"), ty, Shape::Column))
             }
             E::Value(_) | E::TypedString(_) | E::Interval(_) => self.literal(expr),
             E::BinaryOp { left, op: op @ BinaryOperator::And, right } => {
@@ -344,10 +363,7 @@ impl Printer<'_, '_> {
             E::BinaryOp { left, op: op @ BinaryOperator::Or, right } => {
                 self.joined_by("OR", left, op, right)
             }
-            E::BinaryOp { left, op, right } => {
-                let sides = vec![self.expr(left)?, self.expr(right)?];
-                self.operation(&operator_name(op), sides)
-            }
+            E::BinaryOp { left, op, right } => self.binary(left, &operator_name(op), right),
             E::UnaryOp { op, expr: operand } => self.unary(expr, op, operand),
             E::IsNull(e) | E::IsNotNull(e) => {
                 let piece = self.expr(e)?;
@@ -431,6 +447,49 @@ impl Printer<'_, '_> {
         })
     }
 
+    fn binary(&mut self, left: &ast::Expr, name: &str, right: &ast::Expr) -> SqlResult<Fragment> {
+        let mut first = self.expr(left)?;
+        if let (ast::Expr::Subquery(query), false) = (bare(right), first.fields.is_empty()) {
+            return self.against(&first, name, query);
+        }
+        let mut second = self.expr(right)?;
+        if name.eq_ignore_ascii_case("overlaps") {
+            let fields = first.fields.into_iter().chain(second.fields).collect();
+            let (_, ty, fields) = self.fitting(&Callee::built_in("overlaps"), fields, false)?;
+            let [a, b, c, d] = fields.as_slice() else { return Err(unknown(name)) };
+            let text = format!("(({}, {}) OVERLAPS ({}, {}))", a.text, b.text, c.text, d.text);
+            return Ok(Fragment::new(text, ty, Shape::Call));
+        }
+        if name != "||" {
+            second = self.as_collated_array(right, second, first.ty)?;
+            first = self.as_collated_array(left, first, second.ty)?;
+        }
+        self.operation(name, vec![first, second])
+    }
+
+    /// Prints `'…' COLLATE c` again as an array if the other operand makes it one.
+    fn as_collated_array(
+        &mut self,
+        written: &ast::Expr,
+        piece: Fragment,
+        wanted: SqlType,
+    ) -> SqlResult<Fragment> {
+        match bare(written) {
+            whole @ ast::Expr::Collate { expr, .. }
+                if matches!(**expr, ast::Expr::Value(_)) && wanted.element().is_some() =>
+            {
+                let value = self.expr(expr)?;
+                let value = self.converted(value, wanted.base())?;
+                Ok(Fragment {
+                    stand: value.stand.clone(),
+                    ty: value.ty,
+                    ..self.collated(whole, value)?
+                })
+            }
+            _ => Ok(piece),
+        }
+    }
+
     fn literal(&mut self, expr: &ast::Expr) -> SqlResult<Fragment> {
         let bound = self.binder.expr(expr)?;
         match &bound {
@@ -455,9 +514,7 @@ impl Printer<'_, '_> {
                 return Ok(self.logic("NOT", &[piece]));
             }
             UnaryOperator::Minus => {
-                if matches!(self.binder.expr(whole)?, Expr::Const(..))
-                    && matches!(operand, ast::Expr::Value(_))
-                {
+                if matches!(self.binder.expr(whole)?, Expr::Const(..)) && is_literal(operand) {
                     return self.literal(whole);
                 }
                 "-"
@@ -495,10 +552,15 @@ impl Printer<'_, '_> {
         self.operation(name, vec![value, pattern])
     }
 
-    pub(super) fn row(&mut self, parts: Vec<Fragment>) -> SqlResult<Fragment> {
+    /// Prints a row constructor. Untyped constants stay untyped, because the row's use types them.
+    pub(super) fn row(&self, parts: Vec<Fragment>) -> SqlResult<Fragment> {
         let mut texts = Vec::with_capacity(parts.len());
         for part in &parts {
-            texts.push(self.settled(part.clone())?.text);
+            // Without a cast, the constructor would expand a whole row into its columns.
+            texts.push(match part.is_whole_row() {
+                true => format!("{}::{}", part.text, self.type_name(part.ty)?),
+                false => part.clone().into_item().text,
+            });
         }
         let text = format!("ROW({})", texts.join(", "));
         Ok(Fragment { fields: parts, ..Fragment::new(text, SqlType::Record, Shape::Plain) })
@@ -548,7 +610,7 @@ impl Printer<'_, '_> {
             let elements = plain.iter().map(|item| self.expr(item));
             let elements = elements.collect::<SqlResult<Vec<_>>>()?;
             let types = [&value].into_iter().chain(&elements).map(|piece| (piece.ty, None));
-            let common = self.binder.common_type(&types.collect::<Vec<_>>(), "IN")?;
+            let common = self.binder.resolver.common_type(&types.collect::<Vec<_>>(), "IN")?;
             let mut fitted = Vec::with_capacity(elements.len());
             for element in elements {
                 let stand = self.binder.common(element.stand.clone(), common, "IN", None)?;
@@ -576,7 +638,7 @@ impl Printer<'_, '_> {
         word: &str,
     ) -> SqlResult<Fragment> {
         let element = array.ty.element().ok_or_else(|| unknown("a non-array operand"))?;
-        let operator = self.binder.find_operator(name, &[value.ty, element], None)?;
+        let operator = self.binder.resolver.find_operator(name, &[value.ty, element], None)?;
         let side = |param: Option<ParamType>, own: SqlType| match param {
             Some(ParamType::Exact(ty)) => ty,
             _ => own,
@@ -605,10 +667,7 @@ impl Printer<'_, '_> {
         word: &str,
     ) -> SqlResult<Fragment> {
         let name = operator_name(op);
-        let mut right = right;
-        while let ast::Expr::Nested(inner) = right {
-            right = inner;
-        }
+        let right = bare(right);
         let value = self.expr(value)?;
         if let ast::Expr::Subquery(query) = right {
             let word = match (name.as_str(), word) {
@@ -617,10 +676,11 @@ impl Printer<'_, '_> {
             };
             return self.against(&value, &word, query);
         }
-        let mut array = self.expr(right)?;
+        let array = self.expr(right)?;
+        let wanted = if value.is_open() { SqlType::Text } else { value.ty.base() };
+        let mut array = self.as_collated_array(right, array, wanted.array().unwrap_or(wanted))?;
         if array.is_open() {
-            let ty = if value.is_open() { SqlType::Text } else { value.ty.base() };
-            let ty = ty.array().ok_or_else(|| unknown("this array"))?;
+            let ty = wanted.array().ok_or_else(|| unknown("this array"))?;
             let stand = self.binder.common(array.stand.clone(), ty, "ANY", None)?;
             array = self.fitted(array, &stand)?;
         }
@@ -629,6 +689,23 @@ impl Printer<'_, '_> {
 
     /// `(value IN ( SELECT …))`.
     fn against(&mut self, value: &Fragment, word: &str, query: &ast::Query) -> SqlResult<Fragment> {
+        let mut value = value.clone();
+        if value.fields.iter().any(Fragment::is_open) {
+            // A constant in the row takes its type from the subquery's column.
+            let operator = word.split(' ').next().filter(|name| *name != "IN").unwrap_or("=");
+            let (_, columns) = self.binder.bind_inner_query(query)?;
+            // A subquery may also return the whole row in one column.
+            let is_by_field = columns.len() == value.fields.len();
+            for (field, column) in value.fields.iter_mut().zip(columns) {
+                if is_by_field && field.is_open() {
+                    let other = Fragment::new(String::new(), column.ty, Shape::Column);
+                    let (mut sides, _) =
+                        self.coerced_operands(operator, vec![field.clone(), other])?;
+                    *field = sides.swap_remove(0);
+                }
+            }
+            value = self.row(value.fields)?;
+        }
         let value = match &value.text {
             text if value.ty == SqlType::Record => text.trim_start_matches("ROW").to_owned(),
             text => text.clone(),
@@ -686,35 +763,58 @@ impl Printer<'_, '_> {
         Ok(Fragment::new(text, ty, Shape::Plain))
     }
 
+    /// Prints an ARRAY constructor under a cast to `ty`.
+    fn typed_array(
+        &mut self,
+        array: &ast::Array,
+        element: SqlType,
+        ty: SqlType,
+    ) -> SqlResult<Fragment> {
+        if array.elem.is_empty() {
+            let text = format!("ARRAY[]::{}", self.type_name(ty)?);
+            return Ok(Fragment::new(text, ty, Shape::Plain));
+        }
+        let mut items = Vec::with_capacity(array.elem.len());
+        for item in &array.elem {
+            items.push(match item {
+                ast::Expr::Array(inner) => {
+                    sql_values::stack::grow_stack(|| self.typed_array(inner, element, ty))?
+                }
+                _ => self.expr(item)?,
+            });
+        }
+        // Array elements add a dimension.
+        let is_nested = items.iter().any(|item| matches!(item.ty.underlying(), SqlType::Array(_)));
+        let part = if is_nested { ty } else { element };
+        let items = items.into_iter().map(|item| self.converted(item, part));
+        let items = items.collect::<SqlResult<_>>()?;
+        self.array(items)
+    }
+
     fn written_cast(
         &mut self,
         whole: &ast::Expr,
         input: &ast::Expr,
         ty: &ast::DataType,
     ) -> SqlResult<Fragment> {
-        let ty = self.binder.type_of(ty)?;
-        let mut inner = input;
-        while let ast::Expr::Nested(deeper) = inner {
-            inner = deeper;
-        }
+        let ty = match self.binder.type_of(ty) {
+            Ok(ty) => ty,
+            // A cast to `anyarray` keeps its operand's type.
+            Err(_) => self.binder.expr(whole)?.ty(),
+        };
+        let inner = bare(input);
         if let (ast::Expr::Array(array), Some(element)) = (inner, ty.element()) {
-            if array.elem.is_empty() {
-                let text = format!("ARRAY[]::{}", self.type_name(ty)?);
-                return Ok(Fragment::new(text, ty, Shape::Plain));
-            }
-            let mut elements = Vec::with_capacity(array.elem.len());
-            for item in &array.elem {
-                let item = self.expr(item)?;
-                elements.push(self.converted(item, element)?);
-            }
-            return self.array(elements);
+            return self.typed_array(array, element, ty);
         }
         let piece = self.expr(input)?;
         if let Some(row) = self.typed_row(&piece, ty)? {
             return Ok(row);
         }
-        if let ast::Expr::QualifiedWildcard(..) = inner {
-            // Without the cast, a select list would expand the row into its columns.
+        if matches!(inner, ast::Expr::QualifiedWildcard(..))
+            || piece.is_open() && ty == SqlType::Record
+        {
+            // Without the cast, a select list would expand the row into its columns, and NULL
+            // would become text.
             let text = format!("{}::{}", piece.text, self.type_name(ty)?);
             return Ok(Fragment::new(text, ty, Shape::Plain));
         }
@@ -727,6 +827,14 @@ impl Printer<'_, '_> {
         }
         self.cast(piece, ty)
     }
+}
+
+/// Returns whether this is a literal, apart from parentheses and minus signs.
+fn is_literal(mut expr: &ast::Expr) -> bool {
+    while let ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr: operand } = bare(expr) {
+        expr = operand;
+    }
+    matches!(bare(expr), ast::Expr::Value(_))
 }
 
 /// The schema in `schema.table.column`.

@@ -6,12 +6,13 @@
 //! `pretty` is set.
 //!
 //! - V1. The output has the same meaning when parsed again, in Meridian or PostgreSQL.
-//! - V2. Unsupported syntax fails with 0A000, and the caller shows the original text.
+//! - V2. Every query that binds and only reads can be printed. Other syntax fails with 0A000.
 
 mod call;
 mod expr;
 mod from;
 mod json;
+mod list;
 mod query;
 mod xml;
 
@@ -19,11 +20,12 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{ObjectRef, type_reference};
 use sql_catalog::descriptor::view::ViewDescriptor;
-use sql_catalog::descriptor::{TableDescriptor, TableId, table_of_row_type};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId, table_of_row_type};
 use sql_parse::VALUE;
 use sql_parse::source_map::SourceMap;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use sqlparser::ast;
 
@@ -32,8 +34,9 @@ use super::policy::{condition_as_view, parts_of};
 use super::scope::{Item, Scope};
 use super::{Binder, Environment, table};
 
-/// A line break placeholder. `laid_out` replaces it and trims the preceding blanks.
-const LINE: char = '\u{1}';
+/// A line break placeholder, which SQL text cannot contain. `laid_out` replaces it and trims the
+/// preceding blanks.
+const LINE: char = '\0';
 
 /// Indentation for a clause, a join and a list item.
 const CLAUSE: isize = 8;
@@ -137,6 +140,8 @@ struct Printer<'b, 'a> {
     is_bare: bool,
     /// True for a policy's condition, whose columns print unqualified outside its subqueries.
     is_policy: bool,
+    /// True if a group key of the current SELECT may print as a chain of AND or OR.
+    has_logic_key: bool,
     /// The format of constants.
     format: TextFormat,
     /// The column types of the set operation that the current SELECT is an operand of.
@@ -145,6 +150,19 @@ struct Printer<'b, 'a> {
 
 fn unknown(what: impl std::fmt::Display) -> SqlError {
     SqlError::unsupported(format!("to print {what}"))
+}
+
+/// Strips enclosing parentheses.
+fn bare(mut expr: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
+}
+
+/// Prints a list of column names.
+fn identifiers(names: &[String]) -> String {
+    names.iter().map(|name| quoted_identifier(name)).collect::<Vec<_>>().join(", ")
 }
 
 impl Fragment {
@@ -156,12 +174,30 @@ impl Fragment {
     fn is_open(&self) -> bool {
         self.ty == SqlType::Unknown
     }
+
+    /// Returns whether this is `table.*`.
+    fn is_whole_row(&self) -> bool {
+        self.shape == Shape::Column && self.text.ends_with(".*")
+    }
+
+    /// Encloses an operation that starts with `table.*`, at which the parser would end an item of a
+    /// select list or an argument list.
+    fn into_item(self) -> Fragment {
+        let starts_with_row = self.text.split_once(".* ").is_some_and(|(name, _)| {
+            let is_quoted = name.starts_with('"') && name.ends_with('"');
+            is_quoted || name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '$'))
+        });
+        if !starts_with_row {
+            return self;
+        }
+        Fragment { text: format!("({})", self.text), shape: Shape::Plain, ..self }
+    }
 }
 
 impl<'b, 'a> Printer<'b, 'a> {
     fn new(binder: &'b mut Binder<'a>, pretty: bool) -> Self {
-        let format =
-            TextFormat::new(binder.catalog.time_zone(), 0).with_style(binder.catalog.style());
+        let format = TextFormat::new(binder.resolver.catalog.time_zone(), 0)
+            .with_style(binder.resolver.catalog.style());
         Printer {
             format,
             binder,
@@ -172,6 +208,7 @@ impl<'b, 'a> Printer<'b, 'a> {
             visible: true,
             is_bare: false,
             is_policy: false,
+            has_logic_key: false,
             result_types: Vec::new(),
         }
     }
@@ -209,14 +246,17 @@ impl<'b, 'a> Printer<'b, 'a> {
             other => (other, false),
         };
         if ty.extension().is_some() {
-            return self.binder.catalog.member_called(ty.extension(), &ty.name());
+            return self.binder.resolver.catalog.member_called(ty.extension(), &ty.name());
         }
         let Some(made) = UserType::of(element) else {
             return Ok(if ty == ty.base() { type_reference(ty) } else { ty.name() });
         };
         let id = table_of_row_type(made.oid()).map_or(made.oid(), |(table, _)| table);
-        let name =
-            self.binder.catalog.with_names(&ObjectRef::to(TableId(id)).labelled(&made.name()));
+        let name = self
+            .binder
+            .resolver
+            .catalog
+            .with_names(&ObjectRef::to(TableId(id)).labelled(&made.name()));
         Ok(if is_array { name + "[]" } else { name })
     }
 
@@ -253,6 +293,11 @@ impl<'b, 'a> Printer<'b, 'a> {
             return self.cast(piece, ty);
         }
         match fitted {
+            // The binder may have replaced the constant with its sort key.
+            Expr::Const(_, SqlType::Citext) => {
+                let text = format!("{}::{}", piece.text, self.type_name(ty)?);
+                Ok(Fragment { stand: fitted.clone(), ..Fragment::new(text, ty, Shape::Constant) })
+            }
             Expr::Const(value, ty) => self.constant(value, *ty),
             Expr::Checked { input, .. } => {
                 let inner = self.fitted(piece, input)?;
@@ -325,16 +370,13 @@ pub(crate) fn deparse_view(
     let ast::Statement::Query(ast) = &*query.ast else {
         return Err(SqlError::internal("view definition is not a query"));
     };
-    if definition.query.contains(LINE) {
-        return Err(unknown("this text"));
-    }
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    binder.source_map = query.source_map.clone();
-    binder.view = Some(Arc::new(view.clone()));
+    binder.origin.source_map = query.source_map.clone();
+    binder.origin.view = Some(Arc::new(view.clone()));
     let names: Vec<String> =
         view.columns.iter().filter(|column| !column.hidden).map(|c| c.name.clone()).collect();
-    let mut printer = Printer::new(&mut binder, pretty);
-    let text = printer.query(ast, Some(&names))?;
+    let text = binder
+        .with_hidden_columns(|binder| Printer::new(binder, pretty).query(ast, Some(&names)))?;
     Ok(laid_out(&text) + ";")
 }
 
@@ -344,26 +386,25 @@ pub fn deparse_policy(
     pretty: bool,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
-    if condition.query.contains(LINE) {
-        return Err(unknown("this text"));
-    }
     let query = sql_parse::parse_query(&condition.query)?;
     let (from, expr) = parts_of(&query)?;
     let mut binder = Binder::new(environment, query.source_map.clone());
-    binder.view = Some(condition_as_view(condition, None));
-    let mut printer = Printer { is_policy: true, ..Printer::new(&mut binder, pretty) };
-    let level = Level::new(printer.tables(from)?, Clause::Where);
-    Ok(laid_out(&printer.at(level, |printer| printer.expr(expr))?.text))
+    binder.origin.view = Some(condition_as_view(condition, None));
+    binder.with_hidden_columns(|binder| {
+        let mut printer = Printer { is_policy: true, ..Printer::new(binder, pretty) };
+        let level = Level::new(printer.tables(from)?, Clause::Where);
+        Ok(laid_out(&printer.at(level, |printer| printer.expr(expr))?.text))
+    })
 }
 
 /// Prints an expression over a table's columns, or over a domain's value.
 pub(crate) fn deparse_expression(
-    table: &TableDescriptor,
+    owner: &Descriptor,
     text: &str,
     pretty: bool,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
-    print_expression(table, text, pretty, None, environment)
+    print_expression(owner, text, pretty, None, environment)
 }
 
 /// Prints an expression with all its casts, and with constants that every session reads alike.
@@ -373,29 +414,25 @@ pub fn explicit_expression(
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
     let environment = Environment { keeps_calls: true, ..*environment };
-    print_expression(table, text, false, Some(TextFormat::UTC), &environment)
+    print_expression(&table.into(), text, false, Some(TextFormat::UTC), &environment)
 }
 
 fn print_expression(
-    table: &TableDescriptor,
+    owner: &Descriptor,
     text: &str,
     pretty: bool,
     format: Option<TextFormat>,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
-    if text.contains(LINE) {
-        return Err(unknown("this text"));
-    }
     let expression = sql_parse::parse_expression(text)?;
     let mut scope = Scope::default();
-    let is_trigger =
-        table.triggers.iter().any(|trigger| trigger.condition.as_deref() == Some(text));
+    let mut triggers = owner.relation().into_iter().flat_map(|table| &table.triggers);
+    let is_trigger = triggers.any(|trigger| trigger.condition.as_deref() == Some(text));
+    let columns = owner.relation().map(|table| table::columns(table)).unwrap_or_default();
     let sides = ["old", "new"].map(str::to_owned);
-    match table.user_type() {
+    match owner.user_type() {
         _ if is_trigger => {
-            sides
-                .iter()
-                .for_each(|side| scope.add(Item::derived(side.clone()), table::columns(table)));
+            sides.iter().for_each(|side| scope.add(Item::derived(side.clone()), columns.clone()));
         }
         Some(UserType::Domain(domain)) => {
             scope.add(
@@ -403,7 +440,7 @@ fn print_expression(
                 [(VALUE.to_owned(), domain.get().over, None, false)],
             );
         }
-        _ => scope.add(Item::derived(table.name.clone()), table::columns(table)),
+        _ => scope.add(Item::derived(owner.name.clone()), columns),
     }
     let mut binder = Binder::new(environment, expression.source_map.clone());
     let mut printer = Printer { is_bare: !is_trigger, ..Printer::new(&mut binder, pretty) };
@@ -413,7 +450,8 @@ fn print_expression(
     let piece = printer.at(Level::new(scope, Clause::Check), |printer| {
         let piece = printer.expr(&expression.ast)?;
         // A default's constructor can be older than some fields of the column's type.
-        let columns = table.columns.iter().filter(|column| column.default.as_deref() == Some(text));
+        let columns =
+            owner.columns().iter().filter(|column| column.default.as_deref() == Some(text));
         let types: Vec<_> = columns.map(|column| column.ty).collect();
         if let [ty, others @ ..] = types.as_slice()
             && others.iter().all(|other| other == ty)

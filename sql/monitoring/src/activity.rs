@@ -1,0 +1,241 @@
+//! Tracks this node's sessions for `pg_stat_activity`.
+//!
+//! Each session updates its own entry, independently of other sessions. Readers visit all entries.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_schema::presence::LocalSessions;
+use sql_schema::table_lock::{TableLock, TableLocks};
+
+pub use sql_catalog::function::Addresses;
+
+use crate::lock;
+
+/// Bytes that are kept of a statement's text: PostgreSQL's `track_activity_query_size`.
+const QUERY_BYTES: usize = 1_024;
+
+/// The size of each node's block of process IDs, which must be unique across the cluster.
+pub const PID_BLOCK: u32 = 1 << 20;
+/// The number of blocks. Nodes whose IDs are equal modulo this number share a block.
+pub const PID_BLOCKS: u64 = 1 << 11;
+
+/// A session's state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ActivityState {
+    /// Running a statement.
+    Active,
+    /// Waiting for the client.
+    #[default]
+    Idle,
+    /// Idle in a transaction block.
+    InTransaction,
+    /// Idle in a failed transaction block.
+    InFailedTransaction,
+}
+
+impl ActivityState {
+    /// Returns PostgreSQL's name for the state.
+    pub fn name(self) -> &'static str {
+        match self {
+            ActivityState::Active => "active",
+            ActivityState::Idle => "idle",
+            ActivityState::InTransaction => "idle in transaction",
+            ActivityState::InFailedTransaction => "idle in transaction (aborted)",
+        }
+    }
+}
+
+/// A session's connection, as other sessions reach it.
+pub trait Remote: Send + Sync {
+    /// Cancels the running statement.
+    fn cancel(&self);
+    /// Terminates the connection and its statement.
+    fn end(&self);
+    /// Returns the endpoints of a network connection.
+    fn addresses(&self) -> Option<Addresses>;
+    /// Returns the TLS session of an encrypted connection.
+    fn tls(&self) -> Option<&TlsInfo>;
+}
+
+/// A TLS session, as `pg_stat_ssl` shows it.
+pub struct TlsInfo {
+    /// The protocol version.
+    pub version: &'static str,
+    /// The cipher suite's IANA name.
+    pub cipher: String,
+    /// The cipher's key length.
+    pub bits: i32,
+    /// The client's verified certificate.
+    pub client: Option<ClientCertificate>,
+}
+
+/// The identifying fields of a client certificate.
+pub struct ClientCertificate {
+    /// The subject's distinguished name.
+    pub subject: String,
+    /// The issuer's distinguished name.
+    pub issuer: String,
+    /// The serial number in decimal.
+    pub serial: String,
+}
+
+/// A session, as others see it. Times are microseconds since 2000.
+#[derive(Clone)]
+pub struct Activity {
+    /// The login role.
+    pub role: u32,
+    /// The name that the client logged in with.
+    pub user: Arc<str>,
+    /// The database's ID and name.
+    pub database: (DatabaseId, Arc<str>),
+    /// The client's `application_name`.
+    pub application: Arc<str>,
+    /// When the session connected, in microseconds since 2000.
+    pub connected: i64,
+    /// The session's state.
+    pub state: ActivityState,
+    /// Time of the last state change.
+    pub since: i64,
+    /// When its transaction began, if it has one.
+    pub transaction: Option<i64>,
+    /// When its last statement began, if it has had one.
+    pub statement: Option<i64>,
+    /// The beginning of that statement's text.
+    pub query: String,
+    /// That statement's ID in the statement statistics.
+    pub query_id: Option<i64>,
+    locks: Option<Weak<dyn TableLocks>>,
+    /// `None` if the session has no connection and so cannot be signalled.
+    pub connection: Option<Arc<dyn Remote>>,
+}
+
+/// A node's sessions, by connection ID.
+#[derive(Default)]
+pub struct Activities(Mutex<BTreeMap<i32, Arc<Mutex<Activity>>>>);
+
+/// A session's entry, removed on drop.
+pub struct ActivityEntry {
+    all: Arc<Activities>,
+    number: i32,
+    own: Arc<Mutex<Activity>>,
+}
+
+impl Activity {
+    /// Lists the table locks of the open transaction, with the tables' IDs.
+    pub(crate) fn table_locks(&self) -> Vec<(u32, TableLock)> {
+        self.locks.as_ref().and_then(Weak::upgrade).map(|locks| locks.list()).unwrap_or_default()
+    }
+
+    /// Returns the endpoints of a network connection.
+    pub fn addresses(&self) -> Option<Addresses> {
+        self.connection.as_ref()?.addresses()
+    }
+}
+
+impl Activities {
+    /// Registers a new session.
+    pub fn register(
+        self: &Arc<Self>,
+        number: i32,
+        user: &str,
+        database: (DatabaseId, Arc<str>),
+        now: i64,
+    ) -> ActivityEntry {
+        let own = Arc::new(Mutex::new(Activity {
+            role: BOOTSTRAP_ROLE,
+            user: user.into(),
+            database,
+            application: "".into(),
+            connected: now,
+            state: ActivityState::Idle,
+            since: now,
+            transaction: None,
+            statement: None,
+            query: String::new(),
+            query_id: None,
+            locks: None,
+            connection: None,
+        }));
+        lock(&self.0).insert(number, own.clone());
+        ActivityEntry { all: self.clone(), number, own }
+    }
+
+    /// Looks up a local session by connection ID.
+    pub fn find(&self, number: i32) -> Option<Activity> {
+        let own = lock(&self.0).get(&number)?.clone();
+        Some(lock(&own).clone())
+    }
+
+    /// Counts the local sessions that satisfy `condition`.
+    pub fn count(&self, condition: impl Fn(&Activity) -> bool) -> usize {
+        lock(&self.0).values().filter(|own| condition(&lock(own))).count()
+    }
+
+    /// Returns a snapshot of all sessions.
+    pub fn all(&self) -> Vec<(i32, Activity)> {
+        let all = lock(&self.0).clone();
+        all.into_iter().map(|(number, own)| (number, lock(&own).clone())).collect()
+    }
+}
+
+impl LocalSessions for Activities {
+    fn terminate_in(&self, database: DatabaseId) {
+        let sessions = self.all().into_iter().map(|(_, session)| session);
+        let affected = sessions.filter(|session| session.database.0 == database);
+        affected.filter_map(|session| session.connection).for_each(|connection| connection.end());
+    }
+}
+
+impl ActivityEntry {
+    /// Records the session's login role.
+    pub fn set_role(&self, role: u32) {
+        lock(&self.own).role = role;
+    }
+
+    /// Records the handle that cancels or terminates the session.
+    pub fn set_connection(&self, connection: Arc<dyn Remote>) {
+        lock(&self.own).connection = Some(connection);
+    }
+
+    /// Lets `pg_locks` list the table locks of the session's transaction.
+    pub fn set_locks(&self, locks: Weak<dyn TableLocks>) {
+        lock(&self.own).locks = Some(locks);
+    }
+
+    /// Records the start of a statement.
+    pub fn begin(&self, now: i64, text: &str, query_id: Option<i64>, application: &Arc<str>) {
+        let mut own = lock(&self.own);
+        own.query_id = query_id;
+        own.query.clear();
+        own.query.push_str(&text[..text.floor_char_boundary(QUERY_BYTES)]);
+        if !Arc::ptr_eq(&own.application, application) {
+            own.application = application.clone();
+        }
+        (own.state, own.since, own.statement) = (ActivityState::Active, now, Some(now));
+        own.transaction.get_or_insert(now);
+    }
+
+    /// Marks the session idle after it has responded.
+    pub fn set_idle(&self, now: i64, state: ActivityState) {
+        let mut own = lock(&self.own);
+        (own.state, own.since) = (state, now);
+        if state == ActivityState::Idle {
+            own.transaction = None;
+            // Frees the transaction's memory while it is still in this core's cache.
+            own.locks.take_if(|locks| locks.strong_count() == 0);
+        }
+    }
+}
+
+impl Drop for ActivityEntry {
+    fn drop(&mut self) {
+        let mut all = lock(&self.all.0);
+        // The connection ID may have been reused.
+        if all.get(&self.number).is_some_and(|own| Arc::ptr_eq(own, &self.own)) {
+            all.remove(&self.number);
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Tests of the parser.
+
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+mod display;
+mod keywords;
+mod operators;
+mod procedural;
+mod scan;
+mod statements;

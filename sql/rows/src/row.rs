@@ -1,0 +1,421 @@
+//! Encodes rows as keys and values (`docs/internals/storage-format.md`, "Tables").
+//!
+//! ```text
+//!  row of table 16384 (id, name, email), primary key (id), unique (email), index on (name)
+//!
+//!  03 ‖ 16384 ‖ 1 ‖ id          ─▶ 01 (1, id) (2, name) (3, email)   the row
+//!  03 ‖ 16384 ‖ 2 ‖ email       ─▶ 01 id                             unique: id in the value
+//!  03 ‖ 16384 ‖ 3 ‖ name ‖ id   ─▶ 01                                non-unique: id in the key
+//! ```
+//!
+//! Invariants:
+//!
+//! - I1: keys sort like their column values under [`SqlType::compare`], with NULL last when
+//!   ascending and first when descending.
+//! - I2: no encoded datum is a prefix of another of its type, so a suffix cannot affect the order.
+//! - I3: equal values have equal keys (1.0 and 1.00, -0 and 0). Keys are therefore lossy, and the
+//!   row value stores every column, including the key columns.
+//! - I4: keys contain no zero bytes, which kv would have to escape, except in some uuids and in
+//!   descending byteas.
+//! - I5: decoding never panics and never allocates more than the input could fill.
+
+mod buckets;
+mod entry;
+mod key;
+mod ordered;
+mod value;
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+pub use buckets::in_buckets;
+pub use entry::EntryLayout;
+pub use key::{decode_key_datum, encode_key_datum};
+pub use ordered::steps;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType};
+pub use value::{
+    Encoded, Projection, append_column, decode_columns, decode_datum, decode_passing, decode_row,
+    decode_wanted, encode_datum, encode_passing, encode_row, missing,
+};
+
+/// First byte of system table keys. Duplicates `kv::range::bootstrap::SYSTEM_PREFIX`, which this
+/// crate cannot import. Both are part of the storage format and never change.
+pub const SYSTEM_PREFIX: u8 = 0x02;
+
+/// First byte of user table keys in the first database: `kv::range::bootstrap::DATA_PREFIX`.
+pub const DATA_PREFIX: u8 = 0x03;
+
+/// First byte of user table keys in other databases. The database ID follows.
+pub const DATABASES_PREFIX: u8 = 0x04;
+
+/// The first user table ID. Lower IDs belong to system tables.
+pub const FIRST_USER_TABLE: TableId = TableId(FIRST_USER_OID);
+
+/// A row outside of a batch.
+pub type Row = Vec<Datum>;
+
+/// Version of the values of rows and of index entries.
+pub const VALUE_VERSION: u8 = 1;
+
+/// Maximum length of an index key in bytes.
+pub const MAX_KEY_LEN: usize = 8 * 1024;
+
+fn corrupted(what: &str) -> SqlError {
+    SqlError::new(SqlState::DATA_CORRUPTED, what)
+}
+
+/// Returns the key prefix of a database's tables.
+pub fn database_prefix(database: DatabaseId) -> Vec<u8> {
+    let mut out = Vec::with_capacity(32);
+    if database == DatabaseId::FIRST {
+        out.push(DATA_PREFIX);
+    } else {
+        out.push(DATABASES_PREFIX);
+        ordered::put_integer(&mut out, database.0);
+    }
+    out
+}
+
+/// Returns a table's key prefix.
+pub fn table_prefix(table: QualifiedTableId) -> Vec<u8> {
+    let mut out = match table.id < FIRST_USER_TABLE {
+        true => vec![SYSTEM_PREFIX],
+        false => database_prefix(table.database),
+    };
+    ordered::put_integer(&mut out, table.id.0);
+    out
+}
+
+/// Returns the prefix of a system catalog's data that lies among a database's tables.
+pub fn reserved_prefix(database: DatabaseId, catalog: TableId) -> Vec<u8> {
+    let mut out = database_prefix(database);
+    ordered::put_integer(&mut out, catalog.0);
+    out
+}
+
+/// Returns the user table that a key belongs to, if any.
+pub fn table_of_key(key: &[u8]) -> Option<QualifiedTableId> {
+    let (first, rest) = key.split_first()?;
+    let mut bytes = rest.iter().copied();
+    let mut next_id = || {
+        let id =
+            ordered::take_integer(|| bytes.next().ok_or_else(|| corrupted("a key is cut short")));
+        u32::try_from(id.ok()?).ok()
+    };
+    let database = match *first {
+        DATA_PREFIX => DatabaseId::FIRST,
+        DATABASES_PREFIX => DatabaseId(next_id()?),
+        _ => return None,
+    };
+    Some(database.place(TableId(next_id()?)))
+}
+
+/// Returns an index's key prefix.
+pub fn index_prefix(table: QualifiedTableId, index: IndexId) -> Vec<u8> {
+    let mut out = table_prefix(table);
+    ordered::put_integer(&mut out, index.0);
+    out
+}
+
+/// The keys that begin with a prefix.
+pub fn prefix_span(prefix: &[u8]) -> Range<Bytes> {
+    Bytes::copy_from_slice(prefix)..prefix_end(prefix)
+}
+
+/// Returns the least key after all keys with this prefix, whose first byte must be below ff.
+fn prefix_end(prefix: &[u8]) -> Bytes {
+    let mut end = prefix.to_vec();
+    while end.last() == Some(&0xff) {
+        end.pop();
+    }
+    if let Some(last) = end.last_mut() {
+        *last += 1;
+    }
+    end.into()
+}
+
+/// Returns the immediate successor of `key`.
+pub fn after(key: &[u8]) -> Bytes {
+    let mut next = Vec::with_capacity(key.len() + 1);
+    next.extend_from_slice(key);
+    next.push(0);
+    next.into()
+}
+
+/// Returns a table's key span, including its indexes.
+pub fn table_span(table: QualifiedTableId) -> Range<Bytes> {
+    prefix_span(&table_prefix(table))
+}
+
+/// The keys of an index.
+pub fn index_span(table: QualifiedTableId, index: IndexId) -> Range<Bytes> {
+    prefix_span(&index_prefix(table, index))
+}
+
+/// A key column's type, and whether it descends.
+pub fn key_column(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    at: usize,
+) -> SqlResult<(SqlType, bool)> {
+    let (id, descending) =
+        *index.key.get(at).ok_or_else(|| SqlError::internal("an index has fewer columns"))?;
+    let position = table.position(id).ok_or_else(|| SqlError::internal("a key column is gone"))?;
+    Ok((table.columns[position].ty, descending))
+}
+
+/// Appends a row's index columns. Returns true if a NULL exempts the key from uniqueness.
+fn append_columns(
+    out: &mut Vec<u8>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlResult<bool> {
+    let mut has_null = false;
+    for (at, (id, _)) in index.key.iter().enumerate() {
+        let (ty, descending) = key_column(table, index, at)?;
+        let value = table.position(*id).and_then(|position| row.get(position));
+        let value = value.ok_or_else(|| SqlError::internal("a row lacks a key column"))?;
+        has_null |= value.is_null() && index.sets_apart(at);
+        encode_key_datum(out, ty, value, descending)?;
+    }
+    if out.len() > MAX_KEY_LEN {
+        return Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            format!(
+                "index row size {} exceeds maximum {MAX_KEY_LEN} for index \"{}\"",
+                out.len(),
+                index.name
+            ),
+        ));
+    }
+    Ok(has_null)
+}
+
+fn primary<'t>(table: &'t TableDescriptor, of: &IndexDescriptor) -> SqlResult<&'t IndexDescriptor> {
+    table.primary_for(of).ok_or_else(|| SqlError::internal("a stored table has no primary index"))
+}
+
+/// Returns a row's key in an index that stores rows. `row` has all columns, in table order.
+pub fn primary_key(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlResult<Bytes> {
+    let mut out = index_prefix(table.place(), index.id);
+    let start = out.len();
+    append_columns(&mut out, table, index, row)?;
+    buckets::insert(&mut out, start, index);
+    Ok(out.into())
+}
+
+/// Returns the key and value of a row's entry in an ordered secondary index.
+pub fn index_entry(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlResult<(Bytes, Bytes)> {
+    if !index.is_ordered() {
+        return Err(SqlError::internal("expected an ordered index"));
+    }
+    let mut key = index_prefix(table.place(), index.id);
+    let start = key.len();
+    let has_null = append_columns(&mut key, table, index, row)?;
+    buckets::insert(&mut key, start, index);
+    let mut value = vec![VALUE_VERSION];
+    // NULLs are distinct, so a unique entry with a NULL is encoded like a non-unique one.
+    let to = if index.unique && !has_null { &mut value } else { &mut key };
+    append_columns(to, table, primary(table, index)?, row)?;
+    Ok((key.into(), value.into()))
+}
+
+/// Returns the encoded primary key columns that an index's entries point to.
+pub fn primary_suffix(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlResult<Vec<u8>> {
+    let mut out = Vec::new();
+    append_columns(&mut out, table, primary(table, index)?, row)?;
+    Ok(out)
+}
+
+/// Returns the key of the row with a [`primary_suffix`], given in pieces.
+pub fn key_of_suffix(table: &TableDescriptor, suffix: [&[u8]; 2]) -> SqlResult<Bytes> {
+    let primary = table.primary().ok_or_else(|| SqlError::internal("table has no primary key"))?;
+    let mut out = index_prefix(table.place(), primary.id);
+    let start = out.len();
+    suffix.iter().for_each(|piece| out.extend_from_slice(piece));
+    buckets::insert(&mut out, start, primary);
+    Ok(out.into())
+}
+
+/// Strips the index prefix and bucket from a key.
+fn columns_in<'k>(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    key: &'k [u8],
+) -> SqlResult<&'k [u8]> {
+    let rest = key.strip_prefix(&index_prefix(table.place(), index.id)[..]);
+    let rest = rest.and_then(|rest| rest.get(usize::from(index.bucket_count() > 0)..));
+    rest.ok_or_else(|| corrupted("key does not belong to its index"))
+}
+
+/// Returns the primary key that a secondary index entry points to.
+pub fn primary_key_of_entry(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    key: &[u8],
+    value: &[u8],
+) -> SqlResult<Bytes> {
+    let mut rest = columns_in(table, index, key)?;
+    for at in 0..index.key.len() {
+        let (ty, descending) = key_column(table, index, at)?;
+        decode_key_datum(&mut rest, ty, descending)?;
+    }
+    let (version, pointer) =
+        value.split_first().ok_or_else(|| corrupted("an index entry is empty"))?;
+    if *version != VALUE_VERSION {
+        return Err(corrupted("an index entry has an unknown version"));
+    }
+    // The primary key is in either the key suffix or the value, never both.
+    let suffix = if rest.is_empty() { pointer } else { rest };
+    if suffix.is_empty() || (!rest.is_empty() && !pointer.is_empty()) {
+        return Err(corrupted("index entry has an invalid primary key"));
+    }
+    let primary = primary(table, index)?;
+    let mut out = index_prefix(table.place(), primary.id);
+    let start = out.len();
+    out.extend_from_slice(suffix);
+    buckets::insert(&mut out, start, primary);
+    Ok(out.into())
+}
+
+/// Decodes an entry's key columns. They equal the row's values but may not be identical (I3).
+pub fn decode_key(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    key: &[u8],
+) -> SqlResult<Vec<Datum>> {
+    let mut rest = columns_in(table, index, key)?;
+    (0..index.key.len())
+        .map(|at| {
+            let (ty, descending) = key_column(table, index, at)?;
+            decode_key_datum(&mut rest, ty, descending)
+        })
+        .collect()
+}
+
+/// Returns the key for a point lookup. `values` must cover the primary index, or a unique index
+/// without NULLs.
+pub fn point_key(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    values: &[Datum],
+) -> SqlResult<Bytes> {
+    let mut key = append_values(table, index, values)?;
+    if index.bucket_count() > 0 {
+        buckets::insert(&mut key, index_prefix(table.place(), index.id).len(), index);
+    }
+    Ok(key.into())
+}
+
+/// Returns the start key of entries that begin with `values`, one per bucket if the index is
+/// sharded.
+pub fn boundaries(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    values: &[Datum],
+) -> SqlResult<Vec<Bytes>> {
+    if !index.is_ordered() && !values.is_empty() {
+        return Err(SqlError::unsupported("splitting an inverted or vector index at a value"));
+    }
+    let span = prefix_span(&append_values(table, index, values)?);
+    Ok(match index.bucket_count() {
+        0 => vec![span.start],
+        _ => in_buckets(table, index, &span, false).into_iter().map(|span| span.start).collect(),
+    })
+}
+
+fn append_values(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    values: &[Datum],
+) -> SqlResult<Vec<u8>> {
+    let mut out = index_prefix(table.place(), index.id);
+    for (at, value) in values.iter().enumerate() {
+        let (ty, descending) = key_column(table, index, at)?;
+        encode_key_datum(&mut out, ty, value, descending)?;
+    }
+    Ok(out)
+}
+
+/// A bound of a key column: its value, and whether it is included.
+pub type Bound<'a> = Option<(&'a Datum, bool)>;
+
+/// Returns the span whose leading columns match `equal` and whose next column is within the bounds.
+/// Bounds refer to value order, regardless of the index's direction, and exclude NULL. In `equal`,
+/// NULL matches NULL. Returns `None` if a bound is NULL or the bounds cross. The keys contain no
+/// bucket: see [`in_buckets`].
+pub fn bounded_span(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    equal: &[Datum],
+    lower: Bound<'_>,
+    upper: Bound<'_>,
+) -> SqlResult<Option<Range<Bytes>>> {
+    let null_bound = [lower, upper].into_iter().flatten().any(|(value, _)| value.is_null());
+    if null_bound {
+        return Ok(None);
+    }
+    let prefix = append_values(table, index, equal)?;
+    if lower.is_none() && upper.is_none() {
+        return Ok(Some(prefix_span(&prefix)));
+    }
+    let (ty, descending) = key_column(table, index, equal.len())?;
+    let with = |value: &Datum| -> SqlResult<Vec<u8>> {
+        let mut key = prefix.clone();
+        encode_key_datum(&mut key, ty, value, descending)?;
+        Ok(key)
+    };
+    // Convert to key order. NULLs sort last when ascending and first when descending.
+    let (first, last) = if descending { (upper, lower) } else { (lower, upper) };
+    let nulls = with(&Datum::Null)?;
+    let start = match first {
+        Some((value, true)) => with(value)?.into(),
+        Some((value, false)) => prefix_end(&with(value)?),
+        None if descending => prefix_end(&nulls),
+        None => prefix.clone().into(),
+    };
+    let end = match last {
+        Some((value, true)) => prefix_end(&with(value)?),
+        Some((value, false)) => with(value)?.into(),
+        None if descending => prefix_end(&prefix),
+        None => nulls.into(),
+    };
+    Ok((start < end).then_some(start..end))
+}
+
+/// The keys of an index that begin with the given values and whose next column is not NULL.
+pub fn not_null_span(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    equal: &[Datum],
+) -> SqlResult<Range<Bytes>> {
+    let prefix = append_values(table, index, equal)?;
+    let (ty, descending) = key_column(table, index, equal.len())?;
+    let mut nulls = prefix.clone();
+    encode_key_datum(&mut nulls, ty, &Datum::Null, descending)?;
+    Ok(match descending {
+        false => prefix.into()..nulls.into(),
+        true => prefix_end(&nulls)..prefix_end(&prefix),
+    })
+}
+
+#[cfg(test)]
+mod tests;

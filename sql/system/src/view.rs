@@ -1,0 +1,677 @@
+//! A statement's immutable view of the loaded catalog, for the binder and functions.
+//!
+//! Binding is synchronous, so the view records lookup misses. The session loads them and binds
+//! again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::definition::{ObjectRef, map_provided, map_references};
+use sql_catalog::descriptor::extension::{Provider, descriptor_name, installed_by};
+use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess};
+use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
+use sql_catalog::descriptor::text_search;
+use sql_catalog::descriptor::unscoped::NO_SCHEMA;
+
+use sql_catalog::descriptor::{
+    Descriptor, Header, ObjectDefinition, RelationKind, TableDescriptor, TableId, collation_name,
+};
+use sql_catalog::statistics::{StatisticsStamp, TableStatistics};
+use sql_catalog::{CatalogView, system};
+use sql_functions as func;
+
+use sql_planner::bind::Environment;
+use sql_schema::comments::Comment;
+use sql_schema::store::{Missing, QualifiedName, TxnCatalog};
+use sql_values::error::SqlResult;
+use sql_values::extension::Extension;
+use sql_values::identifier::quoted_identifier;
+use sql_values::interrupt::Interrupt;
+use sql_values::types::{SqlType, TextStyle, UserType};
+
+/// The session context for catalog lookups.
+#[derive(Clone, Debug)]
+pub struct Identity<'a> {
+    /// The user.
+    pub user: &'a str,
+    /// The user before SET ROLE.
+    pub session_user: &'a str,
+    /// The bootstrap role's name.
+    pub bootstrap: &'a str,
+    /// The database.
+    pub database: &'a str,
+    /// Schemas of unqualified names.
+    pub search_path: &'a [String],
+    /// The session's temporary schema.
+    pub temporary: Option<&'a str>,
+    /// How the session reads and writes values.
+    pub style: TextStyle,
+    /// The session's time zone.
+    pub time_zone: &'a str,
+    /// The version whose system tables the session sees.
+    pub version: system::PostgresVersion,
+}
+
+/// Tables by schema and name.
+type ByName<'a> = BTreeMap<(&'a str, &'a str), &'a Descriptor>;
+
+/// The statistics given to the planner, which must not change while it plans a statement.
+type UsedStatistics = BTreeMap<TableId, (StatisticsStamp, Option<Arc<TableStatistics>>)>;
+
+/// The row security decisions of one statement, which the session makes between rounds of binding.
+#[derive(Default)]
+pub struct PolicyDecisions {
+    /// Every table needs a decision, because it may have gained row security since the snapshot.
+    pub is_historical: bool,
+    /// The decisions so far.
+    pub made: BTreeMap<TableAccess, Option<AppliedPolicies>>,
+    wanted: Mutex<BTreeSet<TableAccess>>,
+}
+
+impl PolicyDecisions {
+    /// True if the binder has found no undecided access.
+    pub fn is_complete(&self) -> bool {
+        self.wanted.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
+    /// Takes the accesses that the binder found undecided.
+    pub fn take_wanted(&mut self) -> BTreeSet<TableAccess> {
+        std::mem::take(self.wanted.get_mut().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// A borrowed view of the catalog for one statement.
+pub struct StatementCatalog<'a> {
+    catalog: &'a TxnCatalog,
+    identity: Identity<'a>,
+    /// Built lazily, since a bound statement rarely looks up names.
+    by_name: OnceLock<ByName<'a>>,
+    /// Tables by the names of their indexes, made on first use.
+    by_index: OnceLock<ByName<'a>>,
+    /// Descriptors by the OIDs of their indexes and constraints, made on first use.
+    by_part: OnceLock<BTreeMap<u32, &'a Descriptor>>,
+    /// Known not to exist.
+    absent: &'a BTreeSet<Missing>,
+    missing: Mutex<BTreeSet<Missing>>,
+    /// A name was found in another schema than the first.
+    is_shadowable: AtomicBool,
+    /// A lookup passed over an unusable schema, or an object of another kind.
+    has_passed_over: AtomicBool,
+    /// The names under which a user could overload a built-in function that the statement calls.
+    absent_overloads: Mutex<BTreeSet<QualifiedName>>,
+    statistics: Mutex<UsedStatistics>,
+    policies: Option<&'a PolicyDecisions>,
+    interrupt: Option<&'a Interrupt>,
+}
+
+impl<'a> StatementCatalog<'a> {
+    /// Creates a view of `catalog`. The entries of `absent` are known not to exist.
+    pub fn new(
+        catalog: &'a TxnCatalog,
+        identity: Identity<'a>,
+        absent: &'a BTreeSet<Missing>,
+    ) -> Self {
+        let (by_name, missing) = (OnceLock::new(), Mutex::default());
+        let is_shadowable = AtomicBool::new(false);
+        StatementCatalog {
+            catalog,
+            identity,
+            by_name,
+            by_index: OnceLock::new(),
+            by_part: OnceLock::new(),
+            absent,
+            missing,
+            is_shadowable,
+            has_passed_over: AtomicBool::new(false),
+            absent_overloads: Mutex::default(),
+            statistics: Mutex::default(),
+            policies: None,
+            interrupt: None,
+        }
+    }
+
+    /// Lets `interrupt` cancel the planner.
+    pub fn with_interrupt(self, interrupt: &'a Interrupt) -> Self {
+        StatementCatalog { interrupt: Some(interrupt), ..self }
+    }
+
+    /// Supplies row security decisions. Without them, a protected table appears empty.
+    pub fn with_policies(self, policies: &'a PolicyDecisions) -> Self {
+        StatementCatalog { policies: Some(policies), ..self }
+    }
+
+    /// Takes the recorded lookup misses.
+    pub fn take_missing(&self) -> BTreeSet<Missing> {
+        std::mem::take(&mut *self.missing.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns the names under which a new object could change a lookup's result, which descriptor
+    /// versions would not reveal. Returns `None` if the results depend on more than that.
+    pub fn absent_names(&self) -> Option<Vec<QualifiedName>> {
+        let mut all = self.absent_overloads.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if !self.is_shadowable.load(Ordering::Relaxed) {
+            return Some(all.into_iter().collect());
+        }
+        let names = self.absent.iter().filter_map(|absent| match absent {
+            Missing::Name(name) => Some(name.clone()),
+            _ => None,
+        });
+        all.extend(names);
+        (!self.has_passed_over.load(Ordering::Relaxed)).then(|| all.into_iter().collect())
+    }
+
+    /// Looks up the user-defined overloads of a built-in function along the search path. Unlike
+    /// other lookups that miss, this one does not make the plan depend on every absent name.
+    fn overloads_on_path(&self, name: &str) -> Vec<Descriptor> {
+        let mut found = Vec::new();
+        for schema in self.identity.search_path.iter().filter(|it| holds_visible_functions(it)) {
+            let is_known = self.by_name().contains_key(&(schema.as_str(), name));
+            let may_exist = is_known || !self.catalog.lacks_overloads(schema, name);
+            match may_exist.then(|| self.in_schema(schema, name)).flatten() {
+                Some(group) if self.may_use_schema(schema) => found.push(group),
+                Some(_) => {
+                    self.is_shadowable.store(true, Ordering::Relaxed);
+                    self.has_passed_over.store(true, Ordering::Relaxed);
+                }
+                None => {
+                    let absent = self.absent_overloads.lock();
+                    let name = (schema.clone(), name.to_owned());
+                    absent.unwrap_or_else(PoisonError::into_inner).insert(name);
+                }
+            }
+        }
+        found
+    }
+
+    /// Looks up a name in one schema, ignoring an object of another kind.
+    fn wanted_in(
+        &self,
+        schema: &str,
+        name: &str,
+        is_wanted: impl Fn(&Descriptor) -> bool,
+    ) -> Option<Descriptor> {
+        let found = Some(self.in_schema(schema, name)?).filter(|found| is_wanted(found));
+        self.has_passed_over.fetch_or(found.is_none(), Ordering::Relaxed);
+        found
+    }
+
+    fn by_name(&self) -> &ByName<'a> {
+        self.by_name.get_or_init(|| {
+            let tables = self.catalog.known();
+            tables.map(|table| ((table.schema.as_str(), table.name.as_str()), table)).collect()
+        })
+    }
+
+    fn miss(&self, what: Missing) {
+        let is_loaded =
+            matches!(what, Missing::Whole | Missing::Owner(_)) && self.catalog.is_whole();
+        if !is_loaded && !self.absent.contains(&what) {
+            self.missing.lock().unwrap_or_else(PoisonError::into_inner).insert(what);
+        }
+    }
+
+    /// The search path without the schemas that the role may not use. A plan that depends on a
+    /// skipped schema is not shared with other roles. `name` is the object to find, if any.
+    fn usable_path(&self, name: &str) -> impl Iterator<Item = &String> {
+        system::search_order(self.identity.search_path, name).filter(|schema| {
+            let may_use = system::is_virtual_schema(schema) || self.may_use_schema(schema);
+            self.is_shadowable.fetch_or(!may_use, Ordering::Relaxed);
+            self.has_passed_over.fetch_or(!may_use, Ordering::Relaxed);
+            may_use
+        })
+    }
+
+    /// Looks up a name in `schema`, or else along the search path.
+    fn find(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        is_wanted: impl Fn(&Descriptor) -> bool,
+    ) -> Option<Descriptor> {
+        let found = |schema: &str| self.wanted_in(schema, name, &is_wanted);
+        match schema {
+            Some(schema) => found(schema),
+            None => self.usable_path(name).find_map(|schema| found(schema)),
+        }
+    }
+
+    fn in_schema(&self, schema: &str, name: &str) -> Option<Descriptor> {
+        if let Some(object) = ObjectRef::parse(schema) {
+            return self.referenced(object);
+        }
+        if Provider::parse(schema).is_some() {
+            return None;
+        }
+        if system::is_virtual_schema(schema) {
+            return self.identity.version.table(schema, name).map(Descriptor::from);
+        }
+        let schema = match self.identity.temporary {
+            Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => own,
+            _ => schema,
+        };
+        let found = self.by_name().get(&(schema, name)).map(|table| Descriptor::clone(table));
+        if found.as_ref().is_none_or(|table| self.catalog.must_acquire(table.id)) {
+            self.miss(Missing::Name((schema.to_owned(), name.to_owned())));
+        }
+        // The plan that is being bound may contain any of its types.
+        found.inspect(|table| table.types.hold())
+    }
+}
+
+impl StatementCatalog<'_> {
+    /// Returns a relation's name, schema-qualified if necessary.
+    fn relation_called(&self, table: &Header) -> String {
+        let own = quoted_identifier(&table.name);
+        match self.table(None, &table.name) {
+            Ok(Some(found)) if found.id == table.id => own,
+            _ => format!("{}.{own}", quoted_identifier(&table.schema)),
+        }
+    }
+
+    /// Resolves a reference in bound SQL. A function's descriptor is narrowed to that overload.
+    fn referenced(&self, object: ObjectRef) -> Option<Descriptor> {
+        let mut found = self.descriptor_by_id(object.descriptor).ok()??;
+        if found.routines().iter().any(|routine| Some(routine.oid) != object.routine) {
+            found.overloads_mut().ok()?.retain(|routine| Some(routine.oid) == object.routine);
+        }
+        Some(found)
+    }
+
+    /// Returns an object's name, with its schema unless the bare name finds it.
+    fn object_called(&self, object: ObjectRef) -> Option<String> {
+        let found = self.referenced(object)?;
+        let (name, first) = match found.definition() {
+            Some(ObjectDefinition::Routines(_)) => {
+                let name = found.routine_name();
+                let inputs = |routine: &RoutineDescriptor| {
+                    routine.inputs().map(|input| input.ty).collect::<Vec<_>>()
+                };
+                let own = inputs(found.routines().first()?);
+                let mut groups = self.routines(None, name).ok()?.into_iter();
+                let first =
+                    groups.find(|group| group.routines().iter().any(|other| inputs(other) == own));
+                let built_in = func::registry().functions(name);
+                let is_free = built_in.iter().all(|function| *function.args != *own);
+                (name, first.filter(|_| is_free || sql_values::types::geometry::has_name(name)))
+            }
+            // A user's type hides a geometric one.
+            Some(ObjectDefinition::Type(_))
+                if sql_values::types::geometry::has_name(&found.name) =>
+            {
+                (found.name.as_str(), self.type_descriptor(None, &found.name).ok()?)
+            }
+            Some(ObjectDefinition::Collation(collation)) => {
+                let name = collation.def.name.as_str();
+                (name, self.collation(None, name).ok()?.and_then(|(_, first)| first))
+            }
+            Some(ObjectDefinition::Type(ty)) => {
+                let first = self.type_descriptor(None, &ty.name()).ok()?;
+                (found.name.as_str(), first.filter(|_| SqlType::from_name(&ty.name()).is_none()))
+            }
+            _ => return Some(self.relation_called(&found)),
+        };
+        Some(match first.is_some_and(|first| first.id == found.id) {
+            true => quoted_identifier(name),
+            false => [&found.schema, name].map(quoted_identifier).join("."),
+        })
+    }
+}
+
+/// As in PostgreSQL, a temporary function is found only by its qualified name.
+fn holds_visible_functions(schema: &str) -> bool {
+    !system::is_temporary_schema(schema) && !system::is_virtual_schema(schema)
+}
+
+impl CatalogView for StatementCatalog<'_> {
+    fn report_work(&self, units: u32) -> SqlResult<()> {
+        // The plan cache may save this work.
+        self.interrupt.map_or(Ok(()), |interrupt| interrupt.spend_on_cache(units))
+    }
+
+    fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let relation =
+            |schema: &str| self.wanted_in(schema, name, Descriptor::is_relation)?.into_relation();
+        Ok(match schema {
+            Some(schema) => relation(schema),
+            None => {
+                let mut skipped = false;
+                self.usable_path(name).find_map(|schema| {
+                    let found = relation(schema);
+                    match found {
+                        // A new object in an earlier schema could shadow it.
+                        Some(_) if skipped => self.is_shadowable.store(true, Ordering::Relaxed),
+                        Some(_) => {}
+                        // The plan cache key covers the session's temporary objects.
+                        None if system::is_temporary_schema(schema) => {}
+                        None => skipped |= !system::is_virtual_schema(schema),
+                    }
+                    found
+                })
+            }
+        })
+    }
+
+    fn type_descriptor(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Descriptor>> {
+        Ok(self.find(schema, name, Descriptor::is_type))
+    }
+
+    fn unscoped(&self, name: &str) -> Option<Descriptor> {
+        let is_known = self.by_name().contains_key(&(NO_SCHEMA, name));
+        let may_exist = is_known || !self.catalog.lacks_overloads(NO_SCHEMA, name);
+        let found = may_exist.then(|| self.in_schema(NO_SCHEMA, name)).flatten();
+        if found.is_none() {
+            let mut absent = self.absent_overloads.lock().unwrap_or_else(PoisonError::into_inner);
+            absent.insert((NO_SCHEMA.to_owned(), name.to_owned()));
+        }
+        found
+    }
+
+    fn search_object(&self, ty: SqlType, schema: Option<&str>, name: &str) -> Option<Descriptor> {
+        let name = text_search::descriptor_name(ty, name);
+        let found = |schema: &str| self.in_schema(schema, &name).filter(|it| it.name == name);
+        if let Some(schema) = schema {
+            return found(schema);
+        }
+        self.usable_path(&name).filter(|it| holds_visible_functions(it)).find_map(|schema| {
+            let found = found(schema);
+            // An object created here later would hide those in later schemas.
+            self.is_shadowable.fetch_or(found.is_none(), Ordering::Relaxed);
+            found
+        })
+    }
+
+    fn collation_descriptor(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+    ) -> SqlResult<Option<Descriptor>> {
+        Ok(self.find(schema, &collation_name(name), |found| found.collation().is_some()))
+    }
+
+    fn extension(
+        &self,
+        schema: Option<&str>,
+        extension: Extension,
+    ) -> SqlResult<Option<Descriptor>> {
+        Ok(self.find(schema, &descriptor_name(extension), |found| installed_by(found).is_some()))
+    }
+
+    fn installed(&self, extension: Extension) -> SqlResult<Option<Descriptor>> {
+        let known = self.catalog.known().find(|known| installed_by(known) == Some(extension));
+        let found = self.extension(known.map(|known| known.schema.as_str()), extension)?;
+        // Try the search path before loading everything.
+        let is_settled = self.missing.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        if found.is_none() && is_settled {
+            self.miss(Missing::Whole);
+        }
+        Ok(found)
+    }
+
+    fn has_routines(&self, schema: Option<&str>, name: &str) -> bool {
+        let name = group_name(name);
+        match schema {
+            None if self.catalog.overloads_built_in(&name) => {
+                !self.overloads_on_path(&name).is_empty()
+            }
+            _ => self.find(schema, &name, Descriptor::is_routine_group).is_some(),
+        }
+    }
+
+    fn schemas_before_built_ins(&self) -> Vec<&str> {
+        let path = self.identity.search_path.iter().map(String::as_str);
+        path.take_while(|it| *it != "pg_catalog").filter(|it| holds_visible_functions(it)).collect()
+    }
+
+    fn routines(&self, schema: Option<&str>, name: &str) -> SqlResult<Vec<Descriptor>> {
+        let name = group_name(name);
+        if let Some(schema) = schema {
+            return Ok(self.in_schema(schema, &name).into_iter().collect());
+        }
+        if self.catalog.overloads_built_in(&name) {
+            return Ok(self.overloads_on_path(&name));
+        }
+        let mut found = Vec::new();
+        for schema in self.usable_path(&name).filter(|schema| holds_visible_functions(schema)) {
+            match self.in_schema(schema, &name) {
+                Some(group) => found.push(group),
+                // A function created here later could change the resolution.
+                None => self.is_shadowable.store(true, Ordering::Relaxed),
+            }
+        }
+        Ok(found)
+    }
+
+    fn descriptor_by_id(&self, id: TableId) -> SqlResult<Option<Descriptor>> {
+        if let Some(table) = self.identity.version.table_by_id(id) {
+            return Ok(Some(table.into()));
+        }
+        let found = self.catalog.known_by_id(id).cloned();
+        if found.is_none() || self.catalog.must_acquire(id) {
+            self.miss(Missing::Id(id));
+        }
+        Ok(found.inspect(|table| table.types.hold()))
+    }
+
+    fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
+        if system::is_virtual_schema(schema) {
+            let tables = self.identity.version.tables(schema);
+            return Ok(tables.into_iter().map(Descriptor::from).collect());
+        }
+        self.miss(Missing::Whole);
+        let tables = self.by_name().values().filter(|table| table.schema == schema);
+        Ok(tables.map(|table| Descriptor::clone(table)).collect())
+    }
+
+    fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Descriptor>> {
+        if system::is_virtual_schema(schema) {
+            return Ok(self.identity.version.table(schema, name).map(Descriptor::from));
+        }
+        let by_index = self.by_index.get_or_init(|| {
+            let mut all = BTreeMap::new();
+            for table in self.catalog.known() {
+                for index in table.indexes() {
+                    all.insert((table.schema.as_str(), index.name.as_str()), table);
+                }
+            }
+            all
+        });
+        let key = (schema, name);
+        let found =
+            self.by_name().get(&key).or(by_index.get(&key)).map(|table| Descriptor::clone(table));
+        if found.is_none() {
+            self.miss(Missing::Owner((schema.to_owned(), name.to_owned())));
+        }
+        Ok(found)
+    }
+
+    fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Descriptor>> {
+        let by_part = self.by_part.get_or_init(|| {
+            let mut all = BTreeMap::new();
+            for table in self.catalog.known() {
+                for oid in system::part_oids(table) {
+                    all.insert(oid, table);
+                }
+            }
+            all
+        });
+        let found = by_part.get(&oid).map(|table| Descriptor::clone(table));
+        // No stored key leads from such an OID to its descriptor.
+        if found.is_none() && oid >= sql_rows::row::FIRST_USER_TABLE.0 {
+            self.miss(Missing::Whole);
+        }
+        Ok(found)
+    }
+
+    fn statistics(&self, table: &TableDescriptor) -> Option<Arc<TableStatistics>> {
+        if !sql_schema::statistics::has_rows(table) {
+            return None;
+        }
+        let mut used = self.statistics.lock().unwrap_or_else(PoisonError::into_inner);
+        used.entry(table.id).or_insert_with(|| self.catalog.statistics.of(table)).1.clone()
+    }
+
+    fn applied_policies(
+        &self,
+        table: &Arc<TableDescriptor>,
+        access: TableAccess,
+    ) -> Option<AppliedPolicies> {
+        if let Some(decisions) = self.policies
+            && (table.row_security.is_enabled || decisions.is_historical)
+        {
+            if let Some(made) = decisions.made.get(&access) {
+                return made.clone();
+            }
+            decisions.wanted.lock().unwrap_or_else(PoisonError::into_inner).insert(access);
+        }
+        AppliedPolicies::undecided(table, access)
+    }
+
+    fn statistics_used(&self) -> Vec<StatisticsStamp> {
+        let used = self.statistics.lock().unwrap_or_else(PoisonError::into_inner);
+        used.values().map(|(stamp, _)| *stamp).collect()
+    }
+
+    fn comment(&self, oid: u32, column: u16) -> Option<String> {
+        self.catalog.comment((oid, column)).map(|comment| comment.text.clone())
+    }
+
+    fn comment_in(&self, class: u32, oid: u32, column: u16) -> Option<String> {
+        let comment = self.catalog.comment((oid, column)).filter(|comment| comment.class == class);
+        comment.map(|comment| comment.text.clone())
+    }
+
+    fn comments(&self) -> Vec<(u32, u32, u16, String)> {
+        let all = self.catalog.known_comments();
+        let row = |((oid, column), comment): ((u32, u16), &Comment)| {
+            let is_whole = matches!(column, system::KEY_COMMENT | system::LARGE_OBJECT_COMMENT);
+            let column = if is_whole { 0 } else { column };
+            (comment.class, oid, column, comment.text.clone())
+        };
+        all.map(row).collect()
+    }
+
+    fn schemas(&self) -> Vec<(String, u32)> {
+        let made = self.catalog.known_schemas();
+        let is_there =
+            |(name, _): &(&str, u32)| *name != system::PUBLIC || self.catalog.has_public();
+        let all = system::SCHEMAS.iter().copied().filter(is_there).chain(made);
+        all.map(|(name, oid)| (name.to_owned(), oid)).collect()
+    }
+
+    fn search_path(&self) -> Vec<String> {
+        let exists = |schema: &&String| {
+            system::exists(schema) && (*schema != system::PUBLIC || self.catalog.has_public())
+                || self.catalog.known_schemas().any(|(known, _)| known == schema.as_str())
+        };
+        self.usable_path("").filter(exists).cloned().collect()
+    }
+
+    fn database(&self) -> &str {
+        self.identity.database
+    }
+
+    fn database_id(&self) -> DatabaseId {
+        self.catalog.database()
+    }
+
+    fn databases(&self) -> Vec<Database> {
+        let own = Database::new(self.database_id(), self.database());
+        let Some(all) = self.catalog.known_databases() else { return vec![own] };
+        // Use the session's name for the current database.
+        let others = all.iter().filter(|known| known.id == own.id || known.name != own.name);
+        let named = |known: &Database| match known.id == own.id {
+            true => Database { name: own.name.clone(), ..known.clone() },
+            false => known.clone(),
+        };
+        others.map(named).collect()
+    }
+
+    fn postgres_version(&self) -> system::PostgresVersion {
+        self.identity.version
+    }
+
+    fn style(&self) -> TextStyle {
+        self.identity.style
+    }
+
+    fn user(&self) -> &str {
+        self.identity.user
+    }
+
+    fn session_user(&self) -> &str {
+        self.identity.session_user
+    }
+
+    fn roles(&self) -> Option<&Roles> {
+        self.catalog.known_by_id(ROLES)?.roles()
+    }
+
+    fn bootstrap_name(&self) -> &str {
+        self.identity.bootstrap
+    }
+
+    fn display_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
+        let Some(definition) = view.view() else { return Ok(None) };
+        // The stored text is all there is to show of a query that does not bind. That is also the
+        // state while the session has yet to load the objects that it uses.
+        let printed = sql_planner::deparse_view(view, pretty, &for_definitions(self));
+        let text = printed.unwrap_or_else(|_| format!(" {};", definition.query.trim()));
+        Ok(Some(self.with_names(&text)))
+    }
+
+    fn time_zone(&self) -> &str {
+        self.identity.time_zone
+    }
+
+    fn with_names(&self, text: &str) -> String {
+        let text = map_references(text, |object, _| self.object_called(object));
+        let text = map_provided(&text, |provider, label| match provider {
+            Provider::Core => Some(label.to_owned()),
+            Provider::Extension(extension) => self.member_called(Some(extension), label).ok(),
+        });
+        sql_planner::bind::with_object_names(&text, &for_definitions(self))
+    }
+
+    fn shown_expression(&self, text: &str) -> SqlResult<String> {
+        let no_columns = TableDescriptor::new(TableId(0), "", "", RelationKind::Table);
+        Ok(self.printed(&no_columns.into(), text, false).unwrap_or_else(|| self.with_names(text)))
+    }
+
+    fn printed(&self, owner: &Descriptor, text: &str, pretty: bool) -> Option<String> {
+        if let Some(condition) =
+            owner.relation().and_then(|table| table.row_security.condition_of(text))
+        {
+            let printed =
+                sql_planner::bind::deparse_policy(condition, pretty, &for_definitions(self));
+            // Never NULL, which would read as a policy without a condition.
+            return Some(self.with_names(printed.as_ref().unwrap_or(&condition.query)));
+        }
+        let shown = sql_planner::deparse_expression(owner, text, pretty, &for_definitions(self));
+        Some(self.with_names(&shown.ok()?))
+    }
+
+    fn type_named(&self, text: &str) -> SqlResult<SqlType> {
+        match sql_parse::parse_type_or_name(text)? {
+            (ty, None) => Ok(ty),
+            (_, Some(named)) => {
+                let name = &named.name;
+                let found = self.type_descriptor(name.schema.as_deref(), &name.name)?;
+                let ty = found.and_then(|found| found.user_type()).map(UserType::ty);
+                let ty = ty.and_then(|ty| if named.is_array { ty.array() } else { Some(ty) });
+                match ty {
+                    Some(ty) if named.may_be_user_defined() => Ok(ty),
+                    _ => Ok(sql_planner::bind::find_provided_type(self, &named)?.0),
+                }
+            }
+        }
+    }
+}
+
+/// Returns an environment that keeps function calls, for deparsing or inspecting a definition.
+pub fn for_definitions(catalog: &dyn CatalogView) -> Environment<'_> {
+    let functions = sql_functions::registry();
+    Environment { catalog, functions, parameters: &[], arguments: None, keeps_calls: true }
+}
