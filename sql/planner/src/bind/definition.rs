@@ -387,7 +387,7 @@ impl Origin {
         Expr::Const(Datum::Text(text), SqlType::Unknown)
     }
 
-    /// Records the type of a constant that [`Binder::string`] returned.
+    /// Records the type of a constant that [`Self::string`] returned.
     pub(crate) fn record_constant(&mut self, text: &Arc<str>, ty: SqlType) {
         if let Some(recorder) = &mut self.recorder
             && let Some((_, position)) = recorder.strings.get(&text.as_ptr().addr())
