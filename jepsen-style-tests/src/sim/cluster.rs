@@ -147,7 +147,8 @@ impl Cluster {
         let start = Instant::now();
         let founders = growth.as_ref().map_or(&NODES[..], |growth| growth.founders);
         let mut hosts = Vec::new();
-        for id in ALL {
+        let size = growth.as_ref().and_then(|growth| growth.size).unwrap_or(ALL.len() as u64);
+        for id in (1..=size).map(NodeId) {
             let disk = SimDisk::new();
             let engine = SimEngine::open(disk.clone()).expect("an empty disk opens");
             let ident = StoreIdent::first(CLUSTER_ID, id).at_version(version);
@@ -196,10 +197,15 @@ impl Cluster {
             snapshots: Cell::default(),
             injected: RefCell::default(),
         };
-        for id in ALL {
+        for id in cluster.ids() {
             cluster.restart(id);
         }
         cluster
+    }
+
+    /// Lists all nodes, running or not.
+    pub fn ids(&self) -> Vec<NodeId> {
+        self.hosts.borrow().iter().map(|host| host.id).collect()
     }
 
     /// Returns the node's current process.
@@ -449,7 +455,7 @@ impl Cluster {
 
     /// Stops all nodes and collects their panics and failures.
     pub async fn stop(&self) {
-        for id in ALL {
+        for id in self.ids() {
             if let Some((life, _)) = self.take_incarnation(id) {
                 self.record_failures(id, &life);
                 life.scope.crash();
@@ -552,7 +558,10 @@ fn live(
         store,
         txn: settings::txn_config(seed),
         garbage: settings::garbage_config(seed),
-        members: ALL.to_vec(),
+        members: growth
+            .filter(|growth| growth.size.is_some())
+            .map_or(&ALL[..], |growth| growth.founders)
+            .to_vec(),
         own: NodeReport {
             identity: host.id.0,
             locality: growth.map(|growth| growth.locality(host.id)).unwrap_or_default(),

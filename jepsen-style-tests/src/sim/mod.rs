@@ -50,6 +50,7 @@ mod night;
 mod recovery;
 mod replicas;
 pub mod restore;
+pub mod scale;
 mod schedules;
 pub mod schema;
 mod seed;

@@ -262,6 +262,8 @@ pub struct Growth {
     pub(super) lost_at: Option<Duration>,
     /// Snapshots are sent at a thousand bytes a second.
     pub has_slow_snapshots: bool,
+    /// The number of nodes, if they are not [`ALL`]. Each then starts knowing only the founders.
+    pub(super) size: Option<u64>,
 }
 
 /// How the cluster of this seed grows.
@@ -275,10 +277,23 @@ pub fn growth_of(seed: u64) -> Growth {
     let founders = if rng.below(2) == 0 { &NODES[..1] } else { &NODES[..] };
     let lost_at = rng.duration_between(Duration::from_secs(15), Duration::from_secs(40));
     let lost_at = (rng.below(2) == 0).then_some(lost_at);
-    Growth { policy, has_zones: rng.below(2) == 0, founders, lost_at, has_slow_snapshots: false }
+    let has_zones = rng.below(2) == 0;
+    Growth { policy, has_zones, founders, lost_at, has_slow_snapshots: false, size: None }
 }
 
 impl Growth {
+    /// Describes a cluster of `size` nodes with the default placement policy.
+    pub(super) fn of_size(size: u64) -> Growth {
+        Growth {
+            policy: Policy::default(),
+            has_zones: false,
+            founders: if size < 3 { &NODES[..1] } else { &NODES[..] },
+            lost_at: None,
+            has_slow_snapshots: false,
+            size: Some(size),
+        }
+    }
+
     /// Returns the node's locality.
     pub(super) fn locality(&self, node: NodeId) -> String {
         if self.has_zones { format!("region=r,zone=z{}", node.0 % 3) } else { String::new() }

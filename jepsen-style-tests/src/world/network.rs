@@ -55,6 +55,17 @@ pub struct NetworkStats {
     pub duplicated: u64,
 }
 
+/// What one node has exchanged with the others.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic {
+    /// Messages sent or received, including keepalives.
+    pub messages: u64,
+    /// The size of their bodies.
+    pub bytes: u64,
+    /// Requests sent.
+    pub calls: u64,
+}
+
 /// The network of one simulated cluster.
 pub struct SimNetwork {
     rng: Arc<dyn Rng>,
@@ -75,6 +86,7 @@ pub(super) struct State {
     nodes: BTreeMap<NodeId, Arc<Endpoint>>,
     calls: BTreeMap<u64, PendingCall>,
     stats: NetworkStats,
+    traffic: BTreeMap<NodeId, Traffic>,
     /// See [`SimNetwork::keep_clocks_apart`].
     keeps_clocks_apart: bool,
 }
@@ -175,6 +187,11 @@ impl SimNetwork {
     /// Counters.
     pub fn stats(&self) -> NetworkStats {
         self.state().stats
+    }
+
+    /// Returns the traffic of all of a node's incarnations.
+    pub fn traffic(&self, node: NodeId) -> Traffic {
+        self.state().traffic.get(&node).copied().unwrap_or_default()
     }
 
     /// Sends Raft messages from a node incarnation.
@@ -321,6 +338,13 @@ impl SimNetwork {
         let (from, to) = (packet.from, packet.to);
         if from == to {
             return self.enqueue(state, Instant::now(), packet);
+        }
+        let (bytes, is_call) = (packet.bytes() as u64, matches!(packet.body, Body::Request { .. }));
+        for node in [from, to] {
+            let traffic = state.traffic.entry(node).or_default();
+            traffic.messages += 1;
+            traffic.bytes += bytes;
+            traffic.calls += u64::from(is_call && node == from);
         }
         let link = state.link(from, to);
         if link.cut {

@@ -51,7 +51,12 @@ pub(super) enum Body {
 impl Packet {
     /// Returns whether the body exceeds [`MAX_MESSAGE_BYTES`].
     pub(super) fn is_too_large(&self) -> bool {
-        let bytes = match &self.body {
+        self.bytes() > MAX_MESSAGE_BYTES
+    }
+
+    /// Returns the size of the encoded body.
+    pub(super) fn bytes(&self) -> usize {
+        match &self.body {
             Body::Raft(message) => message.encoded_len(),
             Body::Request { request, .. } => request.encoded_len(),
             Body::Answer { result: Ok(response), .. } => response.encoded_len(),
@@ -59,8 +64,7 @@ impl Packet {
             | Body::Alive { .. }
             | Body::Dial
             | Body::Refused => 0,
-        };
-        bytes > MAX_MESSAGE_BYTES
+        }
     }
 
     /// Formats the message's trace line.

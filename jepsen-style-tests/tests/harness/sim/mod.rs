@@ -9,6 +9,7 @@ mod costs;
 mod moves;
 mod read_only;
 mod restore;
+mod scale;
 mod upgrade;
 
 use std::cell::RefCell;
