@@ -120,11 +120,19 @@ async fn commit(client: &mut WireClient, text: &str) -> anyhow::Result<()> {
 impl Bench {
     /// Starts `size` nodes with about ten replicas each, and waits until every node has some.
     pub async fn start(size: u64) -> anyhow::Result<Bench> {
+        Bench::start_without(size, None).await
+    }
+
+    /// As [`Bench::start`], but the `absent` node joins only at [`Cluster::restart`].
+    pub async fn start_without(size: u64, absent: Option<NodeId>) -> anyhow::Result<Bench> {
         ensure!(SIZES.contains(&size), "expected 1 to 100 nodes");
         let is_plain =
             |seed: &u64| settings::is_long(*seed) && settings::preemptions_per_mille(*seed) == 0;
         let seed = (0..1_000).find(is_plain).context("no seed has production settings")?;
         let cluster = Cluster::start_with(seed, None, None, Some(Growth::of_size(size))).await;
+        if let Some(id) = absent {
+            cluster.crash(id).await;
+        }
         // The seed would make some disks slow.
         cluster.ids().into_iter().for_each(|id| cluster.disk(id).set_latency(None));
         let ranges = size.max(2);
@@ -197,7 +205,8 @@ impl Bench {
             commit(&mut client, &self.statements(operation)).await?;
             anyhow::Ok(client)
         };
-        let clients = try_join_all(self.cluster.ids().into_iter().map(warm_up)).await?;
+        let running = self.cluster.ids().into_iter().filter(|id| self.cluster.is_running(*id));
+        let clients = try_join_all(running.map(warm_up)).await?;
         sleep(CLEANUP).await;
         let (transactions, start) = (u64::from(each) * clients.len() as u64, Instant::now());
         let run = |mut client: WireClient| async move {
