@@ -8,8 +8,10 @@ mod connection;
 mod kv;
 mod oltp;
 mod options;
+mod processes;
 mod query;
 mod random;
+mod scale;
 mod search;
 mod split;
 mod suite;
@@ -39,6 +41,7 @@ pub(crate) fn run(runtime: &Runtime, workload: Workload) -> anyhow::Result<ExitC
             }
         }
         Action::Run(run) => runtime.block_on(measure(&run))?,
+        Action::Scale(options) => runtime.block_on(Box::pin(scale::run(&options, load)))?,
     }
     Ok(ExitCode::SUCCESS)
 }

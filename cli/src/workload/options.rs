@@ -14,6 +14,36 @@ pub(super) enum Action {
     Init(Init),
     /// Run a loaded workload and report its throughput and latency.
     Run(Run),
+    /// Start clusters of several sizes on this machine, and report how their capacity grows.
+    Scale(Scale),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Scale {
+    /// The cluster sizes. Capacity is relative to the first.
+    #[arg(long, default_value = "1,3,6,12", value_delimiter = ',', value_parser = value_parser!(u32).range(1..=24))]
+    pub sizes: Vec<u32>,
+    /// The size of the data for each node, as for the workload oltp.
+    #[arg(long, default_value_t = 0.5, value_parser = scale)]
+    pub scale: f64,
+    /// Split each table of at least 1,000 rows into this many ranges.
+    #[arg(long, default_value_t = 46, value_parser = value_parser!(u64).range(1..=100_000))]
+    pub split: u64,
+    /// Transactions per second that each node's clients start.
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub rate: u32,
+    /// Seconds of load before each measurement, in which leases and replicas can move.
+    #[arg(long, default_value_t = 60)]
+    pub warm_up: u32,
+    /// Seconds of each measurement.
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..))]
+    pub seconds: u32,
+    /// Use two loopback ports for each node, from this one on. [default: free ports]
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..=65_000))]
+    pub first_port: Option<u16>,
+    /// Print the report as JSON.
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]

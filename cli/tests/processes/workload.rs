@@ -74,3 +74,15 @@ fn a_bulk_load_receives_the_rows_that_its_preparation_exported() {
     workload(&node, "run bulk --queries copy-among").unwrap();
     assert_eq!(node.sql("SELECT count(*) FROM workload_bulk.t"), "10000\n");
 }
+
+#[test]
+fn scale_relates_each_size_to_the_first() {
+    let line = "workload scale --sizes 1,2 --scale 0.01 --split 2 --warm-up 0 --seconds 1 --json";
+    let output = run(&line.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let figure = |row: usize, name: &str| report["results"][row][name].as_f64().unwrap();
+    assert_eq!(report["results"][7]["workload"], "serial-insert");
+    let expected = figure(4, "busiest_cpu_us") / figure(5, "busiest_cpu_us");
+    assert!((figure(5, "capacity") - expected).abs() < 1e-6, "{report}");
+}

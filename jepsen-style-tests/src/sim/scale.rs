@@ -145,7 +145,8 @@ impl Bench {
             let fill = format!("INSERT INTO {table} SELECT n, 0 FROM generate_series(1, {rows}) n");
             commit(&mut client, &fill).await?;
             for key in (0..ranges).map(|range| range * ROWS + 1) {
-                commit(&mut client, &format!("ALTER TABLE {table} SPLIT AT VALUES ({key})")).await?;
+                commit(&mut client, &format!("ALTER TABLE {table} SPLIT AT VALUES ({key})"))
+                    .await?;
             }
         }
         commit(&mut client, "CREATE TABLE history (account int, delta int)").await?;

@@ -38,7 +38,7 @@ mod time;
 mod transport;
 
 pub use link::LinkProfile;
-pub use network::{NetworkStats, Traffic, SimNetwork, TraceSink};
+pub use network::{NetworkStats, SimNetwork, TraceSink, Traffic};
 pub use rng::sim_rng;
 pub use tasks::SimScope;
 pub use time::{RATE_TRUE_PPM, SimTime};
