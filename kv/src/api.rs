@@ -398,6 +398,14 @@ pub trait Ranges: Send + Sync {
         false
     }
 
+    /// Returns the range of the local replica that holds `key`.
+    fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>>;
+    /// Like [`Ranges::propose`] for distinct ranges whose only replicas are here. All parts take
+    /// effect or none does (J1 of `core::joint`). A refusal may be temporary.
+    fn propose_jointly(
+        &self,
+        parts: Vec<JointPart>,
+    ) -> BoxFuture<'static, Result<(), ProposeError>>;
     /// Reports a failed read. The store repairs a damaged block, and stops on any other error.
     fn damaged(&self, error: &EngineError);
     /// Replicates a batch evaluated under `eval`. Its highest timestamp, `write_ts`, must be at
@@ -411,6 +419,18 @@ pub trait Ranges: Send + Sync {
         write_ts: Timestamp,
         callbacks: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>>;
+}
+
+/// One range's arguments to [`Ranges::propose_jointly`].
+pub struct JointPart {
+    /// The evaluation.
+    pub eval: Eval,
+    /// Its changes.
+    pub batch: WriteBatch,
+    /// Their highest timestamp.
+    pub write_ts: Timestamp,
+    /// Receives this part's outcome.
+    pub callbacks: Box<dyn ProposalCallbacks>,
 }
 
 /// A node whose disk is full, or nearly.

@@ -227,6 +227,12 @@ mutants! {
     UnknownTakenForFailed "unknown-taken-for-failed" Keys 30;
     /// A one-phase commit leaves no evidence of its outcome (breaks I1 of `command::query_txn`).
     OnePhaseForgotten "one-phase-forgotten" Keys 60;
+    /// A joint proposal appends only some parts (breaks J1 of `core::joint`). Seeds have several
+    /// nodes, so a test in `store::replication` covers this.
+    JointPartsUnchecked "joint-parts-unchecked" Nowhere 0;
+    /// A joint commit's ranges write at different timestamps (breaks J1 of `server::joint`). Seeds
+    /// have several nodes, so a test in `coordinator::commits` covers this.
+    JointTimestampsDiffer "joint-timestamps-differ" Nowhere 0;
     /// A push treats a committed transaction as aborted (breaks I1 of `command::push_txn`).
     CommittedTakenForAborted "committed-taken-for-aborted" Keys 10;
     /// A heartbeat creates a record after that is forbidden (breaks I1 of `server::records`).

@@ -61,6 +61,7 @@ gates! {
     DamageRepair = 3, "store checks and the repair of damaged replicas";
     BackupSettings = 3, "cluster settings and schedules in backups";
     ReaderPush = 3, "reads that pass an open transaction's writes";
+    JointCommit = 3, "one-phase commits over several ranges";
     Revocation = 3, "single-use tokens and revoked credentials";
     StatisticsObjects = 3, "extended statistics";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";

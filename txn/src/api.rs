@@ -210,6 +210,10 @@ pub struct BatchRequest {
     /// intents (`server::pass`). Requires `Gate::ReaderPush`.
     #[prost(bool, tag = "10")]
     pub may_pass: bool,
+    /// A one-phase commit whose keys are on several ranges (`server::joint`), addressed to the
+    /// anchor. `TooLarge` declines it. Requires `Gate::JointCommit`.
+    #[prost(bool, tag = "420")]
+    pub is_joint: bool,
 }
 
 /// A position in a key's lock queue. Best effort: it does not survive a lease change.

@@ -31,6 +31,7 @@
 
 mod closed_ts;
 mod fortification;
+mod joint;
 mod leases;
 mod members;
 mod merges;
@@ -88,6 +89,8 @@ pub enum Input {
     Raft(Vec<RaftMessage>, Option<Reservation>),
     /// A command to replicate, if this replica leads.
     Propose(Box<Proposal>),
+    /// Batches of distinct ranges, to append together or not at all.
+    ProposeJointly(Vec<Proposal>),
     /// A unit of time has passed.
     Tick,
 }
@@ -480,6 +483,7 @@ impl Core {
                 }
                 self.propose(now, *proposal);
             }
+            Input::ProposeJointly(parts) => self.propose_jointly(now, parts)?,
             Input::Tick => {
                 self.ticks += 1;
                 self.tick(now);

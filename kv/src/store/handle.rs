@@ -1,5 +1,7 @@
 //! The store handle: admission and proposals for the transaction server, and node administration.
 
+mod joint;
+
 use std::ops::{Deref, Range};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -11,7 +13,7 @@ use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::api::{
-    Access, DiskShortage, DiskStatus, Eval, HeldRange, ProposalCallbacks, ProposeError,
+    Access, DiskShortage, DiskStatus, Eval, HeldRange, JointPart, ProposalCallbacks, ProposeError,
     RangeSnapshot, Ranges, Urgency, WriteBatch,
 };
 use crate::clock::{Clock, Timestamp};
@@ -742,6 +744,36 @@ impl StoreHandle {
     }
 }
 
+/// Builds the command for an evaluated batch, or the reason to refuse it.
+fn batch_command(
+    eval: &Eval,
+    batch: WriteBatch,
+    write_ts: Timestamp,
+) -> Result<Command, RangeErrorReason> {
+    // A key that no engine takes would stop every replica: it must not get into the log.
+    let too_long = batch.ops.iter().any(|op| {
+        keys::engine_key_len_max(op.key.len(), op.suffix.len()) > crate::engine::MAX_KEY_LEN
+    });
+    // The next lease may have served reads from the expiration on, and followers may have
+    // served them below the minimum write timestamp. A write must invalidate neither.
+    let too_late = write_ts >= eval.lease.expiration_ts();
+    let too_early = write_ts < eval.min_write_ts();
+    // An evaluation that declared no write does not hold back the closed timestamp.
+    let is_read = eval.min_write_ts() == Timestamp::ZERO;
+    let command = Command {
+        lease_sequence: eval.lease.sequence,
+        write_ts: write_ts.raw(),
+        kind: Some(CommandKind::Batch(batch.into())),
+        ..Command::default()
+    };
+    match (too_long || is_read, too_late, too_early) {
+        (true, ..) => Err(RangeErrorReason::Invalid),
+        (_, true, _) => Err(RangeErrorReason::NotLeaseHolder),
+        (.., true) => Err(RangeErrorReason::Unavailable),
+        _ => Ok(command),
+    }
+}
+
 /// Wakes the consensus loop on drop if inputs remain queued.
 struct WakeGuard<'h>(&'h StoreHandle);
 
@@ -846,6 +878,18 @@ impl Ranges for StoreHandle {
         self.engine.is_congested()
     }
 
+    fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>> {
+        self.shared.table().covering(key).map(|replica| replica.descriptor.clone())
+    }
+
+    fn propose_jointly(
+        &self,
+        parts: Vec<JointPart>,
+    ) -> BoxFuture<'static, Result<(), ProposeError>> {
+        let handle = self.clone();
+        Box::pin(async move { handle.replicate_jointly(parts).await })
+    }
+
     fn damaged(&self, error: &EngineError) {
         self.shared.read_failed(error);
     }
@@ -859,37 +903,13 @@ impl Ranges for StoreHandle {
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         let range = eval.descriptor.id();
         let handle = self.clone();
-        // A key that no engine takes would stop every replica: it must not get into the log.
-        let too_long = batch.ops.iter().any(|op| {
-            keys::engine_key_len_max(op.key.len(), op.suffix.len()) > crate::engine::MAX_KEY_LEN
-        });
-        // The next lease may have served reads from the expiration on, and followers may have
-        // served them below the minimum write timestamp. A write must invalidate neither.
-        let too_late = write_ts >= eval.lease.expiration_ts();
-        let too_early = write_ts < eval.min_write_ts();
-        // An evaluation that declared no write does not hold back the closed timestamp.
-        let is_read = eval.min_write_ts() == Timestamp::ZERO;
-        let command = Command {
-            lease_sequence: eval.lease.sequence,
-            write_ts: write_ts.raw(),
-            kind: Some(CommandKind::Batch(batch.into())),
-            ..Command::default()
-        };
+        let command = batch_command(&eval, batch, write_ts);
         let slot = Some(eval.slot);
         Box::pin(async move {
-            if too_late || too_long || too_early || is_read {
+            let command = command.map_err(|reason| {
                 let published = handle.shared.published(range);
-                let reason = match (too_long || is_read, too_late) {
-                    (true, _) => RangeErrorReason::Invalid,
-                    (false, true) => RangeErrorReason::NotLeaseHolder,
-                    (false, false) => RangeErrorReason::Unavailable,
-                };
-                return Err(ProposeError::Rejected(handle.refuse(
-                    range,
-                    published.as_deref(),
-                    reason,
-                )));
-            }
+                ProposeError::Rejected(handle.refuse(range, published.as_deref(), reason))
+            })?;
             let write = WriteId::of(range, &command);
             handle.env.observe(|| Event::Proposed(write));
             let result = handle.replicate(range, command, slot, Some(callbacks)).await;

@@ -51,6 +51,8 @@ struct Request {
     shards: ShardSet,
     /// Earlier conflicting requests that are still there.
     blockers: AtomicUsize,
+    /// The number of its guards.
+    guards: AtomicUsize,
     wake: Mutex<Option<oneshot::Sender<()>>>,
 }
 
@@ -116,6 +118,7 @@ impl Latches {
             spans: Footprint::of(spans),
             shards: shards.fold(ShardSet::default(), ShardSet::union),
             blockers: AtomicUsize::new(0),
+            guards: AtomicUsize::new(1),
             wake: Mutex::default(),
         });
         // Hold all shard locks until the request has entered every shard. Otherwise two requests
@@ -139,8 +142,19 @@ impl Latches {
     }
 }
 
+impl LatchGuard {
+    /// Returns another guard. The latches are released with the last one.
+    pub(crate) fn share(&self) -> LatchGuard {
+        self.request.guards.fetch_add(1, Ordering::Relaxed);
+        LatchGuard { latches: self.latches.clone(), request: self.request.clone() }
+    }
+}
+
 impl Drop for LatchGuard {
     fn drop(&mut self) {
+        if self.request.guards.fetch_sub(1, Ordering::AcqRel) > 1 {
+            return;
+        }
         for shard in self.request.shards.numbers() {
             let mut requests = self.latches.0.numbered(shard);
             let at = requests.iter().position(|request| Arc::ptr_eq(request, &self.request));

@@ -1,7 +1,9 @@
 //! The commit protocols.
 //!
 //! A transaction without writes has nothing to commit. One confined to a single range commits in
-//! one batch and one replicated command (one-phase commit). Otherwise the coordinator writes
+//! one batch and one replicated command (one-phase commit). On a single node, so does one over
+//! several ranges, with a command for each (`server::joint`). Otherwise
+//! the coordinator writes
 //! intents on each range and a record at the anchor. With few buffered writes it sends both
 //! together (parallel commit, [`super::parallel_commit`]). With many, the record follows the
 //! intents and is the commit point (two-phase commit). Span deletions have no intents and require a
@@ -69,6 +71,7 @@ use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
+use kv::version::Gate;
 
 use super::cleanup::{Outcome, Unresolved, commit_resolving};
 use super::deadline::CommitDeadline;
@@ -189,10 +192,18 @@ impl Txn {
         let (mut is_renewed, mut waits) = (false, 0);
         while moves <= config.max_refreshes {
             // Look the range up on every attempt, because it may have split since the last one.
-            let range = self.sender.lookup(first, deadline).await.map_err(TxnError::from_send)?;
+            let mut range =
+                self.sender.lookup(first, deadline).await.map_err(TxnError::from_send)?;
             let mut erased = self.erased.iter();
-            if !range.contains_key(last) || !erased.all(|s| range.contains_span(&s.start, &s.end)) {
-                return Ok(None);
+            let is_joint =
+                !range.contains_key(last) || !erased.all(|s| range.contains_span(&s.start, &s.end));
+            if is_joint {
+                let is_allowed = self.version().is_active(Gate::JointCommit);
+                if !is_allowed || !self.erased.is_empty() || !self.is_on_single_node() {
+                    return Ok(None);
+                }
+                let found = self.sender.lookup(&self.state.meta.anchor, deadline).await;
+                range = found.map_err(TxnError::from_send)?;
             }
             let before = self.sender.env.clock.monotonic();
             self.refresh_reads(self.state.write_ts(), deadline).await?;
@@ -200,7 +211,7 @@ impl Txn {
                 break;
             }
             self.commit.check_deadline(self.state.write_ts())?;
-            match self.one_phase(range, keys, &mut wait, deadline).await? {
+            match self.one_phase((range, is_joint), keys, &mut wait, deadline).await? {
                 Attempt::Committed(ts) => return Ok(Some(ts)),
                 Attempt::MoveTo(ts) => {
                     moves += 1;
@@ -245,7 +256,7 @@ impl Txn {
 
     async fn one_phase(
         &mut self,
-        range: RangeDescriptor,
+        (range, is_joint): (RangeDescriptor, bool),
         keys: &BTreeSet<Bytes>,
         wait: &mut LockWait,
         deadline: Duration,
@@ -259,7 +270,8 @@ impl Txn {
         let is_unrecorded = self.heartbeater.is_none();
         let end = EndTxn { one_phase: true, is_unrecorded, ..self.end_txn((locked, Vec::new())) };
         requests.push(request(RequestKind::EndTxn(end)));
-        let batch = wait.complete(self.state.batch(requests), self.wait_budget(wait)?);
+        let batch = BatchRequest { is_joint, ..self.state.batch(requests) };
+        let batch = wait.complete(batch, self.wait_budget(wait)?);
         self.phase = Phase::Committing;
         // Not repeatable: after a lease change, a second delivery could be refused although the
         // first committed (M3).

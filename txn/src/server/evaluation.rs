@@ -175,6 +175,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) read_ts: Timestamp,
     pub(super) write_ts: Timestamp,
     pub(super) one_phase: bool,
+    /// This evaluation, and not an earlier delivery, committed in one phase.
+    pub(super) has_committed: bool,
     /// Intents of this batch, not yet in `batch`.
     pub(super) intents: BTreeMap<Bytes, Intent>,
     /// The stored lengths of the intents that they replace.
@@ -223,6 +225,7 @@ impl<'a> Evaluation<'a> {
             read_ts,
             write_ts,
             one_phase: plan.one_phase,
+            has_committed: false,
             intents: BTreeMap::new(),
             replaced_intents: BTreeMap::new(),
             versions: BTreeMap::new(),

@@ -46,6 +46,7 @@ mod finished;
 mod follower_read;
 mod garbage;
 mod intents;
+mod joint;
 mod markers;
 mod observed;
 mod pass;
@@ -179,6 +180,8 @@ struct Attempt {
     asks_again: bool,
     /// Keys newly locked by this batch.
     locked: BTreeSet<Bytes>,
+    /// The range on which a joint commit stopped, and the end of its keys there.
+    stopped_at: Option<(RangeId, Bytes)>,
 }
 
 impl Server {
@@ -425,6 +428,7 @@ impl ServerState {
             deadline: self.env.clock.monotonic() + max_wait.map_or(MAX_WAIT, |w| w.min(MAX_WAIT)),
             asks_again: max_wait.is_some(),
             locked: BTreeSet::new(),
+            stopped_at: None,
         };
         if let Some(changes) = watch::waiting_request(request) {
             return Box::pin(watch::long_poll(self, range, request, changes)).await;
@@ -487,7 +491,12 @@ impl ServerState {
             let (part, its_plan) = near.as_ref().map_or((request, plan), |near| (&near.0, &near.1));
             let guards = self.latch(its_plan).await?;
             self.env.preemption().await;
-            let evaluated = self.evaluate(range, part, its_plan, attempt, guards).await?;
+            let evaluated = match request.is_joint {
+                true => {
+                    Box::pin(self.evaluate_jointly((request, txn, plan), attempt, guards)).await
+                }
+                false => self.evaluate(range, part, its_plan, attempt, guards).await?,
+            };
             // The latched part of the span did not fill the scan, so evaluate again with all of it
             // latched.
             if near.is_some() && !bounded_scan::suffices(&evaluated) {
@@ -503,9 +512,10 @@ impl ServerState {
                 }
                 Err(stop) => stop,
             };
+            let (at, end) = attempt.stopped_at.take().unwrap_or_else(|| (range, plan.end.clone()));
             let stop = match stop {
                 Stop::Conflict(conflict) => {
-                    match Box::pin(self.wait(range, (txn, &plan.end), conflict, attempt)).await {
+                    match Box::pin(self.wait(at, (txn, &end), conflict, attempt)).await {
                         Ok(()) => continue,
                         Err(WaitError::Stop(stop)) => stop,
                         Err(WaitError::Refused(refusal)) => return Err(refusal),
@@ -540,7 +550,7 @@ impl ServerState {
                     self.ranges.damaged(&error);
                     return Err(RangeError::from(&error));
                 }
-                Stop::UnreadLocks => Box::pin(self.read_locks(range)).await?,
+                Stop::UnreadLocks => Box::pin(self.read_locks(at)).await?,
                 Stop::Conflict(_) => unreachable!("waited for above"),
             }
         }

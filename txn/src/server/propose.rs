@@ -106,6 +106,20 @@ impl ServerState {
         effects: Vec<Effect>,
         guards: Vec<LatchGuard>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
+        let callbacks = self.callbacks(range, &eval, &batch, urgency, effects, guards);
+        self.ranges.propose(eval, batch, batch_ts, callbacks)
+    }
+
+    /// Invalidates the caches for a batch that is about to be proposed, and returns its callbacks.
+    pub(super) fn callbacks(
+        self: &Arc<Self>,
+        range: RangeId,
+        eval: &Eval,
+        batch: &WriteBatch,
+        urgency: Urgency,
+        effects: Vec<Effect>,
+        guards: Vec<LatchGuard>,
+    ) -> Box<dyn ProposalCallbacks> {
         let is_written = |op: &&BatchOp| {
             op.value.is_some() && [Space::Data as u32, Space::Lock as u32].contains(&op.space)
         };
@@ -153,7 +167,7 @@ impl ServerState {
             has_intents,
             urgency,
         };
-        self.ranges.propose(eval, batch, batch_ts, Box::new(hanging))
+        Box::new(hanging)
     }
 
     /// Applies the in-memory effects of a successful batch.

@@ -16,9 +16,9 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use kv::api::{
-    Access, Eval, HeldRange, MAX_BATCH_BYTES, ProposalCallbacks, ProposalOutcome, ProposeError,
-    RangeEvent, RangeObserver, RangeService, RangeSnapshot, Ranges, ReadSummary, Routing,
-    SendError, Size, WriteBatch,
+    Access, Eval, HeldRange, JointPart, MAX_BATCH_BYTES, ProposalCallbacks, ProposalOutcome,
+    ProposeError, RangeEvent, RangeObserver, RangeService, RangeSnapshot, Ranges, ReadSummary,
+    Routing, SendError, Size, WriteBatch,
 };
 use kv::clock::TimeSource;
 use kv::clock::{Clock, Timestamp};
@@ -651,6 +651,25 @@ impl Ranges for LocalCluster {
         let gc_threshold = gc_threshold.min(self.tracker.close(gc_threshold));
         self.tracker.raise_gc_threshold(gc_threshold);
         async move { Ok(gc_threshold) }.boxed()
+    }
+
+    fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>> {
+        self.second.get().is_none().then(|| Arc::new(self.range_of(key)))
+    }
+
+    fn propose_jointly(
+        &self,
+        parts: Vec<JointPart>,
+    ) -> BoxFuture<'static, Result<(), ProposeError>> {
+        // An injected outcome applies to every part.
+        let mut fates = self.fates.lock().unwrap();
+        if let Some(fate) = fates.first().copied() {
+            (1..parts.len()).for_each(|_| fates.insert(0, fate));
+        }
+        drop(fates);
+        let propose = |it: JointPart| self.propose(it.eval, it.batch, it.write_ts, it.callbacks);
+        let all = futures::future::join_all(parts.into_iter().map(propose).collect::<Vec<_>>());
+        all.map(|results| results.into_iter().collect::<Result<(), _>>()).boxed()
     }
 
     fn damaged(&self, error: &EngineError) {

@@ -511,3 +511,20 @@ async fn damaged_store_metadata_decodes_without_panic() {
         assert!(is_read_with(&key, whole));
     }
 }
+
+#[test]
+fn a_joint_proposal_with_an_uncertain_part_appends_nothing() {
+    for mutant in [None, Some(Mutant::JointPartsUnchecked)] {
+        let (mut store, log, _) = store_with(SimDisk::new(), mutant);
+        elect(&mut store, &log);
+        let parts = [(FIRST_DATA_RANGE, 0), (kv::range::bootstrap::SYSTEM_RANGE, 7)].map(
+            |(range, lease_sequence)| {
+                let kind = Some(CommandKind::Batch(batch(1).into()));
+                let command = Command { lease_sequence, kind, ..Command::default() };
+                Proposal::of_store(range, command, Waiter::new(None).0)
+            },
+        );
+        store.core.step(Timestamp::ZERO, Input::ProposeJointly(parts.into())).unwrap();
+        assert_eq!(turn(&mut store, &log).len(), usize::from(mutant.is_some()));
+    }
+}

@@ -1,5 +1,6 @@
 //! Commits or aborts.
 
+use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
@@ -95,11 +96,7 @@ impl Command for EndTxn {
             evaluation.batch_ts = evaluation.batch_ts.max(evaluation.write_ts);
             return evaluation.finish(&txn.id, committed, &self.resolve);
         }
-        // The gateway lists only the keys that it locked without writing them.
-        let mut keys = self.keys.clone();
-        keys.extend(evaluation.versions.keys().cloned());
-        evaluation.commit_versions()?;
-        evaluation.remove_locks(&keys, &txn.id, evaluation.write_ts);
+        evaluation.commit_in_one_phase(&txn.id, &self.keys)?;
         if found.is_some() {
             // Remove the heartbeat's record. The marker below stops later heartbeats from
             // recreating it.
@@ -109,14 +106,29 @@ impl Command for EndTxn {
         let (anchor, id) = (txn.anchor.clone(), txn.id.clone());
         if !evaluation.server.env.mutation(Mutant::OnePhaseForgotten) {
             let (ts, min_ts) = (evaluation.write_ts, Timestamp::from_raw(txn.min_ts));
-            evaluation.effects.push(Effect::Committed { anchor, id, ts, min_ts });
+            // The marker precedes the release of the locks.
+            evaluation.effects.insert(0, Effect::Committed { anchor, id, ts, min_ts });
         }
-        evaluation.effects.push(Effect::Release { id: txn.id.clone(), keys });
         Ok(answer(committed))
     }
 }
 
 impl Evaluation<'_> {
+    /// Writes the versions, and unlocks them and the `locked` keys, which are not written.
+    pub(in crate::server) fn commit_in_one_phase(
+        &mut self,
+        id: &Bytes,
+        locked: &[Bytes],
+    ) -> Result<(), Stop> {
+        let mut keys = locked.to_vec();
+        keys.extend(self.versions.keys().cloned());
+        self.commit_versions()?;
+        self.remove_locks(&keys, id, self.write_ts);
+        self.effects.push(Effect::Release { id: id.clone(), keys });
+        self.has_committed = true;
+        Ok(())
+    }
+
     fn commit_versions(&mut self) -> Result<(), Stop> {
         let versions = std::mem::take(&mut self.versions);
         self.batch.ops.reserve(2 * versions.len());
