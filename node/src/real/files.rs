@@ -14,8 +14,10 @@ const SMALLEST: usize = 256;
 pub struct FileBudget {
     /// Table files that the storage engine caches.
     pub tables: usize,
-    /// SQL sessions.
+    /// SQL sessions by default.
     pub sessions: usize,
+    /// SQL sessions at most, whatever `max_connections` says.
+    pub sessions_max: usize,
     /// SQL connections without a session: cancel requests, and clients that are being refused.
     pub sql_handshakes: usize,
     /// For each of: RPC handshakes, administrative connections, and HTTP connections.
@@ -54,7 +56,7 @@ impl FileBudget {
         let side_connections = (limit / 64).max(8);
         let rest = limit - reserve - tables - sql_handshakes - 3 * side_connections;
         let sessions = rest.min(Limits::recommended().sessions);
-        FileBudget { tables, sessions, sql_handshakes, side_connections }
+        FileBudget { tables, sessions, sessions_max: rest, sql_handshakes, side_connections }
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kv::env::{Env, TaskScope};
+use sql::cluster_settings::MAX_CONNECTIONS;
 use sql::session::Addresses;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -60,7 +61,7 @@ impl<F: SessionFactory> SqlListener<F> {
         let (work, crowded) = (env.tasks.clone(), Arc::default());
         let db = node.db().clone();
         let acceptor = Acceptor { server: server.clone(), tasks, work, sockets, tls, db, crowded };
-        acceptor.tasks.clone().spawn("sql.listen", Box::pin(acceptor.accept(listener)));
+        acceptor.tasks.clone().spawn("sql.listen", Box::pin(acceptor.accept(listener, files)));
         Ok(SqlListener { server, env, address })
     }
 
@@ -112,8 +113,17 @@ struct Acceptor<F> {
 }
 
 impl<F: SessionFactory> Acceptor<F> {
-    async fn accept(self, listener: TcpListener) {
+    async fn accept(self, listener: TcpListener, files: FileBudget) {
+        let (mut slots, mut sockets) = (files.sessions, files.sessions);
+        let mut follow_setting = || {
+            let setting = MAX_CONNECTIONS.number(&self.db.settings().values()).unwrap_or(0);
+            // A setting below the default does not limit superusers, so logins enforce it.
+            let wanted = (setting as usize).min(files.sessions_max).max(files.sessions);
+            resize(self.server.slots(), &mut slots, wanted);
+            resize(&self.sockets, &mut sockets, wanted);
+        };
         loop {
+            follow_setting();
             let permit = tokio::time::timeout(ACCEPT_PAUSE, self.sockets.clone().acquire_owned());
             let Ok(permit) = permit.await else {
                 self.crowded.notify_waiters();
@@ -130,6 +140,7 @@ impl<F: SessionFactory> Acceptor<F> {
                     tracing::debug!(%peer, "client connected");
                     // A failure only costs latency.
                     let _ = io.set_nodelay(true);
+                    follow_setting();
                     self.greet(io, permit);
                 }
                 Err(error) => {
@@ -181,6 +192,16 @@ impl<F: SessionFactory> Acceptor<F> {
             work.spawn("sql.connection", Box::pin(serve));
         };
         self.tasks.spawn("sql.greet", Box::pin(greet));
+    }
+}
+
+/// Moves a semaphore's `size` towards `wanted`. A later call removes permits that are now in use.
+fn resize(permits: &Semaphore, size: &mut usize, wanted: usize) {
+    if wanted > *size {
+        permits.add_permits(wanted - *size);
+        *size = wanted;
+    } else {
+        *size -= permits.forget_permits(*size - wanted);
     }
 }
 

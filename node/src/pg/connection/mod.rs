@@ -125,6 +125,11 @@ impl<F: SessionFactory> Server<F> {
         self.limits
     }
 
+    /// Returns the ordinary session slots, for a listener that changes their number.
+    pub(crate) fn slots(&self) -> &Semaphore {
+        &self.sessions
+    }
+
     /// How many sessions there are.
     pub fn sessions(&self) -> usize {
         self.cancels.len()

@@ -46,7 +46,7 @@ node_settings! {
     JWT_KEYS = "jwt.keys", Kind::Text, "The issuer's public keys, as a JSON Web Key Set";
     LOG_LEVEL = "log.level", Kind::OneOf(&["off", "error", "warn", "info", "debug", "trace"]),
         "The least severe messages that nodes log";
-    MAX_CONNECTIONS = "max_connections", Kind::Integer(1, 1_000),
+    MAX_CONNECTIONS = "max_connections", Kind::Integer(1, 40_000),
         "Sessions per node beyond which only superusers can connect";
     DEAD_AFTER = "node.dead_after", Kind::Amount(Unit::Seconds, 2),
         "The silence after which a node's replicas are rebuilt elsewhere";
