@@ -15,6 +15,7 @@ const TIME_STEPS = [15, 30, 60, 120, 300, 600, 1200, 1800];
 /** @type {Record<Measure, [title: string, format: import('./format.js').Format, smallestAxis: number]>} */
 const MEASURES = {
   statements: ['Statements per second', compact, 4],
+  requests: ['Requests served per second', compact, 4],
   p99: ['Latency, 99th percentile', latency, 0.0004],
   p50: ['Latency, median', latency, 0.0001],
   commits: ['Commits per second', compact, 4],
@@ -59,12 +60,18 @@ function segments(points, measure, gap) {
   return all;
 }
 
+/**
+ * The points last shown, so that a dead node's lines outlive a change of page.
+ * @type {Map<number, Point[]>}
+ */
+let received = new Map();
+
 /** A grid of charts that share their period and cursor. */
 export class Charts {
   /** The period in seconds. */
   seconds = 300;
   /** @type {Map<number, Point[]>} */
-  #nodes = new Map();
+  #nodes = received;
   /**
    * The pointer's position as a fraction of the time axis.
    * @type {number | null}
@@ -113,6 +120,7 @@ export class Charts {
         ];
       }),
     );
+    received = this.#nodes;
     this.#draw();
   }
 

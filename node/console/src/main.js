@@ -7,6 +7,7 @@ import { nodeName } from './format.js';
 import { logIn } from './login.js';
 import { events } from './pages/events.js';
 import { jobs } from './pages/jobs.js';
+import { roundTrips } from './pages/latency.js';
 import { nodes } from './pages/nodes.js';
 import { overview } from './pages/overview.js';
 import { ranges } from './pages/ranges.js';
@@ -28,6 +29,7 @@ const PAGES = [
     needs: 'monitor',
     about: 'Status and live measurements of each node',
   },
+  { title: 'Latency', open: roundTrips, needs: 'monitor', about: 'Round trips between nodes' },
   {
     title: 'Ranges',
     open: ranges,

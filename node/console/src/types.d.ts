@@ -6,6 +6,7 @@ interface Api {
   viewer: { user: string; superuser: boolean; monitor: boolean; secure: boolean; node: number };
   overview: Overview;
   series: { nodes: { id: number; points: Point[] | null }[] };
+  latency: { nodes: { id: number; to: Record<number, number | null> | null }[] };
   ranges: Gathered & { ranges: RangeRow[]; heat: Heat; problem: string | null };
   statements: Gathered & { statements: Statement[] };
   sessions: Gathered & { sessions: Session[] };
@@ -62,6 +63,7 @@ interface Summary {
 
 type Measure =
   | 'statements'
+  | 'requests'
   | 'p50'
   | 'p99'
   | 'commits'

@@ -63,6 +63,7 @@ export const NODES = {
     numeric('Uptime', ({ summary }) => summary && now() - summary.started, duration),
     numeric('Replicas', ({ summary }) => summary?.replicas),
     numeric('Leases', ({ summary }) => summary?.leases),
+    numeric('Requests/s', ({ summary }) => summary?.latest?.requests),
     numeric('Data', ({ summary }) => summary?.bytes, bytes),
     numeric('CPU', ({ summary }) => summary?.latest?.cpu, percent),
     numeric('Memory', ({ summary }) => summary?.latest?.memory, bytes),

@@ -20,6 +20,7 @@ const FILES: &[(&str, &str)] = embed![
     "main.js",
     "pages/events.js",
     "pages/jobs.js",
+    "pages/latency.js",
     "pages/nodes.js",
     "pages/overview.js",
     "pages/ranges.js",

@@ -14,7 +14,7 @@ use sql::session::overview::{JobInfo, KeyNames};
 use super::{Console, heat_map};
 use crate::real::monitor::cached::Reading;
 use crate::real::monitor::history::HEAT_SECONDS;
-use crate::real::monitor::reports::{RANGES, RangesReport, SERIES, SUMMARY, keep_notable};
+use crate::real::monitor::reports::{LATENCY, RANGES, RangesReport, SERIES, SUMMARY, keep_notable};
 use crate::real::monitor::unix_seconds;
 
 /// A page omits a node that takes longer to answer.
@@ -79,6 +79,12 @@ async fn backups(console: &Console) -> Value {
 pub(super) async fn series(console: &Console, seconds: u64) -> Value {
     let answers = gather(console, SERIES, seconds.to_string().into()).await;
     let nodes = answers.iter().map(|(id, answer)| json!({ "id": id.0, "points": parse(answer) }));
+    json!({ "nodes": Value::from_iter(nodes) })
+}
+
+pub(super) async fn latency(console: &Console) -> Value {
+    let answers = gather(console, LATENCY, Bytes::new()).await;
+    let nodes = answers.iter().map(|(id, answer)| json!({ "id": id.0, "to": parse(answer) }));
     json!({ "nodes": Value::from_iter(nodes) })
 }
 

@@ -225,6 +225,7 @@ async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String,
             return Err((StatusCode::FORBIDDEN, "permission denied for this page"));
         }
         "/api/overview" => cluster::overview(&console).await,
+        "/api/latency" => cluster::latency(&console).await,
         "/api/series" => {
             let seconds =
                 uri.query().and_then(|query| query.strip_prefix("seconds=")?.parse().ok());

@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv::range::descriptor::RangeDescriptor;
@@ -24,6 +25,13 @@ pub(in crate::real) const SERIES: &str = "console.series";
 pub(in crate::real) const RANGES: &str = "console.ranges";
 /// A JSON array of the node's replicas, without their keys.
 const REPLICAS: &str = "replicas";
+
+/// A JSON object with the seconds of a round trip to each node, or null.
+pub(in crate::real) const LATENCY: &str = "console.latency";
+/// An empty answer, for [`LATENCY`].
+const PING: &str = "console.ping";
+/// Shorter than the console's wait for [`LATENCY`].
+const PING_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The most ranges that the console lists.
 pub(in crate::real) const MAX_RANGES: usize = 1_000;
@@ -67,7 +75,7 @@ pub(in crate::real) fn keep_notable(ranges: &mut Vec<RangeRow>) {
 }
 
 pub(super) fn register(monitor: &Arc<Monitor>) {
-    for name in [METRICS, SUMMARY, SERIES, RANGES, REPLICAS] {
+    for name in [METRICS, SUMMARY, SERIES, RANGES, REPLICAS, LATENCY, PING] {
         let weak = Arc::downgrade(monitor);
         monitor.node.db().reports().register(name, move |argument| {
             let monitor = weak.upgrade();
@@ -85,6 +93,8 @@ async fn answer(monitor: &Monitor, name: &str, argument: &[u8]) -> Result<Bytes,
     let json: Value = match name {
         METRICS => return metrics::scrape(monitor).await.map(Bytes::from),
         RANGES => return Ok(ranges(monitor).encode_to_vec().into()),
+        PING => return Ok(Bytes::new()),
+        LATENCY => round_trips(monitor).await,
         SUMMARY => summary(monitor).await,
         SERIES => {
             let seconds = serde_json::from_slice(argument).map_err(|_| "invalid period")?;
@@ -93,6 +103,18 @@ async fn answer(monitor: &Monitor, name: &str, argument: &[u8]) -> Result<Bytes,
         _ => stats::ranges(monitor.node.store()).iter().map(replica).collect(),
     };
     Ok(json.to_string().into())
+}
+
+async fn round_trips(monitor: &Monitor) -> Value {
+    let (reports, mut pings) = (monitor.node.db().reports(), Vec::new());
+    for node in reports.nodes() {
+        pings.push(async move {
+            let start = Instant::now();
+            let answer = reports.ask(node, PING, Bytes::new(), PING_TIMEOUT).await;
+            (node.0.to_string(), answer.ok().map(|_| start.elapsed().as_secs_f64()))
+        });
+    }
+    futures::future::join_all(pings).await.into_iter().collect()
 }
 
 async fn summary(monitor: &Monitor) -> Value {
