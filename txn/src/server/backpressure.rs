@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kv::api::Ranges;
 use kv::clock::Clock;
 use kv::engine::Run;
@@ -40,7 +41,21 @@ pub(super) async fn admit(
         return;
     }
     let deadline = clock.monotonic() + DELAY_MAX;
-    while ranges.is_split_overdue(range) && clock.monotonic() < deadline {
+    let mut targets = vec![range];
+    // A joint commit's writes ascend, so each range needs one lookup.
+    let mut end = Bytes::new();
+    for request in batch.requests.iter().filter(|_| batch.is_joint) {
+        if let Some(RequestKind::Put(put)) = &request.kind
+            && put.key >= end
+            && let Some(found) = ranges.local_range(&put.key)
+        {
+            targets.push(found.id());
+            end = found.end.clone();
+        }
+    }
+    while targets.iter().any(|range| ranges.is_split_overdue(*range))
+        && clock.monotonic() < deadline
+    {
         clock.sleep(POLL).await;
     }
 }
