@@ -50,6 +50,8 @@ enum Command {
     /// Run random migration histories on Meridian and PostgreSQL. Exits with 0 when rows and dumps
     /// are equal and the dumps restore.
     Migrations(command::migrations::Migrations),
+    /// Count the work per transaction and node in simulated clusters of several sizes.
+    Scale(command::scale::Scale),
     /// Fuzz the wire protocol of a simulated node. Exits with 1 on a failure.
     Fuzz(command::fuzz::Fuzz),
 }
@@ -64,6 +66,7 @@ fn main() -> ExitCode {
         Command::Shapes(shapes) => command::shapes::run(&shapes).map(ExitStatus::from),
         Command::Compare(compare) => command::compare::run(&compare).map(ExitStatus::from),
         Command::Migrations(args) => command::migrations::run(&args).map(ExitStatus::from),
+        Command::Scale(scale) => command::scale::run(&scale).map(|()| ExitStatus::Good),
         Command::Fuzz(fuzz) => command::fuzz::run(&fuzz).map(ExitStatus::from),
     };
     match status {

@@ -8,6 +8,7 @@ pub(crate) mod failover;
 pub(crate) mod fuzz;
 pub(crate) mod migrations;
 pub(crate) mod run;
+pub(crate) mod scale;
 pub(crate) mod shapes;
 pub(crate) mod sim;
 
