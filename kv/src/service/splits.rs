@@ -21,13 +21,14 @@ use super::{RangeError, Service};
 use crate::api::{Protocol, Ranges};
 use crate::env::Env;
 use crate::ids::RangeId;
-use crate::range::bootstrap::DATA_PREFIX;
+use crate::range::bootstrap::{DATA_PREFIX, META_RANGE};
 use crate::range::command::{CommandKind, Recount};
 use crate::range::load::fair_cut;
 use crate::range::nodes::MembershipStatus;
 use crate::range::size::SizeScan;
 use crate::store::{RangeScanner, StoreConfig};
 use crate::tuning::LoadSplit;
+use crate::version::Gate;
 
 /// Versions scanned between yields: about a millisecond of work.
 const SLICE: usize = 4_096;
@@ -127,10 +128,16 @@ impl<P: Protocol> Service<P> {
         mode: LoadSplit,
         sample: &[(Bytes, Bytes)],
     ) {
+        if range == META_RANGE {
+            return;
+        }
         let Some(key) = fair_cut(sample).map(|key| self.policy.boundary(&key)) else { return };
         let spanning = sample.iter().filter(|(start, end)| *start < key && key < *end).count();
-        let is_useful =
-            key.first() >= Some(&DATA_PREFIX) && spanning <= sample.len() / SPANNING_PART;
+        // Earlier binaries lock a sequence's descriptor with its state, so a split between the two
+        // would slow every reservation.
+        let may_split =
+            key.first() >= Some(&DATA_PREFIX) || env.version.is_active(Gate::SystemSplits);
+        let is_useful = may_split && spanning <= sample.len() / SPANNING_PART;
         if mode == LoadSplit::Auto && !is_useful {
             return;
         }

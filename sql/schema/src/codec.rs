@@ -281,6 +281,9 @@ struct StoredSequenceState {
     /// Changes on every update.
     #[prost(uint64, tag = "3")]
     stamp: u64,
+    /// A descriptor version whose definition is still current (S1 of `sequence`).
+    #[prost(uint64, optional, tag = "450")]
+    mark: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -608,14 +611,24 @@ fn decode_sequence(sequence: Sequence) -> SqlResult<SequenceDescriptor> {
 
 /// Encodes a sequence state.
 pub(crate) fn encode_state(state: SequenceState) -> Bytes {
+    encode_marked_state(state, None)
+}
+
+/// Encodes a sequence state with a mark (S1 of `sequence`).
+pub(crate) fn encode_marked_state(state: SequenceState, mark: Option<u64>) -> Bytes {
     let SequenceState { last_value, is_called, stamp } = state;
-    encode(&StoredSequenceState { last_value, is_called, stamp })
+    encode(&StoredSequenceState { last_value, is_called, stamp, mark })
 }
 
 /// See [`encode_state`].
 pub(crate) fn decode_state(bytes: &[u8]) -> SqlResult<SequenceState> {
-    let StoredSequenceState { last_value, is_called, stamp } = decode(bytes)?;
-    Ok(SequenceState { last_value, is_called, stamp })
+    decode_marked_state(bytes).map(|(state, _)| state)
+}
+
+/// See [`encode_marked_state`].
+pub(crate) fn decode_marked_state(bytes: &[u8]) -> SqlResult<(SequenceState, Option<u64>)> {
+    let StoredSequenceState { last_value, is_called, stamp, mark } = decode(bytes)?;
+    Ok((SequenceState { last_value, is_called, stamp }, mark))
 }
 
 fn encode_missing(value: &Datum) -> Bytes {

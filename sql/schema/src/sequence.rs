@@ -1,4 +1,12 @@
 //! Reads and writes stored sequence state in the caller's transaction.
+//!
+//! A caller that already has a sequence's descriptor need not touch the catalog. A busy sequence
+//! can therefore have a range of its own, and still advance with a one-phase commit.
+//!
+//! - S1. A state may carry a *mark*: a descriptor version whose definition is still current. Only a
+//!   transaction that has locked that descriptor, or has found the mark, writes it.
+//! - S2. Every change of a definition rewrites the state without a mark. Earlier binaries do not,
+//!   so marks wait for [`Gate::SystemSplits`].
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
@@ -7,7 +15,7 @@ use sql_catalog::descriptor::{Descriptor, Header, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError};
-use txn::version::NodeVersion;
+use txn::version::{Gate, NodeVersion};
 
 use crate::{MAX_TABLES, codec, keys};
 
@@ -70,7 +78,50 @@ pub async fn read_all(
     states.collect()
 }
 
-/// Writes a sequence's state.
+/// Locks a sequence's state alone. Returns it if its mark is `version` (S1).
+pub async fn lock_marked(
+    txn: &mut Txn,
+    place: QualifiedTableId,
+    version: u64,
+) -> Result<Option<SequenceState>, TxnError> {
+    if !txn.version().is_active(Gate::SystemSplits) {
+        return Ok(None);
+    }
+    let found = txn.get_many_for_update(&[keys::state(place.database, place.id)]).await?;
+    Ok(found.first().and_then(|bytes| marked(bytes.as_ref()?, version)))
+}
+
+/// Reads a sequence's state alone. Returns it if its mark is `version` (S1).
+pub async fn read_marked(
+    txn: &mut Txn,
+    place: QualifiedTableId,
+    version: u64,
+) -> Result<Option<SequenceState>, TxnError> {
+    if !txn.version().is_active(Gate::SystemSplits) {
+        return Ok(None);
+    }
+    let found = txn.get(keys::state(place.database, place.id)).await?;
+    Ok(found.and_then(|bytes| marked(&bytes, version)))
+}
+
+fn marked(bytes: &[u8], version: u64) -> Option<SequenceState> {
+    // The caller falls back to `lock` or `read`, which report a malformed state.
+    let (state, mark) = codec::decode_marked_state(bytes).ok()?;
+    (mark == Some(version)).then_some(state)
+}
+
+/// Writes a sequence's state with a mark (S1), if the cluster version allows one.
+pub fn put_marked(
+    txn: &mut Txn,
+    place: QualifiedTableId,
+    state: SequenceState,
+    mark: Option<u64>,
+) -> Result<(), TxnError> {
+    let mark = mark.filter(|_| txn.version().is_active(Gate::SystemSplits));
+    txn.put(keys::state(place.database, place.id), codec::encode_marked_state(state, mark))
+}
+
+/// Writes a sequence's state without a mark.
 pub fn put(
     txn: &mut Txn,
     QualifiedTableId { database, id }: QualifiedTableId,

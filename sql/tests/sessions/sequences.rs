@@ -194,3 +194,30 @@ async fn values_reserved_ahead_keep_their_order_and_go_back() {
     ok(&mut far, "select setval('s', 7)").await;
     assert_eq!(take(&mut near, next).await, [8]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reservation_reads_no_descriptor_and_follows_changes() {
+    let cluster = LocalCluster::new();
+    let (mut near, mut far) = (session(&engine(&cluster)), session(&engine(&cluster)));
+    ok(&mut near, "create table t (id serial primary key, v int)").await;
+    let insert = "insert into t (v) values (0) returning id";
+    let descriptor_locks = || {
+        let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
+        let locks = requests.filter(|request| match &request.kind {
+            Some(RequestKind::Get(get)) => get.lock && get.key.starts_with(b"\x02d"),
+            _ => false,
+        });
+        locks.count()
+    };
+    let created = descriptor_locks();
+    assert_eq!(take(&mut near, insert).await, [1]);
+    let marked = descriptor_locks();
+    assert!(marked > created);
+    assert_eq!(take(&mut far, insert).await, [2]);
+    assert_eq!(take(&mut near, insert).await, [3]);
+    assert_eq!(descriptor_locks(), marked);
+    ok(&mut far, "alter sequence t_id_seq increment 10 maxvalue 20").await;
+    assert_eq!(take(&mut near, insert).await, [13]);
+    let exhausted = format!("{:?}", run(&mut near, insert).await.unwrap_err());
+    assert!(exhausted.contains("t_id_seq"), "{exhausted}");
+}

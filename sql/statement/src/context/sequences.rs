@@ -29,7 +29,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
-use sql_catalog::descriptor::sequence::{Block, SequenceState};
+use sql_catalog::descriptor::sequence::{Block, SequenceDescriptor, SequenceState};
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::SequenceRequest;
 use sql_exec::Sequences;
@@ -162,6 +162,15 @@ struct Request {
     /// Set the value only if the stamp still matches.
     stamp: Option<u64>,
     lock_timeout: Option<Duration>,
+    /// The committed definition that the statement knows, if any.
+    known: Option<Known>,
+}
+
+/// A sequence's definition at one version of its descriptor.
+#[derive(Clone, Copy)]
+struct Known {
+    version: u64,
+    definition: SequenceDescriptor,
 }
 
 impl Request {
@@ -174,7 +183,14 @@ impl Request {
             is_called: true,
             stamp: None,
             lock_timeout: None,
+            known: None,
         }
+    }
+
+    /// Returns the mark for a state whose descriptor has `version` (S1 of `sql_schema::sequence`).
+    /// Without a known definition, that version may be the transaction's own and yet roll back.
+    fn mark(&self, version: u64) -> Option<u64> {
+        self.known.map(|_| version)
     }
 }
 
@@ -207,7 +223,13 @@ fn read_revision(
     request: Request,
 ) -> BoxFuture<'_, Result<SqlResult<Revision>, TxnError>> {
     Box::pin(async move {
-        let stored = sequence::read(txn, request.database.place(request.id)).await?;
+        let place = request.database.place(request.id);
+        if let Some(Known { version, .. }) = request.known
+            && let Some(state) = sequence::read_marked(txn, place, version).await?
+        {
+            return Ok(Ok(Revision { stamp: state.stamp, descriptor_version: version }));
+        }
+        let stored = sequence::read(txn, place).await?;
         let stored = stored.and_then(|stored| found(stored, request.id));
         Ok(stored.map(|(table, state)| revision_of(&table, state)))
     })
@@ -248,26 +270,45 @@ fn return_reserve_when_idle(engine: &SqlEngine, request: Request, stamp: u64) {
     engine.env.tasks.spawn("unused sequence values", Box::pin(task));
 }
 
+/// Computes a reservation and the state that follows it.
+fn reserve(
+    request: Request,
+    name: &str,
+    Known { version, definition }: Known,
+    state: SequenceState,
+) -> SqlResult<(ReservedBlock, SequenceState)> {
+    let is_cached = definition.cache > 1;
+    let size = if is_cached { definition.cache.unsigned_abs() } else { request.size };
+    let (block, state) = definition.take(name, state, size)?;
+    let revision = Revision { stamp: state.stamp, descriptor_version: version };
+    Ok((ReservedBlock { block, revision, is_cached }, state))
+}
+
 fn take(
     txn: &mut Txn,
     request: Request,
 ) -> BoxFuture<'_, Result<SqlResult<ReservedBlock>, TxnError>> {
     Box::pin(async move {
         txn.set_lock_timeout(request.lock_timeout);
-        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
+        let place = request.database.place(request.id);
+        // An exhausted sequence falls through, because its error cites the current name.
+        if let Some(known) = request.known
+            && let Some(state) = sequence::lock_marked(txn, place, known.version).await?
+            && let Ok((reserved, state)) = reserve(request, "", known, state)
+        {
+            sequence::put_marked(txn, place, state, Some(known.version))?;
+            return Ok(Ok(reserved));
+        }
+        let stored = sequence::lock(txn, place).await?;
         let taken =
             stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
                 let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
-                let is_cached = sequence.cache > 1;
-                let size = if is_cached { sequence.cache.unsigned_abs() } else { request.size };
-                let (block, state) = sequence.take(&table.name, state, size)?;
-                Ok((
-                    ReservedBlock { block, revision: revision_of(&table, state), is_cached },
-                    state,
-                ))
+                let current = Known { version: table.version, definition: *sequence };
+                reserve(request, &table.name, current, state)
             });
-        if let Ok((_, state)) = &taken {
-            sequence::put(txn, request.database.place(request.id), *state)?;
+        if let Ok((reserved, state)) = &taken {
+            let mark = request.mark(reserved.revision.descriptor_version);
+            sequence::put_marked(txn, place, *state, mark)?;
         }
         Ok(taken.map(|(reserved, _)| reserved))
     })
@@ -277,7 +318,18 @@ fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, T
     Box::pin(async move {
         let is_blind = txn.mutation(Mutant::SequenceSetBack);
         txn.set_lock_timeout(request.lock_timeout);
-        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
+        let place = request.database.place(request.id);
+        // Returning unused values needs only the state, like reserving them.
+        if let (Some(known), Some(stamp)) = (request.known, request.stamp)
+            && let Some(state) = sequence::lock_marked(txn, place, known.version).await?
+            && let Ok(next) = known.definition.set("", state, request.value, request.is_called)
+        {
+            if is_blind || stamp == state.stamp {
+                sequence::put_marked(txn, place, next, Some(known.version))?;
+            }
+            return Ok(Ok(()));
+        }
+        let stored = sequence::lock(txn, place).await?;
         let state =
             stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
                 let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
@@ -289,7 +341,7 @@ fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, T
         match state {
             Ok(state) => {
                 if let Some(state) = state {
-                    sequence::put(txn, request.database.place(request.id), state)?;
+                    sequence::put(txn, place, state)?;
                 }
                 Ok(Ok(()))
             }
@@ -348,7 +400,12 @@ impl<'a> StatementSequences<'a> {
     }
 
     fn request(&self, id: TableId) -> Request {
-        Request { lock_timeout: self.lock_timeout, ..Request::new(self.catalog.database(), id) }
+        let table = self.catalog.known_by_id(id).filter(|_| !self.is_changed(id));
+        let known = table.and_then(|table| {
+            table.sequence().map(|sequence| Known { version: table.version, definition: *sequence })
+        });
+        let request = Request::new(self.catalog.database(), id);
+        Request { lock_timeout: self.lock_timeout, known, ..request }
     }
 
     fn check_may_write(&self, id: TableId, what: &str) -> SqlResult<()> {
