@@ -221,3 +221,41 @@ async fn a_reservation_reads_no_descriptor_and_follows_changes() {
     let exhausted = format!("{:?}", run(&mut near, insert).await.unwrap_err());
     assert!(exhausted.contains("t_id_seq"), "{exhausted}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn nodes_issue_their_own_blocks_on_request() {
+    let cluster = LocalCluster::new();
+    let nodes = [engine(&cluster), engine(&cluster)];
+    let (mut near, mut far) = (session(&nodes[0]), session(&nodes[1]));
+    let next = "select nextval('s')";
+    ok(&mut near, "create sequence s").await;
+    for one in [&mut near, &mut far] {
+        ok(one, "set sequence_node_cache = 100").await;
+    }
+    let commits = || {
+        let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
+        requests.filter(|request| matches!(request.kind, Some(RequestKind::EndTxn(_)))).count()
+    };
+    let (before, mut given) = (commits(), BTreeSet::new());
+    for _ in 0..300 {
+        given.extend(take(&mut near, next).await);
+        given.extend(take(&mut far, next).await);
+    }
+    assert_eq!(given.len(), 600);
+    assert!(commits() - before < 60, "{} commits", commits() - before);
+
+    // A session without the setting never receives a value from an outdated block.
+    let ordered = take(&mut session(&nodes[0]), next).await[0];
+    assert!(given.iter().all(|value| *value < ordered));
+
+    // `setval` applies at once on its own node, and within a second on a busy other one.
+    ok(&mut near, "select setval('s', 10000)").await;
+    assert_eq!(take(&mut near, next).await, [10_001]);
+    for _ in 0..21 {
+        ok(&mut far, next).await;
+        pause(50).await;
+    }
+    assert!(take(&mut far, next).await[0] > 10_001);
+    ok(&mut near, "alter sequence s restart with 5").await;
+    assert_eq!(take(&mut far, next).await, [5]);
+}

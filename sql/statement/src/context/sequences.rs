@@ -17,6 +17,9 @@
 //! - N5. Concurrent calls that each need one value share a reservation
 //!   ([`sql_schema::sequence_queue`]).
 //! - N6. A node reserves values ahead for a busy sequence ([`crate::sequence_reserve`]).
+//! - N7. With `sequence_node_cache`, a node issues such values for a short time without reading the
+//!   sequence. They are unique but unordered across nodes. Other sessions receive a reserved value
+//!   only after a read, so their values still rise.
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
 //! must therefore lock and wait for nothing but its sequence.
@@ -134,6 +137,8 @@ pub(crate) struct StatementSequences<'a> {
     call_state: &'a CallState,
     pub(crate) read_only: bool,
     pub(crate) lock_timeout: Option<Duration>,
+    /// The setting `sequence_node_cache` (N7).
+    node_cache: u64,
     /// Privilege context; `None` for a superuser.
     bound: Option<Bound>,
     taken: Mutex<BTreeMap<TableId, Taken>>,
@@ -164,6 +169,8 @@ struct Request {
     lock_timeout: Option<Duration>,
     /// The committed definition that the statement knows, if any.
     known: Option<Known>,
+    /// The size limit of the node's block, if the values are for one (N7).
+    node_limit: Option<u64>,
 }
 
 /// A sequence's definition at one version of its descriptor.
@@ -184,6 +191,7 @@ impl Request {
             stamp: None,
             lock_timeout: None,
             known: None,
+            node_limit: None,
         }
     }
 
@@ -277,7 +285,7 @@ fn reserve(
     Known { version, definition }: Known,
     state: SequenceState,
 ) -> SqlResult<(ReservedBlock, SequenceState)> {
-    let is_cached = definition.cache > 1;
+    let is_cached = definition.cache > 1 && request.node_limit.is_none();
     let size = if is_cached { definition.cache.unsigned_abs() } else { request.size };
     let (block, state) = definition.take(name, state, size)?;
     let revision = Revision { stamp: state.stamp, descriptor_version: version };
@@ -364,6 +372,7 @@ impl<'a> StatementSequences<'a> {
             call_state: outer.call_state,
             read_only: outer.modes.read_only,
             lock_timeout: session.settings.present().lock_timeout,
+            node_cache: session.settings.present().sequence_node_cache,
             bound,
             taken: Mutex::default(),
             announced: Mutex::default(),
@@ -551,6 +560,18 @@ impl<'a> StatementSequences<'a> {
         // The wait in the queue does not observe a lock timeout.
         let may_queue = !is_own && self.lock_timeout.is_none();
         let (queues, reserves) = (&self.engine.sequence_queues, &self.engine.sequence_reserves);
+        if let Some(known) = request.known.filter(|_| self.node_cache > 0) {
+            let now = self.engine.env.clock.monotonic();
+            if let Some(value) = reserves.issue_trusted((request.database, id), known.version, now) {
+                self.keep(id, value, Block::EMPTY, 0);
+                return self.session.took(id, value, None).map(|()| value);
+            }
+            // A statement that needs more than a node's block reserves its own (N2).
+            let limit = self.node_cache.max(known.definition.cache.unsigned_abs());
+            if may_queue && request.size < limit {
+                request = Request { size: 1, node_limit: Some(limit), ..request };
+            }
+        }
         let mut head = match request.size == 1 && may_queue {
             true => Some(queues.wait(request.database, id).await),
             false => None,
@@ -586,18 +607,25 @@ impl<'a> StatementSequences<'a> {
     async fn take_for_queue(&self, txn: &mut Txn, request: Request) -> SqlResult<ReservedBlock> {
         let (reserves, clock) = (&self.engine.sequence_reserves, &self.engine.env.clock);
         let key = (request.database, request.id);
+        let now = clock.monotonic();
+        let check = reserves.begin_check(now);
+        // This precedes the read, which may abandon the reserve and its record of use.
+        let for_node = request.node_limit.map(|limit| reserves.extra_for_node(key, now, limit));
         if reserves.pending(key).is_some() {
             let revision = self.step(txn, request, read_revision).await?;
             let block = reserves.issue(key, revision, request.size, clock.monotonic());
             if !block.is_empty() {
+                reserves.trust(key, check);
                 return Ok(ReservedBlock { block, revision, is_cached: false });
             }
         }
-        let size = request.size + reserves.extra(key, clock.monotonic(), txn.is_on_single_node());
+        let ahead = reserves.extra(key, clock.monotonic(), txn.is_on_single_node());
+        let size = request.size + for_node.unwrap_or(ahead);
         let mut reserved = self.step(txn, Request { size, ..request }, take).await?;
         if !reserved.is_cached {
             let ReservedBlock { block, revision, .. } = reserved;
             reserved.block = reserves.refill(key, revision, block, request.size, clock.monotonic());
+            reserves.trust(key, check);
             if let Some(stamp) = reserves.pending(key) {
                 return_reserve_when_idle(self.engine, request, stamp);
             }
@@ -640,6 +668,7 @@ impl<'a> StatementSequences<'a> {
         self.check_may_write(request.id, "setval")?;
         self.taken().remove(&request.id);
         self.step(txn, request, set).await?;
+        self.engine.sequence_reserves.note_reset();
         let mut known = self.session.known();
         let used = known.entry(request.id)?;
         used.cached = None;

@@ -281,6 +281,9 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("scan_pushdown", "on", Kind::OneOf(&["on", "off", "always"])),
     known("search_path", "\"$user\", public", Kind::Text),
     known("seq_page_cost", "1", COST),
+    // Meridian-specific: the most sequence values that a node issues from one reservation without
+    // keeping the order across nodes. Zero keeps the order.
+    known("sequence_node_cache", "0", Kind::Integer(0, 2_048)),
     reported("server_encoding", "UTF8", Kind::Internal),
     reported("server_version", "15.0", Kind::Internal),
     known("server_version_num", "150000", Kind::Internal),

@@ -116,6 +116,8 @@ pub struct ParsedSettings {
     pub work_mem: usize,
     /// The number of rows from which bulk work is ingested. Zero means never.
     pub ingest_threshold: usize,
+    /// The largest block of sequence values that a node keeps for itself. Zero means none.
+    pub sequence_node_cache: u64,
     /// How long a statement may take.
     pub statement_timeout: Option<Duration>,
     /// How long a transaction may take.
@@ -425,6 +427,10 @@ impl Settings {
             ingest_threshold: self
                 .get("ingest_threshold")
                 .and_then(|rows| rows.parse().ok())
+                .unwrap_or(0),
+            sequence_node_cache: self
+                .get("sequence_node_cache")
+                .and_then(|values| values.parse().ok())
                 .unwrap_or(0),
             statement_timeout: self.time("statement_timeout"),
             transaction_timeout: self.time("transaction_timeout"),
