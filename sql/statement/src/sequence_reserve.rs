@@ -151,7 +151,15 @@ impl Reserves {
         all.retain(|_, one| !one.is_idle(now) || !one.unused.is_empty());
         let previous = all.get(&key).filter(|one| one.revision.stamp + 1 == revision.stamp);
         let streak = previous.map_or(0, |one| one.streak) + 1;
-        let mut reserve = Reserve { revision, streak, used_at: now, last_issued: 0, unused, issued: 0, checked: None };
+        let mut reserve = Reserve {
+            revision,
+            streak,
+            used_at: now,
+            last_issued: 0,
+            unused,
+            issued: 0,
+            checked: None,
+        };
         let values = reserve.issue(count, now);
         all.insert(key, reserve);
         values

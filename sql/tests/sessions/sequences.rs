@@ -259,3 +259,17 @@ async fn nodes_issue_their_own_blocks_on_request() {
     ok(&mut near, "alter sequence s restart with 5").await;
     assert_eq!(take(&mut far, next).await, [5]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn hidden_row_ids_are_random_on_request() {
+    let mut one = session(&engine(&LocalCluster::new()));
+    ok(&mut one, "create table ascending (n int)").await;
+    ok(&mut one, "set default_row_id = random").await;
+    ok(&mut one, "create table spread (n int)").await;
+    ok(&mut one, "reset default_row_id").await;
+    for (table, is_ordered) in [("ascending", true), ("spread", false)] {
+        ok(&mut one, &format!("insert into {table} select generate_series(1, 50)")).await;
+        let rows = take(&mut one, &format!("select n from {table} order by ctid")).await;
+        assert_eq!((rows.len(), rows.is_sorted()), (50, is_ordered), "{table}");
+    }
+}

@@ -214,8 +214,9 @@ pub(super) async fn change_sequence(
         }
         sequence.owner = owner;
     }
+    // Even an unchanged state must lose its mark (S2 of `sql_schema::sequence`).
+    sequence::put(&mut cx.open.txn, cx.session.engine.database.place(id), next).or_sql()?;
     if next != state {
-        sequence::put(&mut cx.open.txn, cx.session.engine.database.place(id), next).or_sql()?;
         cx.open.call_state.lock().sequences.note_reset(id, next);
     }
     let table = TableDescriptor { kind: RelationKind::Sequence(sequence), ..(*old).clone() };

@@ -562,7 +562,8 @@ impl<'a> StatementSequences<'a> {
         let (queues, reserves) = (&self.engine.sequence_queues, &self.engine.sequence_reserves);
         if let Some(known) = request.known.filter(|_| self.node_cache > 0) {
             let now = self.engine.env.clock.monotonic();
-            if let Some(value) = reserves.issue_trusted((request.database, id), known.version, now) {
+            if let Some(value) = reserves.issue_trusted((request.database, id), known.version, now)
+            {
                 self.keep(id, value, Block::EMPTY, 0);
                 return self.session.took(id, value, None).map(|()| value);
             }

@@ -162,6 +162,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
         "nothing",
         Kind::OneOf(&["nothing", "rules", "direct_operators", "statistics", "real_statistics"]),
     ),
+    // Meridian-specific: the hidden row IDs of new tables without a primary key.
+    known("default_row_id", "ascending", Kind::OneOf(&["ascending", "random"])),
     known("default_statistics_target", "100", Kind::Integer(1, 10_000)),
     known("default_table_access_method", "heap", Kind::Name("Table access method", &["heap"])),
     known("default_tablespace", "", Kind::Name("Tablespace", &["", "pg_default"])),
