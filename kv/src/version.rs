@@ -65,6 +65,7 @@ gates! {
     JointCommit = 3, "one-phase commits over several ranges";
     Revocation = 3, "single-use tokens and revoked credentials";
     StatisticsObjects = 3, "extended statistics";
+    DividedWork = 3, "backups on several nodes";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 

@@ -10,9 +10,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message;
 use sql_rows::{OrSql, row};
+use sql_schema::division::{self, Division, Helper, Round, Step};
 use sql_values::error::{SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::{Txn, TxnOptions};
 use txn::feed::{FeedOptions, History};
 use txn::version::Gate;
 use txn::{Mutant, Timestamp, garbage};
@@ -87,8 +89,13 @@ impl Output {
     }
 
     /// Saves a checkpoint if one is due and the job can resume at `next`.
-    async fn end_page(&mut self, state: &mut JobState<'_>, next: Option<Bytes>) -> SqlResult<()> {
-        state.engine.env.pace().await;
+    async fn end_page(
+        &mut self,
+        state: Option<&mut JobState<'_>>,
+        next: Option<Bytes>,
+    ) -> SqlResult<()> {
+        self.repository.env.pace().await;
+        let Some(state) = state else { return self.wait_for_uploads(UPLOADS).await };
         let is_due = state.since_checkpoint() >= self.checkpoint_interval
             || self.done.files.len() >= CHECKPOINT_FILES;
         match is_due && next.is_some() {
@@ -120,12 +127,92 @@ pub(crate) async fn transfer(state: &mut JobState<'_>) -> SqlResult<()> {
     state.commit_checkpoint(txn, 0, Some(Bytes::new())).await
 }
 
+/// Cuts spans at the bounds of ranges. Returns nothing if no other node can help.
+async fn divide(db: &txn::db::Db, spans: &[spans::Span]) -> SqlResult<Vec<division::Span>> {
+    let mut parts: Vec<division::Span> = Vec::new();
+    if !db.version().is_active(Gate::DividedWork)
+        || db.begin(TxnOptions::default()).is_on_single_node()
+    {
+        return Ok(parts);
+    }
+    for span in spans {
+        for range in db.ranges(span.range()).await.or_sql()? {
+            let end = range.end.min(span.end.clone());
+            match parts.last_mut() {
+                Some(last) if range.start < last.end => last.end = end,
+                _ => parts.push(division::Span {
+                    start: range.start.max(span.start.clone()),
+                    end,
+                    node: range.lease_holder,
+                }),
+            }
+        }
+    }
+    Ok(parts)
+}
+
+/// Identifies the backup that a job writes, which can change while one runner has the job.
+fn fingerprint(state: &JobState<'_>) -> Bytes {
+    Bytes::copy_from_slice(&checksum(&state.plan.encode_to_vec()))
+}
+
 async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
-    let (engine, header, tuning) = (state.engine, state.header()?.clone(), tuning(state.engine));
-    let (start, is_full) = (Timestamp::from_raw(header.start), header.ancestors.is_empty());
-    let spans = spans::resumed(&header.spans, state.job.progress.next.as_ref());
-    let source = Source::cluster(engine, header.end()).await;
-    let mut output = Output {
+    let (engine, mut output) = (state.engine, new_output(state)?);
+    let spans = spans::resumed(&output.header.spans, state.job.progress.next.as_ref());
+    let parts = divide(&engine.db, &spans).await?;
+    if parts.len() < 2 {
+        Box::pin(copy(engine, &mut output, spans, Some(&mut *state))).await?;
+        return Box::pin(output.checkpoint(state, None)).await;
+    }
+    for parts in parts.chunks(division::MAX_SPANS) {
+        let round = Round {
+            table: 0,
+            job: state.job.id,
+            runner: state.job.runner,
+            arguments: fingerprint(state),
+            node: engine.env.node_id.0,
+            spans: parts.to_vec(),
+        };
+        let mut division = Division::<FileList>::post(&engine.db, &engine.env, round).await?;
+        while let Some(step) = division.step().await? {
+            match step {
+                Step::Work(at, span) => {
+                    division.finish(at, Box::pin(export_span(state, span)).await?)
+                }
+                Step::Done(span, list) => {
+                    output.done.files.extend(list.files);
+                    output.end_page(Some(&mut *state), Some(span.end)).await?;
+                }
+            }
+        }
+    }
+    Box::pin(output.checkpoint(state, None)).await
+}
+
+async fn export_span(state: &JobState<'_>, span: division::Span) -> SqlResult<FileList> {
+    let mut output = new_output(state)?;
+    let spans = spans::within(&output.header.spans, &(span.start..span.end));
+    Box::pin(copy(state.engine, &mut output, spans, None)).await?;
+    output.end_file();
+    output.wait_for_uploads(0).await?;
+    Ok(output.done)
+}
+
+/// Writes spans for another node's runner, if this node sees the backup's marker.
+pub(crate) async fn help(state: &JobState<'_>, helper: &Helper) -> SqlResult<()> {
+    let marker = pending_path(&state.header()?.id);
+    if helper.round.arguments != fingerprint(state)
+        || !state.repository(STATEMENT_RETRIES)?.exists(&marker).await?
+    {
+        return Ok(());
+    }
+    helper.run::<FileList>(move |span| Box::pin(export_span(state, span))).await
+}
+
+fn new_output(state: &JobState<'_>) -> SqlResult<Output> {
+    let (header, tuning) = (state.header()?.clone(), tuning(state.engine));
+    let is_full = header.ancestors.is_empty();
+    Ok(Output {
         repository: state.repository(JOB_RETRIES)?,
         cipher: state.access.cipher(),
         header,
@@ -135,12 +222,23 @@ async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
         writer: Writer::default(),
         uploads: VecDeque::new(),
         done: FileList::default(),
-    };
-    if is_full {
+    })
+}
+
+/// Writes the versions in `spans`. Saves checkpoints only if it is given the job's state.
+async fn copy(
+    engine: &sql_statement::engine::SqlEngine,
+    output: &mut Output,
+    spans: Vec<spans::Span>,
+    mut state: Option<&mut JobState<'_>>,
+) -> SqlResult<()> {
+    let start = Timestamp::from_raw(output.header.start);
+    let source = Source::cluster(engine, output.header.end()).await;
+    if output.header.ancestors.is_empty() {
         let mut scan = source.scan(spans).await?;
         while let Some(rows) = scan.next_page().await? {
             rows.iter().try_for_each(|(key, value)| output.push(key, 0, Some(value)))?;
-            output.end_page(state, rows.last_key().map(row::after)).await?;
+            output.end_page(state.as_deref_mut(), rows.last_key().map(row::after)).await?;
         }
     } else {
         for span in spans {
@@ -153,11 +251,11 @@ async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
                         output.push(&change.key, change.ts, change.value.as_deref())?;
                     }
                 }
-                output.end_page(state, history.resume_key().cloned()).await?;
+                output.end_page(state.as_deref_mut(), history.resume_key().cloned()).await?;
             }
         }
     }
-    Box::pin(output.checkpoint(state, None)).await
+    Ok(())
 }
 
 /// Writes the manifest of the backup whose data files are complete.

@@ -79,3 +79,20 @@ pub async fn finish(cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<(
     }
     state.delete(&mut cx.open.txn)
 }
+
+/// Works on spans of a backup that another node runs, with the job's own location and key.
+#[txn::boxed]
+pub async fn help(engine: &SqlEngine) -> SqlResult<()> {
+    let Some(helper) = sql_schema::division::join(&engine.db, &engine.env).await? else {
+        return Ok(());
+    };
+    let key = JobKey {
+        table: sql_catalog::descriptor::TableId(helper.round.table),
+        id: helper.round.job,
+    };
+    let job = jobs::read(&engine.db, key).await.map_err(sql_rows::from_txn)?;
+    let is_current =
+        |job: &Job| job.runner == helper.round.runner && job.status() == Status::Running;
+    let Some(job) = job.filter(is_current) else { return Ok(()) };
+    Box::pin(backup::help(&JobState::load(engine, job).await?, &helper)).await
+}

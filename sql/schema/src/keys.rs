@@ -32,6 +32,7 @@
 //! | `y` + a random number | a transaction waits for a schema lock or a lease (`deadlock`) |
 //! | `w` + table id + 1 or 2 | row count or column distributions (`statistics`) |
 //! | `B` + kind + owner | private state of backups and restores (`sql_backup::state`) |
+//! | `D` + kind + round + span | divided work (`division`) |
 //! | `E` + slot | an entry of the event log; without a slot, the next slot (`events`) |
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
@@ -552,4 +553,9 @@ fn of_table(kind: u8, id: TableId) -> (Bytes, Bytes) {
     let end = id.0.checked_add(1);
     let end = end.map_or_else(|| key(kind + 1, &[]), |next| key(kind, &[&next.to_be_bytes()]));
     (key(kind, &[&id.0.to_be_bytes()]), end)
+}
+
+/// Returns the key of a row of divided work.
+pub(crate) fn division(kind: u8, ids: &[u64]) -> Bytes {
+    key(b'D', &[&[kind], &ids.iter().flat_map(|id| id.to_be_bytes()).collect::<Vec<u8>>()])
 }

@@ -56,6 +56,8 @@ pub mod statistics;
 
 pub mod claim;
 
+pub mod division;
+
 mod lease_state;
 mod schema_lock_state;
 

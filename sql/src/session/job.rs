@@ -52,6 +52,7 @@ const MAX_ADOPTED: usize = 4;
 /// descriptors.
 pub fn resume_jobs(engine: &Arc<SqlEngine>) {
     upgrade::spawn(engine);
+    spawn_helper(engine);
     let slots = slots::Slots::default();
     scheduler::spawn(engine, slots.clone());
     let (known, env) = (Arc::downgrade(engine), engine.env.clone());
@@ -84,6 +85,21 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
         }
     };
     engine.env.tasks.spawn("jobs", Box::pin(patrol));
+}
+
+/// Looks for other nodes' divided work every second (`sql_schema::division`).
+fn spawn_helper(engine: &Arc<SqlEngine>) {
+    let (known, env) = (Arc::downgrade(engine), engine.env.clone());
+    let task = async move {
+        loop {
+            env.clock.pace(Duration::from_secs(1)).await;
+            let Some(engine) = known.upgrade() else { return };
+            if let Err(error) = sql_backup::job::help(&engine).await {
+                tracing::debug!(%error, "failed to help with a job");
+            }
+        }
+    };
+    engine.env.tasks.spawn("job helper", Box::pin(task));
 }
 
 /// A job to run once its transaction commits.
