@@ -231,3 +231,25 @@ async fn correlated_subqueries_share_their_requests() {
         assert!(requests < 35, "{query}: {requests} requests");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn top_n_and_distinct_send_few_rows_and_keep_their_results() {
+    let (_, mut client, _) = numbers(4_000).await;
+    for query in ["select * from t order by s desc limit 3", "select distinct v from t"] {
+        let [rows, _, bytes] = counters(&mut client, query).await;
+        assert!(rows > 3_000 && bytes < 6_000, "{query}: {rows} rows, {bytes} bytes");
+    }
+    ok(&mut client, "delete from t where k > 200; update t set v = null where k % 31 = 0").await;
+    for query in [
+        "select k from t order by v limit 9",
+        "select k from t order by v desc, s limit 4 offset 5",
+        "select k from t order by v nulls first fetch first 2 rows with ties",
+        "select k from t where k::text like '%7' order by -k limit 2",
+        "select k from t order by 1 / (k - 150) limit 1",
+        "select 1 / (k - 150) from t order by v limit 1",
+        "select distinct v from t",
+        "select distinct on (v % 2) k, s from t",
+    ] {
+        check(&mut client, query).await;
+    }
+}

@@ -8,6 +8,7 @@ use super::input::streaming_threshold;
 use super::parts::Parts;
 use crate::batch::Batch;
 use crate::context::Run;
+use crate::pushdown::Reduction;
 use crate::spill::{KeyFilter, Rule};
 
 /// The keys seen so far.
@@ -38,6 +39,11 @@ impl Distinct {
             none => {
                 let mut types = input.types();
                 let width = types.len();
+                if let Some(op) = &mut self.input {
+                    let slots = types.iter().enumerate().map(|(slot, ty)| Expr::Slot(slot, *ty));
+                    let keys = if on.is_empty() { slots.collect() } else { on.clone() };
+                    op.offer_reduction(input, Reduction::distinct(keys));
+                }
                 types.extend(on.iter().map(Expr::ty));
                 let key = if on.is_empty() { 0..width } else { width..types.len() };
                 let (threshold, pool) = (streaming_threshold(input, on, run), &run.shared.pool);

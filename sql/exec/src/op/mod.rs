@@ -55,7 +55,7 @@ use sql_values::stack::{GrowStack, grow_stack};
 use self::write::Write;
 use crate::batch::Batch;
 use crate::context::{Run, Subplan};
-use crate::pushdown::JoinFilter;
+use crate::pushdown::{JoinFilter, Reduction};
 pub(crate) use input::Input;
 
 /// Generates `Operator` and its dispatch from a list of nodes and operators. `whole` marks one
@@ -185,6 +185,21 @@ impl Op {
                     && slot < node.left.types().len()
                 {
                     op.input.op.offer_join_filter(&node.left, filter);
+                }
+            }
+            _ => {}
+        });
+    }
+
+    /// Allows an operator that has not started to omit the rows that `reduction` drops.
+    fn offer_reduction(&mut self, node: &Node, reduction: Reduction) {
+        grow_stack(|| match (&mut self.operator, node) {
+            (Operator::Scan(op), Node::Scan(scan)) if scan.limit.is_none() => {
+                op.reduction = Some(reduction);
+            }
+            (Operator::Project(op), Node::Project(node)) => {
+                if let Some(reduction) = reduction.below(&node.exprs) {
+                    op.input.offer_reduction(&node.input, reduction);
                 }
             }
             _ => {}

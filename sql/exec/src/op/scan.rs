@@ -28,7 +28,7 @@ use txn::rows::Rows;
 use self::merge::Merge;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
-use crate::pushdown::{JoinFilter, PushedScan, Step};
+use crate::pushdown::{JoinFilter, PushedScan, Reduction, Step};
 use crate::read::{
     self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, ReadMode, next_count,
 };
@@ -50,6 +50,7 @@ pub(crate) struct Scan {
     /// The number of index entries still to be dropped without fetching their rows.
     skip: u64,
     pub(super) join_filters: Vec<JoinFilter>,
+    pub(super) reduction: Option<Reduction>,
     /// Replaces `started` for a search without locks or side effects.
     found: Option<Box<FoundRows>>,
     /// The memory of a search's candidates.
@@ -170,7 +171,7 @@ impl Scan {
                     _ => (page, MAX_ROWS),
                 };
                 none.insert(ScanState {
-                    pushed: PushedScan::new(node, &keys, &self.join_filters, run),
+                    pushed: PushedScan::new(node, &keys, &self.join_filters, self.reduction.take(), run),
                     keys,
                     merge: None,
                     candidates: None,

@@ -9,6 +9,7 @@ use super::limit::bound;
 use super::parts::Parts;
 use crate::batch::Batch;
 use crate::context::Run;
+use crate::pushdown::Reduction;
 use crate::spill::Sorter;
 
 /// Reads its input to the end before its first row.
@@ -42,6 +43,9 @@ impl Sort {
 async fn read(input: &mut Op, node: &node::Sort, run: &mut Run<'_>) -> SqlResult<(Sorter, usize)> {
     let limit = bound(node.limit.as_ref(), "LIMIT", run).await?;
     let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+    if let Some(reduction) = Reduction::top(&node.keys, limit) {
+        input.offer_reduction(&node.input, reduction);
+    }
     let mut types = node.input.types();
     let width = types.len();
     let (mut by, mut computed) = (Vec::new(), Vec::new());

@@ -9,6 +9,7 @@ use super::columns;
 use super::expr::WireExpr;
 use super::join_filter::JoinFilter;
 use super::program::{VERSION, WireProgram};
+use super::reduction::Reduction;
 use super::split::SplitAggregate;
 use crate::eval::Evaluator;
 
@@ -31,6 +32,7 @@ pub(super) fn compile(
     scan: &node::Scan,
     aggregate: Option<&SplitAggregate>,
     join_filters: &[JoinFilter],
+    reduction: Option<&Reduction>,
     evaluator: &Evaluator<'_>,
 ) -> Option<Compiled> {
     let types = scan.types();
@@ -45,6 +47,7 @@ pub(super) fn compile(
         filter: conditions.iter().map_while(|part| WireExpr::of(part, evaluator)).collect(),
         aggregation: aggregate.map(|aggregate| aggregate.wire.clone()),
         join_filters: Vec::new(),
+        reduction: None,
     };
     // AND goes on after a NULL, so dropping such a row early would skip a volatile call.
     if program.encoded_len() > MAX_PROGRAM_BYTES || conditions.iter().any(Expr::is_volatile) {
@@ -52,6 +55,13 @@ pub(super) fn compile(
     }
     let is_filtered = program.filter.len() == conditions.len();
     let fits = program.encoded_len() <= MAX_PROGRAM_BYTES;
+    // A row that the gateway's part of the filter rejects must not displace another.
+    if is_filtered && aggregate.is_none() {
+        program.reduction = reduction.and_then(|reduction| reduction.wire(evaluator));
+        if program.encoded_len() > MAX_PROGRAM_BYTES {
+            program.reduction = None;
+        }
+    }
     program.join_filters.extend(join_filters.iter().rev().take(MAX_JOIN_FILTERS).cloned());
     (fits && (is_filtered || aggregate.is_none())).then(|| Compiled {
         program: program.encode_to_vec().into(),

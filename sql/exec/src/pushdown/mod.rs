@@ -18,11 +18,13 @@ mod packed;
 mod partial;
 mod processor;
 mod program;
+mod reduction;
 mod scan;
 mod split;
 
 pub(crate) use entries::EntryReader;
 pub(crate) use join_filter::JoinFilter;
 pub use processor::scan_processor;
+pub(crate) use reduction::Reduction;
 pub(crate) use scan::{PushedScan, Step};
 pub(crate) use split::SplitAggregate;

@@ -23,6 +23,7 @@ use super::output::Batches;
 use super::packed::Packed;
 use super::partial::{PartialGroups, test};
 use super::program::{Aggregation, VERSION, WireProgram};
+use super::reduction::{Reducer, Reduction};
 use crate::batch::column::variable_bytes;
 use crate::batch::{Batch, MAX_ROWS, RowBuffer};
 use crate::changes::ChangeLog;
@@ -54,6 +55,10 @@ impl ScanProcessor for Processor {
             column_keys: wire.columns,
             filter: (!conditions.is_empty()).then_some(Expr::And(conditions)),
             join_filters: wire.join_filters,
+            reduction: match &wire.reduction {
+                Some(reduction) => Some(Reduction::resolve(reduction, self.0)?),
+                None => None,
+            },
             aggregation: match wire.aggregation {
                 Some(aggregation) => Some(aggregation.resolve(self.0)?),
                 None => None,
@@ -68,6 +73,7 @@ struct Program {
     column_keys: Vec<Bytes>,
     filter: Option<Expr>,
     join_filters: Vec<JoinFilter>,
+    reduction: Option<Reduction>,
     aggregation: Option<Aggregation>,
 }
 
@@ -93,8 +99,10 @@ impl ScanProgram for Program {
         let pool = Pool::new(TASK_BYTES);
         let groups = self.aggregation.as_ref().map(|it| PartialGroups::new(it, &pool));
         let groups = groups.transpose().ok()?;
+        let reducer = self.reduction.as_ref().map(|it| Reducer::new(it, &pool));
+        let reducer = reducer.transpose().ok()?;
         let context = TaskContext { functions: self.functions, pool, sets: LookupCache::new() };
-        Some(Box::new(Task { program: self, context, groups, output: Batches::default() }))
+        Some(Box::new(Task { program: self, context, groups, reducer, output: Batches::default() }))
     }
 }
 
@@ -102,6 +110,7 @@ struct Task<'a> {
     program: &'a Program,
     context: TaskContext,
     groups: Option<PartialGroups<'a>>,
+    reducer: Option<Reducer<'a>>,
     output: Batches,
 }
 
@@ -121,16 +130,18 @@ impl ScanTask for Task<'_> {
                 return Ok(());
             };
             self.output.matched += batch.len();
-            match &mut self.groups {
-                Some(groups) => groups.add(&batch, evaluator)?,
-                None => self.output.batches.push(batch),
+            match (&mut self.groups, &mut self.reducer) {
+                (Some(groups), _) => groups.add(&batch, evaluator)?,
+                (None, Some(reducer)) => self.output.batches.extend(reducer.add(batch, evaluator)?),
+                (None, None) => self.output.batches.push(batch),
             }
             Ok(())
         })
     }
 
     fn finish(self: Box<Self>) -> Option<Arc<dyn ScanOutput>> {
-        let Task { context, groups, mut output, .. } = *self;
+        let Task { context, groups, reducer, mut output, .. } = *self;
+        output.batches.extend(reducer.and_then(Reducer::finish));
         if let Some(groups) = groups {
             output.batches = context.run(|evaluator| groups.finish(&evaluator.ctx.eval))?;
         } else if output.batches.len() > 1 {

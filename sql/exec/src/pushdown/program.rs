@@ -28,6 +28,28 @@ pub(super) struct WireProgram {
     /// Applied after `filter`.
     #[prost(message, repeated, tag = "5")]
     pub(super) join_filters: Vec<JoinFilter>,
+    /// Applied last, and only without `aggregation`. Requires `Gate::ScanReduction`.
+    #[prost(message, optional, tag = "480")]
+    pub(super) reduction: Option<WireReduction>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireReduction {
+    #[prost(message, repeated, tag = "481")]
+    pub(super) keys: Vec<WireKey>,
+    /// The number of leading rows, or zero for the first row of each key.
+    #[prost(uint32, tag = "482")]
+    pub(super) limit: u32,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireKey {
+    #[prost(message, required, tag = "483")]
+    pub(super) expr: WireExpr,
+    #[prost(bool, tag = "484")]
+    pub(super) descending: bool,
+    #[prost(bool, tag = "485")]
+    pub(super) nulls_first: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -11,10 +11,12 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
 use txn::db::ScanStream;
+use txn::version::Gate;
 
 use super::compile::{Compiled, compile};
 use super::join_filter::JoinFilter;
 use super::output::Batches;
+use super::reduction::Reduction;
 use super::split::SplitAggregate;
 use crate::batch::Batch;
 use crate::context::Run;
@@ -46,6 +48,7 @@ pub(crate) struct PushedScan {
     /// The value of `wait_rows` after the last attempt.
     backoff: usize,
     join_filters: Vec<JoinFilter>,
+    reduction: Option<Reduction>,
     compiled: Option<Compiled>,
     stream: Option<Box<Stream>>,
     /// Received rows.
@@ -67,6 +70,7 @@ impl PushedScan {
         scan: &node::Scan,
         keys: &[Keys],
         join_filters: &[JoinFilter],
+        reduction: Option<Reduction>,
         run: &Run<'_>,
     ) -> Option<PushedScan> {
         let is_possible = keys.iter().any(|keys| matches!(keys, Keys::Span(..)))
@@ -89,6 +93,7 @@ impl PushedScan {
             wait_rows: wait_rows as usize,
             backoff: 0,
             join_filters: join_filters.to_vec(),
+            reduction: reduction.filter(|_| run.txn.version().is_active(Gate::ScanReduction)),
             compiled: None,
             stream: None,
             rows: VecDeque::new(),
@@ -120,7 +125,7 @@ impl PushedScan {
         }
         let evaluator = Evaluator::new(run.ctx, &run.outer);
         let split = SplitAggregate::of(node, &evaluator)?;
-        self.compiled = Some(compile(scan, Some(&split), &self.join_filters, &evaluator)?);
+        self.compiled = Some(compile(scan, Some(&split), &self.join_filters, None, &evaluator)?);
         (self.stream, self.wait_rows) = (None, 0);
         Some(split)
     }
@@ -140,8 +145,9 @@ impl PushedScan {
     ) -> SqlResult<Step> {
         run.step().await?;
         if self.compiled.is_none() && matches!(keys.last(), Some(Keys::Span(..))) {
-            self.compiled =
-                compile(scan, None, &self.join_filters, &Evaluator::new(run.ctx, &run.outer));
+            let (evaluator, reduction) =
+                (Evaluator::new(run.ctx, &run.outer), self.reduction.as_ref());
+            self.compiled = compile(scan, None, &self.join_filters, reduction, &evaluator);
             self.wait_rows = if self.compiled.is_some() { 0 } else { usize::MAX };
         }
         let Some(compiled) = &self.compiled else { return Ok(Step::Page) };
