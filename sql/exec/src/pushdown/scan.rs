@@ -168,7 +168,7 @@ impl PushedScan {
         if is_long {
             run.ctx.eval.interrupt.begin_long_work().await?;
         }
-        if is_long
+        if (is_long || stream.results.wants_wider_window())
             // This is true whenever the statement or the node is short of memory.
             && !pool.must_spill(pool.spill_allowance() + 1)
             && stream.held.grow(ScanStream::READ_AHEAD_BYTES).is_ok()
