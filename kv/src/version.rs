@@ -61,6 +61,7 @@ gates! {
     ScopedLocks = 3, "separate locks for roles and databases";
     DamageRepair = 3, "store checks and the repair of damaged replicas";
     BackupSettings = 3, "cluster settings and schedules in backups";
+    ScanReduction = 3, "top-N and DISTINCT at the leaseholder";
     ReaderPush = 3, "reads that pass an open transaction's writes";
     JointCommit = 3, "one-phase commits over several ranges";
     Revocation = 3, "single-use tokens and revoked credentials";

@@ -32,6 +32,9 @@ use crate::CatalogView;
 /// Maximum size of a value in bytes: PostgreSQL's allocation limit.
 pub const MAX_VALUE_LEN: usize = 0x3fff_ffff;
 
+/// The OID of `meridian_table_ranges`, which the binder authorizes and the executor runs.
+pub const TABLE_RANGES: u32 = 90_480;
+
 /// How freely a call may be moved or repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Volatility {

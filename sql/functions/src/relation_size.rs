@@ -3,9 +3,9 @@
 
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_catalog::descriptor::database::Database;
-use sql_catalog::function::{ExecutorRequest, RequestFn, SizeTarget};
+use sql_catalog::function::{ExecutorRequest, RequestFn, SetRows, SizeTarget, TABLE_RANGES};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 
 use super::signature::*;
 use super::system::relation;
@@ -89,6 +89,11 @@ fn of_database_named(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Executo
     Ok(ExecutorRequest::Size(SizeTarget::Database(found)))
 }
 
+/// Only the executor can read a table's ranges, so it never calls this body.
+fn table_ranges(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<SetRows> {
+    Err(SqlError::unsupported("meridian_table_ranges in this context"))
+}
+
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -99,4 +104,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     request_function(2332, "pg_relation_size", &[REGCLASS, TEXT], of_fork),
     request_function(2997, "pg_table_size", &[REGCLASS], of_relation),
     request_function(2998, "pg_indexes_size", &[REGCLASS], of_indexes),
+    set(TABLE_RANGES, "meridian_table_ranges", &[TEXT], RECORD, table_ranges, &["predicate", "node_id"]).columns(&[SqlType::Text, SqlType::Int8]).volatile(),
 ];

@@ -54,6 +54,7 @@ mod space;
 mod sql_json;
 mod statistics;
 mod support;
+mod table_ranges;
 mod templates;
 mod temporary;
 mod transcript;

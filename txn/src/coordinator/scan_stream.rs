@@ -10,7 +10,7 @@
 //! - S3. The stream stops at anything unusual, and the caller continues with an ordinary scan. That
 //!   scan waits for locks, refreshes and merges buffered writes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,8 +31,10 @@ use crate::task::spawn_owned;
 /// Each request may read this many times the chunks of the previous one, up to `MAX_CHUNKS`.
 const GROWTH: u32 = 4;
 const MAX_CHUNKS: u32 = 256;
-/// Ranges that one scan reads at a time.
+/// Ranges that one scan reads at a time for every `NODES_PER_STEP` nodes, up to `MAX_WINDOW`.
 const PARALLEL_RANGES: usize = 4;
+const NODES_PER_STEP: usize = 3;
+const MAX_WINDOW: usize = 64;
 /// A range's task pauses when its unconsumed responses reach this size or number.
 const QUEUE_BYTES: usize = 1 << 20;
 const QUEUE_RESPONSES: usize = 64;
@@ -41,7 +43,8 @@ const QUEUE_RESPONSES: usize = 64;
 pub struct ScanStream {
     /// The next request, whose span is the part that has not been returned yet.
     scan: ProcessScan,
-    may_read_ahead: bool,
+    /// The number of ranges that may be read in the background.
+    window: usize,
     reading: Option<Reading>,
     last_rows: u32,
 }
@@ -53,6 +56,8 @@ struct Reading {
     ranges: VecDeque<RangeTask>,
     pieces: VecDeque<ScanPiece>,
     is_declined: bool,
+    /// The nodes with replicas of the ranges that were read ahead.
+    nodes: BTreeSet<u64>,
 }
 
 struct RangeTask {
@@ -81,7 +86,7 @@ impl ScanStream {
     pub fn new((start, end): (Bytes, Bytes), program: Bytes, chunk_rows: u32) -> Self {
         let span = Span { start: bound(start), end: bound(end) };
         let scan = ProcessScan { span, program, chunk_rows, max_chunks: 1, limit: None };
-        ScanStream { scan, may_read_ahead: false, reading: None, last_rows: 0 }
+        ScanStream { scan, window: 0, reading: None, last_rows: 0 }
     }
 
     /// Returns the number of rows that were read to produce the last output.
@@ -89,9 +94,16 @@ impl ScanStream {
         self.last_rows
     }
 
-    /// Lets the stream read several ranges in the background.
+    /// True if the stream reads ahead, and its ranges lie on enough nodes to read more at once.
+    pub fn wants_wider_window(&self) -> bool {
+        let nodes = self.reading.as_ref().map_or(0, |reading| reading.nodes.len());
+        self.window < (nodes.div_ceil(NODES_PER_STEP) * PARALLEL_RANGES).min(MAX_WINDOW)
+    }
+
+    /// Lets the stream read more ranges in the background. Each call costs
+    /// [`Self::READ_AHEAD_BYTES`].
     pub fn allow_read_ahead(&mut self) {
-        self.may_read_ahead = true;
+        self.window += PARALLEL_RANGES;
     }
 
     /// Returns the first key that no returned output covers, or `None` at the end of the span.
@@ -144,7 +156,7 @@ impl ScanStream {
                 return Ok(Some(piece.output));
             }
             reading.requester.scan.limit = limit;
-            let reply = txn.unless_aborted(reading.receive(&start, self.may_read_ahead)).await?;
+            let reply = txn.unless_aborted(reading.receive(&start, self.window)).await?;
             let Some(reply) = reply else { break };
             let (range, processed) = reply.map_err(TxnError::from_send)?;
             if let Some(log) = &mut txn.read_log {
@@ -163,6 +175,12 @@ impl ScanStream {
 }
 
 impl Txn {
+    /// Returns the range that holds `key`, as its leaseholder reports it.
+    #[kv::boxed]
+    pub async fn range_status(&mut self, key: Bytes) -> Result<kv::rpc::RangeStatus, TxnError> {
+        self.sender.routing().status(key).await.map_err(TxnError::from_send)
+    }
+
     /// Returns the configured number of rows per chunk of a [`ScanStream`].
     pub fn scan_chunk_rows(&self) -> u32 {
         self.sender.config.memory.chunk_rows
@@ -185,7 +203,8 @@ impl Reading {
             scan,
             deadline: txn.deadline.unwrap_or(Duration::MAX),
         };
-        Reading { requester, ranges: VecDeque::new(), pieces: VecDeque::new(), is_declined: false }
+        let (ranges, pieces) = (VecDeque::new(), VecDeque::new());
+        Reading { requester, ranges, pieces, is_declined: false, nodes: BTreeSet::new() }
     }
 
     fn is_at(&self, now: &TxnMeta) -> bool {
@@ -195,21 +214,24 @@ impl Reading {
     }
 
     /// Returns the reply that begins at `position`, or `None` if the stream stops there.
-    async fn receive(&mut self, position: &Bytes, may_read_ahead: bool) -> Option<Reply> {
+    async fn receive(&mut self, position: &Bytes, window: usize) -> Option<Reply> {
         let requester = &mut self.requester;
         if self.is_declined || *position >= requester.scan.span.end {
             return None;
         }
-        if !may_read_ahead {
+        if window == 0 {
             return Some(requester.fetch().await);
         }
         if self.ranges.front().is_some_and(|range| range.end <= *position) {
             self.ranges.pop_front();
         }
-        while self.ranges.len() < PARALLEL_RANGES && !requester.is_done() {
+        while self.ranges.len() < window && !requester.is_done() {
             let span = &requester.scan.span;
             let end = match requester.sender.lookup(&span.start, requester.op_deadline()).await {
-                Ok(range) => range.end.min(span.end.clone()),
+                Ok(range) => {
+                    self.nodes.extend(range.replicas.iter().map(|replica| replica.node_id));
+                    range.end.min(span.end.clone())
+                }
                 Err(error) => return Some(Err(error)),
             };
             self.ranges.push_back(RangeTask::spawn(requester.clone(), end.clone()));

@@ -42,6 +42,7 @@ const NEWER: &[(&str, &[u32])] = &[
     ("jsonb_strip_nulls", &[12_831]),
     ("lgamma", &[6384]),
     ("max", &[6395]),
+    ("meridian_table_ranges", &[super::TABLE_RANGES]),
     ("min", &[6396]),
     ("partition_key_cmp", &[90_027]),
     ("pg_basetype", &[6315]),

@@ -40,6 +40,7 @@ mod scoped_with;
 mod setop;
 mod sort;
 mod table_function;
+mod table_ranges;
 mod user_aggregate;
 mod values;
 mod virtual_scan;

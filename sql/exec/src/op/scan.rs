@@ -171,7 +171,13 @@ impl Scan {
                     _ => (page, MAX_ROWS),
                 };
                 none.insert(ScanState {
-                    pushed: PushedScan::new(node, &keys, &self.join_filters, self.reduction.take(), run),
+                    pushed: PushedScan::new(
+                        node,
+                        &keys,
+                        &self.join_filters,
+                        self.reduction.take(),
+                        run,
+                    ),
                     keys,
                     merge: None,
                     candidates: None,

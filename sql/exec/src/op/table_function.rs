@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::function::{Body, Function, SetRows, UserFunctionCall};
+use sql_catalog::function::{Body, Function, SetRows, TABLE_RANGES, UserFunctionCall};
 use sql_plan::node::SetCall;
 use sql_plan::{Expr, node};
 use sql_rows::Row;
@@ -48,6 +48,9 @@ impl TableFunction {
                             result,
                         };
                         written(call, run).await?
+                    }
+                    _ if function.oid == TABLE_RANGES => {
+                        Box::pin(super::table_ranges::rows(&args, run)).await?
                     }
                     _ if unnests_one_field(function, &given, &result) => {
                         Box::new(start(function, &args, run)?.map(|row| row.map(only_field)))

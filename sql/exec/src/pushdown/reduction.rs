@@ -30,8 +30,10 @@ pub(crate) struct Reduction {
 impl Reduction {
     /// Keeps the leading rows of a stable sort. Returns `None` if they exceed one batch.
     pub(crate) fn top(keys: &[SortKey], limit: usize) -> Option<Self> {
-        let options =
-            |key: &SortKey| SortOptions { descending: key.descending, nulls_first: key.nulls_first };
+        let options = |key: &SortKey| SortOptions {
+            descending: key.descending,
+            nulls_first: key.nulls_first,
+        };
         (1..=MAX_ROWS).contains(&limit).then(|| Reduction {
             keys: keys.iter().map(|key| key.expr.clone()).collect(),
             order: keys.iter().map(options).collect(),
@@ -65,13 +67,16 @@ impl Reduction {
             let expr = WireExpr::of(key, evaluator)?;
             Some(WireKey { expr, descending: order.descending, nulls_first: order.nulls_first })
         };
-        let keys: Vec<WireKey> = self.keys.iter().zip(&self.order).map(key).collect::<Option<_>>()?;
+        let keys: Vec<WireKey> =
+            self.keys.iter().zip(&self.order).map(key).collect::<Option<_>>()?;
         (!keys.is_empty()).then_some(WireReduction { keys, limit: self.limit as u32 })
     }
 
     pub(super) fn resolve(wire: &WireReduction, functions: &Registry) -> Option<Self> {
-        let options =
-            |key: &WireKey| SortOptions { descending: key.descending, nulls_first: key.nulls_first };
+        let options = |key: &WireKey| SortOptions {
+            descending: key.descending,
+            nulls_first: key.nulls_first,
+        };
         let keys = wire.keys.iter().map(|key| key.expr.resolve(functions));
         let keys: Vec<Expr> = keys.collect::<Option<_>>()?;
         let (order, limit) = (wire.keys.iter().map(options).collect(), wire.limit as usize);

@@ -69,6 +69,7 @@ mod subquery;
 mod suggest;
 mod system_column;
 mod table;
+mod table_ranges;
 mod target;
 mod trigger;
 mod udf;

@@ -142,6 +142,12 @@ impl Binder<'_> {
         let name = callee.to_string();
         let (function, args, ty) = self.function_of(&all, &name, given, is_variadic, position)?;
         self.record_call(position, &callee.name, &function);
+        let args = match function.built_in().map(|function| function.oid) {
+            Some(sql_catalog::function::TABLE_RANGES) => {
+                self.table_ranges_arguments(&args).map_err(|error| error.at_if(position))?
+            }
+            _ => args,
+        };
         // The body of a polymorphic function finds a row's fields through the argument's type.
         if self.hidden_columns.whole_rows == WholeRows::Anonymous
             && matches!(function.body, Body::UserFunction(_))
