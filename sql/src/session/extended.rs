@@ -45,7 +45,9 @@ impl Session {
         let types = parameters::declared_types(self, statement.as_ref(), oids).await?;
         let mut prepared = self.prepare(statement, types).await?;
         // Drivers parse the unnamed statement for each execution, so it keeps sharing its plan.
-        if !name.is_empty() {
+        if name.is_empty() {
+            prepared.note_clock(&self.state);
+        } else {
             prepared.fix_clock(&self.state);
         }
         self.statements.keep(name, prepared).map(drop)
@@ -76,7 +78,10 @@ impl Session {
             let text = format!("cursor \"{portal}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, text));
         }
-        let prepared = parameters::refreshed(self, name, prepared).await?;
+        let mut prepared = parameters::refreshed(self, name, prepared).await?;
+        if let Some(fixed) = prepared.with_fixed_clock(&self.state) {
+            prepared = self.statements.keep(name, fixed)?;
+        }
         let format = parameters::text_format(self, &prepared.types);
         let held = parameters::reserve(self, values, &prepared.types)?;
         let mut params = Vec::with_capacity(values.len());

@@ -64,6 +64,8 @@ pub(super) struct Prepared {
     pub(super) written: Option<String>,
     /// When it was made, in microseconds since 2000.
     pub(super) since: i64,
+    /// For the unnamed statement, the time that its literals such as `'now'` have yet to be fixed at.
+    clock: Option<i64>,
     plan: Mutex<Option<OwnPlan>>,
     /// Its memory, if the session keeps it.
     held: Option<Reservation>,
@@ -98,6 +100,7 @@ impl Prepared {
             declared_plan: None,
             written: None,
             since: 0,
+            clock: None,
             plan,
             held: None,
             _types: owned,
@@ -109,6 +112,27 @@ impl Prepared {
         if let (Some(parsed), State::Open(open)) = (&mut self.parsed, state) {
             clock_literals::fix(parsed, open.started);
         }
+    }
+
+    /// Defers [`Prepared::fix_clock`] to [`Prepared::with_fixed_clock`].
+    pub(super) fn note_clock(&mut self, state: &State) {
+        if let (Some(Statement::Query(_)), State::Open(open)) = (self.statement(), state)
+            && clock_literals::may_be_in(self.text())
+        {
+            self.clock = Some(open.started);
+        }
+    }
+
+    /// Returns a copy with the noted time, if the preparing transaction has ended.
+    pub(super) fn with_fixed_clock(&self, state: &State) -> Option<Prepared> {
+        let time = self.clock?;
+        if matches!(state, State::Open(open) if open.started == time) {
+            return None;
+        }
+        let mut fixed = self.with_types(&[]);
+        clock_literals::fix(fixed.parsed.as_mut()?, time);
+        fixed.clock = None;
+        Some(fixed)
     }
 
     /// Estimates its size, with that of its syntax tree.
@@ -173,7 +197,7 @@ impl Prepared {
             *ty = changed.iter().copied().find(|current| current == ty).unwrap_or(*ty);
         }
         let current = Prepared::new(self.parsed.clone(), types, columns);
-        Prepared { written: self.written.clone(), since: self.since, ..current }
+        Prepared { written: self.written.clone(), since: self.since, clock: self.clock, ..current }
     }
 
     pub(super) fn description(&self) -> Description {

@@ -136,3 +136,17 @@ async fn binary_rows_declare_their_field_types() {
     let start = [2, 23, -1, 1043, 1].map(i32::to_be_bytes).concat();
     assert_eq!(output.copied.windows(start.len()).filter(|bytes| *bytes == start).count(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_unnamed_statement_keeps_the_time_of_its_parse() {
+    let mut session = super::new_session();
+    session.parse("", "select 'now'::timestamptz = now()", &[]).await.unwrap();
+    for expected in ["t", "f", "f"] {
+        let mut output = super::Transcript::default();
+        session.bind("", "", &[]).await.unwrap();
+        session.execute("", 0, false, &mut output).await.unwrap();
+        session.sync().await.unwrap();
+        assert_eq!(output.lines, [expected, "SELECT 1"]);
+        super::pause(10).await;
+    }
+}
