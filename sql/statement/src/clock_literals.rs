@@ -23,6 +23,12 @@ pub fn may_be_in(text: &str) -> bool {
         })
 }
 
+/// Returns whether an expression is only one quoted string, which may be such a literal.
+pub(crate) fn is_bare_literal(expression: &str) -> bool {
+    let content = expression.trim().strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
+    content.is_some_and(|content| !content.contains('\'')) && may_be_in(expression)
+}
+
 /// Makes a query's literals stand for `time`, in microseconds since 2000.
 pub fn fix(parsed: &mut Parsed, time: i64) {
     if let Statement::Query(query) = &mut parsed.statement

@@ -63,6 +63,7 @@ pub struct Checkpoint {
     returns_nothing: Option<&'static str>,
     count: u64,
     caught: Option<SqlError>,
+    function: Option<(u32, u32)>,
 }
 
 /// Where a call continues within one statement.
@@ -189,6 +190,7 @@ pub async fn resume(cx: &mut StatementContext<'_>, from: &Checkpoint) -> SqlResu
         returns_nothing: from.returns_nothing,
         count: from.count,
         caught: from.caught.clone(),
+        function: from.function,
         ..Interpreter::of(cx, from.signature.to_string(), None, SqlType::Void)
     };
     Box::pin(run(interpreter, from.source.clone())).await
@@ -249,6 +251,7 @@ fn suspend(
         returns_nothing: call.returns_nothing,
         count: call.count,
         caught: call.caught.clone(),
+        function: call.function,
     })))
 }
 

@@ -48,9 +48,7 @@ impl Interpreter<'_, '_> {
     fn with_first_time(&self, mut parsed: Arc<Parsed>) -> Arc<Parsed> {
         let Some((group, oid)) = self.function else { return parsed };
         // An expression that is only a literal is text, which each execution converts.
-        let is_bare = parsed.text.strip_prefix("SELECT '").is_some_and(|rest| {
-            rest.trim_end().strip_suffix('\'').is_some_and(|content| !content.contains('\''))
-        });
+        let is_bare = parsed.text.strip_prefix("SELECT ").is_some_and(clock_literals::is_bare_literal);
         if !is_bare && clock_literals::may_be_in(&parsed.text) {
             let open = &*self.cx.open;
             let version = open.catalog.known_by_id(TableId(group)).map(|group| group.version);

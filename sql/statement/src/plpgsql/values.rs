@@ -10,6 +10,7 @@ use sql_values::types::{CompositeType, Datum, Record, SqlType};
 
 use super::assignment::{field_of, replaced};
 use super::{FOUND, Interpreter, simple};
+use crate::clock_literals::is_bare_literal;
 use crate::context::nested::Wanted;
 use crate::plan_cache::Shape;
 
@@ -279,7 +280,10 @@ impl Interpreter<'_, '_> {
             let (value, ty) = self.value(value, None).await?;
             return self.put_value(&[target.to_owned()], value, ty).await;
         }
-        let (value, ty) = self.value(value, Some(ty)).await?;
+        // An assignment converts a bare literal when it is parsed. The parentheses keep
+        // `with_first_time` from taking it for text.
+        let enclosed = is_bare_literal(value).then(|| format!("({value})"));
+        let (value, ty) = self.value(enclosed.as_deref().unwrap_or(value), Some(ty)).await?;
         self.store(place, value, ty).await
     }
 
