@@ -23,6 +23,8 @@ pub struct Shared {
     pub cursors: Cursors,
     pub(crate) large_objects: OpenObjects,
     pub sequences: OwnSequences,
+    /// A function has run SELECT with a locking clause since the last nested snapshot.
+    pub(crate) has_locked_rows: bool,
     /// By role name, whether a schema of that name exists.
     pub(crate) user_schemas: BTreeMap<String, bool>,
     /// The DDL that the running statement's functions have run and not rolled back.

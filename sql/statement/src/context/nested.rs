@@ -204,9 +204,12 @@ pub(crate) async fn run_plan(
     let mut cx = set_config::using(cx, settings);
     let needs_snapshot = cx.open.is_read_committed()
         && !cx.calls.is_read_only
-        && !cx.calls.keeps_snapshot
+        && (!cx.calls.keeps_snapshot || cx.open.call_state.lock().has_locked_rows)
         && cx.calls.pin.is_none()
         && !plan.tables.is_empty();
+    if needs_snapshot {
+        cx.open.call_state.lock().has_locked_rows = false;
+    }
     let outer_reads = match needs_snapshot {
         true => Some(cx.open.txn.begin_nested_statement().await.or_sql()?),
         false => None,
@@ -215,6 +218,10 @@ pub(crate) async fn run_plan(
         cx.open.txn.set_lock_timeout(cx.open.lock_timeout(timeout));
     }
     let outcome = collect(&mut cx, plan, params, wanted).await;
+    // The next statement must see what the lock's previous holder has committed.
+    if bind::first_lock(query).is_some() {
+        cx.open.call_state.lock().has_locked_rows = true;
+    }
     if timeout != outer_timeout {
         cx.open.txn.set_lock_timeout(cx.open.lock_timeout(outer_timeout));
     }

@@ -44,7 +44,8 @@ use crate::plan_cache::Shape;
 /// Maximum call depth.
 const MAX_CALLS: usize = 100;
 /// At READ COMMITTED, this many calls of one statement take new snapshots. Each new snapshot
-/// revalidates the statement's reads, which would be quadratic for one call per row.
+/// revalidates the statement's reads, which would be quadratic for one call per row. Later calls
+/// take one only after a lock.
 const MAX_CALLS_WITH_SNAPSHOTS: usize = 100;
 
 /// The statements of a function.
