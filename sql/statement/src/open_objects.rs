@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Reservation;
 use txn::Timestamp;
 
 /// The most descriptors that a transaction may have open.
@@ -17,6 +19,18 @@ pub(crate) struct Descriptor {
     pub(crate) is_writable: bool,
     /// For a read-only descriptor: the time of `lo_open`, and the object's last writer then.
     pub(crate) snapshot: Option<(Timestamp, u64)>,
+    /// The number of [`Replaced`] parts at the time of `lo_open`.
+    pub(crate) replaced: usize,
+}
+
+/// The bytes that a write replaced in an uncommitted version, which a read-only descriptor had open.
+/// A rollback need not remove it: the oldest part that covers a byte has that byte's value at `lo_open`.
+pub(crate) struct Replaced {
+    pub(crate) oid: u32,
+    /// The object's size before the write.
+    pub(crate) size: u64,
+    pub(crate) offset: u64,
+    pub(crate) bytes: Bytes,
 }
 
 /// Descriptors by number, each with the count of descriptors that were opened before it.
@@ -28,6 +42,10 @@ pub(crate) struct OpenObjects {
     open: Option<Arc<ByNumber>>,
     at_statement_start: Option<Arc<ByNumber>>,
     opened: u64,
+    /// Oldest first.
+    pub(crate) replaced: Vec<Replaced>,
+    /// The memory of `replaced`.
+    pub(crate) held: Option<Reservation>,
 }
 
 impl OpenObjects {
@@ -59,6 +77,18 @@ impl OpenObjects {
         self.get(number)?;
         self.all().remove(&number);
         Ok(())
+    }
+
+    /// Returns whether a read-only descriptor has a version of the object that `writer` wrote.
+    pub(crate) fn is_reading(&self, oid: u32, writer: u64) -> bool {
+        let mut all = self.open.iter().flat_map(|open| open.values());
+        all.any(|(_, it)| it.oid == oid && it.snapshot.is_some_and(|(_, by)| by == writer))
+    }
+
+    /// Returns the parts that were replaced since a descriptor was opened, oldest first.
+    pub(crate) fn replaced_since(&self, from: Descriptor) -> impl DoubleEndedIterator<Item = &Replaced> {
+        let parts = if from.is_writable { &[][..] } else { &self.replaced[from.replaced..] };
+        parts.iter().filter(move |part| part.oid == from.oid)
     }
 
     pub(crate) fn close_object(&mut self, oid: u32) {

@@ -16,7 +16,7 @@ use txn::version::Gate;
 
 use super::authority::denied;
 use super::{StatementContext, set_config};
-use crate::open_objects::Descriptor;
+use crate::open_objects::{Descriptor, Replaced};
 
 /// The mode flags of `lo_open`.
 const MODE_WRITE: i32 = 0x2_0000;
@@ -87,7 +87,9 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
         Request::Truncate(number, size) => {
             let (oid, size) =
                 (writable(cx, number, "lo_truncate()")?.oid, checked(size, "truncation")?);
-            lock(cx, oid).await?.resize(&mut cx.open.txn, size, cx.session.interrupt).await?;
+            let mut object = lock(cx, oid).await?;
+            preserve(cx, &object, size..MAX_BYTES).await?;
+            object.resize(&mut cx.open.txn, size, cx.session.interrupt).await?;
             Datum::Int4(0)
         }
         Request::Seek { descriptor: number, offset, whence, is_wide } => {
@@ -185,7 +187,8 @@ async fn open(cx: &mut StatementContext<'_>, oid: u32, mode: i32) -> SqlResult<D
         return Err(invalid(format!("invalid flags for opening a large object: {mode}")));
     }
     let is_writable = mode & MODE_WRITE != 0;
-    let mut opened = Descriptor { oid, position: 0, is_writable, snapshot: None };
+    let replaced = cx.open.call_state.lock().large_objects.replaced.len();
+    let mut opened = Descriptor { oid, position: 0, is_writable, snapshot: None, replaced };
     let (object, _) = visible(cx, opened).await?;
     let update = if is_writable { Privileges::UPDATE } else { Privileges::NONE };
     check_privileges(cx, &object, update).await?;
@@ -218,24 +221,53 @@ async fn check_privileges(
     }
 }
 
-/// Returns the object that a descriptor sees. At READ COMMITTED, another transaction may change an
-/// object between two reads. A read-only descriptor then continues with the version that it opened,
-/// in the returned transaction.
+/// Returns the object that a descriptor sees. If it has changed, a read-only descriptor continues
+/// with the committed version that it opened, in the returned transaction. For an uncommitted version,
+/// see [`preserve`].
 async fn visible(
     cx: &mut StatementContext<'_>,
-    Descriptor { oid, snapshot, .. }: Descriptor,
+    from: Descriptor,
 ) -> SqlResult<(LargeObject, Option<Box<Txn>>)> {
-    let (engine, own) = (cx.session.engine, cx.open.txn.began().raw());
+    let (engine, Descriptor { oid, snapshot, .. }) = (cx.session.engine, from);
     let mut found = LargeObject::find(&mut cx.open.txn, engine.database, oid, false).await?;
     let mut past = None;
     if let Some((opened_at, writer)) = snapshot
-        && found.as_ref().is_none_or(|found| ![writer, own].contains(&found.header.writer))
+        && found.as_ref().is_none_or(|found| found.header.writer != writer)
     {
         let txn = past.insert(Box::new(engine.db.begin(TxnOptions::default())));
         txn.look_back(opened_at).or_sql()?;
         found = LargeObject::find(txn, engine.database, oid, false).await?;
     }
-    Ok((found.ok_or_else(|| undefined(oid))?, past))
+    let mut object = found.ok_or_else(|| undefined(oid))?;
+    if past.is_none()
+        && let Some(first) = cx.open.call_state.lock().large_objects.replaced_since(from).next()
+    {
+        object.header.size = first.size;
+    }
+    Ok((object, past))
+}
+
+/// Copies the bytes that a write is about to replace, if a read-only descriptor has opened an
+/// uncommitted version of the object. No timestamp identifies such a version.
+async fn preserve(
+    cx: &mut StatementContext<'_>,
+    object: &LargeObject,
+    written: Range<u64>,
+) -> SqlResult<()> {
+    let (oid, size, own) = (object.oid, object.header.size, cx.open.txn.began().raw());
+    let (offset, end) = (written.start.min(size), written.end.min(size));
+    {
+        let objects = &mut cx.open.call_state.lock().large_objects;
+        if !objects.is_reading(oid, own) {
+            return Ok(());
+        }
+        let memory = &cx.session.engine.memory;
+        let held = objects.held.get_or_insert_with(|| memory.statement(usize::MAX).reserve());
+        held.grow((end - offset) as usize + size_of::<Replaced>())?;
+    }
+    let bytes = object.read(&mut cx.open.txn, offset..end, cx.session.interrupt).await?;
+    cx.open.call_state.lock().large_objects.replaced.push(Replaced { oid, size, offset, bytes });
+    Ok(())
 }
 
 async fn read(cx: &mut StatementContext<'_>, from: Descriptor, length: u64) -> SqlResult<Bytes> {
@@ -248,7 +280,23 @@ async fn read(cx: &mut StatementContext<'_>, from: Descriptor, length: u64) -> S
     let memory = cx.memory();
     memory.add_scratch(length as usize)?;
     let txn = past.as_deref_mut().unwrap_or(&mut cx.open.txn);
-    object.read(txn, from.position..from.position + length, cx.session.interrupt).await
+    let Range { start, end } = from.position..from.position + length;
+    let data = object.read(txn, start..end, cx.session.interrupt).await?;
+    if past.is_some() {
+        return Ok(data);
+    }
+    let mut data = Vec::from(data);
+    let state = cx.open.call_state.lock();
+    // The oldest part is applied last, so that it prevails.
+    for part in state.large_objects.replaced_since(from).rev() {
+        cx.session.interrupt.spend(1)?;
+        let (first, last) = (part.offset.max(start), end.min(part.offset + part.bytes.len() as u64));
+        if first < last {
+            let within = |origin: u64| (first - origin) as usize..(last - origin) as usize;
+            data[within(start)].copy_from_slice(&part.bytes[within(part.offset)]);
+        }
+    }
+    Ok(data.into())
 }
 
 async fn write(
@@ -260,6 +308,7 @@ async fn write(
     if offset + data.len() as u64 > MAX_BYTES {
         return Err(invalid(format!("invalid large object write request size: {}", data.len())));
     }
+    preserve(cx, &object, offset..offset + data.len() as u64).await?;
     object.write(&mut cx.open.txn, offset, data, cx.session.interrupt).await
 }
 
