@@ -7,10 +7,11 @@ mod shapes;
 use std::f64::consts::{SQRT_2, TAU};
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::geometry::{TOLERANCE, numbers, value};
+use sql_values::types::geometry::{TOLERANCE, numbers};
 use sql_values::types::{Datum, SqlType, TypeId};
 
 use super::CastContext::{Assignment, Explicit};
+use super::arithmetic::float_overflow;
 use super::cast::by;
 use super::operators::{infix, prefix};
 use super::signature::*;
@@ -48,11 +49,18 @@ fn polygon(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<Polygo
     Polygon::of(ctx, packed(args, at)?)
 }
 
+/// Fails if a measure of finite shapes has overflowed.
+fn checked(shapes: &[Datum], measure: f64) -> SqlResult<f64> {
+    let is_finite = |shape: &Datum| matches!(shape, Datum::Packed(_, bytes) if numbers(bytes).all(f64::is_finite));
+    if measure.is_finite() || !shapes.iter().all(is_finite) { Ok(measure) } else { Err(float_overflow()) }
+}
+
 fn area(args: &[Datum], at: usize) -> SqlResult<f64> {
-    match kind(args, at) {
-        TypeId::Circle => Ok(circle(args, at)?.area()),
-        _ => bounds(args, at).map(Rectangle::size).map(|size| size.x * size.y),
-    }
+    let area = match kind(args, at) {
+        TypeId::Circle => circle(args, at)?.area(),
+        _ => bounds(args, at).map(Rectangle::size).map(|size| size.x * size.y)?,
+    };
+    checked(&args[at..=at], area)
 }
 
 fn swapped(body: ScalarFn, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -144,25 +152,25 @@ fn polygons_overlap(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 /// Turns a negative distance into zero, and keeps NaN.
-fn distance(signed: f64) -> SqlResult<Datum> {
-    Ok(Datum::Float8(if signed < 0.0 { 0.0 } else { signed }))
+fn distance(args: &[Datum], signed: f64) -> SqlResult<Datum> {
+    checked(args, if signed < 0.0 { 0.0 } else { signed }).map(Datum::Float8)
 }
 
 /// The distance between points or circles.
 fn round_distance(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (a, b) = (circle(args, 0)?, circle(args, 1)?);
-    distance(a.center.distance(b.center) - (a.radius + b.radius))
+    distance(args, a.center.distance(b.center) - (a.radius + b.radius))
 }
 
 fn box_distance(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let point = point(args, 1)?;
-    distance(bounds(args, 0)?.nearest(point).distance(point))
+    distance(args, bounds(args, 0)?.nearest(point).distance(point))
 }
 
 /// The distance from a polygon to a point or circle.
 fn polygon_distance(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Circle { center, radius } = circle(args, 1)?;
-    distance(polygon(ctx, args, 0)?.distance(center) - radius)
+    distance(args, polygon(ctx, args, 0)?.distance(center) - radius)
 }
 
 fn center(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -280,7 +288,8 @@ fn with_element(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array subscript out of range"));
     };
     place.iter_mut().zip(part).for_each(|(old, new)| *old = new);
-    Ok(value(kind(args, 0), &all))
+    // Sorting a box here would misplace a corner that the same statement assigns next.
+    Ok(Datum::Packed(kind(args, 0), all.iter().flat_map(|number| number.to_be_bytes()).collect()))
 }
 
 /// Functions to register, listed by oid.
@@ -322,12 +331,12 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(364, "dist_pb", &[POINT, BOX], FLOAT8, |ctx, args| swapped(box_distance, ctx, args)),
     scalar(367, "close_pb", &[POINT, BOX], POINT, |_, args| Ok(bounds(args, 1)?.nearest(point(args, 0)?).datum())),
     scalar(728, "dist_cpoly", &[CIRCLE, POLYGON], FLOAT8, |ctx, args| swapped(polygon_distance, ctx, args)),
-    scalar(729, "poly_distance", &[POLYGON, POLYGON], FLOAT8, |ctx, args| polygon(ctx, args, 0)?.gap(ctx, &polygon(ctx, args, 1)?).map(Datum::Float8)),
+    scalar(729, "poly_distance", &[POLYGON, POLYGON], FLOAT8, |ctx, args| distance(args, polygon(ctx, args, 0)?.gap(ctx, &polygon(ctx, args, 1)?)?)),
     scalar(785, "dist_polyc", &[POLYGON, CIRCLE], FLOAT8, polygon_distance),
     scalar(975, "area", &[BOX], FLOAT8, |_, args| area(args, 0).map(Datum::Float8)),
-    scalar(976, "width", &[BOX], FLOAT8, |_, args| Ok(Datum::Float8(bounds(args, 0)?.size().x))),
-    scalar(977, "height", &[BOX], FLOAT8, |_, args| Ok(Datum::Float8(bounds(args, 0)?.size().y))),
-    scalar(978, "box_distance", &[BOX, BOX], FLOAT8, |_, args| Ok(Datum::Float8(bounds(args, 0)?.center().distance(bounds(args, 1)?.center())))),
+    scalar(976, "width", &[BOX], FLOAT8, |_, args| distance(args, bounds(args, 0)?.size().x)),
+    scalar(977, "height", &[BOX], FLOAT8, |_, args| distance(args, bounds(args, 0)?.size().y)),
+    scalar(978, "box_distance", &[BOX, BOX], FLOAT8, |_, args| distance(args, bounds(args, 0)?.center().distance(bounds(args, 1)?.center()))),
     scalar(980, "box_intersect", &[BOX, BOX], BOX, intersection),
     scalar(988, "point_ne", &[POINT, POINT], BOOL, |_, args| Ok(Datum::Bool(!point(args, 0)?.is_same(point(args, 1)?)))),
     scalar(989, "point_vert", &[POINT, POINT], BOOL, is_vertical),
@@ -373,7 +382,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1466, "circle_le", &[CIRCLE, CIRCLE], BOOL, AREA_AT_MOST),
     scalar(1467, "circle_ge", &[CIRCLE, CIRCLE], BOOL, AREA_AT_LEAST),
     scalar(1468, "area", &[CIRCLE], FLOAT8, |_, args| area(args, 0).map(Datum::Float8)),
-    scalar(1469, "diameter", &[CIRCLE], FLOAT8, |_, args| Ok(Datum::Float8(2.0 * circle(args, 0)?.radius))),
+    scalar(1469, "diameter", &[CIRCLE], FLOAT8, |_, args| checked(args, 2.0 * circle(args, 0)?.radius).map(Datum::Float8)),
     scalar(1470, "radius", &[CIRCLE], FLOAT8, |_, args| Ok(Datum::Float8(circle(args, 0)?.radius))),
     scalar(1471, "circle_distance", &[CIRCLE, CIRCLE], FLOAT8, round_distance),
     scalar(1472, "circle_center", &[CIRCLE], POINT, center),
