@@ -12,6 +12,8 @@ use super::{EvalContext, Function};
 
 /// Random bits per result.
 const BITS: u32 = 52;
+/// Decimal digits per digit of a `numeric`.
+const GROUP: usize = 4;
 
 fn next([a, b]: &mut [u64; 2]) -> u64 {
     let (first, mixed) = (*a, *a ^ *b);
@@ -97,25 +99,40 @@ fn numeric_between(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         return Err(bounds_in_wrong_order());
     }
     let span = most.sub(least)?.to_string();
+    let (whole, fraction) = span.split_once('.').unwrap_or((&span, ""));
+    // The span's decimal digits, aligned to groups of four around the point. Only the last group
+    // can be short.
+    let padding = whole.len().next_multiple_of(GROUP) - whole.len();
+    let digits = format!("{}{whole}{fraction}", "0".repeat(padding));
+    let zeros = digits.len() - digits.trim_start_matches('0').len();
+    let limit = if zeros == digits.len() { "0" } else { &digits[zeros / GROUP * GROUP..] };
     loop {
-        // Draw each digit, and begin again as soon as they exceed the span.
-        let (mut offset, mut is_below, mut is_first) = (String::new(), false, true);
-        for sign in span.chars() {
-            let Some(limit) = sign.to_digit(10).map(u64::from) else {
-                offset.push(sign);
-                continue;
-            };
-            let digit = up_to(ctx, if is_first { limit } else { 9 })?;
-            if digit > limit && !is_below {
-                break;
-            }
-            (is_below, is_first) = (is_below || digit < limit, is_first && limit == 0);
-            offset.push(char::from(b'0' + digit as u8));
-        }
-        if offset.len() == span.len() {
-            return least.add(&Numeric::parse(&offset)?).map(Datum::Numeric);
+        let drawn = draw_digits(ctx, limit)?;
+        if drawn.as_str() <= limit {
+            let offset = Numeric::parse(&format!("{drawn}e-{}", fraction.len()))?;
+            return least.add(&offset).map(Datum::Numeric);
         }
     }
+}
+
+/// Draws as many digits as `limit` has, of which the first 16 do not exceed its own. The sizes and
+/// the order of the draws are those that give PostgreSQL's sequence.
+fn draw_digits(ctx: &EvalContext<'_>, limit: &str) -> SqlResult<String> {
+    let head = limit.len().min(4 * GROUP);
+    let most = limit.bytes().take(head).fold(0, |sum, digit| sum * 10 + u64::from(digit - b'0'));
+    let mut drawn = format!("{:0head$}", up_to(ctx, most)?);
+    while drawn.len() < limit.len() {
+        let left = limit.len() - drawn.len();
+        let count = if left >= 4 * GROUP { 4 * GROUP } else { left.min(GROUP) };
+        let mut value = up_to(ctx, 10u64.pow(count as u32) - 1)?;
+        let width = count.min(GROUP);
+        // The least significant group comes first.
+        for _ in 0..count.div_ceil(GROUP) {
+            drawn += &format!("{:0width$}", value % 10_000);
+            value /= 10_000;
+        }
+    }
+    Ok(drawn)
 }
 
 fn set_seed(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
