@@ -14,6 +14,9 @@ pub struct TableStatistics {
     pub columns: Vec<ColumnStatistics>,
     /// What the table's statistics objects asked for.
     pub groups: Vec<ColumnGroup>,
+    /// The analyzed expressions of those objects, as bound SQL. Each has an ID that no column has,
+    /// under which it appears in `columns` and `groups`.
+    pub expressions: Vec<(ColumnId, String)>,
 }
 
 /// The joint distribution of some columns of a statistics object.
@@ -25,6 +28,19 @@ pub struct ColumnGroup {
     pub distinct: f64,
     /// Other columns, each with the fraction of rows in which the group determines its value.
     pub determines: Vec<(ColumnId, f64)>,
+    /// The most common combinations, most frequent first.
+    pub common: Vec<Combination>,
+}
+
+/// A common combination of a group's values.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Combination {
+    /// One value for each column of the group. They may be NULL.
+    pub values: Vec<Datum>,
+    /// Its fraction of all rows.
+    pub frequency: f64,
+    /// The fraction that it would have if the columns were independent.
+    pub base_frequency: f64,
 }
 
 impl ColumnGroup {

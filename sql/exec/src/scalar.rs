@@ -1,10 +1,15 @@
 //! Evaluates a query that is only an immutable expression, without a transaction or operators.
 
-use sql_catalog::CatalogPreload;
-use sql_catalog::function::EvalContext;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
+use sql_catalog::function::{EvalContext, NoSession, Registry};
+use sql_catalog::{CatalogPreload, CatalogView};
 use sql_plan::{Expr, Node, Plan};
-use sql_values::error::SqlResult;
-use sql_values::types::Datum;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::interrupt::Interrupt;
+use sql_values::memory::Pool;
+use sql_values::types::{Datum, SqlType, TextStyle};
 
 use crate::changes::ChangeLog;
 use crate::context::ExecContext;
@@ -39,4 +44,63 @@ pub fn evaluate(expr: &Expr, eval: EvalContext<'_>, params: &[Datum]) -> SqlResu
     let changes = ChangeLog::new(eval.memory);
     let context = ExecContext { params, ..ExecContext::without_session(eval, &changes) };
     Evaluator::new(&context, &[]).value(expr, &[])
+}
+
+/// Returns a context for immutable built-in functions, without a session, a clock or a catalog.
+pub fn detached_context<'a>(
+    functions: &'static Registry,
+    interrupt: &'a Interrupt,
+    memory: &'a Pool,
+) -> EvalContext<'a> {
+    EvalContext {
+        statement_time: 0,
+        transaction_time: 0,
+        clock: &|| 0,
+        random: &|| 0,
+        time_zone: "UTC",
+        style: TextStyle::DEFAULT,
+        catalog: &NoCatalog,
+        functions,
+        session: &NoSession,
+        backend_pid: 0,
+        interrupt,
+        memory,
+    }
+}
+
+/// Fails every lookup, so that an expression that needs the catalog is left to a session.
+pub struct NoCatalog;
+
+fn no_catalog<T>() -> SqlResult<T> {
+    Err(SqlError::internal("an expression without a session cannot read the catalog"))
+}
+
+impl CatalogView for NoCatalog {
+    fn table(&self, _: Option<&str>, _: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        no_catalog()
+    }
+
+    fn descriptor_by_id(&self, _: TableId) -> SqlResult<Option<Descriptor>> {
+        no_catalog()
+    }
+
+    fn descriptors(&self, _: &str) -> SqlResult<Vec<Descriptor>> {
+        no_catalog()
+    }
+
+    fn type_named(&self, _: &str) -> SqlResult<SqlType> {
+        no_catalog()
+    }
+
+    fn search_path(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn database(&self) -> &str {
+        ""
+    }
+
+    fn user(&self) -> &str {
+        ""
+    }
 }

@@ -26,6 +26,7 @@ use crate::notify::Hub;
 use crate::object_store::ObjectStores;
 use crate::parse_cache::ParseCache;
 use crate::plan_cache::{PlanKey, Plans};
+use crate::sampled_expression;
 use crate::sequence_reserve::Reserves;
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
@@ -123,7 +124,7 @@ impl SqlEngine {
     /// Lets the node load and refresh table statistics in the background.
     pub fn start_statistics(&self) {
         let interrupt = Interrupt::new(SessionScheduler::new(&self.admission));
-        self.leases.statistics().start(self.memory.clone(), interrupt);
+        self.leases.statistics().start(self.memory.clone(), interrupt, sampled_expression::compile);
     }
 
     /// Returns a handle for the named database, which blocks DROP DATABASE without FORCE. Fails

@@ -19,6 +19,7 @@ mod open_objects;
 mod own_sequences;
 pub mod parse_cache;
 pub mod plan_cache;
+mod sampled_expression;
 mod sequence_reserve;
 pub mod sinks;
 pub mod snapshot;

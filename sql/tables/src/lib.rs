@@ -279,7 +279,9 @@ impl SystemTables<'_> {
             _ if table.name == "pg_hba_file_rules" => security::hba_rules(self, &mut rows)?,
             _ if table.name == "pg_locks" => locks::rows(self, &mut rows),
             _ if table.name == "pg_stats" => column_statistics::rows(self, &mut rows, ctx)?,
-            _ if table.name == "pg_stats_ext" => statistics_objects::data(self, &mut rows, ctx)?,
+            _ if table.name.starts_with("pg_stats_ext") => {
+                statistics_objects::data(self, &mut rows, ctx)?;
+            }
             _ if table.name == "pg_statistic_ext" => statistics_objects::rows(&mut rows, ctx)?,
             _ if self.statistics(&mut rows, ctx)? => {}
             _ if self.relations(&mut rows, ctx)? || self.sequences(&mut rows, ctx)? => {}

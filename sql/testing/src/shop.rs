@@ -34,7 +34,7 @@ fn table(
         }
     });
     let statistics =
-        TableStatistics { rows: rows.into(), columns: columns.collect(), groups: Vec::new() };
+        TableStatistics { rows: rows.into(), columns: columns.collect(), ..Default::default() };
     (builder.table, statistics)
 }
 

@@ -5,14 +5,11 @@ use std::sync::Arc;
 use arrow_array::ArrayRef;
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog::CatalogView;
-use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
-use sql_catalog::function::{EvalContext, NoSession, Registry};
+use sql_catalog::function::Registry;
 use sql_plan::Expr;
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
-use sql_values::types::{SqlType, TextStyle};
 use txn::processor::{Column, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
 use txn::rows::Rows;
 
@@ -30,6 +27,7 @@ use crate::changes::ChangeLog;
 use crate::context::ExecContext;
 use crate::eval::Evaluator;
 use crate::lookup_cache::{LookupCache, ValueSet};
+use crate::scalar::detached_context;
 
 /// The work units that one chunk may take. The task cannot yield or be cancelled meanwhile.
 const CHUNK_WORK: u32 = 16 * MAX_ROWS as u32;
@@ -174,61 +172,12 @@ impl TaskContext {
     /// Runs one bounded step, without a session. Any error declines (D2 of `pushdown`).
     fn run<T>(&self, step: impl FnOnce(&Evaluator<'_>) -> SqlResult<T>) -> Option<T> {
         self.pool.set_scratch(0);
-        let eval = EvalContext {
-            statement_time: 0,
-            transaction_time: 0,
-            clock: &|| 0,
-            random: &|| 0,
-            time_zone: "UTC",
-            style: TextStyle::DEFAULT,
-            catalog: &NoCatalog,
-            functions: self.functions,
-            session: &NoSession,
-            backend_pid: 0,
-            interrupt: &Interrupt::bounded(CHUNK_WORK),
-            memory: &self.pool,
-        };
+        let interrupt = Interrupt::bounded(CHUNK_WORK);
+        let eval = detached_context(self.functions, &interrupt, &self.pool);
         let changes = ChangeLog::new(&self.pool);
         let ctx = ExecContext::without_session(eval, &changes);
         let mut evaluator = Evaluator::new(&ctx, &[]);
         evaluator.sets = Some(&self.sets);
         step(&evaluator).ok()
-    }
-}
-
-/// Fails every lookup, so that a function that needs the catalog runs at the gateway.
-struct NoCatalog;
-
-fn no_catalog<T>() -> SqlResult<T> {
-    Err(SqlError::internal("a pushed-down expression cannot read the catalog"))
-}
-
-impl CatalogView for NoCatalog {
-    fn table(&self, _: Option<&str>, _: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        no_catalog()
-    }
-
-    fn descriptor_by_id(&self, _: TableId) -> SqlResult<Option<Descriptor>> {
-        no_catalog()
-    }
-
-    fn descriptors(&self, _: &str) -> SqlResult<Vec<Descriptor>> {
-        no_catalog()
-    }
-
-    fn type_named(&self, _: &str) -> SqlResult<SqlType> {
-        no_catalog()
-    }
-
-    fn search_path(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    fn database(&self) -> &str {
-        ""
-    }
-
-    fn user(&self) -> &str {
-        ""
     }
 }

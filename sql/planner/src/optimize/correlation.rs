@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::ColumnId;
-use sql_catalog::statistics::TableStatistics;
+use sql_catalog::statistics::{ColumnGroup, TableStatistics};
 
 use super::statistics::{Column, probability};
 
@@ -30,9 +30,78 @@ fn product(members: &[(ColumnId, f64)], ids: &[ColumnId]) -> Option<f64> {
     ids.iter().map(|id| members.iter().find(|(known, _)| known == id).map(|it| it.1)).product()
 }
 
-/// Returns how many times more rows satisfy the equalities on `columns` than if the columns were
+/// Returns how many times more rows satisfy the conditions on `columns` than if the columns were
 /// independent.
-pub(super) fn of_equalities<'a>(columns: impl Iterator<Item = &'a Column>) -> f64 {
+pub(super) fn of_conditions<'a>(columns: impl Iterator<Item = &'a Column>) -> f64 {
+    let is_restricted = |column: &&Column| column.equality.is_some() || !column.tests.is_empty();
+    let mut open: Vec<&Column> =
+        columns.filter(|column| column.grouped.is_some()).filter(is_restricted).collect();
+    let mut factor = 1.0;
+    // Common combinations say more than dependencies, so they come first.
+    while let Some((table, group, members)) = widest_list(&open) {
+        factor *= of_combinations(table, group, &members).unwrap_or(1.0);
+        open.retain(|column| members.iter().all(|(_, member)| !std::ptr::eq(*member, *column)));
+    }
+    factor * of_equalities(open.into_iter())
+}
+
+/// Columns with tests, each with its position in a group.
+type Tested<'a> = Vec<(usize, &'a Column)>;
+
+/// Finds the list of common combinations that covers the most columns with tests, at least two.
+fn widest_list<'a>(
+    columns: &[&'a Column],
+) -> Option<(&'a TableStatistics, &'a ColumnGroup, Tested<'a>)> {
+    let mut best: Option<(&TableStatistics, &ColumnGroup, Tested<'a>)> = None;
+    for (table, _) in columns.iter().copied().filter_map(|column| column.grouped.as_ref()) {
+        for group in table.groups.iter().filter(|group| !group.common.is_empty()) {
+            let members = group.columns.iter().enumerate().filter_map(|(at, id)| {
+                let is_member = |column: &&Column| {
+                    let own = column.grouped.as_ref().filter(|_| !column.tests.is_empty());
+                    own.is_some_and(|(own, own_id)| Arc::ptr_eq(own, table) && own_id == id)
+                };
+                Some((at, columns.iter().copied().find(is_member)?))
+            });
+            let members: Tested<'a> = members.collect();
+            if members.len() > best.as_ref().map_or(1, |(.., known)| known.len()) {
+                best = Some((&**table, group, members));
+            }
+        }
+    }
+    best
+}
+
+/// Returns the correction from a group's common combinations. Among the other rows, the columns are
+/// taken to be independent.
+fn of_combinations(
+    table: &TableStatistics,
+    group: &ColumnGroup,
+    members: &[(usize, &Column)],
+) -> Option<f64> {
+    let shares = members.iter().flat_map(|(_, column)| &column.tests).map(|(_, share)| share);
+    let independent: f64 = shares.product();
+    let (mut listed, mut matching, mut expected) = (0.0, 0.0, 0.0);
+    for common in &group.common {
+        let mut is_match = true;
+        for (at, column) in members {
+            for (test, _) in &column.tests {
+                is_match &= test.accepts(column.ty, common.values.get(*at)?)?;
+            }
+        }
+        listed += common.frequency;
+        if is_match {
+            matching += common.frequency;
+            expected += common.base_frequency;
+        }
+    }
+    let others = probability(independent - expected).min(probability(1.0 - listed));
+    // A later condition divides by this correction, so it must not be zero.
+    let least = independent.min(1.0 / table.rows.max(1.0));
+    (independent > 0.0).then(|| (matching + others).max(least) / independent)
+}
+
+/// Returns the correction from the functional dependencies among columns with equalities.
+fn of_equalities<'a>(columns: impl Iterator<Item = &'a Column>) -> f64 {
     let restricted = columns.filter_map(|column| Some((column, column.equality?)));
     let mut factor = 1.0;
     for (table, mut shares) in by_table(restricted.filter(|(_, share)| *share > 0.0)) {

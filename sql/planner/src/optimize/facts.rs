@@ -3,7 +3,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
@@ -15,7 +15,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::statistics::{self, StatisticsSource, TableProfile};
-use crate::bind::Functions;
+use crate::bind::{Environment, Functions, bind_any};
 
 /// Limits the alternative plans that are tried for one statement, in plan and expression nodes.
 const PLANNING_BUDGET: usize = 200_000;
@@ -112,9 +112,24 @@ impl<'a> Facts<'a> {
                 StatisticsSource::Random(seed) => statistics::random(table, seed),
                 StatisticsSource::Catalog => self.catalog.statistics(table),
             };
-            Rc::new(TableProfile::new(table, found))
+            Rc::new(TableProfile::new(table, found, &|text| self.analyzed_expression(table, text)))
         };
         self.tables.borrow_mut().entry(table.id).or_insert_with(load).clone()
+    }
+
+    /// Binds an expression of a statistics object, with the IDs of the table's columns as its slots.
+    fn analyzed_expression(&self, table: &TableDescriptor, text: &str) -> Option<Expr> {
+        // The expression need not be leakproof.
+        if self.hides_rows {
+            return None;
+        }
+        let Facts { functions, catalog, .. } = *self;
+        let environment =
+            Environment { catalog, functions, parameters: &[], arguments: None, keeps_calls: true };
+        let parsed = sql_parse::parse_expression(text).ok()?;
+        let mut expr = bind_any(&parsed, &Arc::new(table.clone()), &environment).ok()?;
+        expr.map_slots(&mut |at, ty| Expr::Slot(table.columns[at].id.0.into(), ty));
+        Some(expr)
     }
 
     /// Charges an alternative of this size to the planning budget. False if too little is left.

@@ -16,6 +16,7 @@ mod disjunction;
 mod early_limit;
 mod effects;
 mod estimate;
+mod expression_statistics;
 mod facts;
 mod few_rows;
 mod hashed_subquery;

@@ -37,7 +37,7 @@ fn of_span(
         None => of_bounds(column, &span.bounds, facts),
     });
     let share: f64 = shares.product();
-    (share * correlation::of_equalities(key.iter()), key)
+    (share * correlation::of_conditions(key.iter()), key)
 }
 
 /// Returns the cost of reading `slots` for all entries in the spans, without a filter or the cache.

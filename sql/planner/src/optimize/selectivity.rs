@@ -2,6 +2,7 @@
 //! different columns are taken to be independent, except for composite join keys and
 //! the columns of statistics objects.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use sql_plan::{Expr, JoinKind, KeyBound, KeyValues};
@@ -11,8 +12,8 @@ use sql_values::types::{Datum, Form};
 use super::constraint::{ColumnConstraint, KeyColumn};
 use super::cost::clamp_rows;
 use super::facts::{Comparison, Facts};
-use super::statistics::{Column, probability};
-use super::{correlation, sampling};
+use super::statistics::{Column, Test, probability};
+use super::{correlation, expression_statistics, sampling};
 
 /// A condition of which nothing is known.
 const DEFAULT: f64 = 1.0 / 3.0;
@@ -70,7 +71,11 @@ pub(super) fn value_count(values: &KeyValues) -> f64 {
 /// Returns the selectivity of a list of values, and restricts the column to them.
 pub(super) fn of_values(column: &mut Column, values: &KeyValues, facts: &Facts<'_>) -> f64 {
     let sample: Vec<Option<Datum>> = match values {
-        KeyValues::Null => return std::mem::replace(&mut column.null_fraction, 1.0),
+        KeyValues::Null => {
+            let share = std::mem::replace(&mut column.null_fraction, 1.0);
+            note_test(column, share, facts, || Some(Test::Null));
+            return share;
+        }
         KeyValues::One(value) => vec![constant(value, facts)],
         KeyValues::List(list) | KeyValues::Elements(Expr::Array(list, _)) => {
             list.iter().take(SAMPLED_VALUES).map(|value| constant(value, facts)).collect()
@@ -85,7 +90,39 @@ pub(super) fn of_values(column: &mut Column, values: &KeyValues, facts: &Facts<'
     restrict(column, count);
     let share = probability(sum * count / sample.len() as f64);
     column.equality.get_or_insert(share);
+    if count as usize == sample.len() {
+        note_test(column, share, facts, || {
+            sample.into_iter().collect::<Option<_>>().map(Test::OneOf)
+        });
+    }
     share
+}
+
+/// Remembers a restriction of a column that may have common combinations with others.
+fn note_test(
+    column: &mut Column,
+    share: f64,
+    facts: &Facts<'_>,
+    test: impl FnOnce() -> Option<Test>,
+) {
+    if column.grouped.is_some() && !facts.hides_rows {
+        column.tests.extend(test().map(|test| (test, share)));
+    }
+}
+
+/// Returns the test for bounds, if their values are known.
+fn within(bounds: &[KeyBound], facts: &Facts<'_>) -> Option<Test> {
+    let mut known = Vec::new();
+    for bound in bounds {
+        let (side, value, inclusive) = match bound {
+            KeyBound::NotNull => continue,
+            KeyBound::Lower(value, inclusive) => (Ordering::Greater, value, inclusive),
+            KeyBound::Upper(value, inclusive) => (Ordering::Less, value, inclusive),
+            KeyBound::Prefix(..) => return None,
+        };
+        known.push((side, constant(value, facts)?, *inclusive));
+    }
+    Some(Test::Within(known))
 }
 
 /// Returns the selectivity of bounds that must all hold, and restricts the column to them.
@@ -118,6 +155,7 @@ pub(super) fn of_bounds(column: &mut Column, bounds: &[KeyBound], facts: &Facts<
         share = share.min(if sides == [true; 2] { DEFAULT_RANGE } else { DEFAULT_BOUND });
     }
     restrict(column, column.distinct * probability(share / present));
+    note_test(column, probability(share), facts, || within(bounds, facts));
     probability(share)
 }
 
@@ -147,6 +185,25 @@ fn of_conjunction<'e>(
     columns: &[Column],
     facts: &Facts<'_>,
 ) -> (f64, Vec<(usize, Column)>) {
+    if columns.iter().all(|column| column.expressions.is_none()) {
+        return over_columns(&mut conditions.into_iter(), columns, facts);
+    }
+    let conditions: Vec<&Expr> = conditions.into_iter().collect();
+    let Some((conditions, extended)) = expression_statistics::as_columns(&conditions, columns)
+    else {
+        return over_columns(&mut conditions.into_iter(), columns, facts);
+    };
+    let (share, mut restricted) = over_columns(&mut conditions.iter(), &extended, facts);
+    restricted.retain(|(slot, _)| *slot < columns.len());
+    (share, restricted)
+}
+
+/// Like [`of_conjunction`], once analyzed expressions have become columns.
+fn over_columns(
+    conditions: &mut dyn Iterator<Item = &Expr>,
+    columns: &[Column],
+    facts: &Facts<'_>,
+) -> (f64, Vec<(usize, Column)>) {
     let mut share = 1.0;
     let mut restricted: BTreeMap<usize, (Column, Vec<KeyBound>)> = BTreeMap::new();
     for condition in conditions {
@@ -165,11 +222,11 @@ fn of_conjunction<'e>(
         share *= of_bounds(column, bounds, facts);
     }
     if restricted.values().any(|(column, _)| column.grouped.is_some()) {
-        // Equalities that were applied earlier, as by an index span, have had their correction.
+        // Conditions that were applied earlier, as by an index span, have had their correction.
         let now = columns.iter().enumerate();
         let now = now.map(|(slot, old)| restricted.get(&slot).map_or(old, |(new, _)| new));
-        let earlier = correlation::of_equalities(columns.iter());
-        share = probability(share * correlation::of_equalities(now) / earlier);
+        let earlier = correlation::of_conditions(columns.iter());
+        share = probability(share * correlation::of_conditions(now) / earlier);
     }
     (share, restricted.into_iter().map(|(slot, (column, _))| (slot, column)).collect())
 }
@@ -229,6 +286,9 @@ fn of_other(condition: &Expr, columns: &[Column], facts: &Facts<'_>) -> f64 {
 /// Describes the values of an expression.
 pub(super) fn column_of(expr: &Expr, columns: &[Column], facts: &Facts<'_>) -> Column {
     if let Some(column) = facts.plain_slot(expr).and_then(|slot| columns.get(slot)) {
+        return column.clone();
+    }
+    if let Some(column) = expression_statistics::column_of(expr, columns) {
         return column.clone();
     }
     let slots = expr.slots();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
 use sql_catalog::statistics::{ColumnStatistics, TableStatistics};
+use sql_plan::Expr;
 use sql_values::types::datetime::DAY;
 use sql_values::types::{Datum, Form, SqlType};
 
@@ -39,10 +40,24 @@ pub(super) struct TableProfile {
 }
 
 impl TableProfile {
-    pub(super) fn new(table: &TableDescriptor, found: Option<Arc<TableStatistics>>) -> Self {
+    /// `bind` binds an analyzed expression, with the IDs of the table's columns as its slots.
+    pub(super) fn new(
+        table: &TableDescriptor,
+        found: Option<Arc<TableStatistics>>,
+        bind: &dyn Fn(&str) -> Option<Expr>,
+    ) -> Self {
         let rows = found.as_ref().map_or(DEFAULT_ROWS, |found| clamp_rows(found.rows));
         let column = |column| Column::of_table(table, column, rows, found.as_ref());
-        let columns: Vec<Column> = table.columns.iter().map(column).collect();
+        let mut columns: Vec<Column> = table.columns.iter().map(column).collect();
+        if let Some(all) = found.as_ref().filter(|all| !all.expressions.is_empty()) {
+            let expressions = all.expressions.iter().filter_map(|(id, text)| {
+                let expr = bind(text)?;
+                let column = Column::of_expression(table, all, *id, expr.ty().base(), rows)?;
+                Some((expr, column))
+            });
+            let expressions: Arc<[(Expr, Column)]> = expressions.collect();
+            columns.iter_mut().for_each(|column| column.expressions = Some(expressions.clone()));
+        }
         let is_analyzed = columns.iter().any(|column| column.statistics.is_some());
         TableProfile { rows, is_analyzed, columns }
     }
@@ -71,10 +86,44 @@ pub(super) struct Column {
     /// The table that the values come from, and its row count.
     pub(super) source: Option<(TableId, f64)>,
     statistics: Option<(Arc<TableStatistics>, ColumnId)>,
-    /// The statistics of the column's table, if they describe groups of columns.
+    /// The statistics of the column's table, if they describe groups or expressions.
     pub(super) grouped: Option<(Arc<TableStatistics>, ColumnId)>,
     /// The selectivity of the equality that has restricted the column.
     pub(super) equality: Option<f64>,
+    /// The conditions with known values that have restricted a column of a group, each with its
+    /// selectivity.
+    pub(super) tests: Vec<(Test, f64)>,
+    /// The analyzed expressions of the column's table, whose slots are column IDs.
+    pub(super) expressions: Option<Arc<[(Expr, Column)]>>,
+}
+
+/// A condition on one column that can be checked against the values in the statistics.
+#[derive(Clone)]
+pub(super) enum Test {
+    Null,
+    OneOf(Vec<Datum>),
+    /// Not NULL, and on the given side of each bound. A bound is inclusive if its flag is set.
+    Within(Vec<(Ordering, Datum, bool)>),
+}
+
+impl Test {
+    /// Returns `None` if the values cannot be compared.
+    pub(super) fn accepts(&self, ty: SqlType, value: &Datum) -> Option<bool> {
+        match self {
+            Test::Null => Some(value.is_null()),
+            _ if value.is_null() => Some(false),
+            Test::OneOf(all) => all
+                .iter()
+                .filter(|one| !one.is_null())
+                .try_fold(false, |found, one| Some(found || compare(ty, value, one)?.is_eq())),
+            Test::Within(bounds) => {
+                bounds.iter().try_fold(true, |holds, (side, bound, inclusive)| {
+                    let order = compare(ty, value, bound)?;
+                    Some(holds && (order == *side || *inclusive && order.is_eq()))
+                })
+            }
+        }
+    }
 }
 
 impl Column {
@@ -90,7 +139,29 @@ impl Column {
             statistics: None,
             grouped: None,
             equality: None,
+            tests: Vec::new(),
+            expressions: None,
         }
+    }
+
+    /// Describes an analyzed expression, unless its type has changed.
+    fn of_expression(
+        table: &TableDescriptor,
+        all: &Arc<TableStatistics>,
+        id: ColumnId,
+        ty: SqlType,
+        rows: f64,
+    ) -> Option<Column> {
+        let found = all.column(id, ty)?;
+        let distinct = if found.distinct < 0.0 { -found.distinct * rows } else { found.distinct };
+        Some(Column {
+            is_guess: false,
+            null_fraction: probability(found.null_fraction),
+            source: Some((table.id, rows)),
+            statistics: Some((all.clone(), id)),
+            grouped: Some((all.clone(), id)),
+            ..Column::computed(ty, distinct.min(rows))
+        })
     }
 
     fn of_table(
@@ -123,7 +194,9 @@ impl Column {
             null_fraction,
             source: Some((table.id, rows)),
             statistics: found.and(all).map(|all| (all.clone(), column.id)),
-            grouped: all.filter(|all| !all.groups.is_empty()).map(|all| (all.clone(), column.id)),
+            grouped: all
+                .filter(|all| !all.groups.is_empty() || !all.expressions.is_empty())
+                .map(|all| (all.clone(), column.id)),
             ..Column::computed(column.ty, known.unwrap_or(default).min(rows))
         }
     }
@@ -137,7 +210,7 @@ impl Column {
             false => self.distinct.max(other.distinct),
         };
         self.source = self.source.map(|(id, own)| (id, own + rows));
-        self.grouped = None;
+        (self.grouped, self.expressions) = (None, None);
         self.forget_frequencies();
     }
 
@@ -266,5 +339,5 @@ pub(super) fn random(table: &TableDescriptor, seed: u64) -> Option<Arc<TableStat
         }
     });
     let (rows, columns) = (10f64.powi(digits - 1) - 1.0, columns.collect());
-    (digits > 0).then(|| Arc::new(TableStatistics { rows, columns, groups: Vec::new() }))
+    (digits > 0).then(|| Arc::new(TableStatistics { rows, columns, ..Default::default() }))
 }

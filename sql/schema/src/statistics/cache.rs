@@ -90,13 +90,12 @@ impl Entry {
             }
             return decoded.clone();
         }
-        let (columns, summary) = (self.record.columns(table), &self.record.summary);
-        self.lacks_columns = columns.len() < table.columns.len()
+        let (decoded, summary) = (Arc::new(self.record.decode(table, rows)), &self.record.summary);
+        self.lacks_columns = decoded.columns.len()
+            < table.columns.len() + decoded.expressions.len()
             && table.version > summary.table_version
             && table.layout.transition.is_none()
             && summary.analyzed_rows >= Some(MIN_ROWS);
-        let decoded =
-            Arc::new(TableStatistics { rows, columns, groups: self.record.groups(table) });
         self.decoded = Some((table.version, decoded.clone()));
         decoded
     }

@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
-use sql_catalog::descriptor::ColumnDescriptor;
+use sql_catalog::descriptor::ColumnId;
 use sql_catalog::statistics::ColumnStatistics;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 
 /// One column of a non-empty sample.
 #[derive(Default)]
@@ -21,17 +21,17 @@ pub(super) struct ColumnSample<'a> {
 /// Summarizes a sample of a table with `rows` rows, in at most `target` common values and `target`
 /// histogram buckets.
 pub(super) fn summarize(
-    column: &ColumnDescriptor,
+    (id, ty): (ColumnId, SqlType),
     sample: ColumnSample<'_>,
     rows: u64,
     target: usize,
 ) -> ColumnStatistics {
     let ColumnSample { mut values, nulls, wide, bytes } = sample;
-    let (ty, rows) = (column.ty, rows as f64);
+    let rows = rows as f64;
     let present = values.len() + wide;
     let sampled = (present + nulls) as f64;
     let mut statistics = ColumnStatistics {
-        id: column.id,
+        id,
         ty,
         null_fraction: nulls as f64 / sampled,
         average_width: (bytes / present.max(1)) as u32,

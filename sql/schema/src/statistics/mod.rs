@@ -11,8 +11,10 @@
 //! - A5. Until the cluster version allows stored statistics, each node keeps its own in memory.
 
 mod cache;
+mod details;
 mod distribution;
 mod groups;
+mod objects;
 mod record;
 mod refresh;
 mod sample;
@@ -20,6 +22,8 @@ mod service;
 mod storage;
 mod transaction;
 
+pub use details::Details;
+pub use objects::{CompiledExpression, Compiler};
 pub(crate) use record::with_type_oids;
 pub use record::{Record, Summary};
 pub use sample::{DEFAULT_TARGET, Sampler, has_rows};

@@ -2,12 +2,16 @@
 
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
-use sql_catalog::statistics::{ColumnGroup, ColumnStatistics, RowChanges};
+use sql_catalog::descriptor::{ColumnId, TableDescriptor};
+use sql_catalog::statistics::{
+    ColumnGroup, ColumnStatistics, Combination, RowChanges, TableStatistics,
+};
 use sql_rows::row::{decode_datum, encode_datum};
 use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
 use txn::Timestamp;
 
+use super::details::Details;
 use crate::codec;
 
 /// Smaller tables are not analyzed automatically, and fewer changes never cause a refresh.
@@ -92,6 +96,20 @@ struct StoredGroup {
     dependents: Vec<u32>,
     #[prost(double, repeated, tag = "4")]
     degrees: Vec<f64>,
+    /// The values of the common combinations, one combination after another. NULL is empty.
+    #[prost(bytes = "bytes", repeated, tag = "451")]
+    common: Vec<Bytes>,
+    #[prost(double, repeated, tag = "452")]
+    frequencies: Vec<f64>,
+    #[prost(double, repeated, tag = "453")]
+    base_frequencies: Vec<f64>,
+}
+
+/// The result of analyzing a column, or an expression of a statistics object.
+pub(super) struct AnalyzedColumn {
+    pub(super) statistics: ColumnStatistics,
+    pub(super) details: Details,
+    pub(super) expression: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -115,6 +133,78 @@ struct StoredColumn {
     frequencies: Vec<f64>,
     #[prost(bytes = "bytes", repeated, tag = "9")]
     histogram: Vec<Bytes>,
+    /// This field and the following ones need `Gate::StatisticsObjects`.
+    #[prost(string, optional, tag = "454")]
+    expression: Option<String>,
+    #[prost(double, optional, tag = "455")]
+    correlation: Option<f64>,
+    #[prost(bytes = "bytes", repeated, tag = "456")]
+    elements: Vec<Bytes>,
+    #[prost(double, repeated, tag = "457")]
+    element_frequencies: Vec<f64>,
+    #[prost(double, repeated, tag = "458")]
+    element_counts: Vec<f64>,
+}
+
+fn decode_values(ty: SqlType, encoded: &[Bytes]) -> Option<Vec<Datum>> {
+    encoded.iter().map(|value| Some(ty.adopt(decode_datum(value).ok()?))).collect()
+}
+
+impl StoredColumn {
+    /// Returns the ID and type of its column or expression, unless the type has changed.
+    fn subject(&self, table: &TableDescriptor) -> Option<(ColumnId, SqlType)> {
+        let stored = ColumnId(self.stored_id.try_into().ok()?);
+        if self.expression.is_some() {
+            return Some((stored, SqlType::from_oid(self.type_oid)?));
+        }
+        let column = table.columns.iter().find(|it| table.layout.stored(it.id) == stored)?;
+        ((column.ty.oid(), column.ty.typmod()) == (self.type_oid, self.type_modifier))
+            .then_some((column.id, column.ty))
+    }
+
+    fn statistics(&self, table: &TableDescriptor) -> Option<ColumnStatistics> {
+        let (id, ty) = self.subject(table)?;
+        let histogram = decode_values(ty, &self.histogram)?;
+        let common = decode_values(ty, &self.common)?.into_iter();
+        // A new collation may order the bounds differently.
+        histogram.is_sorted_by(|a, b| ty.compare(a, b).is_le()).then(|| ColumnStatistics {
+            id,
+            ty,
+            null_fraction: self.null_fraction,
+            average_width: self.average_width,
+            distinct: self.distinct,
+            common: common.zip(self.frequencies.iter().copied()).collect(),
+            histogram,
+        })
+    }
+}
+
+impl StoredGroup {
+    /// Decodes the group, if `columns` has all of its columns.
+    fn group(&self, table: &TableDescriptor, columns: &[ColumnStatistics]) -> Option<ColumnGroup> {
+        let column = |stored: &u32| {
+            columns.iter().find(|column| u32::from(table.layout.stored(column.id).0) == *stored)
+        };
+        let own: Vec<&ColumnStatistics> = self.columns.iter().map(column).collect::<Option<_>>()?;
+        let value = |(encoded, column): (&Bytes, &&ColumnStatistics)| match encoded.is_empty() {
+            true => Some(Datum::Null),
+            false => Some(column.ty.adopt(decode_datum(encoded).ok()?)),
+        };
+        let frequencies = self.frequencies.iter().zip(&self.base_frequencies);
+        let common = self.common.chunks_exact(own.len().max(1)).zip(frequencies).map(
+            |(values, (&frequency, &base_frequency))| {
+                let values = values.iter().zip(&own).map(value).collect::<Option<_>>()?;
+                Some(Combination { values, frequency, base_frequency })
+            },
+        );
+        let determines = self.dependents.iter().zip(&self.degrees);
+        Some(ColumnGroup {
+            columns: own.iter().map(|column| column.id).collect(),
+            distinct: self.distinct,
+            determines: determines.filter_map(|(id, f)| Some((column(id)?.id, *f))).collect(),
+            common: common.collect::<Option<_>>()?,
+        })
+    }
 }
 
 /// Replaces the type OIDs in encoded distributions. Returns `None` if they are unreadable.
@@ -130,10 +220,11 @@ impl Record {
         table: &TableDescriptor,
         rows: u64,
         bytes: u64,
-        columns: &[ColumnStatistics],
+        columns: &[AnalyzedColumn],
         groups: &[ColumnGroup],
     ) -> SqlResult<Record> {
-        let encode = |column: &ColumnStatistics| {
+        let encode = |analyzed: &AnalyzedColumn| {
+            let AnalyzedColumn { statistics: column, details, expression } = analyzed;
             let common = column.common.iter().map(|(value, _)| encode_datum(value));
             Ok(StoredColumn {
                 stored_id: table.layout.stored(column.id).0.into(),
@@ -145,17 +236,30 @@ impl Record {
                 common: common.collect::<SqlResult<_>>()?,
                 frequencies: column.common.iter().map(|(_, frequency)| *frequency).collect(),
                 histogram: column.histogram.iter().map(encode_datum).collect::<SqlResult<_>>()?,
+                expression: expression.clone(),
+                correlation: details.correlation,
+                elements: details.elements.iter().map(encode_datum).collect::<SqlResult<_>>()?,
+                element_frequencies: details.element_frequencies.clone(),
+                element_counts: details.element_counts.clone(),
             })
         };
         let columns = columns.iter().map(encode).collect::<SqlResult<_>>()?;
         let stored_id = |id: ColumnId| u32::from(table.layout.stored(id).0);
-        let groups = groups.iter().map(|group| StoredGroup {
-            columns: group.columns.iter().map(|id| stored_id(*id)).collect(),
-            distinct: group.distinct,
-            dependents: group.determines.iter().map(|(id, _)| stored_id(*id)).collect(),
-            degrees: group.determines.iter().map(|(_, degree)| *degree).collect(),
+        let groups = groups.iter().map(|group| {
+            let values = group.common.iter().flat_map(|common| &common.values);
+            let values = values
+                .map(|value| if value.is_null() { Ok(Bytes::new()) } else { encode_datum(value) });
+            Ok(StoredGroup {
+                columns: group.columns.iter().map(|id| stored_id(*id)).collect(),
+                distinct: group.distinct,
+                dependents: group.determines.iter().map(|(id, _)| stored_id(*id)).collect(),
+                degrees: group.determines.iter().map(|(_, degree)| *degree).collect(),
+                common: values.collect::<SqlResult<_>>()?,
+                frequencies: group.common.iter().map(|common| common.frequency).collect(),
+                base_frequencies: group.common.iter().map(|common| common.base_frequency).collect(),
+            })
         });
-        let groups = groups.collect();
+        let groups = groups.collect::<SqlResult<_>>()?;
         let summary = Summary {
             analyzed_rows: Some(rows),
             bytes,
@@ -180,24 +284,6 @@ impl Record {
         Record { summary, columns: codec::encode(&stored) }
     }
 
-    /// Decodes the groups whose columns still exist.
-    pub fn groups(&self, table: &TableDescriptor) -> Vec<ColumnGroup> {
-        let stored = codec::decode::<StoredColumns>(&self.columns).unwrap_or_default().groups;
-        let column = |stored: &u32| {
-            let mut ids = table.columns.iter().map(|column| column.id);
-            ids.find(|id| u32::from(table.layout.stored(*id).0) == *stored)
-        };
-        let decode = |group: &StoredGroup| {
-            let determines = group.dependents.iter().zip(&group.degrees);
-            Some(ColumnGroup {
-                columns: group.columns.iter().map(column).collect::<Option<_>>()?,
-                distinct: group.distinct,
-                determines: determines.filter_map(|(id, f)| Some((column(id)?, *f))).collect(),
-            })
-        };
-        stored.iter().filter_map(decode).collect()
-    }
-
     /// Returns this record as the successor of `old`, in an epoch that starts at `at`.
     pub(super) fn succeeding(&self, old: &Summary, at: Timestamp) -> Record {
         let summary = Summary {
@@ -214,32 +300,30 @@ impl Record {
         if other.summary.epoch > self.summary.epoch { other } else { self }
     }
 
-    /// Decodes the distributions of the columns that still have the type that was analyzed.
-    /// Unreadable statistics count as missing, since no result depends on them.
-    pub fn columns(&self, table: &TableDescriptor) -> Vec<ColumnStatistics> {
-        let stored = codec::decode::<StoredColumns>(&self.columns).unwrap_or_default().columns;
-        let decode = |column: &ColumnDescriptor| {
-            let (id, ty) = (column.id, column.ty);
-            let wanted = (u32::from(table.layout.stored(id).0), ty.oid(), ty.typmod());
-            let stored = stored.iter().find(|stored| {
-                (stored.stored_id, stored.type_oid, stored.type_modifier) == wanted
-            })?;
-            let values = |encoded: &[Bytes]| -> Option<Vec<_>> {
-                encoded.iter().map(|value| Some(ty.adopt(decode_datum(value).ok()?))).collect()
-            };
-            let histogram = values(&stored.histogram)?;
-            let common = values(&stored.common)?.into_iter();
-            // A new collation may order the bounds differently.
-            histogram.is_sorted_by(|a, b| ty.compare(a, b).is_le()).then(|| ColumnStatistics {
-                id,
-                ty,
-                null_fraction: stored.null_fraction,
-                average_width: stored.average_width,
-                distinct: stored.distinct,
-                common: common.zip(stored.frequencies.iter().copied()).collect(),
-                histogram,
-            })
+    /// Decodes what is known of the columns that still have the type that was analyzed, for a table
+    /// of `rows` rows. Unreadable statistics count as missing, since no result depends on them.
+    pub fn decode(&self, table: &TableDescriptor, rows: f64) -> TableStatistics {
+        let stored = codec::decode::<StoredColumns>(&self.columns).unwrap_or_default();
+        let (mut columns, mut expressions) = (Vec::new(), Vec::new());
+        for column in &stored.columns {
+            let Some(statistics) = column.statistics(table) else { continue };
+            expressions.extend(column.expression.clone().map(|text| (statistics.id, text)));
+            columns.push(statistics);
+        }
+        columns.sort_by_key(|column| table.position(column.id).unwrap_or(usize::MAX));
+        let groups = stored.groups.iter().filter_map(|it| it.group(table, &columns)).collect();
+        TableStatistics { rows, columns, groups, expressions }
+    }
+
+    /// Decodes the details of the same columns.
+    pub fn details(&self, table: &TableDescriptor) -> Vec<(ColumnId, Details)> {
+        let stored = codec::decode::<StoredColumns>(&self.columns).unwrap_or_default();
+        let decode = |column: StoredColumn| {
+            let (id, ty) = column.subject(table)?;
+            let StoredColumn { correlation, element_frequencies, element_counts, .. } = column;
+            let elements = decode_values(ty.element().unwrap_or(ty), &column.elements)?;
+            Some((id, Details { correlation, elements, element_frequencies, element_counts }))
         };
-        table.columns.iter().filter_map(decode).collect()
+        stored.columns.into_iter().filter_map(decode).collect()
     }
 }

@@ -12,6 +12,7 @@ use txn::db::{Db, TxnOptions};
 use txn::{Env, Timestamp};
 
 use super::cache::{Committed, SharedCache};
+use super::objects::Compiler;
 use super::record::{MIN_ROWS, Record, Summary};
 use super::sample::{DEFAULT_TARGET, Sampler};
 use super::storage;
@@ -38,6 +39,7 @@ pub(super) struct Refresher {
     pub(super) cache: SharedCache,
     pub(super) memory: Memory,
     pub(super) interrupt: Interrupt,
+    pub(super) compiler: Compiler,
 }
 
 /// When to consider a table again.
@@ -133,8 +135,8 @@ impl Refresher {
                 || self.cache.lock().entry(table).pending.latest > at;
             return Ok(if is_new { Next::At(0) } else { Next::Never });
         };
-        let (memory, interrupt) = (&self.memory, &self.interrupt);
-        let sampler = Sampler { target: DEFAULT_TARGET, columns: &[], memory, interrupt };
+        let (memory, interrupt, compiler) = (&self.memory, &self.interrupt, self.compiler);
+        let sampler = Sampler { target: DEFAULT_TARGET, columns: &[], memory, interrupt, compiler };
         let mut sample = sampler.begin(&descriptor);
         if self.cached(table).summary.analyzed_rows.is_none() {
             while sample.rows < MIN_ROWS && sample.read_page(&mut txn).await? {}

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_catalog::statistics::ColumnGroup;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
@@ -18,10 +19,11 @@ use txn::db::Txn;
 use txn::version::Gate;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::details::{self, Details};
 use super::distribution::{ColumnSample, summarize};
-use super::groups::{Requests, ranks};
-use super::record::Record;
-use crate::{codec, keys, links};
+use super::groups::{Ranked, Requests};
+use super::objects::{self, CompiledExpression, Compiler, MAX_EXPRESSIONS, expression_id};
+use super::record::{AnalyzedColumn, Record};
 
 /// The default number of common values and of histogram buckets per column.
 pub const DEFAULT_TARGET: usize = 100;
@@ -31,8 +33,12 @@ const MAX_SAMPLE_BYTES: usize = 32 << 20;
 const MIN_SAMPLE_ROWS: usize = 32;
 /// Wider values are counted but not kept.
 const MAX_VALUE_BYTES: usize = 256;
+/// A wide array of up to this size is kept for its elements.
+const MAX_ARRAY_BYTES: usize = 4 << 10;
 /// The approximate limit on the encoded distributions of a table.
 const MAX_RECORD_BYTES: usize = 512 << 10;
+/// The work units that one evaluation of an expression is charged.
+const EXPRESSION_WORK: u32 = 16;
 const FIRST_PAGE_ROWS: usize = 16;
 const MAX_PAGE_ROWS: usize = 2_048;
 const PAGE_BYTES: usize = 1 << 20;
@@ -53,6 +59,8 @@ pub struct Sampler<'a> {
     pub memory: &'a Memory,
     /// Cancels the analysis and makes it yield.
     pub interrupt: &'a Interrupt,
+    /// Prepares the expressions of statistics objects.
+    pub compiler: Compiler,
 }
 
 impl<'a> Sampler<'a> {
@@ -74,6 +82,8 @@ impl<'a> Sampler<'a> {
             held: pool.reserve(),
             pool,
             requests: Requests::default(),
+            expressions: Vec::new(),
+            has_details: false,
         }
     }
 
@@ -93,7 +103,9 @@ impl<'a> Sampler<'a> {
 }
 
 struct SampledRow {
-    /// NULL replaces each wide value.
+    /// The number of rows that precede it in the table.
+    number: u64,
+    /// The columns, then the expressions. NULL replaces wide values other than some arrays.
     values: Row,
     /// The positions and widths of the wide values, in ascending order.
     wide: Vec<(usize, usize)>,
@@ -120,33 +132,65 @@ pub(super) struct Sample<'a> {
     pool: Pool,
     held: Reservation,
     requests: Requests,
+    /// The expressions of the statistics objects, with their bound SQL.
+    expressions: Vec<(String, Box<dyn CompiledExpression>)>,
+    /// The cluster version allows storing [`Details`].
+    has_details: bool,
 }
 
 impl Sample<'_> {
-    /// Reads the table's statistics objects. Skips those with a column that is not analyzed.
+    /// Reads the table's statistics objects. Skips those with a part that is not analyzed.
     pub(super) async fn read_objects(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if !txn.version().is_active(Gate::StatisticsObjects) {
             return Ok(());
         }
-        let table = self.table;
-        for id in links::views(txn, table.place()).await? {
-            let stored = txn.peek(keys::descriptor(table.database, id)).await.or_sql()?;
-            let Some(user) = stored.map(|it| codec::decode_table(&it)).transpose()? else {
-                continue;
-            };
-            let Some((_, object)) = user.statistics_object() else { continue };
+        self.has_details = true;
+        let (table, sampler) = (self.table, self.sampler);
+        for object in objects::read(txn, table).await? {
             let position = |name: &String| {
                 let at = table.columns.iter().position(|it| !it.hidden && it.name == *name)?;
                 let column = &table.columns[at];
-                (column.ty.is_ordered() && self.sampler.includes(column)).then_some(at)
+                (column.ty.is_ordered() && sampler.includes(column)).then_some(at)
             };
-            let positions: Option<Vec<usize>> = object.columns.iter().map(position).collect();
-            // A target of zero turns the object off.
-            if let Some(positions) = positions.filter(|_| object.target != 0) {
-                self.requests.add(&positions, &object.kinds);
+            let mut positions: Vec<_> = object.columns.iter().map(position).collect();
+            positions.extend(object.expressions.iter().map(|text| self.add_expression(text)));
+            if let Some(mut positions) = positions.into_iter().collect::<Option<Vec<usize>>>() {
+                positions.sort_unstable();
+                let target = usize::try_from(object.target).unwrap_or(sampler.target);
+                self.requests.add(&positions, &object.kinds, target);
             }
         }
+        if !self.expressions.is_empty() {
+            // The rows that were read so far lack the expressions' values.
+            self.unread = Some(row::index_span(table.place(), table.primary_id()));
+            (self.rows, self.bytes, self.hash_limit) = (0, 0, u64::MAX);
+            self.kept.clear();
+            self.held.shrink(self.held.bytes());
+        }
         Ok(())
+    }
+
+    /// Returns the position of an expression's values in a sampled row, if it can be analyzed.
+    fn add_expression(&mut self, text: &str) -> Option<usize> {
+        let first = self.table.columns.len();
+        if let Some(nth) = self.expressions.iter().position(|(known, _)| known == text) {
+            return Some(first + nth);
+        }
+        // An analysis of some columns keeps the old expressions, with their IDs.
+        if !self.sampler.columns.is_empty() || self.expressions.len() == MAX_EXPRESSIONS {
+            return None;
+        }
+        let compiled = (self.sampler.compiler)(&Arc::new(self.table.clone()), text);
+        self.expressions.push((text.to_owned(), compiled.filter(|it| it.ty().is_ordered())?));
+        Some(first + self.expressions.len() - 1)
+    }
+
+    /// Returns the ID and type of the column or expression at a position of a sampled row.
+    fn column(&self, at: usize) -> (ColumnId, SqlType) {
+        match at.checked_sub(self.table.columns.len()) {
+            Some(nth) => (expression_id(nth), self.expressions[nth].1.ty()),
+            None => (self.table.columns[at].id, self.table.columns[at].ty),
+        }
     }
 
     async fn groups(&self) -> SqlResult<Vec<ColumnGroup>> {
@@ -155,14 +199,14 @@ impl Sample<'_> {
         }
         let (mut ranked, mut held) = (BTreeMap::new(), self.pool.reserve());
         for at in self.requests.positions() {
-            held.grow(self.kept.len() * size_of::<u32>())?;
+            held.grow(self.kept.len() * (size_of::<u32>() + size_of::<&Datum>()))?;
             let is_kept = |row: &SampledRow| row.wide.iter().all(|(wide, _)| *wide != at);
             let values = self.kept.values().map(|row| is_kept(row).then(|| &row.values[at]));
-            ranked.insert(at, ranks(self.table.columns[at].ty, &values.collect::<Vec<_>>()));
+            ranked.insert(at, Ranked::new(self.column(at), values.collect()));
             self.sampler.interrupt.spend(self.kept.len() as u32)?;
             self.sampler.interrupt.give_way().await?;
         }
-        self.requests.compute(self.table, &ranked, self.rows, self.sampler.interrupt).await
+        self.requests.compute(&ranked, self.rows, self.sampler.interrupt).await
     }
 
     /// Reads a page without adding it to the read set. Returns false at the end of the table.
@@ -176,6 +220,9 @@ impl Sample<'_> {
             let hash = xxh3_64(key);
             if hash < self.hash_limit {
                 self.keep(hash, value)?;
+                if !self.expressions.is_empty() {
+                    self.sampler.interrupt.give_way().await?;
+                }
             }
         }
         if let Some(last) = page.last_key().filter(|_| page.len() == self.page_rows) {
@@ -188,13 +235,22 @@ impl Sample<'_> {
     }
 
     fn keep(&mut self, hash: u64, encoded: &[u8]) -> SqlResult<()> {
-        let mut row =
-            SampledRow { values: row::decode_row(self.table, encoded)?, wide: Vec::new() };
-        for (at, (value, column)) in row.values.iter_mut().zip(&self.table.columns).enumerate() {
-            let width = width(value, column.ty);
+        let mut values = row::decode_row(self.table, encoded)?;
+        for (_, expression) in &self.expressions {
+            self.sampler.interrupt.spend(EXPRESSION_WORK)?;
+            let value = expression.evaluate(&values);
+            values.push(value);
+        }
+        let mut row = SampledRow { number: self.rows, values, wide: Vec::new() };
+        for (at, value) in row.values.iter_mut().enumerate() {
+            let width = width(value, self.column(at).1);
             if width > MAX_VALUE_BYTES {
                 row.wide.push((at, width));
-                *value = Datum::Null;
+                if !matches!(value, Datum::Array(array) if width <= MAX_ARRAY_BYTES
+                    && array.iter().all(|element| heap_bytes(element) <= MAX_VALUE_BYTES))
+                {
+                    *value = Datum::Null;
+                }
             }
         }
         self.held.grow(row.bytes())?;
@@ -217,11 +273,18 @@ impl Sample<'_> {
     /// Computes the statistics of the rows read.
     pub(super) async fn finish(self) -> SqlResult<Record> {
         let mut columns = Vec::new();
-        for (at, column) in self.table.columns.iter().enumerate() {
-            let is_shadow = self.table.layout.shadow_column(column.id).is_some();
-            if self.kept.is_empty() || is_shadow || !self.sampler.includes(column) {
+        let count = self.table.columns.len() + self.expressions.len();
+        let mut in_order: Vec<&SampledRow> = self.kept.values().collect();
+        in_order.sort_unstable_by_key(|row| row.number);
+        for at in 0..count {
+            let is_omitted = self.table.columns.get(at).is_some_and(|column| {
+                self.table.layout.shadow_column(column.id).is_some()
+                    || !self.sampler.includes(column)
+            });
+            if self.kept.is_empty() || is_omitted {
                 continue;
             }
+            let (id, ty) = self.column(at);
             let (mut sample, mut widest) = (ColumnSample::default(), 0);
             for row in self.kept.values() {
                 match (row.wide.binary_search_by_key(&at, |(at, _)| *at), &row.values[at]) {
@@ -231,7 +294,7 @@ impl Sample<'_> {
                     }
                     (Err(_), Datum::Null) => sample.nulls += 1,
                     (Err(_), value) => {
-                        let width = width(value, column.ty);
+                        let width = width(value, ty);
                         widest = widest.max(width);
                         sample.bytes += width;
                         sample.values.push(value);
@@ -239,9 +302,20 @@ impl Sample<'_> {
                 }
             }
             // Each unit of the target stores two values, a frequency and their framing.
-            let fitting = MAX_RECORD_BYTES / self.table.columns.len() / (2 * widest + 24);
+            let fitting = MAX_RECORD_BYTES / count / (2 * widest + 24);
             self.sampler.interrupt.spend(self.kept.len() as u32)?;
-            columns.push(summarize(column, sample, self.rows, self.sampler.target.min(fitting)));
+            let target = self.sampler.target;
+            let statistics = summarize((id, ty), sample, self.rows, target.min(fitting));
+            let mut details = Details::default();
+            if self.has_details {
+                let values = in_order.iter().map(|row| &row.values[at]);
+                let values: Vec<&Datum> = values.filter(|value| !value.is_null()).collect();
+                let fitting = MAX_RECORD_BYTES / count / MAX_VALUE_BYTES;
+                details = details::describe(ty, &values, target.min(fitting));
+            }
+            let nth = at.checked_sub(self.table.columns.len());
+            let expression = nth.map(|nth| self.expressions[nth].0.clone());
+            columns.push(AnalyzedColumn { statistics, details, expression });
             self.sampler.interrupt.give_way().await?;
         }
         let groups = self.groups().await?;

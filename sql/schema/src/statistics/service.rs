@@ -12,6 +12,7 @@ use txn::Env;
 use txn::db::{Db, TxnOptions};
 
 use super::cache::{Entry, SharedCache};
+use super::objects::Compiler;
 use super::record::Record;
 use super::refresh::Refresher;
 use super::sample::Sampler;
@@ -35,9 +36,9 @@ impl Statistics {
 
     /// Enables loading and refreshing in the background. Without it, the planner knows only the
     /// results of this node's ANALYZE statements.
-    pub fn start(&self, memory: Memory, interrupt: Interrupt) {
+    pub fn start(&self, memory: Memory, interrupt: Interrupt, compiler: Compiler) {
         let (db, env, cache) = (self.db.clone(), self.env.clone(), self.cache.clone());
-        self.refresher.get_or_init(|| Refresher { db, env, cache, memory, interrupt });
+        self.refresher.get_or_init(|| Refresher { db, env, cache, memory, interrupt, compiler });
     }
 
     pub(super) fn is_started(&self) -> bool {

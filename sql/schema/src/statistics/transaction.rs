@@ -72,10 +72,7 @@ impl TxnStatistics {
             entry.is_wanted = true;
             let stamp = self.stamp(table.id, entry.summary());
             let decode = |rows: u64| match (self.own_record(table.id), rows as f64) {
-                (Some(own), rows) => {
-                    let (columns, groups) = (own.columns(table), own.groups(table));
-                    Arc::new(TableStatistics { rows, columns, groups })
-                }
+                (Some(own), rows) => Arc::new(own.decode(table, rows)),
                 (None, rows) => entry.decode(table, rows),
             };
             (stamp, stamp.rows.map(decode))

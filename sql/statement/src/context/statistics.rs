@@ -15,6 +15,7 @@ use sql_values::types::Datum;
 
 use super::transaction::OpenTxn;
 use super::{StatementContext, history, undefined};
+use crate::sampled_expression::compile;
 
 /// The columns of system tables that show a table's summary.
 const SUMMARY_COLUMNS: [&str; 6] = [
@@ -40,7 +41,7 @@ pub async fn analyze(
     let engine = cx.session.engine;
     let (memory, interrupt) = (&engine.memory, cx.session.interrupt);
     for (table, columns) in tables_to_analyze(cx, names, &mut warnings).await? {
-        let sampler = Sampler { target, columns: &columns, memory, interrupt };
+        let sampler = Sampler { target, columns: &columns, memory, interrupt, compiler: compile };
         let OpenTxn { txn, catalog, .. } = &mut *cx.open;
         if txn.has_only_read() {
             match Box::pin(engine.leases.statistics().analyze(table.place(), sampler)).await {
@@ -141,7 +142,10 @@ impl Shown {
             };
             self.summaries |=
                 (0..scan.columns.len()).any(|slot| SUMMARY_COLUMNS.contains(&column(slot)));
-            if matches!(scan.table.name.as_str(), "pg_stats" | "pg_stats_ext") {
+            if matches!(
+                scan.table.name.as_str(),
+                "pg_stats" | "pg_stats_ext" | "pg_stats_ext_exprs"
+            ) {
                 let name = scan.equalities().into_iter().find_map(|(slot, value)| {
                     let value = match value {
                         Expr::Const(value, _) => value,
