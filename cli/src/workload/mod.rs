@@ -41,7 +41,7 @@ pub(crate) fn run(runtime: &Runtime, workload: Workload) -> anyhow::Result<ExitC
             }
         }
         Action::Run(run) => runtime.block_on(measure(&run))?,
-        Action::Scale(options) => runtime.block_on(Box::pin(scale::run(&options, load)))?,
+        Action::Scale(options) => runtime.block_on(Box::pin(scale::run(&options)))?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -7,7 +7,7 @@ use super::options::{Operation, scaled};
 use super::random::text;
 
 /// Rows of `accounts` and of `records` at scale 1.
-const ROWS: u64 = 100_000;
+pub(super) const ROWS: u64 = 100_000;
 
 /// Runs the operation once.
 pub(super) async fn run(
@@ -66,7 +66,13 @@ pub(super) async fn churn(
     Ok(())
 }
 
-async fn tpcb(db: &mut Connection, rng: &mut Rng, aid: u64, branches: u64) -> anyhow::Result<()> {
+/// Runs TPC-B's transaction on an account.
+pub(super) async fn tpcb(
+    db: &mut Connection,
+    rng: &mut Rng,
+    aid: u64,
+    branches: u64,
+) -> anyhow::Result<()> {
     let (bid, tid) = (rng.u64(1..=branches), rng.u64(1..=10 * branches));
     let delta = rng.i32(-5000..=5000);
     db.execute("BEGIN", &[]).await?;

@@ -18,16 +18,27 @@ pub(super) enum Action {
     Scale(Scale),
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum ScaleWorkload {
+    PointRead,
+    Update,
+    Tpcb,
+    SerialInsert,
+}
+
 #[derive(Debug, Args)]
 pub(super) struct Scale {
     /// The cluster sizes. Capacity is relative to the first.
     #[arg(long, default_value = "1,3,6,12", value_delimiter = ',', value_parser = value_parser!(u32).range(1..=24))]
     pub sizes: Vec<u32>,
-    /// The size of the data for each node, as for the workload oltp.
-    #[arg(long, default_value_t = 0.5, value_parser = scale)]
+    /// The workloads.
+    #[arg(long, default_value = "point-read,update,tpcb,serial-insert", value_delimiter = ',')]
+    pub workloads: Vec<ScaleWorkload>,
+    /// The accounts for each node, in units of 100,000.
+    #[arg(long, default_value_t = 0.1, value_parser = scale)]
     pub scale: f64,
-    /// Split each table of at least 1,000 rows into this many ranges.
-    #[arg(long, default_value_t = 46, value_parser = value_parser!(u64).range(1..=100_000))]
+    /// Split each table into this many ranges.
+    #[arg(long, default_value_t = 24, value_parser = value_parser!(u64).range(1..=1_000))]
     pub split: u64,
     /// Transactions per second that each node's clients start.
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000_000))]

@@ -4,7 +4,8 @@
 use std::io::Write;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
+use clap::ValueEnum;
 use fastrand::Rng;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -13,17 +14,24 @@ use tokio::time::{Instant, sleep_until};
 
 use super::connection::{Connection, Server, is_retryable};
 use super::oltp;
-use super::options::{Init, Kind, Operation, Scale, Target};
+use super::options::{Kind, Operation, Scale, ScaleWorkload, Target, scaled};
 use super::processes::Processes;
 
 const CLIENTS_PER_NODE: u32 = 4;
-/// `None` is an insert with a serial key.
-const WORKLOADS: [(&str, Option<Operation>); 4] = [
-    ("point-read", Some(Operation::PointRead)),
-    ("update", Some(Operation::Update)),
-    ("tpcb", Some(Operation::Tpcb)),
-    ("serial-insert", None),
-];
+/// Rows for each node. `tellers` has ten for each branch.
+const BRANCHES: u64 = 100;
+/// The most buckets that a hash-sharded key can have.
+const BUCKETS_MAX: u64 = 128;
+/// Lets every node issue its own serial values.
+const SETTINGS: &str = "SET sequence_node_cache = 1000; SET default_row_id = random";
+
+/// The size of the tables.
+#[derive(Clone, Copy)]
+struct Data {
+    /// The scale of `accounts`, as for the workload oltp.
+    scale: f64,
+    branches: u64,
+}
 
 /// The measurement of one workload on one cluster.
 struct Cost {
@@ -31,11 +39,8 @@ struct Cost {
     rate_per_node: f64,
 }
 
-/// Measures all sizes and prints the report. `load` creates the tables.
-pub(super) async fn run(
-    options: &Scale,
-    load: impl AsyncFn(&Server, &Init) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
+/// Measures all sizes and prints the report.
+pub(super) async fn run(options: &Scale) -> anyhow::Result<()> {
     let (mut terminate, mut interrupt) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut costs = Vec::new();
@@ -45,12 +50,13 @@ pub(super) async fn run(
             biased;
             _ = terminate.recv() => bail!("terminated"),
             _ = interrupt.recv() => bail!("interrupted"),
-            measured = Box::pin(measure(options, size, &load)) => costs.push(measured?),
+            measured = Box::pin(measure(options, size)) => costs.push(measured?),
         }
     }
     let mut text = String::from("workload       nodes  busiest µs  capacity  rate per node\n");
     let mut rows = Vec::new();
-    for (index, (name, _)) in WORKLOADS.iter().enumerate() {
+    for (index, workload) in options.workloads.iter().enumerate() {
+        let name = name_of(*workload);
         for (size, of_size) in options.sizes.iter().zip(&costs) {
             let Cost { busiest_micros: micros, rate_per_node: rate } = of_size[index];
             let capacity = costs[0][index].busiest_micros / micros;
@@ -65,11 +71,42 @@ pub(super) async fn run(
     Ok(write!(std::io::stdout(), "{}", if options.json { format!("{json}\n") } else { text })?)
 }
 
-async fn measure(
-    options: &Scale,
-    size: u32,
-    load: &impl AsyncFn(&Server, &Init) -> anyhow::Result<()>,
-) -> anyhow::Result<Vec<Cost>> {
+fn name_of(workload: ScaleWorkload) -> String {
+    workload.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+/// Creates TPC-B's tables and one with a serial key, each of `ranges` ranges.
+async fn load(db: &mut Connection, data: Data, ranges: u64) -> anyhow::Result<()> {
+    db.query(&format!("CREATE SCHEMA {}", Kind::Oltp.schema())).await?;
+    let mut splits = Vec::new();
+    for (table, prefix, rows) in [
+        ("accounts", 'a', scaled(oltp::ROWS, data.scale)),
+        ("tellers", 't', 10 * data.branches),
+        ("branches", 'b', data.branches),
+    ] {
+        let columns = format!("{prefix}id int PRIMARY KEY, {prefix}balance int, filler char(84)");
+        db.query(&format!("CREATE TABLE {table} ({columns})")).await?;
+        db.query(&format!("INSERT INTO {table} SELECT n, 0, '' FROM generate_series(1, {rows}) n"))
+            .await?;
+        db.query(&format!("VACUUM ANALYZE {table}")).await?;
+        splits.extend((0..ranges).map(|at| (table, (1 + rows * at / ranges).to_string())));
+    }
+    db.query("CREATE TABLE history (tid int, bid int, aid int, delta int, mtime timestamp)")
+        .await?;
+    let row_id = |at| format!("'{:032x}'", u128::MAX / u128::from(ranges) * u128::from(at));
+    splits.extend((0..ranges).map(|at: u64| ("history", row_id(at))));
+    let buckets = ranges.clamp(2, BUCKETS_MAX);
+    let key = format!("PRIMARY KEY (id) USING HASH WITH (bucket_count = {buckets})");
+    db.query(&format!("CREATE TABLE events (id bigserial, value int, {key})")).await?;
+    // This splits every bucket.
+    splits.push(("events", "0".to_owned()));
+    for (table, key) in splits.into_iter().filter(|_| ranges > 1) {
+        db.query(&format!("ALTER TABLE {table} SPLIT AT VALUES ({key})")).await?;
+    }
+    Ok(())
+}
+
+async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     let nodes = Processes::start(size, options.first_port).await?;
     let target = Target {
         workload: Kind::Oltp,
@@ -78,21 +115,22 @@ async fn measure(
         gateway: nodes.urls[1..].to_vec(),
         compare_gateway: Vec::new(),
     };
-    let (server, scale) = (Server::list(&target, "").remove(0), options.scale * f64::from(size));
-    load(&server, &Init { target, scale, drop: false, split: options.split }).await?;
-    let create = "CREATE TABLE events (id bigserial PRIMARY KEY, value int)";
-    server.connect().await?.query(create).await?;
+    let server = Server::list(&target, SETTINGS).remove(0);
+    let data =
+        Data { scale: options.scale * f64::from(size), branches: BRANCHES * u64::from(size) };
+    load(&mut server.connect().await?, data, options.split).await?;
     let mut clients = Vec::new();
     for number in 0..size * CLIENTS_PER_NODE {
         clients.push((server.connect_client(number).await?, Rng::with_seed(number.into())));
     }
     let period = Duration::from_secs(CLIENTS_PER_NODE.into()) / options.rate;
     let mut costs = Vec::new();
-    for (name, operation) in WORKLOADS {
-        eprintln!("{size} nodes: {name}");
-        round(&mut clients, operation, scale, period, options.warm_up).await?;
+    for &workload in &options.workloads {
+        eprintln!("{size} nodes: {}", name_of(workload));
+        round(&mut clients, workload, data, period, options.warm_up).await?;
         let (before, start) = (nodes.cpu_seconds()?, Instant::now());
-        let count = round(&mut clients, operation, scale, period, options.seconds).await? as f64;
+        let count = round(&mut clients, workload, data, period, options.seconds).await? as f64;
+        ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
         let used = nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old);
         costs.push(Cost {
             busiest_micros: used.fold(0.0, f64::max) * 1e6 / count,
@@ -102,11 +140,30 @@ async fn measure(
     Ok(costs)
 }
 
+async fn transaction(
+    db: &mut Connection,
+    rng: &mut Rng,
+    workload: ScaleWorkload,
+    data: Data,
+) -> anyhow::Result<()> {
+    match workload {
+        ScaleWorkload::PointRead => oltp::run(db, rng, data.scale, Operation::PointRead).await,
+        ScaleWorkload::Update => oltp::run(db, rng, data.scale, Operation::Update).await,
+        ScaleWorkload::Tpcb => {
+            let account = rng.u64(1..=scaled(oltp::ROWS, data.scale));
+            oltp::tpcb(db, rng, account, data.branches).await
+        }
+        ScaleWorkload::SerialInsert => {
+            db.execute("INSERT INTO events (value) VALUES (1)", &[]).await.map(drop)
+        }
+    }
+}
+
 /// Lets each client start a transaction every `period`. Returns the number of commits.
 async fn round(
     clients: &mut Vec<(Connection, Rng)>,
-    operation: Option<Operation>,
-    scale: f64,
+    workload: ScaleWorkload,
+    data: Data,
     period: Duration,
     seconds: u32,
 ) -> anyhow::Result<u64> {
@@ -118,13 +175,7 @@ async fn round(
             let (mut due, mut commits) = (start + period * number / count, 0_u64);
             while due.max(Instant::now()) < end {
                 sleep_until(due).await;
-                let outcome = match operation {
-                    Some(operation) => oltp::run(&mut db, &mut rng, scale, operation).await,
-                    None => {
-                        db.execute("INSERT INTO events (value) VALUES (1)", &[]).await.map(drop)
-                    }
-                };
-                match outcome {
+                match transaction(&mut db, &mut rng, workload, data).await {
                     Ok(()) => (due, commits) = (due + period, commits + 1),
                     Err(error) if is_retryable(&error) => db.roll_back().await?,
                     Err(error) => return Err(error),

@@ -3,18 +3,26 @@
 //! The data grows with the cluster, keys are uniform, and every node has clients. Counts include
 //! background traffic, and depend only on the build.
 
-use std::collections::BTreeMap;
+mod counts;
+mod layout;
+
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use futures::future::try_join_all;
+use kv::engine::Engine;
 use kv::env::Rng;
-use kv::ids::{NodeId, RangeId};
-use kv::range::bootstrap::DATA_PREFIX;
-use kv::store::stats;
+use kv::ids::NodeId;
+use kv::keys::{Space, engine_span};
+use kv::range::bootstrap::{DATA_PREFIX, KEYSPACE_END};
+use kv::service::HealthMonitor;
+use kv_sim::disk::SyncLatency;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::counts::Counters;
+pub use self::counts::{Counts, Report};
 use super::cluster::Cluster;
 use super::settings::{self, Growth};
 use super::wire_client::WireClient;
@@ -23,11 +31,14 @@ use crate::rng::SeedRng;
 /// The supported cluster sizes.
 pub const SIZES: RangeInclusive<u64> = 1..=100;
 /// Rows in each range of a table.
-const ROWS: u64 = 50;
-/// Limit on a statement with its retries, and on the spreading of replicas.
-const PATIENCE: Duration = Duration::from_secs(300);
-/// Time for a transaction's cleanup, which belongs to its cost.
-const CLEANUP: Duration = Duration::from_millis(500);
+const ROWS: u64 = 40;
+/// The most buckets that a hash-sharded key can have.
+const BUCKETS_MAX: u64 = 128;
+/// Limit on a statement with its retries.
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// Time for a write's cleanup, which belongs to its cost.
+const CLEANUP: Duration = Duration::from_millis(200);
+const SYNC_LATENCY: Duration = Duration::from_millis(1);
 
 /// A kind of transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -36,62 +47,59 @@ pub enum Operation {
     PointRead,
     /// An update of one row.
     Update,
-    /// A transaction like TPC-B's.
+    /// A transaction like TPC-B's. Its history has random row IDs.
     Tpcb,
-    /// An insert with a serial key.
+    /// An insert with a hash-sharded serial key, from each node's block of values.
     SerialInsert,
 }
 
-/// One node's work during a measurement.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Counts {
-    /// Evaluations by its replicas.
-    pub requests: u64,
-    /// Requests to other nodes.
-    pub calls: u64,
-    /// Messages sent or received.
-    pub messages: u64,
-    /// The size of those messages.
-    pub bytes: u64,
-    /// Raft entries applied.
-    pub entries: u64,
-    /// Syncs of the Raft log.
-    pub syncs: u64,
-    /// Leases at the end.
-    pub leases: u64,
+impl Operation {
+    fn tables(self) -> &'static [&'static str] {
+        match self {
+            Operation::PointRead | Operation::Update => &["accounts"],
+            Operation::Tpcb => &["accounts", "tellers", "branches", "history"],
+            Operation::SerialInsert => &["events"],
+        }
+    }
 }
 
-/// The result of a measurement.
-#[derive(Clone, Debug, Default)]
-pub struct Report {
-    /// Committed transactions.
-    pub transactions: u64,
-    /// The work of each node, in the order of IDs.
-    pub nodes: Vec<Counts>,
-    /// Evaluations by each range below the data.
-    pub system_requests: BTreeMap<RangeId, u64>,
+/// The shape of a cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    /// The number of nodes.
+    pub nodes: u64,
+    /// The ranges of each table.
+    pub ranges: u64,
+    /// Automatic placement spreads the ranges. Otherwise they are spread evenly, and stay there.
+    pub balances: bool,
+    /// A node that starts only at [`Bench::join`]. It needs automatic placement.
+    pub absent: Option<NodeId>,
 }
 
-impl Report {
-    /// Returns the largest count of any node.
-    pub fn busiest(&self, of: fn(&Counts) -> u64) -> f64 {
-        self.nodes.iter().map(of).max().unwrap_or(0) as f64
+impl Layout {
+    /// Gives each node the lease of one range of each table.
+    pub fn even(nodes: u64) -> Layout {
+        Layout { nodes, ranges: nodes, balances: false, absent: None }
     }
+}
 
-    /// Returns the sum over all nodes.
-    pub fn total(&self, of: fn(&Counts) -> u64) -> f64 {
-        self.nodes.iter().map(of).sum::<u64>() as f64
-    }
+/// What the clients of each node do.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    /// The kind of transaction.
+    pub operation: Operation,
+    /// Concurrent sessions.
+    pub sessions: u32,
+    /// The transactions of each session.
+    pub each: u32,
+    /// The time between the starts of a session's transactions, if they keep up.
+    pub period: Duration,
+}
 
-    /// Returns the busiest node's count over the mean.
-    pub fn imbalance(&self, of: fn(&Counts) -> u64) -> f64 {
-        self.busiest(of) * self.nodes.len() as f64 / self.total(of)
-    }
-
-    /// Returns the largest share of all requests that one system range evaluated.
-    pub fn system_share(&self) -> f64 {
-        let most = self.system_requests.values().max().copied().unwrap_or(0);
-        most as f64 / self.total(|node| node.requests)
+impl Load {
+    /// Sessions that never pause.
+    pub fn busy(operation: Operation, sessions: u32, each: u32) -> Load {
+        Load { operation, sessions, each, period: Duration::ZERO }
     }
 }
 
@@ -99,7 +107,7 @@ impl Report {
 pub struct Bench {
     /// The cluster, which the caller must stop.
     pub cluster: Cluster,
-    rows: u64,
+    ranges: u64,
     rng: SeedRng,
 }
 
@@ -114,69 +122,106 @@ async fn commit(client: &mut WireClient, text: &str) -> anyhow::Result<()> {
             }
         }
     };
-    timeout(PATIENCE, attempts).await.with_context(|| format!("{text}: timed out"))?
+    timeout(TIMEOUT, attempts).await.with_context(|| format!("{text}: timed out"))?
+}
+
+/// Returns the statements that create a table of `ranges` ranges.
+fn definition(table: &str, ranges: u64) -> Vec<String> {
+    let split = |keys: Vec<String>| -> Vec<String> {
+        let statement = |keys: &[String]| {
+            format!("ALTER TABLE {table} SPLIT AT VALUES ({})", keys.join("), ("))
+        };
+        keys.chunks(100).map(statement).collect()
+    };
+    let (create, splits) = match table {
+        "events" => {
+            let buckets = ranges.clamp(2, BUCKETS_MAX);
+            let key = format!("PRIMARY KEY (id) USING HASH WITH (bucket_count = {buckets})");
+            let create = format!("CREATE TABLE events (id bigserial, value int, {key})");
+            (vec![create], split(vec!["0".to_owned()]))
+        }
+        "history" => {
+            let id = |range: u128| format!("'{:032x}'", u128::MAX / u128::from(ranges) * range);
+            let create =
+                ["SET default_row_id = random", "CREATE TABLE history (id int, delta int)"];
+            (create.map(String::from).into(), split((0..u128::from(ranges)).map(id).collect()))
+        }
+        _ => {
+            let create = format!("CREATE TABLE {table} (id int PRIMARY KEY, balance int)");
+            let last = ranges * ROWS - 1;
+            let fill = format!("INSERT INTO {table} SELECT n, 0 FROM generate_series(0, {last}) n");
+            (vec![create, fill], split((0..ranges).map(|at| (at * ROWS).to_string()).collect()))
+        }
+    };
+    [create, splits].concat()
 }
 
 impl Bench {
-    /// Starts `size` nodes with about ten replicas each, and waits until every node has some.
-    pub async fn start(size: u64) -> anyhow::Result<Bench> {
-        Bench::start_without(size, None).await
-    }
-
-    /// As [`Bench::start`], but the `absent` node joins only at [`Cluster::restart`].
-    pub async fn start_without(size: u64, absent: Option<NodeId>) -> anyhow::Result<Bench> {
-        ensure!(SIZES.contains(&size), "expected 1 to 100 nodes");
+    /// Starts a cluster with the tables that `operations` use.
+    pub async fn start(shape: Layout, operations: &[Operation]) -> anyhow::Result<Bench> {
+        ensure!(SIZES.contains(&shape.nodes), "expected 1 to 100 nodes");
+        ensure!(shape.ranges > 0, "a table needs at least one range");
         let is_plain =
             |seed: &u64| settings::is_long(*seed) && settings::preemptions_per_mille(*seed) == 0;
         let seed = (0..1_000).find(is_plain).context("no seed has production settings")?;
-        let cluster = Cluster::start_with(seed, None, None, Some(Growth::of_size(size))).await;
-        if let Some(id) = absent {
+        let growth = Growth::of_size(shape.nodes, shape.balances);
+        let cluster = Cluster::start_with(seed, None, None, Some(growth)).await;
+        if let Some(id) = shape.absent {
             cluster.crash(id).await;
         }
-        // The seed would make some disks slow.
-        cluster.ids().into_iter().for_each(|id| cluster.disk(id).set_latency(None));
-        let ranges = size.max(2);
-        let bench = Bench { cluster, rows: ranges * ROWS, rng: SeedRng::stream(seed, "scale", 0) };
+        let bench = Bench { cluster, ranges: shape.ranges, rng: SeedRng::stream(seed, "scale", 0) };
+        bench.cluster.ids().into_iter().for_each(|id| bench.equip(id));
         let mut client = bench.connect(NodeId(1)).await?;
-        for table in ["accounts", "tellers", "branches"] {
-            let rows = bench.rows;
-            let create = format!("CREATE TABLE {table} (id int PRIMARY KEY, balance int)");
-            commit(&mut client, &create).await?;
-            let fill = format!("INSERT INTO {table} SELECT n, 0 FROM generate_series(1, {rows}) n");
-            commit(&mut client, &fill).await?;
-            for key in (0..ranges).map(|range| range * ROWS + 1) {
-                commit(&mut client, &format!("ALTER TABLE {table} SPLIT AT VALUES ({key})"))
-                    .await?;
+        let mut created = Vec::new();
+        for table in operations.iter().flat_map(|operation| operation.tables()) {
+            if !created.contains(&table) {
+                created.push(table);
+                for statement in definition(table, shape.ranges) {
+                    commit(&mut client, &statement).await?;
+                }
             }
         }
-        commit(&mut client, "CREATE TABLE history (account int, delta int)").await?;
-        commit(&mut client, "CREATE TABLE events (id bigserial PRIMARY KEY, value int)").await?;
-        bench.settle().await?;
+        drop(client);
+        // The first node applies the last split.
+        sleep(CLEANUP).await;
+        match shape.balances {
+            true => layout::settle(&bench.cluster).await?,
+            false => layout::spread(&bench.cluster, &bench.rng).await?,
+        }
         Ok(bench)
     }
 
-    async fn connect(&self, id: NodeId) -> anyhow::Result<WireClient> {
-        let opened = timeout(PATIENCE, WireClient::open(&self.cluster, id)).await;
-        opened.ok().flatten().with_context(|| format!("{id} refuses a session"))
+    /// Starts the absent node.
+    pub fn join(&self, id: NodeId) {
+        self.cluster.restart(id);
+        self.equip(id);
     }
 
-    /// Waits until all nodes have replicas, and no replica has moved for three seconds.
-    async fn settle(&self) -> anyhow::Result<()> {
-        let (deadline, mut before) = (Instant::now() + PATIENCE, Vec::new());
-        loop {
-            let nodes = self.cluster.ids().into_iter().filter_map(|id| self.cluster.node(id));
-            let now: Vec<_> = nodes.map(|(node, _)| node.store().descriptors()).collect();
-            if now == before && now.iter().all(|ranges| !ranges.is_empty()) {
-                return Ok(());
-            }
-            ensure!(Instant::now() < deadline, "the replicas do not settle");
-            before = now;
-            sleep(Duration::from_secs(3)).await;
+    /// Replaces the seed's disk latency, and adds the health probes of a real process.
+    fn equip(&self, id: NodeId) {
+        self.cluster.disk(id).set_latency(Some(SyncLatency {
+            time: Arc::new(self.cluster.time(id)),
+            rng: Arc::new(SeedRng::stream(self.cluster.seed, "scale disk", id.0)),
+            range: SYNC_LATENCY / 2..SYNC_LATENCY,
+        }));
+        if let Some((node, _)) = self.cluster.node(id) {
+            HealthMonitor::start(node.env(), node.store());
         }
     }
 
-    fn statements(&self, operation: Operation) -> String {
-        let [account, teller, branch] = [(); 3].map(|()| 1 + self.rng.below(self.rows));
+    async fn connect(&self, id: NodeId) -> anyhow::Result<WireClient> {
+        let opened = timeout(TIMEOUT, WireClient::open(&self.cluster, id)).await;
+        let mut client =
+            opened.ok().flatten().with_context(|| format!("{id} refuses a session"))?;
+        commit(&mut client, "SET sequence_node_cache = 1000").await?;
+        Ok(client)
+    }
+
+    fn any_key(&self) -> u64 {
+        self.rng.below(self.ranges * ROWS)
+    }
+
+    fn statements(&self, operation: Operation, account: u64) -> String {
         let read = format!("SELECT balance FROM accounts WHERE id = {account}");
         let add = |table: &str, id: u64| {
             format!("UPDATE {table} SET balance = balance + 1 WHERE id = {id}")
@@ -188,101 +233,87 @@ impl Bench {
             Operation::Tpcb => format!(
                 "BEGIN; {}; {read}; {}; {}; INSERT INTO history VALUES ({account}, 1); COMMIT",
                 add("accounts", account),
-                add("tellers", teller),
-                add("branches", branch)
+                add("tellers", self.any_key()),
+                add("branches", self.any_key())
             ),
         }
     }
 
-    /// Runs `each` transactions on one session of every node, one every `period` if they keep up.
-    pub async fn run(
-        &self,
-        operation: Operation,
-        each: u32,
-        period: Duration,
-    ) -> anyhow::Result<Report> {
-        let warm_up = |id| async move {
-            let mut client = self.connect(id).await?;
-            commit(&mut client, &self.statements(operation)).await?;
+    /// Opens a node's sessions, and fills its caches of descriptors and leaseholders.
+    async fn warm_up(&self, id: NodeId, load: Load) -> anyhow::Result<Vec<WireClient>> {
+        let mut clients = try_join_all((0..load.sessions).map(|_| self.connect(id))).await?;
+        let first = clients.first_mut().context("a node needs at least one session")?;
+        for table in load.operation.tables() {
+            commit(first, &format!("SELECT count(*) FROM {table}")).await?;
+        }
+        for client in &mut clients {
+            commit(client, &self.statements(load.operation, self.any_key())).await?;
+        }
+        Ok(clients)
+    }
+
+    /// Runs the load on all running nodes.
+    pub async fn run(&self, load: Load) -> anyhow::Result<Report> {
+        let running = self.cluster.ids().into_iter().filter(|id| self.cluster.is_running(*id));
+        let clients = try_join_all(running.map(|id| self.warm_up(id, load))).await?;
+        let clients: Vec<WireClient> = clients.into_iter().flatten().collect();
+        sleep(CLEANUP).await;
+        let (count, start) = (u32::try_from(clients.len())?, Instant::now());
+        let run = |(number, mut client): (u32, WireClient)| async move {
+            for turn in 0..load.each {
+                if !load.period.is_zero() {
+                    sleep_until(start + load.period * turn + load.period * number / count).await;
+                }
+                commit(&mut client, &self.statements(load.operation, self.any_key())).await?;
+            }
             anyhow::Ok(client)
         };
-        let running = self.cluster.ids().into_iter().filter(|id| self.cluster.is_running(*id));
-        let clients = try_join_all(running.map(warm_up)).await?;
-        sleep(CLEANUP).await;
-        let (transactions, start) = (u64::from(each) * clients.len() as u64, Instant::now());
-        let run = |mut client: WireClient| async move {
-            for turn in 0..each {
-                sleep_until(start + period * turn).await;
-                commit(&mut client, &self.statements(operation)).await?;
-            }
-            anyhow::Ok(())
-        };
-        let before = self.snapshot();
-        try_join_all(clients.into_iter().map(run)).await?;
-        sleep(CLEANUP).await;
-        Ok(Report { transactions, ..self.since(&before) })
-    }
-
-    /// Measures the cluster without clients.
-    pub async fn idle(&self, length: Duration) -> Report {
-        let before = self.snapshot();
-        sleep(length).await;
-        self.since(&before)
-    }
-
-    fn snapshot(&self) -> Vec<NodeSnapshot> {
-        let of = |id| {
-            let (node, _) = self.cluster.node(id)?;
-            let (totals, traffic) = (stats::totals(node.store()), self.cluster.network.traffic(id));
-            let counts = Counts {
-                requests: 0,
-                calls: traffic.calls,
-                messages: traffic.messages,
-                bytes: traffic.bytes,
-                entries: totals.entries_applied,
-                syncs: totals.log_syncs,
-                leases: totals.leases,
-            };
-            let mut system = node.store().descriptors();
-            system.retain(|range| range.start.first() < Some(&DATA_PREFIX));
-            let system = system.iter().map(|range| range.id()).collect();
-            let requests = stats::requests(node.store()).into_iter().collect();
-            Some(NodeSnapshot { counts, requests, system })
-        };
-        self.cluster.ids().into_iter().map(|id| of(id).unwrap_or_default()).collect()
-    }
-
-    fn since(&self, before: &[NodeSnapshot]) -> Report {
-        let mut report = Report::default();
-        for (new, old) in self.snapshot().iter().zip(before) {
-            // A replica's counter leaves with it, so the differences are taken by range.
-            let mut requests = 0;
-            for (range, count) in &new.requests {
-                let added = count.saturating_sub(old.requests.get(range).copied().unwrap_or(0));
-                requests += added;
-                if new.system.contains(range) {
-                    *report.system_requests.entry(*range).or_default() += added;
-                }
-            }
-            let added = |of: fn(&Counts) -> u64| of(&new.counts).saturating_sub(of(&old.counts));
-            report.nodes.push(Counts {
-                requests,
-                calls: added(|node| node.calls),
-                messages: added(|node| node.messages),
-                bytes: added(|node| node.bytes),
-                entries: added(|node| node.entries),
-                syncs: added(|node| node.syncs),
-                leases: new.counts.leases,
-            });
+        let before = Counters::read(&self.cluster);
+        // The end of a session is no part of a transaction's cost.
+        let _open = try_join_all((0..).zip(clients).map(run)).await?;
+        if load.operation != Operation::PointRead {
+            sleep(CLEANUP).await;
         }
-        report
+        let transactions = u64::from(load.each) * u64::from(count);
+        Ok(Report { transactions, ..before.growth(&self.cluster) })
     }
-}
 
-/// A node's counters since its start.
-#[derive(Default)]
-struct NodeSnapshot {
-    counts: Counts,
-    requests: BTreeMap<RangeId, u64>,
-    system: Vec<RangeId>,
+    /// Runs transactions on one account from every node in turn. Returns the median number of
+    /// calls in the whole cluster for each gateway, which leaves out periodic calls.
+    pub async fn calls_by_gateway(&self, operation: Operation) -> anyhow::Result<Vec<u64>> {
+        let ids = self.cluster.ids();
+        let all = || ids.iter().map(|id| self.cluster.network.traffic(*id).calls).sum::<u64>();
+        let mut medians = Vec::new();
+        for id in &ids {
+            let mut client = self.warm_up(*id, Load::busy(operation, 1, 0)).await?.remove(0);
+            let mut calls = Vec::new();
+            for _ in 0..21 {
+                let before = all();
+                commit(&mut client, &self.statements(operation, 0)).await?;
+                // A call may follow the response.
+                sleep(Duration::from_millis(5)).await;
+                calls.push(all() - before);
+            }
+            calls.sort_unstable();
+            medians.push(calls[calls.len() / 2]);
+        }
+        Ok(medians)
+    }
+
+    /// Returns true if some node stores an intent on a table's row.
+    pub fn has_intents(&self) -> bool {
+        let span = engine_span(Space::Lock, &[DATA_PREFIX], KEYSPACE_END);
+        self.cluster.ids().into_iter().filter_map(|id| self.cluster.engine(id)).any(|engine| {
+            let snapshot = engine.snapshot();
+            snapshot.scan(span.clone()).next().is_some()
+        })
+    }
+
+    /// Lets the cluster rest for `rest`, and then measures it for `length` without clients.
+    pub async fn idle(&self, rest: Duration, length: Duration) -> Report {
+        sleep(rest).await;
+        let before = Counters::read(&self.cluster);
+        sleep(length).await;
+        before.growth(&self.cluster)
+    }
 }

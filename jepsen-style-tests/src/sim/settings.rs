@@ -282,10 +282,11 @@ pub fn growth_of(seed: u64) -> Growth {
 }
 
 impl Growth {
-    /// Describes a cluster of `size` nodes with the default placement policy.
-    pub(super) fn of_size(size: u64) -> Growth {
+    /// Describes a cluster of `size` nodes with the default placement policy, or without moves.
+    pub(super) fn of_size(size: u64, balances: bool) -> Growth {
+        let default = Policy::default();
         Growth {
-            policy: Policy::default(),
+            policy: Policy { moves_max: if balances { default.moves_max } else { 0 }, ..default },
             has_zones: false,
             founders: if size < 3 { &NODES[..1] } else { &NODES[..] },
             lost_at: None,

@@ -2,78 +2,127 @@
 
 use std::time::Duration;
 
-use jepsen_style_tests::sim::scale::{Bench, Operation};
-
+use jepsen_style_tests::sim::scale::Operation::{PointRead, SerialInsert, Tpcb, Update};
+use jepsen_style_tests::sim::scale::{Bench, Layout, Load, Operation};
 use kv::ids::NodeId;
-use tokio::time::Instant;
+use tokio::time::sleep;
 
 use super::in_the_world;
 
-#[tokio::test(start_paused = true)]
-async fn tpcb_on_one_node_takes_one_sync_and_no_message() {
-    in_the_world(async {
-        let bench = Bench::start(1).await.unwrap();
-        let report = bench.run(Operation::Tpcb, 100, Duration::ZERO).await.unwrap();
-        assert_eq!(report.total(|node| node.messages), 0.0);
-        assert!((100.0..110.0).contains(&report.total(|node| node.syncs)), "{report:?}");
-        bench.cluster.stop().await;
-    })
-    .await;
-}
+const SESSIONS: u32 = 8;
 
 #[tokio::test(start_paused = true)]
-async fn a_remote_row_takes_one_call_and_tpcb_five_entries() {
+async fn tpcb_on_one_node_takes_one_sync_and_no_intents() {
     in_the_world(async {
-        let bench = Bench::start(3).await.unwrap();
-        for operation in [Operation::PointRead, Operation::Update] {
-            let start = Instant::now();
-            let report = bench.run(operation, 200, Duration::ZERO).await.unwrap();
-            let background = bench.idle(start.elapsed()).await.total(|node| node.calls);
-            // Two of three gateways are remote from any key.
-            let remote = report.transactions as f64 * 2.0 / 3.0;
-            let calls = (report.total(|node| node.calls) - background) / remote;
-            assert_eq!(calls.round(), 1.0, "{operation:?}: {calls}");
-        }
-        let report = bench.run(Operation::Tpcb, 50, Duration::ZERO).await.unwrap();
-        assert!(report.busiest(|node| node.entries) <= 5.0 * 150.0, "{report:?}");
-        bench.cluster.stop().await;
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_busiest_node_does_less_per_transaction_in_a_larger_cluster() {
-    use Operation::{PointRead, SerialInsert, Tpcb, Update};
-    in_the_world(async {
-        let mut smaller = [f64::INFINITY; 4];
-        for size in [3, 12, 48] {
-            let bench = Bench::start(size).await.unwrap();
-            let loads = [(PointRead, 400), (Update, 100), (Tpcb, 30), (SerialInsert, 100)];
-            for ((operation, each), before) in loads.into_iter().zip(&mut smaller) {
-                let report = bench.run(operation, each, Duration::ZERO).await.unwrap();
-                let cost = report.busiest(|node| node.messages) / report.transactions as f64;
-                assert!(cost * 2.5 <= *before, "{operation:?}, {size}: {cost} after {before}");
-                assert!(report.system_share() < 0.02, "{operation:?}, {size}: {report:?}");
-                *before = cost;
+        let bench = Bench::start(Layout { ranges: 4, ..Layout::even(1) }, &[Tpcb]).await.unwrap();
+        // An intent lasts for at least one sync, which takes a millisecond.
+        let watch = async {
+            while !bench.has_intents() {
+                sleep(Duration::from_millis(1)).await;
             }
-            bench.cluster.stop().await;
-        }
+        };
+        let report = tokio::select! {
+            biased;
+            () = watch => panic!("a transaction wrote an intent"),
+            report = bench.run(Load::busy(Tpcb, 1, 50)) => report.unwrap(),
+        };
+        // The node may also renew a lease or a claim.
+        assert!((50..=52).contains(&report.nodes[0].syncs), "{report:?}");
+        bench.cluster.stop().await;
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn tpcb_on_three_nodes_takes_five_entries() {
+    in_the_world(async {
+        let bench = Bench::start(Layout::even(3), &[Tpcb]).await.unwrap();
+        let report = bench.run(Load::busy(Tpcb, SESSIONS, 10)).await.unwrap();
+        let entries = report.busiest(|node| node.entries) / report.transactions as f64;
+        assert!(entries <= 5.0, "{entries} entries: {report:?}");
+        bench.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remote_row_takes_one_call() {
+    in_the_world(async {
+        let bench = Bench::start(Layout::even(3), &[Update]).await.unwrap();
+        for operation in [PointRead, Update] {
+            let mut calls = bench.calls_by_gateway(operation).await.unwrap();
+            calls.sort_unstable();
+            assert_eq!(calls, [0, 1, 1], "{operation:?} at the leaseholder and the two others");
+        }
+        bench.cluster.stop().await;
+    })
+    .await;
+}
+
+/// Checks the busiest node's messages per transaction, and the share of the system ranges.
+async fn assert_scales(operation: Operation, sizes: [u64; 2]) {
+    let each = match operation {
+        PointRead => 75,
+        Update | SerialInsert => 30,
+        Tpcb => 8,
+    };
+    let mut costs = Vec::new();
+    for size in sizes {
+        let bench = Bench::start(Layout::even(size), &[operation]).await.unwrap();
+        let report = bench.run(Load::busy(operation, SESSIONS, each)).await.unwrap();
+        let share = report.system_share();
+        assert!(share < 0.02, "{operation:?}, {size} nodes: a system range has {share}");
+        costs.push(report.busiest(|node| node.messages) / report.transactions as f64);
+        bench.cluster.stop().await;
+    }
+    assert!(costs[1] > 0.0 && costs[1] * 2.5 <= costs[0], "{operation:?}, {sizes:?}: {costs:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn point_reads_scale_to_12_nodes() {
+    in_the_world(assert_scales(PointRead, [3, 12])).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn updates_scale_to_12_nodes() {
+    in_the_world(assert_scales(Update, [3, 12])).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn tpcb_scales_to_12_nodes() {
+    in_the_world(assert_scales(Tpcb, [3, 12])).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn serial_inserts_scale_to_12_nodes() {
+    in_the_world(assert_scales(SerialInsert, [3, 12])).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "48 nodes take too long for CI"]
+async fn all_workloads_scale_to_48_nodes() {
+    for operation in [PointRead, Update, Tpcb, SerialInsert] {
+        in_the_world(assert_scales(operation, [12, 48])).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn load_is_even_a_minute_after_it_starts_and_after_a_node_joins() {
     in_the_world(async {
-        let (late, period) = (NodeId(6), Duration::from_millis(20));
-        let bench = Bench::start_without(6, Some(late)).await.unwrap();
+        let late = NodeId(6);
+        let layout = Layout { nodes: 6, ranges: 30, balances: true, absent: Some(late) };
+        let bench = Bench::start(layout, &[PointRead]).await.unwrap();
+        let period = Duration::from_millis(20);
         for size in [5, 6] {
-            bench.run(Operation::PointRead, 3_000, period).await.unwrap();
-            let mut report = bench.run(Operation::PointRead, 1_000, Duration::ZERO).await.unwrap();
+            // With the warm-up, this takes a minute.
+            bench.run(Load { period, ..Load::busy(PointRead, 1, 2_950) }).await.unwrap();
+            let mut report = bench.run(Load::busy(PointRead, SESSIONS, 100)).await.unwrap();
             report.nodes.truncate(size);
             assert!(report.imbalance(|node| node.requests) <= 1.2, "{report:?}");
             assert!(report.imbalance(|node| node.leases) <= 1.2, "{report:?}");
-            bench.cluster.restart(late);
+            if size == 5 {
+                bench.join(late);
+            }
         }
         bench.cluster.stop().await;
     })
@@ -81,16 +130,21 @@ async fn load_is_even_a_minute_after_it_starts_and_after_a_node_joins() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "100 nodes take too long for CI"]
 async fn an_idle_nodes_traffic_does_not_grow_with_the_cluster() {
     in_the_world(async {
-        let mut messages = Vec::new();
+        let (mut mean, mut busiest) = (Vec::new(), Vec::new());
         for size in [50, 100] {
-            let bench = Bench::start(size).await.unwrap();
-            let report = bench.idle(Duration::from_secs(4)).await;
-            messages.push(report.total(|node| node.messages) / size as f64);
+            let layout = Layout { ranges: size * 10 / 3, ..Layout::even(size) };
+            let bench = Bench::start(layout, &[PointRead]).await.unwrap();
+            let report = bench.idle(Duration::from_secs(15), Duration::from_secs(13)).await;
+            mean.push(report.total(|node| node.messages) / size as f64);
+            busiest.push(report.busiest(|node| node.messages));
             bench.cluster.stop().await;
         }
-        assert!(messages[0] > 0.0 && messages[1] <= 1.3 * messages[0], "{messages:?}");
+        for messages in [mean, busiest] {
+            assert!(messages[0] > 0.0 && messages[1] <= 1.3 * messages[0], "{messages:?}");
+        }
     })
     .await;
 }
