@@ -60,6 +60,8 @@ pub enum DetectedBy {
     Ingestion,
     /// The scenario of backups and restores.
     Backup,
+    /// The scenario of a single node that others join.
+    SingleNode,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -227,12 +229,16 @@ mutants! {
     UnknownTakenForFailed "unknown-taken-for-failed" Keys 30;
     /// A one-phase commit leaves no evidence of its outcome (breaks I1 of `command::query_txn`).
     OnePhaseForgotten "one-phase-forgotten" Keys 60;
-    /// A joint proposal appends only some parts (breaks J1 of `core::joint`). Seeds have several
-    /// nodes, so a test in `store::replication` covers this.
-    JointPartsUnchecked "joint-parts-unchecked" Nowhere 0;
-    /// A joint commit's ranges write at different timestamps (breaks J1 of `server::joint`). Seeds
-    /// have several nodes, so a test in `coordinator::commits` covers this.
-    JointTimestampsDiffer "joint-timestamps-differ" Nowhere 0;
+    /// A joint proposal appends only some parts (breaks J1 of `core::joint`).
+    JointPartsUnchecked "joint-parts-unchecked" SingleNode 30;
+    /// A joint proposal's parts go into separate log writes (breaks J2 of `core::joint`).
+    JointPartsWrittenApart "joint-parts-written-apart" SingleNode 30;
+    /// A joint commit's ranges write at different timestamps (breaks J1 of `server::joint`).
+    JointTimestampsDiffer "joint-timestamps-differ" SingleNode 10;
+    /// A carried request's changes are left out of the command (breaks D1 of `server::deferred`).
+    CarriedChangesDropped "carried-changes-dropped" Keys 10;
+    /// A carried request is answered before its carrier commits (breaks D2 of `server::deferred`).
+    CarriedAnsweredEarly "carried-answered-early" Keys 60;
     /// A push treats a committed transaction as aborted (breaks I1 of `command::push_txn`).
     CommittedTakenForAborted "committed-taken-for-aborted" Keys 10;
     /// A heartbeat creates a record after that is forbidden (breaks I1 of `server::records`).

@@ -26,6 +26,8 @@ pub use timestamp_cache::{Mark, Marked, TimestampCache};
 pub use waits::{Search, Waiting, Waits, order};
 pub use watchers::{Wake, Watch, Watchers};
 
+use std::time::Duration;
+
 use crate::api::MAX_ONE_PHASE_WRITES;
 
 /// The default and maximum number of rows in a chunk of a processed scan.
@@ -48,6 +50,8 @@ pub struct CacheConfig {
     pub chunk_rows: u32,
     /// Tasks that one processed scan request runs at a time.
     pub scan_tasks: usize,
+    /// How long a cleanup request may wait for another write to its range (`server::deferred`).
+    pub cleanup_delay: Duration,
 }
 
 impl Default for CacheConfig {
@@ -59,6 +63,7 @@ impl Default for CacheConfig {
             column_bytes: 256 << 20,
             chunk_rows: CHUNK_ROWS,
             scan_tasks: 4,
+            cleanup_delay: Duration::from_millis(100),
         }
     }
 }

@@ -10,6 +10,9 @@
 //!   transactions need not wait for it to expire.
 //! - C4. The command that commits the record also resolves keys on the anchor's range. Cleanup
 //!   skips only the keys that its response counts.
+//!
+//! After a parallel commit, a leaseholder may delay each step until it can share a Raft entry
+//! (`server::deferred`).
 
 use bytes::Bytes;
 use futures::future;
@@ -17,6 +20,7 @@ use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
+use kv::version::Gate;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -41,7 +45,11 @@ pub(crate) enum Outcome {
     /// The record is committed.
     Committed(Timestamp),
     /// Implicitly committed by a staging record and its writes. The record must be committed first.
-    Staged(Timestamp),
+    Staged {
+        ts: Timestamp,
+        /// The leaseholders of all its keys have agreed that this may be deferred.
+        may_defer: bool,
+    },
     /// Nothing was or will be committed.
     Aborted,
     /// A commit was sent, or the record may be staged. The record decides (C3).
@@ -93,9 +101,9 @@ impl Unresolved {
         let deadline = sender.deadline_in(limit);
         let (commit_ts, is_recorded) = match self.outcome {
             Outcome::Committed(ts) => (Some(ts), true),
-            Outcome::Staged(ts) => {
+            Outcome::Staged { ts, may_defer } => {
                 let skips_record = sender.env.mutation(Mutant::ResolveBeforeRecord);
-                if !skips_record && !self.confirm(sender, ts, deadline).await {
+                if !skips_record && !self.confirm(sender, (ts, may_defer), deadline).await {
                     // Other transactions recover it after it expires.
                     return;
                 }
@@ -133,7 +141,7 @@ impl Unresolved {
             let deadline = sender.deadline_in(limit);
             let collect =
                 CollectTxn { txn_id: self.meta.id.clone(), anchor: self.meta.anchor.clone() };
-            let batch = untransacted(RequestKind::CollectTxn(collect));
+            let batch = untransacted(RequestKind::CollectTxn(collect), self.may_defer(sender));
             // If it fails, a small record is left behind.
             let _ = sender.send_to_key(&self.meta.anchor, Arc::new(batch), true, deadline).await;
         }
@@ -142,9 +150,17 @@ impl Unresolved {
         }
     }
 
+    /// Returns whether resolutions and the record's collection may be deferred. Spans are resolved
+    /// after the keys, so their waiters could not end the delay.
+    fn may_defer(&self, sender: &Sender) -> bool {
+        matches!(self.outcome, Outcome::Staged { .. })
+            && self.spans.is_empty()
+            && sender.env.version.is_active(Gate::DeferredCleanup)
+    }
+
     /// Makes an implicit commit explicit (G3 of `parallel_commit`). Returns whether the record is
     /// committed.
-    async fn confirm(&mut self, sender: &Sender, staged_ts: Timestamp, deadline: Duration) -> bool {
+    async fn confirm(&mut self, sender: &Sender, (staged_ts, may_defer): (Timestamp, bool), deadline: Duration) -> bool {
         let TxnMeta { id: txn_id, anchor, min_ts, .. } = self.meta.clone();
         let staged_ts = staged_ts.raw();
         let recover = Recover {
@@ -156,7 +172,8 @@ impl Unresolved {
             resolve: Vec::new(),
         };
         let batch = |resolve| {
-            untransacted(RequestKind::Recover(Box::new(Recover { resolve, ..recover.clone() })))
+            let recover = Box::new(Recover { resolve, ..recover.clone() });
+            untransacted(RequestKind::Recover(recover), may_defer)
         };
         let sent = commit_resolving(sender, (&anchor, &mut self.keys), batch, true, deadline).await;
         let record = sent.ok().and_then(|answer| status(&answer.response));
@@ -196,10 +213,10 @@ impl Unresolved {
         };
         let of_keys = |keys: &[Bytes]| Resolve { keys: keys.to_vec(), ..resolution.clone() };
         let of_spans = |spans: &[Span]| Resolve { spans: spans.to_vec(), ..resolution.clone() };
-        let mut is_done = resolve_all(sender, self.keys.clone(), of_keys).await;
+        let mut is_done = resolve_all(sender, self.keys.clone(), of_keys, self.may_defer(sender)).await;
         let spans: Vec<Span> = self.spans.iter().collect();
         for spans in spans.chunks(SPANS_AT_ONCE) {
-            is_done = is_done && resolve_all(sender, spans.to_vec(), of_spans).await;
+            is_done = is_done && resolve_all(sender, spans.to_vec(), of_spans, false).await;
         }
         is_done
     }
@@ -231,12 +248,13 @@ async fn resolve_all<P: Piece>(
     sender: &Sender,
     pieces: Vec<P>,
     of: impl Fn(&[P]) -> Resolve,
+    may_defer: bool,
 ) -> bool {
     let bound = FanOutDeadline { each: sender.config.cleanup_timeout, end: Duration::MAX };
     let mut pending = pieces;
     while !pending.is_empty() {
         let sent = sender.fan_out(pending, bound, |pieces| {
-            untransacted(RequestKind::Resolve(Box::new(of(pieces))))
+            untransacted(RequestKind::Resolve(Box::new(of(pieces))), may_defer)
         });
         let Ok(answers) = sent.await else { return false };
         pending = Vec::new();
@@ -259,6 +277,6 @@ async fn resolve_all<P: Piece>(
     true
 }
 
-fn untransacted(kind: RequestKind) -> BatchRequest {
-    BatchRequest { requests: vec![request(kind)], ..BatchRequest::default() }
+fn untransacted(kind: RequestKind, may_defer: bool) -> BatchRequest {
+    BatchRequest { requests: vec![request(kind)], may_defer, ..BatchRequest::default() }
 }

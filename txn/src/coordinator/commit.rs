@@ -2,8 +2,7 @@
 //!
 //! A transaction without writes has nothing to commit. One confined to a single range commits in
 //! one batch and one replicated command (one-phase commit). On a single node, so does one over
-//! several ranges, with a command for each (`server::joint`). Otherwise
-//! the coordinator writes
+//! several ranges, with a command for each (`server::joint`). Otherwise the coordinator writes
 //! intents on each range and a record at the anchor. With few buffered writes it sends both
 //! together (parallel commit, [`super::parallel_commit`]). With many, the record follows the
 //! intents and is the commit point (two-phase commit). Span deletions have no intents and require a
@@ -34,16 +33,16 @@
 //! # Example: a parallel commit and a coordinator crash
 //!
 //! A transaction has buffered writes to `a` on range 1 and then `z` on range 2. Its anchor is `a`,
-//! and its reads are valid at its write timestamp, 10. The coordinator sends three requests
+//! and its reads are valid at its write timestamp, 10. The coordinator sends two batches
 //! concurrently:
 //!
 //! ```text
-//! range 1   Stage   record: Staging at 10, in flight: a, z
 //! range 1   Put a   intent at 10
+//!           Stage   record: Staging at 10, in flight: a, z
 //! range 2   Put z   intent at 10
 //! ```
 //!
-//! Once all three are replicated, the transaction is implicitly committed, and the coordinator
+//! Once both are replicated, the transaction is implicitly committed, and the coordinator
 //! acknowledges the client after this one round of consensus. In the background, `cleanup` marks
 //! the record `Committed` and resolves `a` in one command, then resolves `z`, then deletes the
 //! record. (Had a read at 12 pushed the intent on `z` above 12, the coordinator would refresh its
@@ -106,6 +105,10 @@ pub(super) struct CommitState {
     pub(super) has_begun: bool,
     /// When the staging request was sent. From then on, recovery may commit the transaction.
     pub(super) staged: Option<Duration>,
+    /// The batches of a parallel commit ask whether its cleanup may be deferred.
+    pub(super) asks_to_defer: bool,
+    /// Every leaseholder has agreed so far (`server::deferred`).
+    pub(super) may_defer: bool,
 }
 
 impl CommitState {
@@ -358,7 +361,10 @@ impl Txn {
         // No heartbeat may follow the deletion of the record.
         self.heartbeater = None;
         let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
-        let outcome = staged.map_or(Outcome::Committed(ts), Outcome::Staged);
+        let outcome = match staged {
+            Some(ts) => Outcome::Staged { ts, may_defer: self.commit.may_defer },
+            None => Outcome::Committed(ts),
+        };
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };
         // The commit is durable, so the client need not wait for intent resolution.
         drop(unresolved.spawn(&self.sender));
@@ -414,15 +420,25 @@ impl Txn {
 
     /// Writes `puts`, ordered by key and sequence number, as intents. Waits for conflicting locks.
     pub(super) async fn put_intents(&mut self, puts: Vec<Put>) -> Result<(), TxnError> {
+        self.resume_intents(puts, LockWait::default()).await
+    }
+
+    /// Like [`Txn::put_intents`], for writes that may have waited before.
+    pub(super) async fn resume_intents(
+        &mut self,
+        puts: Vec<Put>,
+        mut wait: LockWait,
+    ) -> Result<(), TxnError> {
         let bound = self.fan_out_deadline();
         // A batch that is too large for one command is split in half.
         let mut parts = vec![puts];
-        let mut wait = LockWait::default();
         let mut moves = 0;
         while let Some(part) = parts.pop() {
             let budget = self.wait_budget(&wait)?;
-            let (state, waits) = (&self.state, &wait);
-            let batch = |puts: &[Put]| waits.complete(state.batch(writes(puts)), budget);
+            let (state, waits, may_defer) = (&self.state, &wait, self.commit.asks_to_defer);
+            let batch = |puts: &[Put]| {
+                waits.complete(BatchRequest { may_defer, ..state.batch(writes(puts)) }, budget)
+            };
             let sent = self.sender.fan_out(part, bound, batch);
             let answers = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
             let mut again = Vec::new();
@@ -433,6 +449,7 @@ impl Txn {
                     again.extend(puts);
                     continue;
                 }
+                self.commit.may_defer &= answer.response.may_defer;
                 let Some(error) = &answer.response.error else { continue };
                 match ErrorKind::try_from(error.kind) {
                     Ok(ErrorKind::RetryAt) => {

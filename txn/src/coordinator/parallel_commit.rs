@@ -1,10 +1,11 @@
 //! Parallel commit: the record is written concurrently with the last writes and lists them.
 //!
 //! ```text
-//!  anchor   ── staged at T: a, b ─┐
-//!  range 1  ── a ─────────────────┼─▶ all at or below T ─▶ record committed ─▶ intents resolved
-//!  range 2  ── b ─────────────────┘   client acknowledged  (`cleanup`)
+//!  anchor   ── a, staged at T: a, b ─┬─▶ all at or below T ─▶ record committed ─▶ intents resolved
+//!  range 2  ── b ────────────────────┘   client acknowledged  (`cleanup`)
 //! ```
+//!
+//! The record shares a batch, and so a Raft entry, with the writes on the anchor's range.
 //!
 //! All reads are refreshed to T first. If a write lands above T, the transaction continues as a
 //! two-phase commit: its intents exist, and it rewrites the record.
@@ -22,19 +23,24 @@
 //! other transactions until it expires.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future;
 use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
+use kv::range::descriptor::RangeDescriptor;
+use kv::version::Gate;
 
 use super::Txn;
+use super::config::Config;
 use super::error::TxnError;
 use super::heartbeat::{aborted_error, status};
-use super::sender::request;
+use super::sender::{Answer, Piece, Sender, request, writes};
 use super::spans::named_or_covered;
-use crate::api::{EndTxn, ErrorKind, InFlight, RequestKind, Stage, TXN_EXPIRY, TxnStatus};
+use super::wait::LockWait;
+use crate::api::{BatchRequest, EndTxn, ErrorKind, InFlight, Put, RequestKind, Stage, TXN_EXPIRY, TxnStatus};
 
 impl Txn {
     /// Sends the buffered writes and the staging record in parallel. Returns the commit timestamp,
@@ -51,48 +57,65 @@ impl Txn {
             self.write_intents().await?;
             return Ok(None);
         }
-        let in_flight =
-            |put: &crate::api::Put| InFlight { key: put.key.clone(), sequence: put.sequence };
-        let (keys, spans) = named_or_covered(keys, &self.sent_spans, &self.sender.config);
+        let is_gate_open = self.version().is_active(Gate::DeferredCleanup);
+        self.commit.asks_to_defer = is_gate_open;
+        // Only the leaseholders of these writes can agree, so there must be no other locks.
+        self.commit.may_defer = is_gate_open && !self.flushed && keys.len() == self.buffer.len();
+        let (sender, anchor) = (self.sender.clone(), self.state.meta.anchor.clone());
+        let range = sender.lookup(&anchor, deadline).await.map_err(TxnError::from_send)?;
+        let mut wait = LockWait::default();
+        let budget = self.wait_budget(&wait)?;
+        let mut puts = self.take_puts();
+        let in_flight = |put: &Put| InFlight { key: put.key.clone(), sequence: put.sequence };
+        let (keys, spans) = named_or_covered(keys, &self.sent_spans, &sender.config);
         let stage = Stage {
-            writes: self.buffer.send().iter().map(in_flight).collect(),
+            writes: puts.iter().map(in_flight).collect(),
             keys,
             spans,
             deadline: self.commit.deadline().map_or(0, Timestamp::raw),
         };
-        let batch = self.state.fixed_batch(vec![request(RequestKind::Stage(Box::new(stage)))]);
-        let (sender, anchor) = (self.sender.clone(), self.state.meta.anchor.clone());
+        let near = if is_gate_open { take_near(&mut puts, &range, &sender.config) } else { Vec::new() };
+        let mut requests = writes(&near);
+        requests.push(request(RequestKind::Stage(Box::new(stage))));
+        let batch = BatchRequest { may_defer: is_gate_open, ..self.state.fixed_batch(requests) };
+        let batch = Arc::new(wait.complete(batch, budget));
         // Set this before sending, so that a dropped future still lets the record decide.
         self.commit.staged = Some(sender.env.clock.monotonic());
-        let staging = async {
-            // Send without retries first, so that an error shows whether the request may have
-            // arrived.
-            let batch = Arc::new(batch);
-            match sender.send_to_key(&anchor, batch.clone(), false, deadline).await {
-                Err(SendError::Unknown) => {
-                    let again = sender.send_to_key(&anchor, batch, true, deadline).await;
-                    // The first request may have arrived, whatever happened to the second.
-                    again.map_err(|_| SendError::Unknown)
-                }
-                sent => sent,
-            }
-        };
-        let (written, staged) = future::join(self.write_intents(), staging).await;
+        let staging = send_stage(&sender, &anchor, (batch, &near), deadline);
+        let (written, sent) = future::join(self.put_intents(puts), staging).await;
         // The request never reached the anchor, so recovery cannot commit the transaction (G2).
-        if staged.as_ref().is_err_and(|error| *error != SendError::Unknown) {
+        if !sent.may_have_arrived {
             self.commit.staged = None;
         }
         written?;
-        // Staging is unconfirmed, so write the record in a second phase.
-        let Ok(answer) = staged else { return Ok(None) };
-        if let Some(error) = &answer.response.error
-            && error.kind != ErrorKind::Aborted as i32
-        {
-            return match error.kind() {
-                // An older build that does not support staging.
-                ErrorKind::Invalid => Ok(None),
-                _ => Err(TxnError::from_server(error)),
-            };
+        let mut answer = match sent.result {
+            Ok(answer) => answer,
+            // Staging is unconfirmed, so write the record in a second phase.
+            Err(_) if near.is_empty() => return Ok(None),
+            Err(error) => return Err(TxnError::from_send(error)),
+        };
+        self.state.learn(&answer);
+        self.commit.may_defer &= answer.response.may_defer;
+        if let Some(error) = &answer.response.error {
+            match error.kind() {
+                ErrorKind::Aborted => return Err(aborted_error()),
+                // The batch had no effect. `Invalid` may come from a build without staging.
+                ErrorKind::Waiting
+                | ErrorKind::RetryAt
+                | ErrorKind::TooLarge
+                | ErrorKind::Invalid => {}
+                _ => return Err(TxnError::from_server(error)),
+            }
+            wait.note(&answer.response, sender.env.clock.monotonic());
+            wait.turn();
+            self.resume_intents(near, wait).await?;
+            return Ok(None);
+        }
+        // Keep only the record's response, which follows those of the writes.
+        let carried = answer.response.responses.len() - 1;
+        answer.response.responses.drain(..carried);
+        if carried < near.len() {
+            self.put_intents(near).await?;
         }
         // An intent above the staged timestamp counts as missing in recovery, so acknowledging now
         // could lose the commit (G1).
@@ -140,5 +163,48 @@ impl Txn {
             Some(TxnStatus::Aborted) if is_certain => Err(error),
             _ => Err(TxnError::Ambiguous),
         }
+    }
+}
+
+/// The result of sending a staging record.
+struct SentStage {
+    result: Result<Answer, SendError>,
+    may_have_arrived: bool,
+}
+
+/// Removes the writes on `range` from the ascending `puts` and returns them, if they fit in one
+/// batch with the record.
+fn take_near(puts: &mut Vec<Put>, range: &RangeDescriptor, config: &Config) -> Vec<Put> {
+    let first = puts.partition_point(|put| put.key < range.start);
+    let end = puts.partition_point(|put| put.key < range.end);
+    let bytes: usize = puts[first..end].iter().map(Piece::size).sum();
+    if end - first >= config.batch_requests || bytes > config.batch_bytes {
+        return Vec::new();
+    }
+    puts.drain(first..end).collect()
+}
+
+/// Sends a batch of the `near` writes and the record. If a split has separated them, sends only the
+/// record.
+async fn send_stage(
+    sender: &Sender,
+    anchor: &Bytes,
+    (batch, near): (Arc<BatchRequest>, &[Put]),
+    deadline: Duration,
+) -> SentStage {
+    let batch_for = |range: &RangeDescriptor| {
+        if near.iter().all(|put| range.contains_key(&put.key)) {
+            return batch.clone();
+        }
+        let requests = batch.requests[near.len()..].to_vec();
+        Arc::new(BatchRequest { requests, ..BatchRequest::clone(&batch) })
+    };
+    // Send without retries first, so that an error shows whether the request may have arrived.
+    match sender.send_to_range_of(anchor, batch_for, false, deadline).await {
+        Err(SendError::Unknown) => {
+            let result = sender.send_to_range_of(anchor, batch_for, true, deadline).await;
+            SentStage { result, may_have_arrived: true }
+        }
+        result => SentStage { may_have_arrived: result.is_ok(), result },
     }
 }

@@ -5,11 +5,14 @@
 //!
 //! - J1. All ranges write at the one commit timestamp, and only if `EndTxn` committed.
 //! - J2. The latches are held until every range has applied its part.
+//! - J3. A commit that the store refuses is declined without effect, and the gateway writes intents
+//!   instead. A retry here could starve, since any of the ranges may be changing its lease or log.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv::api::{Access, JointPart, MAX_BATCH_BYTES, Urgency};
+use futures::FutureExt;
+use kv::api::{Access, JointPart, MAX_BATCH_BYTES, ProposeError, Urgency};
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
@@ -95,7 +98,7 @@ impl ServerState {
         Err(error(ErrorKind::Invalid, Timestamp::ZERO, "a joint batch must be a one-phase commit"))
     }
 
-    /// Evaluates a joint commit once under its latches, which a returned proposal owns.
+    /// Evaluates a joint commit once under its latches, and replicates it.
     pub(super) async fn evaluate_jointly(
         self: &Arc<Self>,
         (request, txn, plan): (&BatchRequest, &TxnMeta, &Plan),
@@ -180,6 +183,10 @@ impl ServerState {
         }
         // Effects remain only if nothing is written.
         self.apply(effects);
-        Ok((responses, Some(self.ranges.propose_jointly(proposed))))
+        drop(guards);
+        match self.ranges.propose_jointly(proposed).await {
+            Err(ProposeError::Rejected(_)) => Err(declined()),
+            outcome => Ok((responses, Some(std::future::ready(outcome).boxed()))),
+        }
     }
 }

@@ -31,7 +31,8 @@
 //! Most local point reads bypass these steps ([`fast_read`], [`fast_lock`]). Follower reads skip
 //! most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
-//! latches.
+//! latches. The cleanup after a commit may join another batch's command ([`deferred`]), and a
+//! commit on a single node may cover several ranges ([`joint`]).
 
 mod backpressure;
 mod batch;
@@ -39,6 +40,7 @@ mod bounded_scan;
 mod chunk_reader;
 mod column_cache;
 mod command;
+mod deferred;
 mod evaluation;
 mod fast_lock;
 mod fast_read;
@@ -88,6 +90,7 @@ use kv::rpc::{RangeError, RangeErrorReason};
 use prost::Message;
 
 use self::column_cache::ColumnCache;
+use self::deferred::{Carried, Carrier, DeferredCleanup};
 use self::evaluation::{Evaluation, Stop, committed_answers};
 use self::finished::FinishedTxns;
 use self::intents::Intents;
@@ -151,6 +154,7 @@ struct ServerState {
     markers: Markers,
     quarantine: Quarantine,
     finished: FinishedTxns,
+    deferred: DeferredCleanup,
     unread: UnloadedRanges,
     /// Transactions whose intents are being resolved because readers have met them.
     sweeps: Mutex<BTreeSet<Bytes>>,
@@ -216,6 +220,7 @@ impl Server {
             markers: Markers::new(),
             quarantine: Quarantine::default(),
             finished: FinishedTxns::default(),
+            deferred: DeferredCleanup::new(memory.cleanup_delay),
             unread: UnloadedRanges::default(),
             sweeps: Mutex::default(),
         })))
@@ -266,7 +271,10 @@ impl RangeService<BatchProtocol> for Server {
                 return Err(refusal(RangeErrorReason::Invalid, "the batch is too large"));
             }
             backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
-            let response = inner.run(range, &request).await?;
+            let response = match deferred::concerns(&request) {
+                true => Box::pin(inner.run_or_defer(range, &request)).await?,
+                false => inner.run(range, &request).await?,
+            };
             backpressure::wait_until_applied(&inner.latches, &inner.env.clock, &request).await;
             Ok(response)
         }
@@ -340,6 +348,7 @@ impl RangeObserver for Server {
                 inner.intents.forget(descriptor.id());
                 inner.locks.clear(&descriptor.start, &descriptor.end);
                 inner.quarantine.release_range(descriptor.id());
+                inner.deferred.release_range(descriptor.id());
                 // Watchers must move to the next leaseholder.
                 inner.watchers.wake_within(&descriptor.start, &descriptor.end);
             }
@@ -362,6 +371,7 @@ impl RangeObserver for Server {
                 inner.intents.forget(merged.id());
                 inner.intents.forget(right.id());
                 inner.quarantine.release_range(right.id());
+                inner.deferred.release_range(right.id());
                 // The watched range no longer exists.
                 inner.watchers.wake_within(start, end);
             }
@@ -469,6 +479,7 @@ impl ServerState {
             responses,
             error,
             locked,
+            may_defer: false,
         })
     }
 
@@ -626,12 +637,21 @@ impl ServerState {
             drop(guards);
             return Ok(Ok((responses, None)));
         }
+        if plan.puts {
+            self.deferred.note_write(range, self.env.clock.monotonic());
+        }
+        let mut carrier = Carrier { batch, batch_ts, effects, guards };
+        let carried = match self.deferred.is_empty() {
+            true => Carried::default(),
+            false => Box::pin(self.carry(&eval, &mut carrier)).await,
+        };
+        let Carrier { batch, batch_ts, effects, guards } = carrier;
         // The commit horizon must cover this write before it can be acknowledged
         // (H1 of `store::horizon`).
         self.env.clock.note_write(write_ts.max(batch_ts));
         let urgency = propose::urgency_of(request);
         let proposal = self.propose(range, eval, (batch, batch_ts), urgency, effects, guards);
-        Ok(Ok((responses, Some(proposal))))
+        Ok(Ok((responses, Some(carried.answer_after(proposal)))))
     }
 
     async fn latch(&self, plan: &Plan) -> Result<Vec<LatchGuard>, RangeError> {

@@ -244,11 +244,21 @@ impl ServerState {
             }
             let mut none = None;
             let verdict = entered.as_mut().map_or(&mut none, |entered| &mut entered.verdict);
-            let wakeup = next_wakeup(&mut blocked.wake, verdict);
-            let Some(wakeup) = self.env.clock.timeout(pause.min(left), wakeup).await else {
+            // A holder whose cleanup is deferred at its anchor releases the key only after a push
+            // (D3 of `server::deferred`).
+            let must_push = self.demand_cleanup(&blocked.holders);
+            let (wakeup, reported, pushed) = if must_push {
+                (None, &[][..], &blocked.holders)
+            } else {
+                let wakeup = next_wakeup(&mut blocked.wake, verdict);
+                let wakeup = self.env.clock.timeout(pause.min(left), wakeup).await;
+                pause = (pause * 2).min(LAST_ROUND);
+                (wakeup, &others[..], &blocked.to_push)
+            };
+            let Some(wakeup) = wakeup else {
                 // A round may wait for unreachable ranges, so a wakeup must be able to interrupt
                 // it.
-                let round = pin!(self.round(txn, blocker.key, &others, &blocked.to_push));
+                let round = pin!(self.round(txn, blocker.key, reported, pushed));
                 let wakeup = pin!(next_wakeup(&mut blocked.wake, verdict));
                 match future::select(wakeup, round).await {
                     Either::Left((WakeReason::Woken, _)) => return Ok(()),
@@ -262,7 +272,6 @@ impl ServerState {
                     }
                 }
                 has_pushed = true;
-                pause = (pause * 2).min(LAST_ROUND);
                 continue;
             };
             match wakeup {

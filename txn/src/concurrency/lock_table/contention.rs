@@ -1,4 +1,4 @@
-//! Lists the keys that requests wait for, for diagnostics.
+//! Finds the keys that requests wait for.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +14,13 @@ const MAX_LISTED: usize = 10_000;
 const MAX_BLOCKERS: usize = 64;
 
 impl LockTable {
+    /// Returns whether a request waits for the key.
+    pub fn has_waiters(&self, key: &[u8]) -> bool {
+        self.with(key, |state| {
+            state.keys.get(key).is_some_and(|key| !key.queue.is_empty() || !key.readers.is_empty())
+        })
+    }
+
     /// Lists the blocked requests, and the holders of their keys.
     pub fn contended(&self) -> Vec<ContendedLock> {
         let mut listed = Vec::new();

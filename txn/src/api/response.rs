@@ -1,0 +1,147 @@
+//! The leaseholder's responses and errors.
+
+use bytes::Bytes;
+
+use super::{Change, IngestResult, LockInfo, Ticket, TxnRecord, Wait};
+use crate::processor::Processed;
+use crate::rows::{Row, Rows};
+
+/// The answer to a batch.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct BatchResponse {
+    /// The server's clock when it took the request: an observed timestamp for its transaction.
+    #[prost(fixed64, tag = "1")]
+    pub now: u64,
+    /// The transaction's read timestamp after the batch (only moves with `can_forward`).
+    #[prost(fixed64, tag = "2")]
+    pub read_ts: u64,
+    /// The write timestamp after the batch; for a one-phase commit, the commit timestamp.
+    #[prost(fixed64, tag = "3")]
+    pub write_ts: u64,
+    /// One response per request, in order; empty on error.
+    #[prost(message, repeated, tag = "4")]
+    pub responses: Vec<Response>,
+    /// Set if the batch failed without effect.
+    #[prost(message, optional, tag = "5")]
+    pub error: Option<BatchError>,
+    /// With an error: keys that the batch's locking reads have locked nevertheless.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub locked: Vec<Bytes>,
+    /// The commit of the record may be deferred: the range is busy, and no request waits for these
+    /// writes.
+    #[prost(bool, tag = "421")]
+    pub may_defer: bool,
+}
+
+/// The answer to one request.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Response {
+    /// Unpacked form of `rows`, for compatibility with older builds.
+    #[prost(message, repeated, tag = "1")]
+    pub listed: Vec<Row>,
+    /// Packed [`Rows`] of a get or scan, in scan order. Deleted and missing keys are omitted.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub rows: Bytes,
+    /// Resume key of an incomplete scan, resolution, refresh or `Changes` request; otherwise empty.
+    /// It is the start of the remainder, or its exclusive end for a reverse scan. A get returns its
+    /// own key if the batch response was already full: it read and locked nothing and must be
+    /// resent.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub resume: Bytes,
+    /// The transaction record, for a push, heartbeat, query or `EndTxn`.
+    #[prost(message, optional, boxed, tag = "3")]
+    pub record: Option<Box<TxnRecord>>,
+    /// For `Get`: the key was skipped because another transaction has locked it.
+    #[prost(bool, tag = "4")]
+    pub skipped: bool,
+    /// For `PushTxn`: the pushee's known wait-for edges.
+    #[prost(message, repeated, tag = "5")]
+    pub waits: Vec<Wait>,
+    /// For `Get`: the sequence number of the transaction's own write that was read, or zero.
+    #[prost(uint32, tag = "10")]
+    pub own_sequence: u32,
+    /// For `Changes`: the changes, ordered by key and then timestamp.
+    #[prost(message, repeated, tag = "12")]
+    pub changes: Vec<Change>,
+    /// For `QueryWrites`: a write is missing.
+    #[prost(bool, tag = "13")]
+    pub is_missing: bool,
+    /// For `PushTxn`: the pushee is staged and has expired. `record` lists its in-flight writes.
+    #[prost(bool, tag = "14")]
+    pub is_abandoned: bool,
+    /// For `EndTxn` and `Recover`: how many leading keys of their `resolve` were resolved.
+    #[prost(uint32, tag = "15")]
+    pub resolved: u32,
+    /// The result of `Ingest`.
+    #[prost(message, optional, boxed, tag = "18")]
+    pub ingested: Option<Box<IngestResult>>,
+    /// The result of `ShowLocks`.
+    #[prost(message, repeated, tag = "20")]
+    pub locks: Vec<LockInfo>,
+    /// The result of `ProcessScan`.
+    #[prost(message, optional, boxed, tag = "21")]
+    pub processed: Option<Box<Processed>>,
+}
+
+impl Response {
+    /// Returns the rows from either encoding, or `None` if they are malformed.
+    pub fn into_rows(self) -> Option<Rows> {
+        match self.listed.is_empty() {
+            true => Rows::unpack(self.rows),
+            false => Some(self.listed.into_iter().map(|row| (row.key, row.value)).collect()),
+        }
+    }
+}
+
+/// Why a batch did nothing.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct BatchError {
+    /// Determines how the coordinator reacts.
+    #[prost(enumeration = "ErrorKind", tag = "1")]
+    pub kind: i32,
+    /// The timestamp that the transaction has to move its reads to, where the kind says so.
+    #[prost(fixed64, tag = "2")]
+    pub retry_ts: u64,
+    /// A human-readable message.
+    #[prost(string, tag = "3")]
+    pub message: String,
+    /// The awaited key and queue position, for `Waiting` and `Locked`.
+    #[prost(message, optional, tag = "4")]
+    pub ticket: Option<Ticket>,
+    /// How long this delivery of the batch has waited.
+    #[prost(uint32, tag = "5")]
+    pub waited_ms: u32,
+    /// For `RefreshFailed`, the key that another transaction wrote. Requires `Gate::Reports`.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub conflict_key: Bytes,
+}
+
+/// Batch errors, classified by the coordinator's reaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum ErrorKind {
+    /// The request makes no sense: a bug or a newer version. Report it.
+    Invalid = 0,
+    /// A newer or uncertain version lies above the read timestamp: refresh to `retry_ts` and
+    /// resend, or restart.
+    RetryAt = 1,
+    /// A refresh found a newer version: restart the transaction from its beginning.
+    RefreshFailed = 2,
+    /// The transaction was aborted by another, or its record can no longer be created: restart.
+    Aborted = 3,
+    /// The commit timestamp reached the deadline: renew the lease that set it, then restart.
+    DeadlineExceeded = 4,
+    /// Lock wait timeout: restart or report. Sent only to builds that do not support `Waiting`.
+    LockTimeout = 5,
+    /// The key in `ticket` is still blocked. Resend to keep waiting.
+    Waiting = 6,
+    /// This transaction is a deadlock victim: restart.
+    Deadlock = 7,
+    /// The lock on the key in `ticket` is unavailable, and the batch does not wait.
+    Locked = 8,
+    /// The changes exceed one command: send smaller batches and commit in two phases. For a span
+    /// deletion: delete the keys individually.
+    TooLarge = 9,
+    /// A disk that would have to hold the rows is nearly full: report it.
+    DiskFull = 10,
+}

@@ -1,0 +1,405 @@
+//! Deferred cleanup: on a busy range, the commands that follow a parallel commit share the Raft
+//! entries of other transactions.
+//!
+//! ```text
+//!  Recover, Resolve or CollectTxn ─▶ waits, without latches ─┬─ another write ─▶ joins its entry
+//!                                                            └─ demand or timeout ─▶ runs alone
+//! ```
+//!
+//! The write that takes deferred requests along is their *carrier*. The gateway's protocol does not
+//! change: it only gets these responses later. It marks the requests that may wait, and defers the
+//! commit of the record only if the leaseholders of all its writes have agreed.
+//!
+//! - D1. A carried request is evaluated under its own latches and the carrier's lease, and all its
+//!   changes are in the carrier's command.
+//! - D2. It is answered only after that command has committed. After any other outcome it runs
+//!   alone, which is safe because it is idempotent (I3 of `txn::server`).
+//! - D3. No request waits for a deferred one. A push, or a wait for one of the transaction's keys,
+//!   *demands* its cleanup: deferred requests run at once, and later ones are not deferred. A
+//!   leaseholder that has agreed pushes at once for its first waiter, which takes the demand to the
+//!   record.
+//! - D4. A deferred request runs within the delay limit, even if its gateway has gone.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use kv::api::{Access, Eval, WriteBatch};
+use kv::clock::Timestamp;
+use kv::ids::RangeId;
+use kv::mutant::Mutant;
+use kv::rpc::RangeError;
+use prost::Message;
+use tokio::sync::oneshot;
+
+use super::evaluation::{Effect, Evaluation};
+use super::{Proposed, ServerState, command};
+use crate::api::{BatchRequest, BatchResponse, Request, RequestKind, Response};
+use crate::concurrency::{Holder, LatchGuard};
+use crate::mvcc::{Finished, Owners};
+use crate::sync::{Mutex, MutexGuard};
+
+/// Maximum deferred requests on a node. Each occupies a call of its gateway.
+const MAX_DEFERRED: usize = 256;
+/// Maximum requests that one carrier evaluates, since its client waits for them.
+const MAX_CARRIED: usize = 32;
+/// A larger request is worth an entry of its own.
+const MAX_REQUEST_BYTES: usize = 16 << 10;
+/// Maximum size of a command with carried requests.
+const MAX_CARRIER_BYTES: usize = 1 << 20;
+/// Transactions whose agreement or demand is remembered.
+const MAX_TXNS: usize = 10_000;
+/// Slots for the times of recent writes. Ranges that share a slot only seem busier than they are.
+const SLOTS: u64 = 1_024;
+
+/// The deferred requests of a node.
+pub(super) struct DeferredCleanup {
+    /// The longest delay. Zero defers nothing.
+    limit: Duration,
+    /// Until when each slot's last two writes count as recent, in monotonic microseconds.
+    recent_until: Vec<[AtomicU64; 2]>,
+    /// The length of [`State::requests`], so that most writes skip the lock.
+    count: AtomicUsize,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    requests: Vec<Deferred>,
+    next_number: u64,
+    /// True if this node has agreed to a deferral, and false once the cleanup is demanded (D3).
+    agreed: BTreeMap<Bytes, bool>,
+    /// Insertion order of `agreed`, for eviction.
+    order: VecDeque<Bytes>,
+}
+
+/// A request that waits for a carrier. Dropping it makes the request run alone.
+struct Deferred {
+    number: u64,
+    range: RangeId,
+    request: Arc<BatchRequest>,
+    /// The transaction whose keys stay blocked meanwhile. A collection blocks nothing.
+    blocker: Option<Bytes>,
+    answer: oneshot::Sender<Vec<Response>>,
+}
+
+/// Runs a deferred request in the background if its caller is dropped (D4).
+struct CancelGuard<'s> {
+    server: &'s Arc<ServerState>,
+    number: u64,
+}
+
+/// An evaluated batch before its proposal.
+pub(super) struct Carrier {
+    pub(super) batch: WriteBatch,
+    /// The highest timestamp in `batch`.
+    pub(super) batch_ts: Timestamp,
+    pub(super) effects: Vec<Effect>,
+    pub(super) guards: Vec<LatchGuard>,
+}
+
+/// The responses of carried requests.
+#[derive(Default)]
+pub(super) struct Carried(Vec<(oneshot::Sender<Vec<Response>>, Vec<Response>)>);
+
+impl Carried {
+    /// Answers the requests when the proposal has committed (D2).
+    pub(super) fn answer_after(self, proposal: Proposed) -> Proposed {
+        if self.0.is_empty() {
+            return proposal;
+        }
+        async move {
+            proposal.await?;
+            self.answer();
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn answer(self) {
+        for (answer, responses) in self.0 {
+            // The gateway may have gone.
+            let _ = answer.send(responses);
+        }
+    }
+}
+
+impl State {
+    /// Returns whether the transaction's cleanup may be deferred, which is `first` for a new one.
+    fn agreement(&mut self, id: &[u8], first: bool) -> &mut bool {
+        // Copy the ID so that it does not keep the request's buffer alive.
+        let id = Bytes::copy_from_slice(id);
+        if !self.agreed.contains_key(&id) {
+            if self.order.len() == MAX_TXNS
+                && let Some(oldest) = self.order.pop_front()
+            {
+                self.agreed.remove(&oldest);
+            }
+            self.order.push_back(id.clone());
+        }
+        self.agreed.entry(id).or_insert(first)
+    }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+impl DeferredCleanup {
+    pub(super) fn new(limit: Duration) -> Self {
+        let recent_until = (0..SLOTS).map(|_| Default::default()).collect();
+        DeferredCleanup { limit, recent_until, count: AtomicUsize::new(0), state: Mutex::default() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("lock poisoned")
+    }
+
+    fn slot(&self, range: RangeId) -> &[AtomicU64; 2] {
+        &self.recent_until[(range.0 % SLOTS) as usize]
+    }
+
+    /// Records that a transaction wrote rows to the range at the monotonic time `now`.
+    pub(super) fn note_write(&self, range: RangeId, now: Duration) {
+        let [last, before] = self.slot(range);
+        before.store(last.swap(micros(now + self.limit), Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    /// Returns whether a carrier is likely. One recent write may be the transaction's own.
+    fn is_busy(&self, range: RangeId, now: Duration) -> bool {
+        micros(now) < self.slot(range)[1].load(Ordering::Relaxed)
+    }
+
+    /// Returns whether no request is deferred.
+    pub(super) fn is_empty(&self) -> bool {
+        self.count.load(Ordering::SeqCst) == 0
+    }
+
+    /// Removes the oldest requests that `is_wanted` selects, up to `most`.
+    fn take(&self, most: usize, is_wanted: &dyn Fn(&Deferred) -> bool) -> Vec<Deferred> {
+        if self.is_empty() {
+            return Vec::new();
+        }
+        let mut state = self.state();
+        let taken = state.requests.extract_if(.., |it| is_wanted(it)).take(most).collect();
+        self.count.store(state.requests.len(), Ordering::SeqCst);
+        taken
+    }
+
+    /// Queues a request, unless the queue is full or its transaction may not be deferred.
+    fn add(
+        &self,
+        range: RangeId,
+        request: Arc<BatchRequest>,
+        blocker: Option<Bytes>,
+    ) -> Option<(u64, oneshot::Receiver<Vec<Response>>)> {
+        let mut state = self.state();
+        let is_agreed = blocker.as_ref().is_none_or(|id| state.agreed.get(id) == Some(&true));
+        if !is_agreed || state.requests.len() >= MAX_DEFERRED {
+            return None;
+        }
+        state.next_number += 1;
+        let (number, (answer, answered)) = (state.next_number, oneshot::channel());
+        state.requests.push(Deferred { number, range, request, blocker, answer });
+        self.count.store(state.requests.len(), Ordering::SeqCst);
+        Some((number, answered))
+    }
+
+    /// Ends the deferral of a transaction's cleanup (D3). Returns whether this node had agreed to
+    /// it, and the requests that waited.
+    fn demand(&self, id: &Bytes) -> (bool, Vec<Deferred>) {
+        let had_agreed = std::mem::take(self.state().agreement(id, false));
+        (had_agreed, self.take(usize::MAX, &|it| it.blocker.as_ref() == Some(id)))
+    }
+
+    /// Ends the waits on a range that this node no longer serves.
+    pub(super) fn release_range(&self, range: RangeId) {
+        self.take(usize::MAX, &|it| it.range == range);
+    }
+}
+
+impl Drop for CancelGuard<'_> {
+    fn drop(&mut self) {
+        for deferred in self.server.deferred.take(1, &|it| it.number == self.number) {
+            let server = self.server.clone();
+            let run = async move { server.run_deferred(deferred).await };
+            self.server.env.tasks.spawn("deferred-cleanup", run.boxed());
+        }
+    }
+}
+
+/// Returns whether a batch may be deferred, or may end a deferral.
+pub(super) fn concerns(request: &BatchRequest) -> bool {
+    request.may_defer || matches!(sole_kind(request), Some(RequestKind::PushTxn(_)))
+}
+
+fn sole_kind(request: &BatchRequest) -> Option<&RequestKind> {
+    match &request.requests[..] {
+        [Request { kind }] => kind.as_ref(),
+        _ => None,
+    }
+}
+
+impl ServerState {
+    /// Runs a batch for which [`concerns`] is true.
+    pub(super) async fn run_or_defer(
+        self: &Arc<Self>,
+        range: RangeId,
+        request: &Arc<BatchRequest>,
+    ) -> Result<BatchResponse, RangeError> {
+        let now = self.env.clock.now().raw();
+        if let Some(RequestKind::PushTxn(push)) = sole_kind(request) {
+            // Commit the record first, or the pusher would find it staged and keep waiting.
+            for deferred in self.deferred.demand(&push.pushee.id).1 {
+                self.run_deferred(deferred).await;
+            }
+        } else if let Some((number, answered)) = self.defer(range, request) {
+            let guard = CancelGuard { server: self, number };
+            let answer = self.env.clock.timeout(self.deferred.limit, answered).await;
+            self.deferred.take(1, &|it| it.number == number);
+            drop(guard);
+            if let Some(Ok(responses)) = answer {
+                return Ok(BatchResponse { now, responses, ..BatchResponse::default() });
+            }
+        }
+        let response = self.run_boxed(range, request).await?;
+        let may_defer = response.error.is_none() && self.agree(range, request);
+        Ok(BatchResponse { may_defer, ..response })
+    }
+
+    /// Runs a request that has left the queue. After a failure its caller repeats it.
+    async fn run_deferred(self: &Arc<Self>, deferred: Deferred) {
+        if let Ok(response) = self.run_boxed(deferred.range, &deferred.request).await
+            && response.error.is_none()
+        {
+            let _ = deferred.answer.send(response.responses);
+        }
+    }
+
+    /// Returns whether the cleanup of a batch's new intents may be deferred.
+    fn agree(&self, range: RangeId, request: &BatchRequest) -> bool {
+        let Some(txn) = request.txn.as_ref().filter(|_| request.may_defer) else { return false };
+        let is_awaited = |one: &Request| match &one.kind {
+            Some(RequestKind::Put(put)) => self.locks.has_waiters(&put.key),
+            _ => false,
+        };
+        // A waiter joins its queue before it demands. Agreeing before looking at the queues
+        // therefore misses none (D3).
+        self.deferred.is_busy(range, self.env.clock.monotonic())
+            && *self.deferred.state().agreement(&txn.id, true)
+            && !request.requests.iter().any(is_awaited)
+    }
+
+    /// Queues a cleanup request if a carrier is likely and no request waits for it.
+    fn defer(
+        &self,
+        range: RangeId,
+        request: &Arc<BatchRequest>,
+    ) -> Option<(u64, oneshot::Receiver<Vec<Response>>)> {
+        let kind = sole_kind(request)?;
+        let (blocker, keys) = match kind {
+            RequestKind::Recover(it) if it.committed => (Some(&it.txn_id), &it.resolve[..]),
+            RequestKind::Resolve(it) if it.commit_ts != 0 => (Some(&it.txn_id), &it.keys[..]),
+            RequestKind::CollectTxn(_) => (None, &[][..]),
+            _ => return None,
+        };
+        if !self.deferred.is_busy(range, self.env.clock.monotonic())
+            || request.encoded_len() > MAX_REQUEST_BYTES
+            || command::plan(request).is_err()
+            || keys.iter().any(|key| self.locks.has_waiters(key))
+        {
+            return None;
+        }
+        if let RequestKind::Resolve(resolve) = kind {
+            // The record is committed, so plain readers can interpret the intents meanwhile.
+            self.finished.learn(&resolve.txn_id, &Finished::of_resolution(resolve));
+        }
+        self.deferred.add(range, request.clone(), blocker.cloned())
+    }
+
+    /// Demands the cleanup of the transactions that block a request (D3). Returns whether one may
+    /// be deferred on another node, so that the request must push at once.
+    pub(super) fn demand_cleanup(&self, holders: &[Holder]) -> bool {
+        let mut must_push = false;
+        for holder in holders {
+            let (had_agreed, deferred) = self.deferred.demand(&holder.txn.id);
+            must_push |= had_agreed && deferred.is_empty();
+        }
+        must_push
+    }
+
+    /// Adds the range's deferred requests to a batch that was evaluated under `eval`.
+    pub(super) async fn carry(self: &Arc<Self>, eval: &Eval, carrier: &mut Carrier) -> Carried {
+        let mut carried = Carried::default();
+        if carrier.batch.bulk.is_some() || carrier.batch.bytes() >= MAX_CARRIER_BYTES {
+            return carried;
+        }
+        let range = eval.descriptor.id();
+        let waiting = self.deferred.take(MAX_CARRIED, &|it| it.range == range);
+        for deferred in waiting {
+            if let Some(responses) = self.add_to(eval, carrier, &deferred.request).await {
+                carried.0.push((deferred.answer, responses));
+            }
+        }
+        if !carried.0.is_empty() && self.env.mutation(Mutant::CarriedAnsweredEarly) {
+            std::mem::take(&mut carried).answer();
+        }
+        carried
+    }
+
+    /// Evaluates a request and adds it to the carrier (D1). Returns `None` if it must run alone.
+    async fn add_to(
+        self: &Arc<Self>,
+        outer: &Eval,
+        carrier: &mut Carrier,
+        request: &BatchRequest,
+    ) -> Option<Vec<Response>> {
+        let plan = command::plan(request).ok()?;
+        let mut guards = Vec::new();
+        for (latches, spans) in
+            [(&self.latches, &plan.spans), (&self.record_latches, &plan.records)]
+        {
+            if !spans.is_empty() {
+                // The carrier holds latches, so waiting for more could deadlock.
+                let (guard, None) = latches.enter(spans) else { return None };
+                guards.push(guard);
+            }
+        }
+        let now = self.env.clock.now();
+        let access = Access {
+            span: (&plan.start, &plan.end),
+            ts: now.max(plan.acts.unwrap_or(now)),
+            oldest_read: None,
+            min_write_ts: Some(now),
+        };
+        // The carrier's snapshot is older than these latches, so take another.
+        let eval = self.ranges.begin(outer.descriptor.id(), &access).ok()?;
+        if eval.lease.sequence != outer.lease.sequence
+            || eval.descriptor.generation != outer.descriptor.generation
+        {
+            return None;
+        }
+        let (alive, owners, zero) = (BTreeSet::new(), Owners::default(), Timestamp::ZERO);
+        let mut evaluation =
+            Evaluation::new(self, &eval, request, &plan, None, (&alive, &owners), (now, zero, zero));
+        let responses = evaluation.run().await.ok()?;
+        let Evaluation { batch, batch_ts, mut effects, .. } = evaluation;
+        // Either would make the store refuse the carrier.
+        if carrier.batch.bytes() + batch.bytes() > MAX_CARRIER_BYTES
+            || batch_ts >= outer.lease.expiration_ts()
+        {
+            return None;
+        }
+        self.report_evaluation(&eval, request, (now, zero), Ok(&responses));
+        if !self.env.mutation(Mutant::CarriedChangesDropped) {
+            carrier.batch.append(batch);
+        }
+        carrier.batch_ts = carrier.batch_ts.max(batch_ts);
+        carrier.effects.append(&mut effects);
+        carrier.guards.append(&mut guards);
+        Some(responses)
+    }
+}
