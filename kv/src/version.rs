@@ -64,6 +64,7 @@ gates! {
     ScanReduction = 3, "top-N and DISTINCT at the leaseholder";
     ReaderPush = 3, "reads that pass an open transaction's writes";
     JointCommit = 3, "one-phase commits over several ranges";
+    DeferredCleanup = 3, "records and intent resolutions that share log entries";
     Revocation = 3, "single-use tokens and revoked credentials";
     StatisticsObjects = 3, "extended statistics";
     DividedWork = 3, "backups on several nodes";

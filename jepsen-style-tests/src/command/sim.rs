@@ -80,6 +80,9 @@ pub(crate) struct Sim {
     /// Run only the scenario of backups, restores and database copies.
     #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "no_observer", "grow", "strict", "isolation", "histories"])]
     backup: bool,
+    /// Run only the scenario of a single node that others join.
+    #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "schedules", "backup", "no_observer", "grow", "strict", "isolation", "histories"])]
+    single_node: bool,
     /// Run without the observer and the drills, so that a seed goes on after a broken rule and
     /// only the clients' histories are judged.
     #[arg(long)]
@@ -97,6 +100,7 @@ impl Sim {
             _ if self.backup => Parts::Backup,
             _ if self.bulk_load => Parts::BulkLoad,
             _ if self.schedules => Parts::Schedules,
+            _ if self.single_node => Parts::SingleNode,
             (true, _) => Parts::Drills,
             (_, true) => Parts::Unobserved,
             _ => Parts::All,

@@ -106,6 +106,9 @@ fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
     }
     fault_free::evaluated(model, node, evaluated)?;
     let Outcome::Answered(responses) = &evaluated.outcome else { return Ok(()) };
+    if evaluated.request.is_joint {
+        model.reach(node, Path::JointEvaluated);
+    }
     let kinds = evaluated.request.requests.iter().flat_map(|request| &request.kind);
     let anonymous = TxnMeta::default();
     let batch = Batch {

@@ -52,6 +52,7 @@ paths! {
     VersionRequired "new cluster version required by a store",
     VersionCommitted "new cluster version committed",
     OnePhaseEvaluated "one-phase commit evaluated",
+    JointEvaluated "joint commit evaluated",
     CommitQueried "commit queried after a lost answer",
     Staged "commit staged",
     RecoveredCommitted "abandoned staged commit found complete",

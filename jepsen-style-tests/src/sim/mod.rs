@@ -55,6 +55,7 @@ mod schedules;
 pub mod schema;
 mod seed;
 pub mod settings;
+mod single_node;
 mod table_rewrite;
 mod upgrade;
 mod wire_atomicity;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::world::{LinkProfile, TraceSink};
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use kv::env::Rng;
 use kv::mutant::Mutant;
 use kv_sim::disk::SimDisk;
@@ -37,7 +38,7 @@ use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::wire_atomicity::Parcels;
 use crate::sim::{
     backup, bad_blocks, bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night,
-    recovery, schedules, schema, upgrade,
+    recovery, schedules, schema, single_node, upgrade,
 };
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
@@ -93,6 +94,9 @@ pub enum Parts {
     Schedules,
     /// Only the scenario of backups, restores and database copies.
     Backup,
+    /// Only the scenario of a single node that others join. It also follows the drills of every
+    /// fourth seed.
+    SingleNode,
     /// Only the workloads, without the observer, to show a violation's effect on clients.
     Unobserved,
 }
@@ -144,6 +148,13 @@ impl SeedOptions {
             self.workloads.is_none() && self.faults.is_none() && self.duration == DURATION;
         matches!(self.parts, Parts::Drills | Parts::ScanDrill)
             || self.parts == Parts::All && is_whole
+    }
+
+    fn adds_single_node(&self) -> bool {
+        self.has_drills()
+            && self.parts != Parts::ScanDrill
+            && self.mutant.is_none()
+            && self.seed % 4 == 2
     }
 
     fn chosen_workloads(&self) -> Vec<Workload> {
@@ -282,6 +293,12 @@ async fn run(options: &SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     kv::mutant::take_reached();
     let mut disks = Vec::new();
     let mut outcome = run_part(options, options.has_drills(), &sink, &mut disks).await;
+    if options.adds_single_node() && outcome.report.verdict.is_valid() {
+        let scenario = SeedOptions { parts: Parts::SingleNode, ..options.clone() };
+        let drilled = outcome.paths;
+        outcome = run_part(&scenario, false, &sink, &mut disks).await;
+        outcome.paths.add(&drilled);
+    }
     if options.has_drills() && options.parts == Parts::All && outcome.report.verdict.is_valid() {
         let drilled = outcome.paths;
         outcome = run_part(options, false, &sink, &mut disks).await;
@@ -302,9 +319,12 @@ async fn run_part(
     sink: &Option<TraceSink>,
     disks: &mut Vec<Weak<SimDisk>>,
 ) -> SeedOutcome {
-    let (seed, start) = (options.seed, Instant::now());
+    let start = Instant::now();
     let _log = options.log.map(|level| super::log::show(level, start));
-    let growth = (options.grows && !is_drills).then(|| settings::growth_of(seed));
+    let (seed, growth) = match (options.parts, options.seed) {
+        (Parts::SingleNode, seed) => (single_node::cluster_seed(seed), Some(single_node::growth())),
+        (_, seed) => (seed, (options.grows && !is_drills).then(|| settings::growth_of(seed))),
+    };
     let observer = Observer::new(options.mutant, MAX_OFFSET);
     let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
     let only_scans = options.parts == Parts::ScanDrill;
@@ -315,7 +335,7 @@ async fn run_part(
     let cluster =
         Cluster::start_observed(seed, options.mutant, sink.clone(), growth, attached, version)
             .await;
-    cluster.strict.set(options.strict);
+    cluster.strict.set(options.strict && options.parts != Parts::SingleNode);
     cluster.level.set(options.level);
     cluster.distances.set(mutant_bias::distances_of(seed, options.mutant));
     cluster.shape_links(LinkProfile::default());
@@ -335,8 +355,13 @@ async fn run_part(
         let result = observer.guard(Box::pin(schedules::run(cluster.clone()))).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --schedules"))
     } else if options.parts == Parts::Ingestion {
-        let result = observer.guard(Box::pin(run_ingestion(&cluster))).await.flatten();
+        let scenario = Box::pin(ingestion::run(cluster.clone()));
+        let result = observer.guard(Box::pin(then_compare(&cluster, scenario))).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --ingestion"))
+    } else if options.parts == Parts::SingleNode {
+        let scenario = Box::pin(single_node::run(cluster.clone(), observer.clone()));
+        let result = observer.guard(Box::pin(then_compare(&cluster, scenario))).await.flatten();
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --single-node"))
     } else if is_drills {
         let drills = Box::pin(drills::run(cluster.clone(), observer.clone(), only_scans));
         let result = observer.guard(drills).await.flatten();
@@ -353,8 +378,12 @@ async fn run_part(
     SeedOutcome { paths: observer.paths(), ..outcome }
 }
 
-async fn run_ingestion(cluster: &Rc<Cluster>) -> Result<(), String> {
-    ingestion::run(cluster.clone()).await.map_err(|error| format!("{error:#}"))?;
+/// Runs a scenario, and then compares the replicas.
+async fn then_compare(
+    cluster: &Cluster,
+    scenario: LocalBoxFuture<'_, anyhow::Result<()>>,
+) -> Result<(), String> {
+    scenario.await.map_err(|error| format!("{error:#}"))?;
     let mut violations = Vec::from_iter(cluster.await_original_placement(MAX_SETTLE).await);
     violations.extend(compare_replicas(cluster).await);
     violations.into_iter().next().map_or(Ok(()), Err)

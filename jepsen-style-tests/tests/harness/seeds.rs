@@ -116,6 +116,18 @@ fn the_ingestion_scenario_passes_and_finds_mutants() {
     }
 }
 
+/// Seed 2 of `seeds_satisfy_the_guarantees` runs the scenario without a mutant.
+#[test]
+fn the_single_node_scenario_finds_each_joint_commit_mutant() {
+    for mutant in
+        [Mutant::JointTimestampsDiffer, Mutant::JointPartsUnchecked, Mutant::JointPartsWrittenApart]
+    {
+        let mut search = SearchQueue::new(&[mutant], 1);
+        let is_found = |options: SeedOptions| !run_seed(&options).violations.is_empty();
+        assert!(std::iter::from_fn(|| search.next_seed()).any(is_found), "{mutant:?}");
+    }
+}
+
 #[test]
 fn the_schedules_scenario_passes_and_finds_mutants() {
     let violations = |seed, mutant| {

@@ -160,7 +160,12 @@ impl Unresolved {
 
     /// Makes an implicit commit explicit (G3 of `parallel_commit`). Returns whether the record is
     /// committed.
-    async fn confirm(&mut self, sender: &Sender, (staged_ts, may_defer): (Timestamp, bool), deadline: Duration) -> bool {
+    async fn confirm(
+        &mut self,
+        sender: &Sender,
+        (staged_ts, may_defer): (Timestamp, bool),
+        deadline: Duration,
+    ) -> bool {
         let TxnMeta { id: txn_id, anchor, min_ts, .. } = self.meta.clone();
         let staged_ts = staged_ts.raw();
         let recover = Recover {
@@ -213,7 +218,8 @@ impl Unresolved {
         };
         let of_keys = |keys: &[Bytes]| Resolve { keys: keys.to_vec(), ..resolution.clone() };
         let of_spans = |spans: &[Span]| Resolve { spans: spans.to_vec(), ..resolution.clone() };
-        let mut is_done = resolve_all(sender, self.keys.clone(), of_keys, self.may_defer(sender)).await;
+        let mut is_done =
+            resolve_all(sender, self.keys.clone(), of_keys, self.may_defer(sender)).await;
         let spans: Vec<Span> = self.spans.iter().collect();
         for spans in spans.chunks(SPANS_AT_ONCE) {
             is_done = is_done && resolve_all(sender, spans.to_vec(), of_spans, false).await;

@@ -40,7 +40,9 @@ use super::heartbeat::{aborted_error, status};
 use super::sender::{Answer, Piece, Sender, request, writes};
 use super::spans::named_or_covered;
 use super::wait::LockWait;
-use crate::api::{BatchRequest, EndTxn, ErrorKind, InFlight, Put, RequestKind, Stage, TXN_EXPIRY, TxnStatus};
+use crate::api::{
+    BatchRequest, EndTxn, ErrorKind, InFlight, Put, RequestKind, Stage, TXN_EXPIRY, TxnStatus,
+};
 
 impl Txn {
     /// Sends the buffered writes and the staging record in parallel. Returns the commit timestamp,
@@ -74,7 +76,8 @@ impl Txn {
             spans,
             deadline: self.commit.deadline().map_or(0, Timestamp::raw),
         };
-        let near = if is_gate_open { take_near(&mut puts, &range, &sender.config) } else { Vec::new() };
+        let near =
+            if is_gate_open { take_near(&mut puts, &range, &sender.config) } else { Vec::new() };
         let mut requests = writes(&near);
         requests.push(request(RequestKind::Stage(Box::new(stage))));
         let batch = BatchRequest { may_defer: is_gate_open, ..self.state.fixed_batch(requests) };

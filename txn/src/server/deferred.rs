@@ -383,8 +383,15 @@ impl ServerState {
             return None;
         }
         let (alive, owners, zero) = (BTreeSet::new(), Owners::default(), Timestamp::ZERO);
-        let mut evaluation =
-            Evaluation::new(self, &eval, request, &plan, None, (&alive, &owners), (now, zero, zero));
+        let mut evaluation = Evaluation::new(
+            self,
+            &eval,
+            request,
+            &plan,
+            None,
+            (&alive, &owners),
+            (now, zero, zero),
+        );
         let responses = evaluation.run().await.ok()?;
         let Evaluation { batch, batch_ts, mut effects, .. } = evaluation;
         // Either would make the store refuse the carrier.

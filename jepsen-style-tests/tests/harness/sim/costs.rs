@@ -58,9 +58,9 @@ async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
         assert_eq!(cost(&[left]).await, (1, 1));
         for times in [1, 20] {
             let block = [&["BEGIN"], &[left, right].repeat(times)[..], &["COMMIT"]].concat();
-            // Entries: the record, two intents, commit with the local intent, the other intent,
-            // record removal.
-            assert_eq!(cost(&block).await, (1, 6), "{times} statements for each range");
+            // Entries: the record with an intent, the other intent, commit with the local intent,
+            // the other intent's resolution, record removal.
+            assert_eq!(cost(&block).await, (1, 5), "{times} statements for each range");
         }
         cluster.stop().await;
     })

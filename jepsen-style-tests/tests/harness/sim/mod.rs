@@ -5,6 +5,7 @@ mod bad_blocks;
 mod bulk_load;
 mod clock_steps;
 mod cluster_settings;
+mod commits;
 mod costs;
 mod moves;
 mod read_only;

@@ -28,12 +28,15 @@ impl Core {
             parts.into_iter().for_each(|part| part.waiter.settle(ProposalResult::Overloaded));
             return Ok(());
         }
-        for part in parts {
+        for (number, part) in parts.into_iter().enumerate() {
             let range = part.range;
             let last = |core: &Core| core.replicas.get(&range).map(|it| it.group.last_index());
             let before = last(self);
             self.wake(range);
             self.propose(now, part);
+            if number > 0 && self.env.mutation(Mutant::JointPartsWrittenApart) {
+                self.active.remove(&range);
+            }
             // Earlier parts cannot be withdrawn, so stop before the log is written (J1).
             if is_certain && last(self) == before {
                 return Err(LogError::Refused { range, reason: "a joint proposal lost a part" });
