@@ -79,6 +79,21 @@ pub trait CatalogView: Send + Sync {
         }
         Ok(name.to_owned())
     }
+    /// Returns the SQL name of a built-in type, with its schema if the bare name would mean a user's
+    /// type or nothing.
+    fn type_called(&self, ty: SqlType) -> SqlResult<String> {
+        let name = ty.name();
+        if !ty.yields_to_users() {
+            return Ok(name);
+        }
+        let own = if let SqlType::Array(element) = ty { element.scalar() } else { ty }.typname();
+        if self.type_descriptor(None, &own)?.is_none() && self.table(None, &own)?.is_none() {
+            return self.member_called(ty.extension(), &name);
+        }
+        let installed = ty.extension().map(|it| self.installed(it)).transpose()?.flatten();
+        let schema = installed.as_ref().map_or("pg_catalog", |found| &found.schema);
+        Ok(format!("{}.{name}", quoted_identifier(schema)))
+    }
     /// Looks up a cast or a marker by its descriptor name. A plan stays cacheable if it is absent.
     fn unscoped(&self, _name: &str) -> Option<Descriptor> {
         None

@@ -122,8 +122,8 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
     if let Some(ty) = ParamType::with_oid(oid) {
         return Ok(Some(ty.name()));
     }
-    if let (Some(extension), Some(ty)) = (Extension::of_oid(oid), SqlType::from_oid(oid)) {
-        return ctx.catalog.member_called(Some(extension), &ty.name()).map(Some);
+    if let Some(ty) = SqlType::from_oid(oid).filter(|ty| ty.yields_to_users()) {
+        return ctx.catalog.type_called(ty).map(Some);
     }
     // A type's array type has the next oid.
     for (id, is_array) in [(oid, false), (oid.wrapping_sub(1), true)] {
@@ -132,7 +132,8 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
             && (!is_array || ty.array_oid() == oid)
         {
             let named = ctx.catalog.type_descriptor(None, &ty.name())?;
-            let name = match named.is_some_and(|named| named.id == found.id) {
+            let is_hidden = SqlType::from_typname(&ty.name()).is_some_and(|it| !it.yields_to_users());
+            let name = match !is_hidden && named.is_some_and(|named| named.id == found.id) {
                 true => quoted_identifier(&ty.name()),
                 false => qualified_in_full(&found),
             };
@@ -437,8 +438,7 @@ fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some(ty) = SqlType::from_oid(oid) else {
         return Ok(Datum::text(row_type_name(ctx, oid)?.unwrap_or_else(|| "???".to_owned())));
     };
-    let shown =
-        |ty: SqlType| ctx.catalog.member_called(ty.extension(), &ty.name()).map(Datum::text);
+    let shown = |ty: SqlType| ctx.catalog.type_called(ty).map(Datum::text);
     let typmod = match args.get(1) {
         Some(Datum::Null) | None => return shown(ty),
         Some(_) => int4(args, 1)?,

@@ -629,6 +629,12 @@ impl CatalogView for StatementCatalog<'_> {
     fn with_names(&self, text: &str) -> String {
         let text = map_references(text, |object, _| self.object_called(object));
         let text = map_provided(&text, |provider, label| match provider {
+            _ if let Some(ty) = SqlType::from_typname(label)
+                && ty.yields_to_users()
+                && Provider::of_oid(ty.oid()) == provider =>
+            {
+                self.type_called(ty).ok()
+            }
             Provider::Core => Some(label.to_owned()),
             Provider::Extension(extension) => self.member_called(Some(extension), label).ok(),
         });

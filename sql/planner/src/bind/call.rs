@@ -511,11 +511,12 @@ impl Binder<'_> {
         Ok(Expr::Case { branches: vec![(same, null)], otherwise: Some(Box::new(value)), ty })
     }
 
-    /// Gives an untyped expression the type of `other`.
+    /// Gives an untyped expression the base type of `other`, whose constraints and modifier do not
+    /// apply to it.
     fn settle_like(&mut self, expr: Expr, other: &Expr, place: Option<u32>) -> SqlResult<Expr> {
         match (expr.ty(), other.ty()) {
             (SqlType::Unknown, SqlType::Unknown) => self.settle(expr, place),
-            (SqlType::Unknown, ty) => self.common(expr, ty, "NULLIF", place),
+            (SqlType::Unknown, ty) => self.common(expr, ty.base(), "NULLIF", place),
             _ => Ok(expr),
         }
     }

@@ -10,6 +10,7 @@ use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::case::CaseRules;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::stack::grow_stack;
 use sql_values::types::pattern::pattern_of;
 use sql_values::types::{DEFAULT_COLLATION, Datum, Derivation, SqlType, TextOrder, TypeId};
 use sqlparser::ast;
@@ -269,16 +270,44 @@ pub(super) fn bind_collation_for(resolver: &mut Resolver<'_>, expr: &Expr) -> Sq
     Ok(Expr::Const(name.map_or(Datum::Null, Datum::text), SqlType::Text))
 }
 
-/// Returns the rules for letters and their case under the operands' collation. `name` has the
-/// collation "C".
-pub(super) fn case_rules(operands: &[LocatedExpr]) -> CaseRules {
-    let types = operands.iter().map(|(expr, _)| expr.ty());
-    let is_name = |ty: SqlType| ty.element().unwrap_or(ty).underlying() == SqlType::Name;
-    let collation = types.clone().find_map(SqlType::collation);
+/// Returns whether an expression has the collation "C" from a value of type `name`. Types do not
+/// carry that collation, so this follows it through the operations that keep one.
+fn is_from_name(expr: &Expr) -> bool {
+    let ty = expr.ty();
+    let sources: Vec<&Expr> = match expr {
+        _ if !ty.is_collatable() => return false,
+        Expr::Cast { input, .. } | Expr::Checked { input, .. } => vec![&**input],
+        Expr::Subscript(array, ..) | Expr::Slice(array, _) | Expr::Elements(array) => {
+            vec![&**array]
+        }
+        Expr::Call { args, .. }
+        | Expr::Coalesce(args, _)
+        | Expr::Extreme { args, .. }
+        | Expr::Array(args, _) => args.iter().collect(),
+        Expr::Case { branches, otherwise, .. } => {
+            branches.iter().map(|(_, result)| result).chain(otherwise.as_deref()).collect()
+        }
+        _ => Vec::new(),
+    };
+    let mut sources = sources.into_iter().filter(|source| source.ty().is_collatable()).peekable();
+    match sources.peek() {
+        Some(_) => grow_stack(|| sources.any(is_from_name)),
+        None => ty.element().unwrap_or(ty).underlying() == SqlType::Name,
+    }
+}
+
+/// Like [`case_rules`], but examines only the operands of a pattern operator.
+pub(super) fn operator_rules(operator: &str, operands: &[LocatedExpr]) -> CaseRules {
+    if operator.contains('~') { case_rules(operands) } else { CaseRules::Database }
+}
+
+/// Returns the rules for letters and their case under the operands' collation.
+fn case_rules(operands: &[LocatedExpr]) -> CaseRules {
+    let collation = operands.iter().find_map(|(expr, _)| expr.ty().collation());
     match collation.as_ref().map(|collation| &collation.def) {
         Some(def) if def.is_icu => CaseRules::of_icu_locale(&def.locale),
         Some(def) if matches!(def.locale.as_str(), "C" | "POSIX") => CaseRules::Ascii,
-        None if types.clone().any(is_name) => CaseRules::Ascii,
+        None if operands.iter().any(|(expr, _)| is_from_name(expr)) => CaseRules::Ascii,
         _ => CaseRules::Database,
     }
 }
@@ -287,7 +316,7 @@ pub(super) fn case_rules(operands: &[LocatedExpr]) -> CaseRules {
 pub(super) fn case_argument(
     function: &Function,
     derivation: Option<Derivation>,
-    rules: CaseRules,
+    args: &[LocatedExpr],
 ) -> SqlResult<Option<Expr>> {
     let text = ParamType::Exact(SqlType::Text);
     let what = match (&*function.name, &*function.args) {
@@ -303,6 +332,7 @@ pub(super) fn case_argument(
     if derivation.is_some_and(|derivation| derivation.collation().is_none()) {
         return Err(indeterminate(&what));
     }
+    let rules = case_rules(args);
     Ok((rules != CaseRules::Database)
         .then_some(Expr::Const(Datum::Int2(rules as i16), SqlType::Int2)))
 }

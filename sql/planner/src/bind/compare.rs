@@ -245,11 +245,13 @@ impl Binder<'_> {
                 };
                 let input = self.common(input.0, to, "IN", input.1)?;
                 let mut items = Vec::with_capacity(list.len());
-                // Several literals are read as names of objects, and compared as OIDs.
-                let are_names = common.holds_names() && list.len() > 1;
+                // Several literals are read as names of objects or as rows of the common type, and
+                // compared as OIDs or records.
+                let is_read_first = list.len() > 1
+                    && (common.holds_names() || matches!(common, SqlType::Composite(_)));
                 for (expr, place) in list {
                     let expr =
-                        if are_names { self.common(expr, common, "IN", place)? } else { expr };
+                        if is_read_first { self.common(expr, common, "IN", place)? } else { expr };
                     items.push(self.common(expr, to, "IN", place)?);
                 }
                 let equals = self.resolver.functions.function_of(&operator)?;
@@ -265,8 +267,9 @@ impl Binder<'_> {
         // array. It compares other row constructors field by field, regardless of casts.
         let reads = |item: &Expr| self.levels.last().is_some_and(|level| level.is_read_by(item));
         let fixed: Vec<bool> = list.iter().map(|(item, _)| !reads(item)).collect();
-        let has_array =
-            fixed.iter().filter(|is| **is).count() > 1 && input.0.ty() != SqlType::Record;
+        let types = list.iter().zip(&fixed).filter(|(_, is)| **is).map(|((item, _), _)| item.ty());
+        let types: Vec<SqlType> = types.chain([input.0.ty()]).collect();
+        let has_array = types.len() > 2 && !types.contains(&SqlType::Record);
         let mut tests = Vec::new();
         for (item, is_fixed) in list.into_iter().zip(fixed) {
             let mut input = self.budget.copy_located(&input)?;

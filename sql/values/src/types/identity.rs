@@ -46,6 +46,17 @@ impl SqlType {
         Extension::of_oid(self.oid())
     }
 
+    /// True for a built-in type, or an array of one, whose bare name means a user's type if the
+    /// search path has one. Users could define such types before these existed.
+    pub fn yields_to_users(self) -> bool {
+        let ty = if let SqlType::Array(element) = self { element.scalar() } else { self };
+        match ty {
+            SqlType::Xml | SqlType::Tid | SqlType::Refcursor | SqlType::CString => true,
+            SqlType::Domain(_) => false,
+            _ => ty.is_geometric() || ty.extension().is_some(),
+        }
+    }
+
     /// Looks up a type of `pg_catalog` by `typname` or SQL name, with `[]` for an array and no
     /// modifier.
     pub fn from_name(name: &str) -> Option<SqlType> {

@@ -26,14 +26,15 @@ fn expression(value: &Datum, ty: SqlType) -> Option<String> {
             format!("'{oids}'::{}[]", element.name())
         }
         (Datum::Array(rows), Some(element), _) => {
-            // A constructor can give neither other bounds nor, from a flat list, more dimensions.
-            let text = value.to_text(ty, &TextFormat::UTC);
-            if text.starts_with('[') || text.starts_with("{{") {
-                return None;
+            let ty = format!("{}[]", type_name(element)?);
+            let array = format!("({}::{ty})", constructor(value, element)?);
+            let dimensions = rows.shape().unwrap_or_default();
+            if dimensions.iter().all(|dimension| dimension.lower == 1) {
+                return Some(array);
             }
-            let rows = rows.iter().map(|row| expression(row, element));
-            let rows = rows.collect::<Option<Vec<_>>>()?.join(", ");
-            format!("(ARRAY[{rows}]::{}[])", type_name(element)?)
+            // Only an array's text form can give it other lower bounds.
+            let bounds = dimensions.iter().map(|it| format!("[{}:{}]", it.lower, it.upper()));
+            format!("(('{}=' || {array}::text)::{ty})", bounds.collect::<Vec<_>>().concat())
         }
         (Datum::Record(values), _, SqlType::Composite(composite)) => {
             let composite = composite.get();
@@ -44,6 +45,16 @@ fn expression(value: &Datum, ty: SqlType) -> Option<String> {
         }
         _ => return None,
     })
+}
+
+/// Returns `ARRAY[...]`, nested once for each dimension.
+fn constructor(array: &Datum, element: SqlType) -> Option<String> {
+    let Datum::Array(rows) = array else { return None };
+    let items: Option<Vec<String>> = match rows.is_nested() {
+        true => rows.parts().iter().map(|part| constructor(part, element)).collect(),
+        false => rows.iter().map(|row| expression(row, element)).collect(),
+    };
+    Some(format!("ARRAY[{}]", items?.join(", ")))
 }
 
 fn type_name(ty: SqlType) -> Option<String> {

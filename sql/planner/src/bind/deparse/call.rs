@@ -9,7 +9,7 @@ use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, geometry};
 use sqlparser::ast::{
     self, AccessExpr, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
     FunctionArguments, Subscript, WindowFrameBound, WindowType,
@@ -281,11 +281,20 @@ impl Printer<'_, '_> {
         let name = self.function_name(callee, function)?;
         if name == quoted_identifier(&function.name)
             && !matches!(function.body, Body::OrderedSet(_))
-            && is_hidden(&mut self.binder.resolver, function, call)?
+            && (is_hidden(&mut self.binder.resolver, function, call)?
+                || self.reads_as_cast(function, call)?)
         {
             return Ok(format!("{}.{name}", self.schema_of(function)?));
         }
         Ok(name)
+    }
+
+    /// Returns whether a user's type takes the call of a built-in constructor such as `point`.
+    fn reads_as_cast(&self, function: &Function, call: Signature<'_>) -> SqlResult<bool> {
+        Ok(call.types.len() == 1
+            && origin(function).is_none()
+            && geometry::has_name(&function.name)
+            && self.binder.resolver.catalog.type_descriptor(None, &function.name)?.is_some())
     }
 
     /// A built-in function with arguments that are printed already.
@@ -376,6 +385,8 @@ impl Printer<'_, '_> {
         for (at, (arg, fitted)) in args.into_iter().zip(&each).enumerate() {
             pieces.push(match param(at) {
                 Some(ParamType::Any) => arg,
+                // A written cast would make it a constant of `text`, without the collation "C".
+                _ if arg.ty == SqlType::Name && arg.shape == Shape::Constant => arg,
                 _ => self.fitted(arg, fitted)?,
             });
         }

@@ -251,8 +251,9 @@ impl Printer<'_, '_> {
                 None => Fragment::new("NULL".to_owned(), field.ty, Shape::Plain),
             });
         }
-        let text = format!("{}::{}", self.row(fields)?.text, self.type_name(ty)?);
-        Ok(Some(Fragment::new(text, ty, Shape::Plain)))
+        let row = self.row(fields)?;
+        let text = format!("{}::{}", row.text, self.type_name(ty)?);
+        Ok(Some(Fragment { typed_fields: row.fields, ..Fragment::new(text, ty, Shape::Plain) }))
     }
 
     /// Converts a value as an explicit cast does.
@@ -602,27 +603,40 @@ impl Printer<'_, '_> {
             true => ("<>", "ALL", "AND"),
             false => ("=", "ANY", "OR"),
         };
-        let (reading, plain): (Vec<_>, Vec<_>) = list.iter().partition(|item| reads(item));
-        let (mut tests, mut alone) = (Vec::new(), reading);
-        let is_scalar = |piece: Fragment| piece.fields.is_empty() && piece.ty.element().is_none();
-        if plain.len() > 1 && is_scalar(self.expr(value)?) {
-            let value = self.expr(value)?;
-            let elements = plain.iter().map(|item| self.expr(item));
-            let elements = elements.collect::<SqlResult<Vec<_>>>()?;
-            let types = [&value].into_iter().chain(&elements).map(|piece| (piece.ty, None));
-            let common = self.binder.resolver.common_type(&types.collect::<Vec<_>>(), "IN")?;
-            let mut fitted = Vec::with_capacity(elements.len());
-            for element in elements {
+        let value = self.expr(value)?;
+        let mut items = Vec::with_capacity(list.len());
+        for item in list {
+            // For rows the two forms differ in meaning, so the test must be the binder's own.
+            let is_reading = if value.is_written_row() {
+                let bound = self.binder.expr(item)?;
+                self.binder.levels.last().is_some_and(|level| level.is_read_by(&bound))
+            } else {
+                reads(item)
+            };
+            items.push((self.expr(item)?, is_reading));
+        }
+        let plain = || items.iter().filter(|(_, is_reading)| !is_reading).map(|(item, _)| item);
+        let types: Vec<_> = [&value].into_iter().chain(plain()).map(|it| (it.ty, None)).collect();
+        let is_array = types.len() > 2 && value.fields.is_empty() && value.ty.element().is_none();
+        // Without a common type, the items are compared one by one.
+        let common = is_array.then(|| self.binder.resolver.common_type(&types, "IN").ok());
+        let mut tests = Vec::new();
+        if let Some(common) = common.flatten() {
+            let mut fitted = Vec::with_capacity(types.len());
+            for element in plain() {
                 let stand = self.binder.common(element.stand.clone(), common, "IN", None)?;
-                fitted.push(self.fitted(element, &stand)?);
+                fitted.push(self.fitted(element.clone(), &stand)?);
             }
             let array = self.array(fitted)?;
-            tests.push(self.among(value, name, array, word)?);
-        } else {
-            alone = list.iter().collect();
+            tests.push(self.among(value.clone(), name, array, word)?);
+            items.retain(|(_, is_reading)| *is_reading);
         }
-        for item in alone {
-            let sides = vec![self.expr(value)?, self.expr(item)?];
+        for (item, _) in items {
+            let mut sides = vec![value.clone(), item];
+            // IN compares two constructors field by field, whereas `=` would heed their casts.
+            if sides.iter().all(Fragment::is_written_row) {
+                sides.iter_mut().for_each(|side| side.fields.append(&mut side.typed_fields));
+            }
             tests.push(self.operation(name, sides)?);
         }
         let test = tests.into_iter().reduce(|left, right| self.logic(joined, &[left, right]));
@@ -648,7 +662,7 @@ impl Printer<'_, '_> {
             self.binder.common(value.stand.clone(), side(operator.left, own), "ANY", None)?;
         let value = self.fitted(value, &stand)?;
         let wanted = side(Some(operator.right), element);
-        let array = match wanted.base() == element.base() {
+        let array = match wanted.base() == element.base() || wanted == SqlType::Record {
             true => array,
             false => self.cast(array, wanted.array().ok_or_else(|| unknown("this array"))?)?,
         };

@@ -1,14 +1,63 @@
 //! Deparses the select list, and the group keys that may refer to it.
 
 use std::borrow::Cow;
+use std::ops::ControlFlow;
 
-use sql_parse::{name, syntax};
+use sql_parse::{name, syntax, walk};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, AccessExpr, Ident, SelectItem, SelectItemQualifiedWildcardKind};
 
 use super::{CLAUSE, ITEM, LINE, Printer, bare, unknown};
 use crate::bind::output::{self, Output};
+
+/// The outputs that have the same expression as another. A key that is printed as that expression
+/// would mean the first of them.
+#[derive(Default)]
+pub(super) struct Twins {
+    /// Those that grouping sets tell apart.
+    grouped: Vec<usize>,
+    /// Those whose values can differ from the first one's.
+    sorted: Vec<usize>,
+}
+
+impl Twins {
+    /// `texts` holds the printed expression of each item.
+    pub(super) fn of(items: &[SelectItem], texts: &[String], by: &ast::GroupByExpr) -> Twins {
+        use ast::Expr as E;
+        let has_sets = matches!(by, ast::GroupByExpr::Expressions(keys, _)
+            if keys.iter().any(|key| matches!(key, E::Rollup(_) | E::Cube(_) | E::GroupingSets(_))));
+        let mut twins = Twins::default();
+        for (at, (expr, text)) in outputs(items).map(|(expr, _)| expr).zip(texts).enumerate() {
+            let is_repeated = texts[..at].contains(text);
+            if has_sets && (is_repeated || texts[at + 1..].contains(text)) {
+                twins.grouped.push(at);
+            }
+            if is_repeated && (has_sets || has_call(expr)) {
+                twins.sorted.push(at);
+            }
+        }
+        twins
+    }
+
+    /// Returns the ordinal to print for a key of ORDER BY or DISTINCT ON, if it needs one.
+    pub(super) fn sort_key(&self, items: &[SelectItem], key: &ast::Expr) -> Option<String> {
+        ordinal_among(&self.sorted, items, key)
+    }
+}
+
+fn ordinal_among(wanted: &[usize], items: &[SelectItem], key: &ast::Expr) -> Option<String> {
+    output_of(items, key).filter(|at| wanted.contains(at)).map(|at| (at + 1).to_string())
+}
+
+/// Returns whether an expression calls a function, which may be volatile.
+fn has_call(expr: &ast::Expr) -> bool {
+    let found = walk::expressions(expr, |part| match part {
+        ast::Expr::Function(_) | ast::Expr::Subquery(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
+}
 
 fn is_star(item: &SelectItem) -> bool {
     match item {
@@ -83,13 +132,15 @@ impl Printer<'_, '_> {
         })
     }
 
-    /// Prints a select list without stars, using `names` for its columns if given.
+    /// Prints a select list without stars, using `names` for its columns if given. Returns the
+    /// printed expressions.
     pub(super) fn targets(
         &mut self,
         items: &[SelectItem],
         names: Option<&[String]>,
         text: &mut String,
-    ) -> SqlResult<()> {
+    ) -> SqlResult<Vec<String>> {
+        let mut printed = Vec::with_capacity(items.len());
         for (at, item) in items.iter().enumerate() {
             let (expr, alias) = match item {
                 SelectItem::UnnamedExpr(expr) => (expr, None),
@@ -125,8 +176,9 @@ impl Printer<'_, '_> {
             if known != Some(name.as_str()) {
                 text.push_str(&format!(" AS {}", quoted_identifier(&name)));
             }
+            printed.push(piece.text);
         }
-        Ok(())
+        Ok(printed)
     }
 
     /// Prints the keys and grouping sets of GROUP BY. A row stands for its fields.
@@ -153,6 +205,12 @@ impl Printer<'_, '_> {
                         }
                         _ => false,
                     };
+                    if !is_input
+                        && let Some(ordinal) = ordinal_among(&self.twins.grouped, items, expr)
+                    {
+                        keys.push(ordinal);
+                        continue;
+                    }
                     let key = if is_input { expr } else { output_expression(items, expr) };
                     let piece = self.expr(key)?;
                     keys.push(self.key(&piece));
@@ -207,25 +265,31 @@ pub(super) fn has_logic_key(items: &[SelectItem], item: &ast::Expr) -> bool {
     }
 }
 
-/// Resolves an output name or ordinal to its select list expression.
-pub(super) fn output_expression<'s>(items: &'s [SelectItem], key: &'s ast::Expr) -> &'s ast::Expr {
-    let mut outputs = items.iter().filter_map(|item| match item {
+/// Returns the expression and alias of each item of a select list without stars.
+fn outputs(items: &[SelectItem]) -> impl Iterator<Item = (&ast::Expr, Option<&Ident>)> {
+    items.iter().filter_map(|item| match item {
         SelectItem::UnnamedExpr(expr) => Some((expr, None)),
-        SelectItem::ExprWithAlias { expr, alias } => Some((expr, name::alias(alias).ok())),
+        SelectItem::ExprWithAlias { expr, alias } => Some((expr, Some(alias))),
         _ => None,
-    });
-    let found = match bare(key) {
+    })
+}
+
+/// Resolves an output name or ordinal to its index in the select list.
+fn output_of(items: &[SelectItem], key: &ast::Expr) -> Option<usize> {
+    match bare(key) {
         ast::Expr::Identifier(ident) => {
             let wanted = name::fold(ident);
-            outputs.find(|(expr, alias)| {
-                alias.clone().unwrap_or_else(|| output::column_name(expr)) == wanted
+            outputs(items).position(|(expr, alias)| {
+                let alias = alias.and_then(|alias| name::alias(alias).ok());
+                alias.unwrap_or_else(|| output::column_name(expr)) == wanted
             })
         }
-        ast::Expr::Value(value) => {
-            let number = value.value.to_string().parse::<usize>().ok();
-            number.and_then(|number| outputs.nth(number.checked_sub(1)?))
-        }
+        ast::Expr::Value(value) => value.value.to_string().parse::<usize>().ok()?.checked_sub(1),
         _ => None,
-    };
-    found.map_or(key, |(expr, _)| expr)
+    }
+}
+
+/// Resolves an output name or ordinal to its select list expression.
+pub(super) fn output_expression<'s>(items: &'s [SelectItem], key: &'s ast::Expr) -> &'s ast::Expr {
+    output_of(items, key).and_then(|at| outputs(items).nth(at)).map_or(key, |(expr, _)| expr)
 }

@@ -90,6 +90,8 @@ struct Fragment {
     stand: Expr,
     /// The fields of a row constructor, whose constants have no type yet.
     fields: Vec<Fragment>,
+    /// The fields of a row constructor that is cast to a composite type.
+    typed_fields: Vec<Fragment>,
 }
 
 impl Shape {
@@ -142,6 +144,8 @@ struct Printer<'b, 'a> {
     is_policy: bool,
     /// True if a group key of the current SELECT may print as a chain of AND or OR.
     has_logic_key: bool,
+    /// The outputs of the current SELECT that a key must name by their position.
+    twins: list::Twins,
     /// The format of constants.
     format: TextFormat,
     /// The column types of the set operation that the current SELECT is an operand of.
@@ -167,7 +171,13 @@ fn identifiers(names: &[String]) -> String {
 
 impl Fragment {
     fn new(text: String, ty: SqlType, shape: Shape) -> Fragment {
-        Fragment { text, ty, shape, stand: Expr::Slot(0, ty), fields: Vec::new() }
+        let stand = Expr::Slot(0, ty);
+        Fragment { text, ty, shape, stand, fields: Vec::new(), typed_fields: Vec::new() }
+    }
+
+    /// Returns whether this is a row constructor, with or without a cast.
+    fn is_written_row(&self) -> bool {
+        !self.fields.is_empty() || !self.typed_fields.is_empty()
     }
 
     /// Returns whether this is an untyped constant.
@@ -209,6 +219,7 @@ impl<'b, 'a> Printer<'b, 'a> {
             is_bare: false,
             is_policy: false,
             has_logic_key: false,
+            twins: list::Twins::default(),
             result_types: Vec::new(),
         }
     }
@@ -245,8 +256,11 @@ impl<'b, 'a> Printer<'b, 'a> {
             SqlType::Array(element) => (element.scalar(), true),
             other => (other, false),
         };
-        if ty.extension().is_some() {
-            return self.binder.resolver.catalog.member_called(ty.extension(), &ty.name());
+        if ty.yields_to_users() {
+            let name = self.binder.resolver.catalog.type_called(ty)?;
+            if ty.extension().is_some() || name != ty.name() {
+                return Ok(name);
+            }
         }
         let Some(made) = UserType::of(element) else {
             return Ok(if ty == ty.base() { type_reference(ty) } else { ty.name() });

@@ -7,7 +7,7 @@ use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, Distinct, GroupByExpr, OrderByKind, SetExpr, SetOperator};
 
 use super::from::keep_column_names;
-use super::list::{has_logic_key, output_expression};
+use super::list::{Twins, has_logic_key, output_expression};
 use super::{CLAUSE, Fragment, ITEM, Printer, Shape, identifiers, own_name, unknown};
 use crate::bind::level::{Clause, Level};
 
@@ -343,12 +343,14 @@ impl Printer<'_, '_> {
     ) -> SqlResult<()> {
         let next = std::mem::take(&mut self.next);
         let outer = self.has_logic_key;
+        let twins = std::mem::take(&mut self.twins);
         let level = Level::new(scope, Clause::Select);
         let printed = self.at(level, |printer| {
             printer.binder.define_windows(&select.named_window)?;
             printer.parts(select, tail, names, text)
         });
         self.has_logic_key = outer;
+        self.twins = twins;
         self.next = next;
         printed
     }
@@ -365,7 +367,13 @@ impl Printer<'_, '_> {
         let items = &*self.without_stars(&select.projection)?;
         self.has_logic_key = matches!(&select.group_by,
             GroupByExpr::Expressions(by, _) if by.iter().any(|key| has_logic_key(items, key)));
+        let mut targets = String::new();
+        let printed = self.targets(items, names, &mut targets)?;
+        self.twins = Twins::of(items, &printed, &select.group_by);
         let key = &mut |printer: &mut Self, expr: &ast::Expr| {
+            if let Some(ordinal) = printer.twins.sort_key(items, expr) {
+                return Ok(ordinal);
+            }
             let piece = printer.expr(output_expression(items, expr))?;
             Ok(printer.key(&piece))
         };
@@ -378,7 +386,7 @@ impl Printer<'_, '_> {
                 text.push_str(&format!(" DISTINCT ON ({})", keys.join(", ")));
             }
         }
-        self.targets(items, names, text)?;
+        text.push_str(&targets);
         self.from(&select.from, text)?;
         if let Some(condition) = &select.selection {
             text.push_str(&self.line(" WHERE ", -CLAUSE, CLAUSE, 1));

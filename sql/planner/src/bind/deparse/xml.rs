@@ -4,20 +4,30 @@ use sql_catalog::function::{Body, Function};
 use sql_plan::Expr;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::Datum;
-use sql_values::types::xml::identifier_of;
+use sql_values::types::xml::{identifier_of, name_of};
 
-use super::Fragment;
+use super::{Fragment, Shape};
 
-fn label(name: &Fragment) -> Option<String> {
+/// Returns the label, or with `is_column` the column's name, that stands for an XML name. The two
+/// are escaped differently, so some names have only one of them.
+fn label(name: &Fragment, is_column: bool) -> Option<String> {
     let Expr::Const(Datum::Text(name), _) = &name.stand else { return None };
-    Some(quoted_identifier(&identifier_of(name)))
+    let identifier = identifier_of(name);
+    (name_of(&identifier, is_column) == **name).then(|| quoted_identifier(&identifier))
+}
+
+fn pair([name, value]: &[Fragment; 2]) -> Option<String> {
+    if let Some(label) = label(name, false) {
+        return Some(format!("{} AS {label}", value.text));
+    }
+    let qualifier = value.text.strip_suffix(&label(name, true)?)?;
+    let is_that_column = qualifier.is_empty() || qualifier.ends_with('.');
+    (value.shape == Shape::Column && is_that_column).then(|| value.text.clone())
 }
 
 fn labelled(args: &[Fragment]) -> Option<String> {
     let (pairs, []) = args.as_chunks::<2>() else { return None };
-    let pairs =
-        pairs.iter().map(|[name, value]| Some(format!("{} AS {}", value.text, label(name)?)));
-    Some(pairs.collect::<Option<Vec<_>>>()?.join(", "))
+    Some(pairs.iter().map(pair).collect::<Option<Vec<_>>>()?.join(", "))
 }
 
 fn option(flag: &Fragment) -> Option<&'static str> {
@@ -46,7 +56,7 @@ pub(super) fn spelled(function: &Function, args: &[Fragment]) -> Option<String> 
         ("xmlelement", [name, count, rest @ ..]) => {
             let count = count.text.parse::<u16>().ok()?;
             let (attributes, content) = rest.split_at_checked(2 * usize::from(count))?;
-            let mut parts = vec![format!("NAME {}", label(name)?)];
+            let mut parts = vec![format!("NAME {}", label(name, false)?)];
             if count > 0 {
                 parts.push(format!("XMLATTRIBUTES({})", labelled(attributes)?));
             }
