@@ -90,6 +90,11 @@ impl Binder<'_> {
                 return self.cast_row(expr, ty, context, position).map(Some);
             }
             (SqlType::Composite(_), SqlType::Record) => return Ok(Some(expr)),
+            _ if to_base.element() == Some(SqlType::Record)
+                && matches!(from_base.element(), Some(SqlType::Composite(_))) =>
+            {
+                return Ok(Some(expr));
+            }
             _ => {}
         }
         let takes_modifier =
@@ -212,6 +217,7 @@ impl Binder<'_> {
         if ty.holds_names() && !number {
             return later();
         }
+        self.check_xml_option(text, ty)?;
         // An interval's fields affect parsing. A string's length is applied afterwards.
         let read_as = if matches!(ty, SqlType::Interval(_)) { ty } else { ty.base() };
         let read = |format: TextFormat, order, intervals| {
@@ -278,6 +284,16 @@ impl Binder<'_> {
                 later()
             }
         }
+    }
+
+    /// Applies `xmloption` to a literal. A stored definition's literals were checked at its creation.
+    fn check_xml_option(&mut self, text: &str, ty: SqlType) -> SqlResult<()> {
+        let (zone, style) = (self.resolver.catalog.time_zone(), self.resolver.catalog.style());
+        let style = self.origin.source_map.earlier_format(zone, style).map_or(style, |it| it.1);
+        if style.xml_documents && ty.holds(SqlType::Xml.oid()) && !self.origin.is_in_bound_sql() {
+            Datum::parse_text(ty.base(), text, &TextFormat::new(zone, 0).with_style(style))?;
+        }
+        Ok(())
     }
 
     /// Coerces a condition, such as WHERE, to boolean.

@@ -231,6 +231,8 @@ pub(crate) struct Resolver<'a> {
     functions: &'static Functions,
     /// True while overload resolution tries the built-in casts alone.
     ignores_user_casts: Cell<bool>,
+    /// True while implicit user-defined casts rank like built-in ones, and not after them.
+    ranks_user_casts: bool,
     /// See [`Plan::tables`].
     tables: Vec<(TableId, u64)>,
     /// See [`Plan::looks_up`].
@@ -336,6 +338,7 @@ impl<'a> Binder<'a> {
                 catalog,
                 functions,
                 ignores_user_casts: Cell::new(false),
+                ranks_user_casts: false,
                 tables: Vec::new(),
                 looks_up: CatalogPreload::Nothing,
             },

@@ -10,7 +10,7 @@ use sql_values::types::{Datum, Form, SqlType, TypeId};
 use sqlparser::ast::BinaryOperator;
 
 use super::access::row_fields;
-use super::candidates::{CallArguments, Candidate, Choice, candidates, repeated};
+use super::candidates::{CallArguments, Candidate, Choice, candidates, origin, repeated};
 use super::collate::{self, agreed, check_searchable};
 use super::fold::fold_constant;
 use super::function_columns::described;
@@ -73,7 +73,7 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let name = extension::plain_operator(name, &operands);
         let (operands, derivation) = self.collated_operands(name, operands, false)?;
-        let rules = collate::case_rules(&operands);
+        let rules = collate::operator_rules(name, &operands);
         let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
         let function = self.resolver.functions.function_of(&operator)?;
         let function = collate::matching_function(&self.resolver, function, rules, exprs.last())?;
@@ -100,7 +100,7 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<(Operator, Vec<Expr>, SqlType)> {
         let types: Vec<SqlType> = operands.iter().map(|(expr, _)| expr.ty()).collect();
-        let operator = self.resolver.find_operator(name, &types, position)?;
+        let operator = self.written_operator(name, &types, position)?;
         if let Some(extension) = extension::required_by(&operator)
             && let Some(found) = self.resolver.catalog.installed(extension)?
         {
@@ -181,7 +181,15 @@ impl Binder<'_> {
         let mut fitting = candidates(all, types.len(), &given.names, is_variadic);
         let params: Vec<Vec<ParamType>> =
             fitting.iter().map(|candidate| candidate.params.clone()).collect();
-        let chosen = match self.resolver.choose(&types, &params) {
+        let built_in = |chosen: &Choice| match chosen {
+            Choice::One(index) if origin(&fitting[*index].function).is_none() => {
+                Some(fitting[*index].function.oid)
+            }
+            _ => None,
+        };
+        let chosen = self
+            .ranking_user_casts::<Choice>(&|resolver| resolver.choose(&types, &params), &built_in)?;
+        let chosen = match chosen {
             Choice::One(index) if fitting[index].is_doubled => Choice::Many,
             chosen => chosen,
         };
@@ -256,7 +264,7 @@ impl Binder<'_> {
         let args = self.json_arguments(&function, args)?;
         let first = args.first().map(|(arg, _)| arg.ty());
         let (args, derivation) = agreed(args)?;
-        let rules = collate::case_argument(&function, derivation, collate::case_rules(&args))?;
+        let rules = collate::case_argument(&function, derivation, &args)?;
         let is_built_in = !matches!(function.body, Body::UserFunction(_));
         let (exprs, mut ty) = self.fit(&params, function.result, args, is_built_in, position)?;
         if is_built_in {
@@ -475,15 +483,26 @@ impl Resolver<'_> {
     /// Chooses among candidates of the right number of parameters.
     pub(crate) fn choose(&self, args: &[SqlType], candidates: &[Vec<ParamType>]) -> Choice {
         let before = self.ignores_user_casts.replace(true);
-        let chosen = self.choose_by_casts(args, candidates);
+        let chosen = self.choose_by_casts(args, candidates, (0, 0));
         self.ignores_user_casts.set(before);
         match chosen {
-            Choice::None => self.choose_by_casts(args, candidates),
-            chosen => chosen,
+            // Leaving out the candidates that would lose anyway saves most lookups of casts, on
+            // whose absence the plan would then depend.
+            Choice::One(index) if self.ranks_user_casts => {
+                self.choose_by_casts(args, candidates, score(&candidates[index], args))
+            }
+            Choice::One(_) => chosen,
+            Choice::None | Choice::Many => self.choose_by_casts(args, candidates, (0, 0)),
         }
     }
 
-    fn choose_by_casts(&self, args: &[SqlType], candidates: &[Vec<ParamType>]) -> Choice {
+    /// Considers only the candidates whose [`score`] is at least `least`.
+    fn choose_by_casts(
+        &self,
+        args: &[SqlType],
+        candidates: &[Vec<ParamType>],
+        least: (usize, usize),
+    ) -> Choice {
         let base: Vec<SqlType> = args.iter().map(|ty| ty.base()).collect();
         // An exact match wins.
         let exact = |params: &Vec<ParamType>| {
@@ -506,33 +525,14 @@ impl Resolver<'_> {
         let mut left: Vec<usize> = (0..candidates.len())
             .filter(|index| {
                 let params = &candidates[*index];
-                params.iter().zip(&base).all(|(p, a)| self.accepts(*p, *a))
+                (least == (0, 0) || score(params, &base) >= least)
+                    && params.iter().zip(&base).all(|(p, a)| self.accepts(*p, *a))
                     && self.agrees(params, &base)
             })
             .collect();
         if left.len() > 1 {
-            keep_most(&mut left, |index| {
-                let pairs = candidates[index].iter().zip(&base);
-                pairs
-                    .filter(|(p, a)| **a != SqlType::Unknown && **p == ParamType::Exact(**a))
-                    .count()
-            });
-        }
-        if left.len() > 1 {
-            keep_most(&mut left, |index| {
-                let pairs = candidates[index].iter().zip(&base);
-                pairs
-                    .filter(|(p, a)| match p {
-                        ParamType::Exact(ty) => {
-                            *ty == **a
-                                || (ty.preferred()
-                                    && (**a == SqlType::Unknown || ty.category() == a.category()))
-                        }
-                        _ => false,
-                    })
-                    .filter(|(_, a)| **a != SqlType::Unknown)
-                    .count()
-            });
+            let best = left.iter().map(|index| score(&candidates[*index], &base)).max();
+            left.retain(|index| Some(score(&candidates[*index], &base)) == best);
         }
         if left.len() > 1 {
             self.by_unknowns(&mut left, &base, candidates);
@@ -742,9 +742,18 @@ fn params_of(operator: &Operator) -> Vec<ParamType> {
     operator.left.into_iter().chain([operator.right]).collect()
 }
 
-fn keep_most(left: &mut Vec<usize>, score: impl Fn(usize) -> usize) {
-    let best = left.iter().map(|index| score(*index)).max().unwrap_or(0);
-    left.retain(|index| score(*index) == best);
+/// Ranks a candidate by how many typed arguments it takes as they are, and then by how many it takes
+/// so or as the preferred type of their category.
+fn score(params: &[ParamType], args: &[SqlType]) -> (usize, usize) {
+    let (mut exact, mut preferred) = (0, 0);
+    for (param, arg) in params.iter().zip(args.iter().map(|arg| arg.base())) {
+        if let (ParamType::Exact(ty), false) = (*param, arg == SqlType::Unknown) {
+            exact += usize::from(ty == arg);
+            preferred +=
+                usize::from(ty == arg || ty.preferred() && ty.category() == arg.category());
+        }
+    }
+    (exact, preferred)
 }
 
 /// Resolves the `anyelement` type, or returns `None` if it is undetermined.

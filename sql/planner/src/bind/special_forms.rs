@@ -260,7 +260,7 @@ impl Binder<'_> {
         let operands = vec![input, (array, place)];
         let name = super::extension::plain_operator(&name, &operands).to_owned();
         let (operands, _) = self.collated_operands(&name, operands, true)?;
-        let rules = super::collate::case_rules(&operands);
+        let rules = super::collate::operator_rules(&name, &operands);
         let Ok([input, (array, _)]) = <[LocatedExpr; 2]>::try_from(operands) else {
             return Err(SqlError::internal("an operator without its operands"));
         };
@@ -271,7 +271,7 @@ impl Binder<'_> {
             )
             .at_if(position));
         };
-        let operator = self.resolver.find_operator(&name, &[input.0.ty(), element], position)?;
+        let operator = self.written_operator(&name, &[input.0.ty(), element], position)?;
         if operator.result != sql_catalog::function::ParamType::Exact(SqlType::Bool) {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,

@@ -1,7 +1,8 @@
 //! Applies user-defined casts.
 //!
-//! Overload resolution considers them only if no candidate fits without them, so a new cast does not
-//! change which function a statement or a stored definition calls.
+//! In a statement, overload resolution ranks the implicit ones like built-in casts. In stored
+//! definitions and internal queries it considers them only if the built-in casts select no
+//! candidate, so that a new cast does not change which function those call.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::cast::descriptor_name;
 use sql_catalog::descriptor::unscoped::Marker;
 use sql_catalog::descriptor::{Descriptor, TableId};
-use sql_catalog::function::{Body, Callable, CastContext, Function, FunctionRef, ParamType};
+use sql_catalog::function::{Body, Callable, CastContext, Function, FunctionRef, Operator, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, UserType};
@@ -71,6 +72,42 @@ pub(super) enum Route {
 }
 
 impl Binder<'_> {
+    /// Resolves overloads under the rank that user-defined casts have in the current text.
+    /// `unnamed` identifies a result that bound SQL would not record.
+    pub(super) fn ranking_user_casts<T>(
+        &mut self,
+        resolve: &dyn Fn(&Resolver<'_>) -> T,
+        unnamed: &dyn Fn(&T) -> Option<u32>,
+    ) -> SqlResult<T> {
+        let ranks = !self.is_in_stored_definition() && !self.origin.is_in_bound_sql();
+        self.resolver.ranks_user_casts = ranks;
+        let chosen = resolve(&self.resolver);
+        self.resolver.ranks_user_casts = false;
+        // A new definition must keep its meaning once it is stored.
+        if ranks
+            && self.origin.recorder.is_some()
+            && let Some(oid) = unnamed(&chosen)
+            && unnamed(&resolve(&self.resolver)) != Some(oid)
+        {
+            let what = "a definition in which an implicit user-defined cast selects one of several built-in overloads";
+            return Err(SqlError::unsupported(what).hint("Write the cast explicitly."));
+        }
+        Ok(chosen)
+    }
+
+    /// Resolves an operator that the current text applies to operands of these types.
+    pub(super) fn written_operator(
+        &mut self,
+        name: &str,
+        types: &[SqlType],
+        position: Option<u32>,
+    ) -> SqlResult<Operator> {
+        self.ranking_user_casts::<SqlResult<Operator>>(
+            &|resolver| resolver.find_operator(name, types, position),
+            &|found| found.as_ref().ok().map(|operator| operator.oid),
+        )?
+    }
+
     /// Decides how to convert, and records the use of a user-defined cast.
     pub(super) fn cast_route(
         &mut self,
