@@ -224,12 +224,17 @@ impl Alter for StatementContext<'_> {
                 foreign_key::validate_constraint(self, &old, name).await
             }
             AlterAction::RenameConstraint { from, to } => {
+                let (settings, txn) = (self.session.settings, &self.open.txn);
+                if let Some(new) = super::not_null_names::renamed(settings, txn, &old, [from.as_str(), to.as_str()])? {
+                    return Catalog::of(self).update(&old, new);
+                }
                 alter_constraint::rename_constraint(&mut Catalog::of(self), &old, from, to).await
             }
             AlterAction::Rename(name) => {
                 self.check_may_create(&old.schema).await?;
                 Catalog::of(self).check_free(&old.schema, name).await?;
                 table.name = name.clone();
+                super::not_null_names::keep(&self.open.txn, &old, &mut table);
                 if column(&old, &old.name).is_err() {
                     // A whole-row reference has the table's name.
                     for (site, text) in old.definitions() {
@@ -675,6 +680,7 @@ async fn rename_column(
     if let Some(at) = table.position(id) {
         table.columns[at].name = to.to_owned();
     }
+    super::not_null_names::keep(&cx.open.txn, old, &mut table);
     ttl::rename_column(&mut table, from, to)?;
     let key = table.family.partitioning.iter_mut().flat_map(|by| &mut by.key);
     let key = key.filter_map(|part| match &mut part.of {
