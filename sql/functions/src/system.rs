@@ -132,7 +132,8 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
             && (!is_array || ty.array_oid() == oid)
         {
             let named = ctx.catalog.type_descriptor(None, &ty.name())?;
-            let is_hidden = SqlType::from_typname(&ty.name()).is_some_and(|it| !it.yields_to_users());
+            let is_hidden =
+                SqlType::from_typname(&ty.name()).is_some_and(|it| !it.yields_to_users());
             let name = match !is_hidden && named.is_some_and(|named| named.id == found.id) {
                 true => quoted_identifier(&ty.name()),
                 false => qualified_in_full(&found),

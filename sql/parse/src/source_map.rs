@@ -101,6 +101,7 @@ impl SourceMap {
     pub fn earlier_format(&self, zone: &str, style: TextStyle) -> Option<&(Arc<str>, TextStyle)> {
         self.literal_format.as_ref().filter(|(own_zone, own)| {
             (&**own_zone, own.order, own.intervals) != (zone, style.order, style.intervals)
+                || own.xml_documents != style.xml_documents
         })
     }
 

@@ -206,11 +206,15 @@ impl SystemTables<'_> {
                     ]);
                 }
             }
-            "pg_tablespace" => rows.add(&[
-                ("oid", Datum::Oid(oids::TABLESPACE)),
-                ("spcname", text("pg_default")),
-                ("spcowner", Datum::Oid(oids::OWNER)),
-            ]),
+            "pg_tablespace" => {
+                for (oid, name) in (oids::TABLESPACE..).zip(["pg_default", "pg_global"]) {
+                    rows.add(&[
+                        ("oid", Datum::Oid(oid)),
+                        ("spcname", text(name)),
+                        ("spcowner", Datum::Oid(oids::OWNER)),
+                    ]);
+                }
+            }
             "pg_views" => {
                 for table in all_tables(ctx)?.iter().filter(|table| is_view(table)) {
                     rows.add(&[

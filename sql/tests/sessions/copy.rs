@@ -243,3 +243,29 @@ async fn lines_use_the_specified_encoding() {
         assert_eq!(error.state.as_str(), state);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn xmloption_applies_to_both_formats_and_to_parameters() {
+    let mut session = new_session();
+    ok(&mut session, "create table x (v xml)").await;
+    let binary = [&BINARY[..19], b"\0\x01\0\0\0\x01a\xff\xff"].concat();
+    for (option, expected) in [("content", None), ("document", Some("2200M"))] {
+        ok(&mut session, &format!("set xmloption = {option}")).await;
+        for (format, data) in [("text", &b"a\n"[..]), ("binary", &binary[..])] {
+            let mut output = Transcript::default();
+            let copy = format!("copy x from stdin (format {format})");
+            session.simple_query(&copy, &mut output).await.unwrap();
+            let result = match session.copy_data(data).await {
+                Ok(()) => session.copy_done(&mut output).await.map(drop),
+                error => error,
+            };
+            assert_eq!(result.err().map(|error| code_of(error.state)), expected, "{format}");
+        }
+        for value in [text("a"), Value::Binary(b"a"[..].into())] {
+            session.parse("", "select $1::xml", &[]).await.unwrap();
+            let result = session.bind("", "", &[value]).await;
+            session.sync().await.unwrap();
+            assert_eq!(result.err().map(|error| code_of(error.state)), expected, "{option}");
+        }
+    }
+}

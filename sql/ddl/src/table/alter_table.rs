@@ -225,7 +225,12 @@ impl Alter for StatementContext<'_> {
             }
             AlterAction::RenameConstraint { from, to } => {
                 let (settings, txn) = (self.session.settings, &self.open.txn);
-                if let Some(new) = super::not_null_names::renamed(settings, txn, &old, [from.as_str(), to.as_str()])? {
+                if let Some(new) = super::not_null_names::renamed(
+                    settings,
+                    txn,
+                    &old,
+                    [from.as_str(), to.as_str()],
+                )? {
                     return Catalog::of(self).update(&old, new);
                 }
                 alter_constraint::rename_constraint(&mut Catalog::of(self), &old, from, to).await

@@ -187,8 +187,10 @@ impl Binder<'_> {
             }
             _ => None,
         };
-        let chosen = self
-            .ranking_user_casts::<Choice>(&|resolver| resolver.choose(&types, &params), &built_in)?;
+        let chosen = self.ranking_user_casts::<Choice>(
+            &|resolver| resolver.choose(&types, &params),
+            &built_in,
+        )?;
         let chosen = match chosen {
             Choice::One(index) if fitting[index].is_doubled => Choice::Many,
             chosen => chosen,

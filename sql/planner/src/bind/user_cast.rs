@@ -10,7 +10,9 @@ use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::cast::descriptor_name;
 use sql_catalog::descriptor::unscoped::Marker;
 use sql_catalog::descriptor::{Descriptor, TableId};
-use sql_catalog::function::{Body, Callable, CastContext, Function, FunctionRef, Operator, ParamType};
+use sql_catalog::function::{
+    Body, Callable, CastContext, Function, FunctionRef, Operator, ParamType,
+};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, UserType};

@@ -110,7 +110,16 @@ impl CopyIn {
                 }
             }
             let count = |bytes| self.memory.add_scratch(copy_binary::GROWTH * bytes);
-            match copy_binary::read_row(rest, &self.types, self.dialect.encoding, count) {
+            let next = copy_binary::read_row(rest, &self.types, self.dialect.encoding, count);
+            let checked = next.and_then(|next| {
+                if let Next::Row(row, _) = &next {
+                    let style = self.format.style;
+                    row.iter()
+                        .try_for_each(|it| sql_values::types::xml::check_option(it, style))?;
+                }
+                Ok(next)
+            });
+            match checked {
                 Ok(Next::Part) => break,
                 Ok(Next::End) => {
                     self.ended = true;

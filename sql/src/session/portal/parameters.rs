@@ -161,7 +161,10 @@ pub(in crate::session) fn decode(
 ) -> SqlResult<Datum> {
     match value {
         Value::Null => Ok(Datum::Null),
-        Value::Binary(bytes) => recode::read_binary(ty, bytes, encoding),
+        Value::Binary(bytes) => {
+            let value = recode::read_binary(ty, bytes, encoding)?;
+            sql_values::types::xml::check_option(&value, format.style).map(|()| value)
+        }
         Value::Text(bytes) if ty.holds_names() || ty.is_search_object() => {
             checked_text(&encoding.decode(bytes)?).map(Datum::text)
         }

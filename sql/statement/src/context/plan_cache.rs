@@ -25,7 +25,8 @@ pub(super) fn key(
     let present = cx.session.settings.present();
     PlanKey {
         database: cx.session.engine.database,
-        text: text.to_owned(),
+        // The binder checks `xml` literals. No statement's own text contains a NUL.
+        text: [text, if present.style.xml_documents { "\0document" } else { "" }].concat(),
         is_bound: false,
         search_path: present.search_path.clone(),
         shadows: present.shadows,

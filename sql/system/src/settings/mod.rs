@@ -409,7 +409,9 @@ impl Settings {
     fn derive(&mut self) {
         let before = self.user().to_owned();
         let mut style = self.present.style;
-        for name in ["datestyle", "intervalstyle", "bytea_output", "extra_float_digits"] {
+        for name in
+            ["datestyle", "intervalstyle", "bytea_output", "extra_float_digits", "xmloption"]
+        {
             style.set(name, &self.get(name).unwrap_or_default());
         }
         self.present = ParsedSettings {

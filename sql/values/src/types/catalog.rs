@@ -33,8 +33,22 @@ const ACL_CODEC: Codec = Codec {
     ..string::CODEC
 };
 
+/// The letters of the privileges, in the order in which an `aclitem` lists them.
+const LETTERS: &str = "arwdDxtXUCTcsA";
+
 fn checked(text: &str) -> SqlResult<Datum> {
-    AclItem::of(text).map(|_| Datum::text(text)).ok_or_else(|| invalid_syntax("aclitem", text))
+    let invalid = || invalid_syntax("aclitem", text);
+    let item = AclItem::of(text).ok_or_else(invalid)?;
+    let (_, rest) = role(text).ok_or_else(invalid)?;
+    let (_, grantor) = rest.split_once('/').ok_or_else(invalid)?;
+    let mut ordered = format!("{}=", &text[..text.len() - rest.len()]);
+    for letter in LETTERS.chars() {
+        if let Some((_, is_grantable)) = item.privileges.iter().find(|(own, _)| *own == letter) {
+            ordered.push(letter);
+            ordered.extend(is_grantable.then_some('*'));
+        }
+    }
+    Ok(Datum::text(format!("{ordered}/{grantor}")))
 }
 
 /// The parts of an `aclitem`.
@@ -55,11 +69,16 @@ impl AclItem {
         let (letters, rest) = rest.strip_prefix('=')?.split_once('/')?;
         let (grantor, rest) = role(rest)?;
         let mut privileges: Vec<(char, bool)> = Vec::new();
-        for letter in letters.chars() {
-            match letter {
-                '*' => privileges.last_mut()?.1 = true,
-                _ if privileges.iter().any(|(known, _)| *known == letter) => return None,
-                _ => privileges.push(("arwdDxtXUCTcsA".contains(letter).then_some(letter)?, false)),
+        let mut letters = letters.chars().peekable();
+        while let Some(letter) = letters.next() {
+            let mut is_grantable = false;
+            while letters.next_if_eq(&'*').is_some() {
+                is_grantable = true;
+            }
+            match privileges.iter_mut().find(|(known, _)| *known == letter) {
+                Some((_, known)) => *known |= is_grantable,
+                None if LETTERS.contains(letter) => privileges.push((letter, is_grantable)),
+                None => return None,
             }
         }
         (rest.is_empty() && !grantor.is_empty()).then_some(AclItem { grantee, grantor, privileges })

@@ -53,6 +53,8 @@ pub struct TextStyle {
     pub escape_bytea: bool,
     /// `extra_float_digits`. A positive value selects the shortest round-trip output.
     pub float_digits: i8,
+    /// `xmloption` is `document`.
+    pub xml_documents: bool,
 }
 
 impl TextStyle {
@@ -63,6 +65,7 @@ impl TextStyle {
         intervals: IntervalStyle::Postgres,
         escape_bytea: false,
         float_digits: 1,
+        xml_documents: false,
     };
 
     /// Applies a setting, given in the form that SHOW prints. Ignores unrelated settings.
@@ -90,6 +93,7 @@ impl TextStyle {
                     _ => IntervalStyle::Postgres,
                 };
             }
+            "xmloption" => self.xml_documents = value == "document",
             "bytea_output" => self.escape_bytea = value == "escape",
             "extra_float_digits" => self.float_digits = value.parse().unwrap_or(1),
             _ => {}

@@ -10,7 +10,7 @@ use quick_xml::events::Event;
 
 use super::definition::{Codec, Form, TypeDef};
 use super::json::text_of;
-use super::{Datum, SqlType, TypeId, wire};
+use super::{Datum, SqlType, TextStyle, TypeId, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 pub(super) static XML: TypeDef = TypeDef {
@@ -22,7 +22,7 @@ pub(super) static XML: TypeDef = TypeDef {
 };
 
 const CODEC: Codec = Codec {
-    parse: |_, text, _| parse(text, false),
+    parse: |_, text, format| parse(text, format.style.xml_documents),
     write: |value, ty, format, out| match value {
         Datum::Packed(TypeId::Xml, bytes) => write(text_of(bytes), out),
         other => other.write_as_natural_type(ty, format, out),
@@ -72,6 +72,17 @@ pub fn parse(text: &str, is_document: bool) -> SqlResult<Datum> {
         Err(why) => {
             Err(SqlError::new(SqlState::new(state), format!("invalid XML {what}")).detail(why))
         }
+    }
+}
+
+/// Applies `xmloption` to a value that was read in binary form, and to its elements and fields.
+pub fn check_option(value: &Datum, style: TextStyle) -> SqlResult<()> {
+    match value {
+        _ if !style.xml_documents => Ok(()),
+        Datum::Packed(TypeId::Xml, bytes) => parse(text_of(bytes), true).map(drop),
+        Datum::Array(parts) => parts.iter().try_for_each(|part| check_option(part, style)),
+        Datum::Record(parts) => parts.iter().try_for_each(|part| check_option(part, style)),
+        _ => Ok(()),
     }
 }
 
