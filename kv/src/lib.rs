@@ -5,12 +5,12 @@
 //!
 //! - Basics: [`ids`], [`keys`], `sync` (locks and atomics), `torn` (repair of torn files),
 //!   [`clock`], cluster [`version`]s, live settings ([`tuning`]), and deliberate bugs for testing
-//!   ([`mutant`]).
+//!   ([`mutant`]). A large cluster arranges its nodes in a [`tree`].
 //! - Storage: the [`engine`] holds applied state and the Raft [`log`] holds entries. [`failure`]
 //!   classifies their errors, and [`lineage`] detects outdated copies.
 //! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
 //!   ([`node_status`]) and offline dumps ([`inspect`]).
-//! - The injected environment ([`env`](mod@env)).
+//! - The injected environment ([`env`](mod@env)), and operations that callers share (`rounds`).
 //! - A Raft group (`raft`), and the [`store`] that runs many and implements the API in [`api`].
 //! - Diagnostics from every node ([`report`]).
 //! - Routing to the leaseholder ([`router`]) and request handling ([`service`]).
@@ -31,6 +31,7 @@ pub mod tuning;
 pub mod version;
 
 pub mod clock;
+pub mod tree;
 
 pub mod engine;
 pub mod log;
@@ -47,6 +48,7 @@ pub mod inspect;
 pub mod node_status;
 
 pub mod env;
+mod rounds;
 
 pub mod api;
 pub mod raft;

@@ -328,6 +328,11 @@ mutants! {
     ClockBoundIgnored "clock-bound-ignored" Keys 10;
     /// A node reports its clock instead of its latest write (breaks H1 of `store::horizon`).
     HorizonFromClocks "horizon-from-clocks" Keys 10;
+    /// A gathered report omits the writes of its branch (breaks H4 of `store::horizon`).
+    HorizonOmitsBranch "horizon-omits-branch" Keys 60;
+    /// A node that doubts a clock does not ask all nodes (breaks W2 of `store::large_cluster`). The
+    /// seeds' clusters are too small: see the test `a_wrong_clock_stops_its_node_at_once`.
+    DoubtUnresolved "doubt-unresolved" Nowhere 0;
     /// A change feed allows writes below timestamps that it has reported (breaks
     /// F1 of `command::changes`).
     FeedWithoutReads "feed-without-reads" Keys 60;

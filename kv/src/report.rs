@@ -3,6 +3,8 @@
 //! Higher layers register a handler for each name and choose the encoding. Requests go directly to
 //! the nodes that the local store knows of, so they need no majority.
 
+mod shared_poll;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -10,13 +12,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 
+pub use self::shared_poll::SharedPoll;
 use crate::env::Env;
 use crate::ids::NodeId;
 use crate::range::nodes::{MembershipStatus, NodeDescriptor};
 use crate::rpc::{
     RangeError, RangeErrorReason, ReportRequest, RequestBody, ResponseBody, RpcRequest, RpcResponse,
 };
-use crate::store::{SharedRef, StoreHandle};
+use crate::store::{SharedRef, StoreHandle, large_cluster};
+use crate::tree::Tree;
 use crate::version::{Gate, GateError};
 
 /// The maximum size of one node's report.
@@ -75,6 +79,18 @@ impl Reports {
         let mut nodes = self.0.store.get().map(|store| peers(store, own)).unwrap_or_default();
         nodes.insert(own);
         nodes.into_iter().collect()
+    }
+
+    fn tree(&self) -> Option<Arc<Tree>> {
+        large_cluster::tree(&self.0.env, self.0.store.get()?)
+    }
+
+    /// Returns this node's period for a search for work that any node may do. In a large cluster,
+    /// only the delegates keep `period`.
+    pub fn patrol_period(&self, period: Duration) -> Duration {
+        let own = self.0.env.node_id;
+        let as_leaf = self.tree().filter(|tree| tree.delegate(own) != own);
+        as_leaf.map_or(period, |tree| tree.stretch(period))
     }
 
     /// Asks one node, possibly this one, and waits for at most `timeout`.

@@ -206,6 +206,11 @@ impl<P: Protocol> Router<P> {
         self.0.state.lock().expect("lock poisoned")
     }
 
+    /// Finds the commit horizon for one of this node's children.
+    pub(crate) fn find_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
+        self.0.horizon.find_through_tree(&self.0.env, &self.0.shared, self.meta())
+    }
+
     pub(crate) fn env(&self) -> &Env {
         &self.0.env
     }
@@ -722,7 +727,7 @@ impl<P: Protocol> Routing<P> for Router<P> {
 
     fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
         let (inner, meta) = (self.0.clone(), self.meta());
-        Box::pin(async move { inner.horizon.horizon(&inner.env, &inner.shared, &meta).await })
+        Box::pin(async move { inner.horizon.horizon(&inner.env, &inner.shared, meta).await })
     }
 
     fn closed_here(&self) -> Option<Timestamp> {

@@ -197,7 +197,7 @@ pub struct RpcRequest {
     /// The request. `None` indicates a newer version and is refused.
     #[prost(
         oneof = "RequestBody",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41, 42, 50, 60"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41, 42, 50, 60, 460, 461"
     )]
     pub body: Option<RequestBody>,
 }
@@ -265,6 +265,13 @@ pub enum RequestBody {
     /// To any node: report for the commit horizon.
     #[prost(message, tag = "50")]
     Horizon(()),
+    /// To a node's parent: find the commit horizon. Requires `Gate::LargeClusters`.
+    #[prost(message, tag = "460")]
+    FindHorizon(()),
+    /// To any node: report for the commit horizon, together with these nodes. Requires
+    /// `Gate::LargeClusters`.
+    #[prost(message, tag = "461")]
+    GatherHorizon(Branch),
     /// To the gateway of a SQL session: cancel its statement. The node answers this, not kv.
     #[prost(message, tag = "40")]
     Cancel(CancelRequest),
@@ -550,6 +557,12 @@ pub struct NodesRequest {
     /// Include node reports in the response.
     #[prost(bool, tag = "3")]
     pub with_reports: bool,
+    /// The recipient passes this status report on with others. Requires `Gate::LargeClusters`.
+    #[prost(bool, tag = "460")]
+    pub is_for_delegate: bool,
+    /// With a status report, those of more nodes. Requires `Gate::LargeClusters`.
+    #[prost(message, repeated, tag = "461")]
+    pub more_reports: Vec<NodeReport>,
     /// The operation, or `None` for a plain query.
     #[prost(oneof = "NodeOperation", tags = "4, 5, 6, 7, 8, 9, 20, 21, 230")]
     pub operation: Option<NodeOperation>,
@@ -759,6 +772,17 @@ pub struct HorizonReport {
     /// The largest number of nodes that is a minority of every range, if known.
     #[prost(uint64, optional, tag = "4")]
     pub tolerated: Option<u64>,
+    /// The nodes of a [`Branch`] that did not report.
+    #[prost(uint64, repeated, tag = "460")]
+    pub missing: Vec<u64>,
+}
+
+/// The nodes whose horizon reports the recipient gathers.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Branch {
+    /// Their IDs.
+    #[prost(uint64, repeated, tag = "1")]
+    pub nodes: Vec<u64>,
 }
 
 /// A range as its lease holder has it.

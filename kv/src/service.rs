@@ -24,6 +24,7 @@ use futures::future::{BoxFuture, Either, join_all, select};
 use prost::Message;
 
 use crate::api::{ProposeError, Protocol, RangeService, SendError, SplitKeyPolicy};
+use crate::clock::Timestamp;
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
 use crate::mutant::Mutant;
@@ -32,10 +33,11 @@ use crate::range::command::CommandKind;
 use crate::range::descriptor::RangeDescriptor;
 use crate::router::Router;
 use crate::rpc::{
-    Descriptors, RangeError, RangeErrorReason, RequestBody, ResponseBody, RpcRequest, RpcResponse,
-    TransferLease,
+    Descriptors, HorizonReport, RangeError, RangeErrorReason, RequestBody, ResponseBody,
+    RpcRequest, RpcResponse, TransferLease,
 };
 use crate::store::StoreHandle;
+use crate::version::Gate;
 
 /// Directory entries in one answer.
 const LOOKUP_ENTRIES_MAX: usize = 16;
@@ -219,6 +221,17 @@ impl<P: Protocol> Service<P> {
                 let report = self.store.horizon_report().map(ResponseBody::Horizon);
                 report.ok_or_else(|| unknown("the node cannot bound its writes yet"))
             }
+            Some(RequestBody::FindHorizon(())) => {
+                self.check_readable(Gate::LargeClusters)?;
+                let latest = self.router.find_horizon().await.map_or(0, Timestamp::raw);
+                Ok(ResponseBody::Horizon(HorizonReport { latest, ..HorizonReport::default() }))
+            }
+            Some(RequestBody::GatherHorizon(branch)) => {
+                self.check_readable(Gate::LargeClusters)?;
+                let report = Box::pin(self.store.gather_horizon(&branch.nodes)).await;
+                let report = report.map(ResponseBody::Horizon);
+                report.ok_or_else(|| unknown("the node cannot bound its writes yet"))
+            }
             Some(RequestBody::Relay(relay)) => self.router.relay(relay).await,
             Some(RequestBody::Progress(request)) => {
                 Ok(ResponseBody::Progress(health::progress(&self.store, &request)))
@@ -231,6 +244,11 @@ impl<P: Protocol> Service<P> {
                 Err(invalid("a request of an unknown kind"))
             }
         }
+    }
+
+    /// Refuses a request that the binary which this node acts as would not know.
+    fn check_readable(&self, gate: Gate) -> Result<(), RangeError> {
+        self.router.env().version.check_readable(gate).map_err(|error| invalid(&error.to_string()))
     }
 
     /// Splits a locally leased range at a legal key, preventing automatic merges until

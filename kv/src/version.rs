@@ -68,6 +68,7 @@ gates! {
     Revocation = 3, "single-use tokens and revoked credentials";
     StatisticsObjects = 3, "extended statistics";
     DividedWork = 3, "backups on several nodes";
+    LargeClusters = 3, "delegates and slower keepalives in large clusters";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 

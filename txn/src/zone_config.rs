@@ -3,7 +3,8 @@
 //!
 //! Each rule is a row in the system range, keyed by the start of its span. A transaction that
 //! changes a rule also increments a version counter, the *mark*. Every node polls the mark every
-//! second and reloads all rules when it changes. The settings are one row under the same mark.
+//! second, in a large cluster through its delegate, and reloads all rules when it changes. The
+//! settings are one row under the same mark.
 //!
 //! - G1. The mark and the rules change in one transaction, so rules read after a mark are at least
 //!   as new as that mark.
@@ -23,6 +24,7 @@ pub use kv::placement::{
     Constraint, ConstraintGroup, ConstraintGroups, Locality, ResolvedZoneConfig, ZoneConfig,
 };
 use kv::range::bootstrap::SYSTEM_PREFIX;
+use kv::report::SharedPoll;
 use prost::Message;
 
 use crate::cluster_settings::Values;
@@ -240,6 +242,14 @@ pub struct Listener {
 impl Listener {
     /// Listens for as long as the node lives.
     pub async fn run(self) {
+        let db = self.db.clone();
+        let poll = SharedPoll::new(self.db.reports(), "zone mark", INTERVAL, move || {
+            let db = db.clone();
+            Box::pin(async move {
+                let mut txn = db.begin(TxnOptions::default());
+                read_mark(&db, &mut txn).await.ok().map(|mark| encode(&mark))
+            })
+        });
         let mut known = None;
         loop {
             match self.load_if_changed(known).await {
@@ -251,7 +261,10 @@ impl Listener {
                 // Keep the previous rules (G2).
                 Err(error) => tracing::debug!(%error, "cannot reload zone configurations"),
             }
-            self.env.clock.pace(if known.is_some() { INTERVAL } else { HURRY }).await;
+            match &known {
+                Some(mark) => poll.changed_from(&encode(mark)).await,
+                None => self.env.clock.pace(HURRY).await,
+            }
         }
     }
 

@@ -64,7 +64,7 @@ pub(crate) fn run(scale: &Scale) -> anyhow::Result<()> {
 
 async fn measure(scale: &Scale, nodes: u64) -> anyhow::Result<()> {
     let ranges = nodes.saturating_mul(scale.ranges);
-    let layout = Layout { nodes, ranges, balances: scale.balance, absent: None };
+    let layout = Layout { ranges, balances: scale.balance, ..Layout::even(nodes) };
     let bench = Bench::start(layout, &scale.workloads).await?;
     for &operation in scale.workloads.iter().filter(|_| scale.transactions > 0) {
         let (sessions, each) = (scale.sessions, scale.transactions);

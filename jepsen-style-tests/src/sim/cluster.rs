@@ -554,6 +554,8 @@ fn live(
     if growth.is_some_and(|growth| growth.has_slow_snapshots) {
         (store.snapshot_part_bytes, store.snapshot_bytes_per_second) = (1_000, 1_000);
     }
+    let fan_out = growth.and_then(|growth| growth.fan_out).or(mutant_bias::fan_out(mutant));
+    store.fan_out = fan_out.unwrap_or(store.fan_out);
     let config = NodeConfig {
         store,
         txn: settings::txn_config(seed),

@@ -65,7 +65,7 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
         Mutant::DamageServed | Mutant::RefillResetsLog => vec![BadBlock, SlowLinks],
         Mutant::DamageForgotten => vec![BadBlock, Crash, CrashAll, Isolate],
         Mutant::ClockBoundIgnored => vec![ClockStep],
-        Mutant::HorizonFromClocks => vec![CommitsAhead],
+        Mutant::HorizonFromClocks | Mutant::HorizonOmitsBranch => vec![CommitsAhead],
         Mutant::ToldTooSoon => vec![ClockOffset, CutOneWay, SlowLinks, Partition],
         _ => return None,
     })
@@ -77,6 +77,11 @@ pub(super) fn distances_of(seed: u64, mutant: Option<Mutant>) -> Distances {
         Some(Mutant::StagedTakenForFailed | Mutant::ListensTooLate) => Distances::apart(seed),
         _ => Distances::of_seed(seed),
     }
+}
+
+/// Returns a fan-out that makes the cluster large, if the mutant needs that.
+pub(super) fn fan_out(mutant: Option<Mutant>) -> Option<usize> {
+    (mutant == Some(Mutant::HorizonOmitsBranch)).then_some(2)
 }
 
 /// True iff messages do not move clocks.

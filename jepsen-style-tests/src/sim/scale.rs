@@ -16,6 +16,7 @@ use kv::engine::Engine;
 use kv::env::Rng;
 use kv::ids::NodeId;
 use kv::keys::{Space, engine_span};
+use kv::mutant::Mutant;
 use kv::range::bootstrap::{DATA_PREFIX, KEYSPACE_END};
 use kv::service::HealthMonitor;
 use kv_sim::disk::SyncLatency;
@@ -74,12 +75,16 @@ pub struct Layout {
     pub balances: bool,
     /// A node that starts only at [`Bench::join`]. It needs automatic placement.
     pub absent: Option<NodeId>,
+    /// A lower threshold for a large cluster than the default.
+    pub fan_out: Option<usize>,
+    /// A deliberate bug.
+    pub mutant: Option<Mutant>,
 }
 
 impl Layout {
     /// Gives each node the lease of one range of each table.
     pub fn even(nodes: u64) -> Layout {
-        Layout { nodes, ranges: nodes, balances: false, absent: None }
+        Layout { nodes, ranges: nodes, balances: false, absent: None, fan_out: None, mutant: None }
     }
 }
 
@@ -164,8 +169,9 @@ impl Bench {
         let is_plain =
             |seed: &u64| settings::is_long(*seed) && settings::preemptions_per_mille(*seed) == 0;
         let seed = (0..1_000).find(is_plain).context("no seed has production settings")?;
-        let growth = Growth::of_size(shape.nodes, shape.balances);
-        let cluster = Cluster::start_with(seed, None, None, Some(growth)).await;
+        let growth =
+            Growth { fan_out: shape.fan_out, ..Growth::of_size(shape.nodes, shape.balances) };
+        let cluster = Cluster::start_with(seed, shape.mutant, None, Some(growth)).await;
         if let Some(id) = shape.absent {
             cluster.crash(id).await;
         }

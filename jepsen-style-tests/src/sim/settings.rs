@@ -211,6 +211,10 @@ pub fn store_config(seed: u64) -> StoreConfig {
         config.merge_interval = Duration::from_millis(200 + rng.below(5_000));
         config.merge_requests_max = u64::MAX;
     }
+    // In a third of the seeds, the cluster counts as large.
+    if SeedRng::stream(seed, "fan-out", 0).below(3) == 0 {
+        config.fan_out = 2;
+    }
     config
 }
 
@@ -264,6 +268,8 @@ pub struct Growth {
     pub has_slow_snapshots: bool,
     /// The number of nodes, if they are not [`ALL`]. Each then starts knowing only the founders.
     pub(super) size: Option<u64>,
+    /// Replaces the seed's `StoreConfig::fan_out`.
+    pub(super) fan_out: Option<usize>,
 }
 
 /// How the cluster of this seed grows.
@@ -278,7 +284,15 @@ pub fn growth_of(seed: u64) -> Growth {
     let lost_at = rng.duration_between(Duration::from_secs(15), Duration::from_secs(40));
     let lost_at = (rng.below(2) == 0).then_some(lost_at);
     let has_zones = rng.below(2) == 0;
-    Growth { policy, has_zones, founders, lost_at, has_slow_snapshots: false, size: None }
+    Growth {
+        policy,
+        has_zones,
+        founders,
+        lost_at,
+        has_slow_snapshots: false,
+        size: None,
+        fan_out: None,
+    }
 }
 
 impl Growth {
@@ -292,6 +306,7 @@ impl Growth {
             lost_at: None,
             has_slow_snapshots: false,
             size: Some(size),
+            fan_out: None,
         }
     }
 

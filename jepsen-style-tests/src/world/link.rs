@@ -5,6 +5,7 @@ use std::time::Duration;
 use kv::env::Rng;
 use tokio::time::Instant;
 
+use super::keepalive::Keepalives;
 use node::liveness::MAX_RETRY;
 
 /// Latency and fault settings of a directed link. Probabilities are per mille.
@@ -86,6 +87,7 @@ pub(super) struct Link {
     /// The earliest time to send the peer another clock rejection, modelling its redial interval.
     refused_until: Option<Instant>,
     pub(super) profile: LinkProfile,
+    pub(super) keepalives: Keepalives,
     /// Raft messages under way, which are bounded.
     pub(super) raft_in_flight: usize,
     /// The latest arrival so far that keeps the order, per lane.
@@ -107,6 +109,7 @@ impl Link {
             silent_until: None,
             refused_until: None,
             profile,
+            keepalives: Keepalives::default(),
             raft_in_flight: 0,
             last: [None; 3],
         }

@@ -28,6 +28,7 @@
     reason = "the simulated world is built on tokio's paused clock"
 )]
 
+mod keepalive;
 mod link;
 mod nemesis;
 mod network;

@@ -9,9 +9,9 @@
 //! - I5. Messages over [`kv::rpc::MAX_MESSAGE_BYTES`] are not sent. An oversized response becomes
 //!   an unknown outcome.
 //! - I6. Every node receives its peers' clock readings, as in production. An open call stream
-//!   carries a message every [`KEEPALIVE`]; a closed one is redialled every [`MAX_RETRY`]. Clock
-//!   rejections also carry readings: one per request or dial, and one per [`MAX_RETRY`] for Raft
-//!   messages.
+//!   carries a message every [`KEEPALIVE`], unless it pauses as in `node::liveness`. A closed one
+//!   is redialled every [`MAX_RETRY`]. Clock rejections also carry readings: one per request or
+//!   dial, and one per [`MAX_RETRY`] for Raft messages.
 //! - I7. A directed link has at most [`MAX_IN_FLIGHT`] Raft messages and as many calls in flight.
 //!
 //! HAZARD: the trace sink runs under the network's lock and must not call back.
@@ -27,6 +27,7 @@ use kv::store::StoreHandle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use super::keepalive::Keepalives;
 use super::link::{Delivery, Lane, Link, LinkProfile, chance};
 use super::packet::{Body, CallResult, Packet};
 use node::inbound::{ClockGate, InboundSlot};
@@ -156,6 +157,12 @@ impl SimNetwork {
             slot: InboundSlot::default(),
         });
         state.nodes.insert(node, endpoint.clone());
+        // The links of a new process open at the full rate.
+        for (_, link) in
+            state.links.iter_mut().filter(|((from, to), _)| [*from, *to].contains(&node))
+        {
+            link.keepalives = Keepalives::default();
+        }
         drop(state);
         let keep = keep_streams(Arc::downgrade(self), node, endpoint.life, clock);
         endpoint.scope.spawn("rpc.keepalive", Box::pin(keep));
@@ -290,9 +297,31 @@ impl SimNetwork {
             return;
         }
         let others: Vec<NodeId> = state.nodes.keys().copied().filter(|id| *id != node).collect();
-        for other in others {
-            if state.link(other, node).silent_until.is_none() {
-                let packet = state.packet(node, other, clock, Body::Alive { call: 0 });
+        let calls = state.calls.values().filter(|call| call.from == node);
+        let awaited: Vec<NodeId> = calls.map(|call| call.to).collect();
+        let own = state.nodes.get(&node).and_then(|endpoint| endpoint.slot.get());
+        let store = own.as_ref().and_then(|inbound| inbound.store());
+        // A crashed node gets no keepalives, but its links must still close.
+        let crashed = state.links.range((node, NodeId(0))..=(node, NodeId(u64::MAX)));
+        let crashed = crashed.map(|((_, to), _)| *to).filter(|to| !state.nodes.contains_key(to));
+        let (crashed, mut silent): (Vec<NodeId>, _) = (crashed.collect(), Vec::new());
+        for &other in others.iter().chain(&crashed) {
+            let keepalives = &mut state.link(node, other).keepalives;
+            keepalives.activity.awaits_answer = awaited.contains(&other);
+            let pause = store.and_then(|store| store.keepalive_pause(other));
+            let beat = keepalives.beat(clock.monotonic(), pause);
+            silent.extend(beat.gives_up.then_some(other));
+            if crashed.contains(&other) {
+                continue;
+            }
+            for end in [node, other] {
+                state.traffic.entry(end).or_default().messages += beat.others;
+            }
+            if let Some(pause) = beat.announced
+                && state.link(other, node).silent_until.is_none()
+            {
+                let body = if pause.is_zero() { Body::Alive { call: 0 } } else { Body::Pause };
+                let packet = state.packet(node, other, clock, body);
                 self.trace(|| packet.line("send"));
                 self.dispatch(&mut state, packet, Lane::Calls);
             }
@@ -300,6 +329,8 @@ impl SimNetwork {
                 self.dial_again(&mut state, node, other, clock);
             }
         }
+        drop(state);
+        silent.into_iter().for_each(|other| self.mark_silent(node, other));
     }
 
     /// Marks `to` as silent and fails all pending calls to it from `from`.
@@ -431,6 +462,8 @@ impl SimNetwork {
         let admitted = endpoint.gate.admit(packet.from, packet.ts, reading);
         {
             let mut state = self.state();
+            let announces_pause = matches!(packet.body, Body::Pause);
+            state.link(packet.to, packet.from).keepalives.received(announces_pause);
             let is_inbound = matches!(packet.body, Body::Raft(_) | Body::Request { .. });
             if !admitted {
                 self.drop_parcel(&mut state, &packet, "clock");
@@ -440,7 +473,7 @@ impl SimNetwork {
                 state.stats.delivered += 1;
                 // Only a response proves that both directions work. A rejection neither reopens the
                 // link nor changes the redial time.
-                if matches!(packet.body, Body::Alive { .. } | Body::Answer { .. }) {
+                if matches!(packet.body, Body::Alive { .. } | Body::Pause | Body::Answer { .. }) {
                     state.link(packet.to, packet.from).silent_until = None;
                 }
                 self.trace(|| packet.line("deliver"));
@@ -487,7 +520,7 @@ impl SimNetwork {
                 let body = if admitted { Body::Alive { call: 0 } } else { Body::Refused };
                 self.answer_dial(endpoint, to, from, body);
             }
-            (Body::Refused, _) => {}
+            (Body::Refused | Body::Pause, _) => {}
             (Body::Alive { call }, _) => {
                 if let Some(pending) = self.state().calls.get(&call).filter(|_| admitted) {
                     pending.alive.notify_one();
@@ -558,6 +591,8 @@ impl State {
         let stamp = sender
             .and_then(|sender| sender.slot.with_store(StoreHandle::stamp))
             .unwrap_or_default();
+        let is_keepalive = matches!(body, Body::Alive { .. } | Body::Pause);
+        self.link(from, to).keepalives.activity.has_sent |= !is_keepalive;
         Box::new(Packet { number: self.next_number, from, to, life, ts, reading, stamp, body })
     }
 }

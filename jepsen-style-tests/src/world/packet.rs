@@ -42,6 +42,8 @@ pub(super) enum Body {
     Alive {
         call: u64,
     },
+    /// A keepalive for the link that announces a pause (K1 of `node::liveness`).
+    Pause,
     /// A connection attempt, accepted with `Alive { call: 0 }`.
     Dial,
     /// Rejects a dial or Raft message because of the sender's clock. Carries only a clock reading.
@@ -62,6 +64,7 @@ impl Packet {
             Body::Answer { result: Ok(response), .. } => response.encoded_len(),
             Body::Answer { result: Err(_), .. }
             | Body::Alive { .. }
+            | Body::Pause
             | Body::Dial
             | Body::Refused => 0,
         }
@@ -91,6 +94,7 @@ impl Packet {
             }
             Body::Answer { call, result: Err(error) } => format!("answer {call} {error:?}"),
             Body::Alive { call } => format!("alive {call}"),
+            Body::Pause => "pause".to_owned(),
             Body::Dial => "dial".to_owned(),
             Body::Refused => "refused".to_owned(),
         };

@@ -266,6 +266,7 @@ impl Clock {
         let steady_ms = self.follow(&mut steady);
         let now = steady.read_at;
         steady.peers.note(peer, reading, steady_ms, now);
+        steady.peers.review(peer, now, self.0.max_offset);
         let Some((jump_ms, since)) = steady.jump else { return };
         if steady.peers.confirm_wall(jump_ms, since, now, self.0.max_offset) {
             tracing::warn!(jump_ms, "following a wall clock jump confirmed by a majority");
@@ -277,12 +278,23 @@ impl Clock {
         }
     }
 
-    /// Checks in one call that [`Clock::distrust`] and [`Clock::complaint`] are both `None`.
+    /// Checks in one call that [`Clock::distrust`] and [`Clock::complaint`] are both `None`, and
+    /// that no complaint is about to be decided (P4 of `clock::peers`).
     pub fn is_trusted(&self) -> bool {
         let mut steady = self.steady();
         self.follow(&mut steady);
-        let is_trusted = steady.distrust().is_none();
-        is_trusted && steady.peers.complaint(steady.read_at, self.0.max_offset).is_none()
+        let (peers, now) = (&steady.peers, steady.read_at);
+        // Every request checks this, so it must not walk the peers while they all agree.
+        let is_disputed = peers.has_disagreement()
+            && (peers.awaits_survey(now) || peers.complaint(now, self.0.max_offset).is_some());
+        steady.distrust().is_none() && !is_disputed
+    }
+
+    /// Returns true if a jump is unresolved, or some peer's clock disagrees with this one.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        let mut steady = self.steady();
+        self.follow(&mut steady);
+        (steady.jump.is_some() && !steady.confirmed) || steady.peers.has_disagreement()
     }
 
     /// Returns a reason not to serve while a forward jump is unresolved (C2).

@@ -11,6 +11,9 @@
 //!   it violates the bound.
 //! - P3. Observations are ignored if they are stale or predate a local clock jump or restart. Each
 //!   node numbers its clock epochs (`course`), and a peer reports a lead together with its epoch.
+//! - P4. In a large cluster, most observations are seconds old and could outvote newer ones. One
+//!   disagreement therefore makes a node ask all peers again (W2 of `store::large_cluster`). It does
+//!   not serve meanwhile if those that disagree could be a majority of its neighbours.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,6 +25,9 @@ const TOLERATED_PERCENT: u64 = 80;
 /// Maximum age of an observation. Peers send readings twice a second on a stream, and about once a
 /// second when rejecting one.
 const FRESH: Duration = Duration::from_secs(5);
+
+/// The time in which all peers answer a node that begins to watch them.
+const SURVEY: Duration = Duration::from_secs(2);
 
 /// Clock information that a message carries besides its hybrid timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,6 +63,10 @@ pub(super) struct Peers {
     /// The local clock epoch.
     course: u64,
     seen: BTreeMap<NodeId, OffsetSample>,
+    /// The peers whose latest sample disagrees with the local clock.
+    disagreeing: Vec<NodeId>,
+    /// When the first of them appeared.
+    disagreeing_since: Duration,
 }
 
 impl Peers {
@@ -94,6 +104,31 @@ impl Peers {
         self.seen.insert(peer, seen);
     }
 
+    /// Updates the list of disagreeing peers after [`Peers::note`].
+    pub(super) fn review(&mut self, peer: NodeId, now: Duration, max_offset: Duration) {
+        let Peers { seen, disagreeing, disagreeing_since, .. } = self;
+        disagreeing.retain(|other| seen.get(other).is_some_and(|seen| seen.at + FRESH >= now));
+        if disagreeing.is_empty() {
+            *disagreeing_since = now;
+        }
+        disagreeing.retain(|other| *other != peer);
+        if seen.get(&peer).is_some_and(|seen| seen.is_off(tolerated_ms(max_offset))) {
+            disagreeing.push(peer);
+        }
+    }
+
+    /// Returns true if some peer disagrees. Takes constant time, unlike [`Peers::complaint`].
+    pub(super) fn has_disagreement(&self) -> bool {
+        !self.disagreeing.is_empty()
+    }
+
+    /// Returns true while the node must wait for newer observations before it serves (P4).
+    pub(super) fn awaits_survey(&self, now: Duration) -> bool {
+        !self.alone()
+            && self.disagreeing.len() * 2 >= self.members
+            && now < self.disagreeing_since + SURVEY
+    }
+
     /// Returns a lower bound on the peer's lead, and the peer's clock epoch.
     pub(super) fn lead_of(&self, peer: NodeId) -> (i64, u64) {
         self.seen.get(&peer).map_or((0, 0), |seen| (seen.ahead_ms, seen.course))
@@ -120,6 +155,7 @@ impl Peers {
     /// Discards observations and starts a new epoch after following a jump (P3).
     pub(super) fn forget(&mut self) {
         self.seen.clear();
+        self.disagreeing.clear();
         self.course += 1;
     }
 
@@ -271,6 +307,18 @@ mod tests {
         }
         peers.forget();
         assert_eq!((peers.complaint(NOW, MAX_OFFSET), peers.course()), (None, T0 + 1));
+    }
+
+    #[test]
+    fn old_samples_do_not_let_a_node_serve_against_its_neighbours() {
+        let mut peers = peers(3, &[0, 0, 0, 0, 0, 0, 450, 450]);
+        peers.review(NodeId(8), NOW, MAX_OFFSET);
+        assert!(peers.has_disagreement() && !peers.awaits_survey(NOW));
+        peers.review(NodeId(9), NOW, MAX_OFFSET);
+        assert!(peers.awaits_survey(NOW) && peers.complaint(NOW, MAX_OFFSET).is_none());
+        assert!(!peers.awaits_survey(NOW + SURVEY), "the others still agree");
+        peers.review(NodeId(2), NOW + FRESH * 2, MAX_OFFSET);
+        assert!(!peers.has_disagreement(), "the two have stopped");
     }
 
     #[test]

@@ -5,6 +5,9 @@
 //!             ◀── changes since revision 7 ──
 //! ```
 //!
+//! In a large cluster, a node's delegate ([`crate::tree`]) holds its report until the next second,
+//! sends it with the others in one request, and returns the leaseholder's answer.
+//!
 //! - E1. The start of a node's silence is replicated, so it survives lease changes and all nodes
 //!   see it.
 //! - E2. A node stops with an error if its registry entry shows it as removed or names another
@@ -14,6 +17,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
+
+use futures::future::BoxFuture;
 
 use super::range_stats::{ReportedStats, StatsReporter};
 use super::{Service, health, invalid};
@@ -27,14 +32,19 @@ use crate::range::command::CommandKind;
 use crate::range::descriptor::{Replica, ReplicaKind};
 use crate::range::directory::Directory;
 use crate::range::nodes::{MembershipStatus, NODES_MAX, NodeDescriptor, Nodes};
+use crate::rounds::Rounds;
 use crate::rpc::{
     MembershipChange, NodeOperation, NodeReport, NodesAnswer, NodesRequest, ProgressRequest,
-    RangeError, RangeErrorReason, RequestBody, ResponseBody,
+    RangeError, RangeErrorReason, RequestBody, ResponseBody, RpcRequest,
 };
+use crate::store::large_cluster;
 use crate::version::Gate;
 
 /// Interval between a node's status reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a node waits for its delegate before it reports directly. The leaseholder then still
+/// hears from it within [`THERE_FOR`].
+const DELEGATE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A status request probes the nodes whose last report is older than this.
 const OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
 /// Placement treats only nodes that reported within this time as live.
@@ -57,6 +67,8 @@ pub(super) struct NodeReports {
     received: Mutex<ReportState>,
     /// Serializes registry changes, since each builds on the previous revision.
     turn: tokio::sync::Mutex<()>,
+    /// The reports that this node is about to pass on as a delegate.
+    delegated: Rounds<NodesRequest, NodesAnswer>,
 }
 
 #[derive(Default)]
@@ -116,6 +128,11 @@ impl<P: Protocol> Service<P> {
             {
                 return self.forward(NodeId(node), request).await;
             }
+            Some(NodeOperation::Report(_)) if request.is_for_delegate => {
+                self.check_readable(Gate::LargeClusters)?;
+                let answer = self.pass_report_on(request).await;
+                return answer.ok_or_else(|| self.store.not_holder(META_RANGE));
+            }
             Some(NodeOperation::Drain(_)) => {
                 self.store.drain(DRAIN_REQUEST_TIMEOUT).await;
                 return Ok(NodesAnswer::default());
@@ -149,7 +166,9 @@ impl<P: Protocol> Service<P> {
         let node_reports = *self.node_reports.received().number.get_or_insert(now);
         let joined_as = match request.operation {
             Some(NodeOperation::Report(report)) => {
-                self.record_report(report).await?;
+                for report in std::iter::once(report).chain(request.more_reports) {
+                    self.record_report(report).await?;
+                }
                 0
             }
             Some(NodeOperation::Join(newcomer)) => self.admit(&newcomer).await?.0,
@@ -182,6 +201,38 @@ impl<P: Protocol> Service<P> {
         let reports = if request.with_reports { self.reports(&nodes) } else { Vec::new() };
         let nodes = nodes.since(request.known_revision).cloned().collect();
         Ok(NodesAnswer { nodes, reports, joined_as, node_reports, suspects, ..Default::default() })
+    }
+
+    /// Sends a node's status report to the leaseholder, with all others of this interval.
+    fn pass_report_on(&self, request: NodesRequest) -> BoxFuture<'static, Option<NodesAnswer>> {
+        let (env, router) = (self.router.env(), self.router.clone());
+        self.node_reports.delegated.join(env, REPORT_INTERVAL, request, move |requests| {
+            let known_revision = requests.iter().map(|one| one.known_revision).min().unwrap_or(0);
+            let mut more_reports = Vec::new();
+            for request in requests {
+                if let Some(NodeOperation::Report(report)) = request.operation {
+                    more_reports.push(report);
+                }
+            }
+            let operation = more_reports.pop().map(NodeOperation::Report);
+            let all =
+                NodesRequest { known_revision, operation, more_reports, ..Default::default() };
+            // Later the nodes report directly, and these reports would replace newer ones.
+            Box::pin(async move {
+                router.env().clock.timeout(REPORT_INTERVAL, router.nodes(all)).await?.ok()
+            })
+        })
+    }
+
+    /// Sends this node's status report through its delegate, if it has one that works.
+    async fn report_through_delegate(&self, env: &Env, own: &NodesRequest) -> Option<NodesAnswer> {
+        let delegate = large_cluster::tree(env, &self.store.shared())?.delegate(env.node_id);
+        let body = Some(RequestBody::Nodes(NodesRequest { is_for_delegate: true, ..own.clone() }));
+        let call = env.transport.call(delegate, RpcRequest { body });
+        match env.clock.timeout(DELEGATE_TIMEOUT, call).await?.ok()?.body? {
+            ResponseBody::Nodes(answer) => Some(answer),
+            _ => None,
+        }
     }
 
     /// The nodes whose report is overdue and that do not answer a probe. The probe lets a new
@@ -446,8 +497,12 @@ impl<P: Protocol> Service<P> {
                 operation: Some(NodeOperation::Report(report)),
                 ..NodesRequest::default()
             };
-            // On failure, retry in the next round.
-            let answer = self.router.nodes(request).await.ok();
+            let mut answer = self.report_through_delegate(&env, &request).await;
+            let is_delegated = answer.is_some();
+            if !is_delegated {
+                // On failure, retry in the next round.
+                answer = self.router.nodes(request).await.ok();
+            }
             tally.note_receiver_epoch(answer.as_ref().map(|answer| answer.node_reports));
             if let Some(answer) = answer {
                 self.store.learn_nodes(answer.nodes);
@@ -464,7 +519,11 @@ impl<P: Protocol> Service<P> {
                 return;
             }
             self.adopt_version(&nodes).await;
-            env.clock.pace(REPORT_INTERVAL).await;
+            match is_delegated {
+                // The delegate sets the pace. The next report must reach it before its next round.
+                true => env.clock.sleep(REPORT_INTERVAL / 2).await,
+                false => env.clock.pace(REPORT_INTERVAL).await,
+            }
         }
     }
 }

@@ -10,12 +10,20 @@
 //! - H3. Nodes may fail to report only if no reporting node has heard from them recently and they
 //!   are too few to be a majority of any range. They cannot have committed anything since then, and
 //!   every report covers older commits.
+//!
+//! In a large cluster, polls from every gateway would cost each node in proportion to the number of
+//! nodes. A gateway there polls only now and then. Otherwise its request climbs the [`crate::tree`],
+//! joining others on the way, and the root polls through a few nodes that each gather a branch.
+//!
+//! - H4. A gathered report covers every node of its branch, or lists it as missing.
+//! - H5. Each node on the way answers from a request that it sent later (R1 of `kv::rounds`).
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 
 use crate::clock::Timestamp;
 use crate::env::Env;
@@ -23,13 +31,19 @@ use crate::ids::NodeId;
 use crate::mutant::Mutant;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::nodes::MembershipStatus;
-use crate::rpc::{HorizonReport, RequestBody, ResponseBody, RpcRequest};
+use crate::rounds::Rounds;
+use crate::rpc::{Branch, HorizonReport, RequestBody, ResponseBody, RpcRequest};
 use crate::store::handle::StoreHandle;
-use crate::store::shared::Shared;
+use crate::store::large_cluster::tree;
+use crate::store::shared::{Shared, SharedRef};
 
 /// A node counts as recently heard for this long plus twice the maximum offset. Changes to
-/// placement rules reach every node within this time.
+/// placement rules reach the meta range's replicas within this time.
 const RECENT: Duration = Duration::from_secs(2);
+/// A node of the tree passes requests on at most this often, which bounds every node's cost.
+const SPACING: Duration = Duration::from_millis(10);
+/// The fan-out of a poll that asks every node itself.
+const DIRECT: usize = usize::MAX;
 
 /// Polls the nodes for one gateway. Concurrent callers share a poll.
 #[derive(Default)]
@@ -37,6 +51,9 @@ pub(crate) struct HorizonPoller {
     polls_started: AtomicU64,
     /// The number and result of the last completed poll. Locked while a poll runs.
     last: tokio::sync::Mutex<(u64, Option<Timestamp>)>,
+    /// When a gateway of a large cluster may poll directly again.
+    direct_from: Mutex<Duration>,
+    through_tree: Rounds<(), Timestamp>,
 }
 
 impl HorizonPoller {
@@ -44,20 +61,73 @@ impl HorizonPoller {
     pub(crate) async fn horizon(
         &self,
         env: &Env,
-        shared: &Shared,
-        meta: &RangeDescriptor,
+        shared: &SharedRef,
+        meta: RangeDescriptor,
     ) -> Option<Timestamp> {
+        if !self.may_poll_directly(env, shared) {
+            return self.find_through_tree(env, shared, meta).await;
+        }
         let outdated = self.polls_started.load(Ordering::SeqCst);
         let mut last = self.last.lock().await;
         if last.0 <= outdated {
             let number = self.polls_started.fetch_add(1, Ordering::SeqCst) + 1;
-            *last = (number, poll(env, shared, meta).await);
+            *last = (number, poll(env, shared, &meta, DIRECT).await);
         }
         last.1
     }
+
+    /// A direct poll takes one round trip, where the tree takes several. Occasional readers keep
+    /// that, at a cost to the other nodes like that of this node's keepalives.
+    fn may_poll_directly(&self, env: &Env, shared: &Shared) -> bool {
+        let Some(tree) = tree(env, shared) else { return true };
+        let mut direct_from = self.direct_from.lock().expect("lock poisoned");
+        let now = env.clock.monotonic();
+        let is_due = now >= *direct_from;
+        if is_due {
+            *direct_from = now + tree.pause();
+        }
+        is_due
+    }
+
+    /// Finds the horizon for this node's sessions and children, with one request to its parent.
+    pub(crate) fn find_through_tree(
+        &self,
+        env: &Env,
+        shared: &SharedRef,
+        meta: RangeDescriptor,
+    ) -> BoxFuture<'static, Option<Timestamp>> {
+        let (own, shared) = (env.clone(), shared.clone());
+        self.through_tree.join(env, SPACING, (), move |_| {
+            Box::pin(async move { ask_parent_or_poll(&own, &shared, &meta).await })
+        })
+    }
 }
 
-async fn poll(env: &Env, shared: &Shared, meta: &RangeDescriptor) -> Option<Timestamp> {
+async fn ask_parent_or_poll(
+    env: &Env,
+    shared: &Shared,
+    meta: &RangeDescriptor,
+) -> Option<Timestamp> {
+    let tree = tree(env, shared);
+    if let Some(parent) = tree.as_ref().and_then(|tree| tree.parent(env.node_id)) {
+        let body = Some(RequestBody::FindHorizon(()));
+        let call = env.transport.call(parent, RpcRequest { body });
+        // After the maximum offset, the callers no longer need a horizon.
+        let answer = env.clock.timeout(env.clock.max_offset(), call).await?;
+        if let Some(ResponseBody::Horizon(found)) = answer.ok().and_then(|answer| answer.body) {
+            // If the root's poll has failed, one from every node would only add load.
+            return (found.latest != 0).then_some(Timestamp::from_raw(found.latest));
+        }
+    }
+    poll(env, shared, meta, tree.map_or(DIRECT, |tree| tree.fan_out)).await
+}
+
+async fn poll(
+    env: &Env,
+    shared: &Shared,
+    meta: &RangeDescriptor,
+    fan_out: usize,
+) -> Option<Timestamp> {
     let mut reports = vec![report(env, shared)?];
     let (mut asked, mut missing) = (BTreeSet::from([env.node_id.0]), Vec::new());
     loop {
@@ -65,26 +135,63 @@ async fn poll(env: &Env, shared: &Shared, meta: &RangeDescriptor) -> Option<Time
             .iter()
             .flat_map(|report| report.recent_peers.iter().chain(&report.silent_peers));
         let named = named.copied().chain(meta.replicas.iter().map(|replica| replica.node_id));
-        let nodes: Vec<u64> = named.filter(|node| asked.insert(*node)).collect();
+        let mut nodes: Vec<u64> = named.filter(|node| asked.insert(*node)).collect();
         if nodes.is_empty() {
             return combine(&reports, &missing);
         }
-        let answers = join_all(nodes.iter().map(|node| ask(env, NodeId(*node)))).await;
-        for (node, answer) in nodes.into_iter().zip(answers) {
-            match answer {
-                Some(report) => reports.push(report),
-                None => missing.push(node),
-            }
-        }
+        // Successive polls then form the same branches, and keep few links in use.
+        nodes.sort_unstable();
+        let gathered = gather(env, &nodes, fan_out).await;
+        missing.extend_from_slice(&gathered.missing);
+        reports.push(gathered);
     }
 }
 
-async fn ask(env: &Env, node: NodeId) -> Option<HorizonReport> {
-    let call = env.transport.call(node, RpcRequest { body: Some(RequestBody::Horizon(())) });
-    match env.clock.timeout(env.clock.max_offset(), call).await?.ok()?.body? {
-        ResponseBody::Horizon(report) => Some(report),
-        _ => None,
+/// Merges the reports of `nodes`, with at most `fan_out` concurrent calls.
+async fn gather(env: &Env, nodes: &[u64], fan_out: usize) -> HorizonReport {
+    let size = if nodes.len() <= fan_out { 1 } else { nodes.len().div_ceil(fan_out).max(fan_out) };
+    let mut branches = Vec::new();
+    for branch in nodes.chunks(size) {
+        branches.push(ask_branch(env, branch));
     }
+    merge(join_all(branches).await)
+}
+
+/// Asks the first node that answers to gather the nodes after it.
+async fn ask_branch(env: &Env, branch: &[u64]) -> HorizonReport {
+    let deadline = env.clock.monotonic() + env.clock.max_offset();
+    for (at, head) in branch.iter().enumerate() {
+        let left = deadline.saturating_sub(env.clock.monotonic());
+        let body = match &branch[at + 1..] {
+            [] => RequestBody::Horizon(()),
+            rest => RequestBody::GatherHorizon(Branch { nodes: rest.to_vec() }),
+        };
+        let call = env.transport.call(NodeId(*head), RpcRequest { body: Some(body) });
+        let Some(answer) = env.clock.timeout(left, call).await else { break };
+        if let Some(ResponseBody::Horizon(mut report)) = answer.ok().and_then(|answer| answer.body)
+        {
+            report.missing.extend_from_slice(&branch[..at]);
+            return report;
+        }
+    }
+    HorizonReport { missing: branch.to_vec(), ..HorizonReport::default() }
+}
+
+/// Returns one report that leads to the same horizon as all of these (H4).
+fn merge(reports: Vec<HorizonReport>) -> HorizonReport {
+    let mut all = HorizonReport::default();
+    for report in reports {
+        all.latest = all.latest.max(report.latest);
+        all.tolerated = all.tolerated.into_iter().chain(report.tolerated).min();
+        all.recent_peers.extend(report.recent_peers);
+        all.silent_peers.extend(report.silent_peers);
+        all.missing.extend(report.missing);
+    }
+    for nodes in [&mut all.recent_peers, &mut all.silent_peers] {
+        nodes.sort_unstable();
+        nodes.dedup();
+    }
+    all
 }
 
 /// Returns the highest reported timestamp if only a silent minority is missing (H3).
@@ -111,21 +218,20 @@ fn report(env: &Env, shared: &Shared) -> Option<HorizonReport> {
     let nodes = shared.nodes();
     let members = nodes.iter().filter(|node| node.membership_status() != MembershipStatus::Removed);
     silent_peers.extend(members.map(|node| node.id()));
-    silent_peers.retain(|node| *node != env.node_id && !recent_peers.contains(node));
+    silent_peers.retain(|node| *node != env.node_id && recent_peers.binary_search(node).is_err());
     Some(HorizonReport {
         latest: latest.raw(),
-        // This walks the directory, so it is skipped while all nodes are up.
         tolerated: if silent_peers.is_empty() { None } else { largest_minority(shared) },
         recent_peers: recent_peers.iter().map(|node| node.0).collect(),
         silent_peers: silent_peers.iter().map(|node| node.0).collect(),
+        missing: Vec::new(),
     })
 }
 
 /// The largest number of nodes that is a minority of every range, if this node has the directory.
 /// The directory can lag, so this also counts the sizes to which placement may be shrinking ranges.
 fn largest_minority(shared: &Shared) -> Option<u64> {
-    let (directory, rules, nodes) = (shared.directory(), shared.zone_configs()?, shared.nodes());
-    let present = directory.from(&[]).map(|range| range.voters().count()).min()?;
+    let (present, rules, nodes) = (shared.fewest_voters()?, shared.zone_configs()?, shared.nodes());
     let staying =
         nodes.iter().filter(|node| node.membership_status() == MembershipStatus::Member).count();
     // No nodes are registered where placement is off.
@@ -138,6 +244,17 @@ impl StoreHandle {
     pub(crate) fn horizon_report(&self) -> Option<HorizonReport> {
         report(&self.env, &self.shared)
     }
+
+    /// Answers a poll for this node and for `branch`.
+    pub(crate) async fn gather_horizon(&self, branch: &[u64]) -> Option<HorizonReport> {
+        let own = self.horizon_report()?;
+        let fan_out = self.shared.topology().fan_out.max(2);
+        let mut others = gather(&self.env, branch, fan_out).await;
+        if self.env.mutation(Mutant::HorizonOmitsBranch) {
+            others.latest = 0;
+        }
+        Some(merge(vec![own, others]))
+    }
 }
 
 #[cfg(test)]
@@ -148,10 +265,12 @@ mod tests {
     fn only_a_silent_minority_may_be_missing() {
         let horizon = |tolerated, missing: &[u64]| {
             let first =
-                HorizonReport { latest: 7, recent_peers: vec![2], silent_peers: vec![], tolerated };
+                HorizonReport { latest: 7, recent_peers: vec![2], tolerated, ..Default::default() };
             let second =
                 HorizonReport { latest: 9, recent_peers: vec![1, 3], ..HorizonReport::default() };
-            combine(&[first, second], missing).map(Timestamp::raw)
+            let apart = combine(&[first.clone(), second.clone()], missing);
+            assert_eq!(combine(&[merge(vec![first, second])], missing), apart);
+            apart.map(Timestamp::raw)
         };
         assert_eq!(horizon(None, &[]), Some(9));
         assert_eq!(horizon(Some(1), &[4]), Some(9));

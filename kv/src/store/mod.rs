@@ -24,6 +24,7 @@
 //!   span ([`damage`]), and the [`repair`] loops deal with it.
 //! - Store liveness sustains leases and lets idle ranges quiesce ([`store_liveness`]).
 //! - A durable [`clock_bound`] protects against clocks that are behind after a restart.
+//! - In a [`large_cluster`], a node watches only some of its peers.
 //! - Readers ask all nodes for the commit [`horizon`] to end their uncertainty.
 //! - A replica that needs truncated entries receives a [`snapshot`].
 //! - [`merges`] combines adjacent ranges, leaving merge tombstones ([`merge_tombstone`]).
@@ -60,6 +61,7 @@ mod follow_workload;
 mod handle;
 pub(crate) mod horizon;
 mod install_note;
+pub(crate) mod large_cluster;
 mod lease_transfer;
 mod log_reset;
 mod merge_tombstone;
@@ -177,6 +179,9 @@ pub struct StoreConfig {
     pub check_interval: Duration,
     /// Interval at which leaseholders report descriptors to the directory.
     pub report_interval: Duration,
+    /// A cluster of more nodes than this is large, and forms a [`crate::tree`] in which a node has
+    /// this many children. At least 2.
+    pub fan_out: usize,
 }
 
 impl StoreConfig {
@@ -205,6 +210,7 @@ impl StoreConfig {
             merge_requests_max: 100,
             check_interval: Duration::from_secs(24 * 60 * 60),
             report_interval: Duration::from_secs(10),
+            fan_out: 16,
         }
     }
 }

@@ -118,6 +118,7 @@ impl Store {
         let holder = Holder { node: env.node_id, incarnation: env.rng.next_u64() };
         let shared = Arc::new(Shared::default());
         *shared.ident() = ident.clone();
+        shared.topology().fan_out = config.fan_out;
         let lineage = Lineage::load(&*engine.snapshot())?;
         *shared.lineage() = lineage.start(holder.incarnation, env.clock.now_us() / 1_000);
         // From here on, any I/O error stops the store.

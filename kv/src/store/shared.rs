@@ -12,6 +12,7 @@ mod notices;
 mod scrub;
 mod store_liveness;
 mod table;
+mod topology;
 mod views;
 
 use std::collections::BTreeSet;
@@ -26,6 +27,7 @@ use self::counters::{KeySample, LogCounters};
 use self::damage::Damage;
 use self::scrub::Scrub;
 use self::store_liveness::StoreLiveness;
+use self::topology::Topology;
 use self::views::Views;
 use crate::api::RangeObserver;
 use crate::engine::EngineError;
@@ -60,6 +62,7 @@ pub struct Shared {
     /// The node registry, from the local meta replica or from peers.
     nodes: Mutex<Arc<Nodes>>,
     pub(crate) nodes_changed: Notify,
+    topology: Mutex<Topology>,
     notices: Mutex<Notices>,
     unsynced: Mutex<Unsynced>,
     /// Numbers of the last started and last completed engine sync.

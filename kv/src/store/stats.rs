@@ -13,6 +13,7 @@ use crate::range::descriptor::RangeDescriptor;
 use crate::range::nodes::{DiskStatus, MembershipStatus};
 use crate::store::damage::damaged_ranges;
 use crate::store::handle::StoreHandle;
+use crate::store::large_cluster;
 use crate::store::shared::Published;
 
 /// Peers send clock readings twice a second. One that is silent for this long is unreachable.
@@ -121,7 +122,15 @@ pub fn storage(store: &StoreHandle) -> (EngineStats, Option<DiskSpace>) {
 
 /// Returns this node and the peers that it has recently heard from.
 pub fn reachable(store: &StoreHandle) -> BTreeSet<NodeId> {
-    store.clock().peers_seen_within(UNREACHABLE_AFTER).into_iter().chain([store.node()]).collect()
+    let mut up = BTreeSet::from([store.node()]);
+    up.extend(store.clock().peers_seen_within(UNREACHABLE_AFTER));
+    if let Some(tree) = large_cluster::tree(&store.env, &store.shared) {
+        // Other nodes than neighbours pause between their keepalives.
+        let distant = store.clock().peers_seen_within(UNREACHABLE_AFTER + tree.pause());
+        let supports = store.shared.supports();
+        up.extend(distant.into_iter().filter(|peer| !supports.neighbours().contains(peer)));
+    }
+    up
 }
 
 /// Returns the number of requests since the last call, and a uniform sample of their first keys.

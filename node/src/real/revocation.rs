@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kv::report::SharedPoll;
 use sql::credentials::{self, Change, TokenRecord};
 use sql::error::SqlResult;
 use txn::db::Db;
@@ -60,6 +61,14 @@ pub(super) async fn follow(
     mut first_token: Option<TokenId>,
 ) {
     let revocations = Revocations { db: node.db().clone(), list };
+    let shared = revocations.clone();
+    let poll = SharedPoll::new(node.db().reports(), "revocations", POLL, move || {
+        let shared = shared.clone();
+        Box::pin(async move {
+            shared.read().await.ok()?;
+            Some(shared.list.changes().to_be_bytes().to_vec().into())
+        })
+    });
     let (mut saved, mut is_failing) = (0, false);
     loop {
         if let Some(id) = first_token.take().filter(|id| id.expires > unix_now()) {
@@ -82,6 +91,9 @@ pub(super) async fn follow(
                 _ => {}
             }
         }
-        node.env().clock.pace(POLL).await;
+        match first_token.is_some() || is_failing {
+            true => node.env().clock.pace(POLL).await,
+            false => poll.changed_from(&changes.to_be_bytes()).await,
+        }
     }
 }

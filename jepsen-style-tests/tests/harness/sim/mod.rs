@@ -7,6 +7,7 @@ mod clock_steps;
 mod cluster_settings;
 mod commits;
 mod costs;
+mod large_cluster;
 mod moves;
 mod read_only;
 mod restore;

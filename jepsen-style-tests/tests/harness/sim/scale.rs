@@ -110,7 +110,7 @@ async fn all_workloads_scale_to_48_nodes() {
 async fn load_is_even_a_minute_after_it_starts_and_after_a_node_joins() {
     in_the_world(async {
         let late = NodeId(6);
-        let layout = Layout { nodes: 6, ranges: 30, balances: true, absent: Some(late) };
+        let layout = Layout { ranges: 30, balances: true, absent: Some(late), ..Layout::even(6) };
         let bench = Bench::start(layout, &[PointRead]).await.unwrap();
         let period = Duration::from_millis(20);
         for size in [5, 6] {

@@ -26,8 +26,6 @@ const SUSPENDED_AFTER: Duration = Duration::from_secs(5);
 /// Above this many ranges, a healthy node reviews all of them only once in `CALM_ROUNDS`.
 const MANY_RANGES: usize = 100;
 const CALM_ROUNDS: u64 = 10;
-/// Above this many peers, a ready node probes only those that share its ranges.
-const MANY_PEERS: usize = 16;
 
 /// The monitor's latest result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,8 +59,11 @@ impl HealthMonitor {
 async fn run(env: Env, store: StoreHandle, reports: watch::Sender<HealthReport>) {
     let mut state = State::default();
     while store.failure().is_none() {
-        let neighbours = store.shared().supports().neighbours().clone();
-        let peers = state.watched(peers(&store), &neighbours);
+        let mut peers = peers(&store);
+        // A node that is not ready asks all, because it may not know the members of its ranges.
+        if state.is_ready {
+            peers.retain(|peer| store.keepalive_pause(*peer).is_none());
+        }
         let answers = ask(&env, &peers, |peer| state.request(env.node_id, peer)).await;
         state.note_peers(&store, &peers, &answers);
         reports.send_replace(state.assess(&store, &answers));
@@ -97,15 +98,6 @@ struct State {
 }
 
 impl State {
-    /// Selects the peers to probe. A node that is not ready asks all, because it may not know the
-    /// current members of its ranges.
-    fn watched(&self, mut all: BTreeSet<NodeId>, near: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        if self.is_ready && all.len() > MANY_PEERS {
-            all.retain(|peer| near.contains(peer));
-        }
-        all
-    }
-
     fn request(&self, own: NodeId, peer: NodeId) -> ProgressRequest {
         let known = self.peers.get(&peer).filter(|_| self.is_ready);
         ProgressRequest {
@@ -235,19 +227,5 @@ impl State {
         self.is_ready = late.is_empty();
         (!self.is_ready)
             .then(|| format!("catching up: this node lags behind in {}", name_ranges(&late)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_ready_node_of_a_large_cluster_probes_only_its_neighbours() {
-        let nodes = |count: u64| (1..=count).map(NodeId).collect::<BTreeSet<_>>();
-        let ready = State { is_ready: true, ..State::default() };
-        assert_eq!(ready.watched(nodes(100), &nodes(4)), nodes(4));
-        assert_eq!(ready.watched(nodes(16), &nodes(4)), nodes(16));
-        assert_eq!(State::default().watched(nodes(100), &nodes(4)), nodes(100));
     }
 }

@@ -83,6 +83,7 @@ impl CallLink {
             table.next_id += 1;
             (table.next_id, table.frame_writer.clone().ok_or(RpcError::NotSent)?)
         };
+        let may_wait = !request.is_urgent();
         let calls = vec![Call { id, request: Some(request) }];
         let frame =
             frame::encode(&Frame { header: shared.header(peer), calls, ..Frame::default() });
@@ -94,8 +95,9 @@ impl CallLink {
         // Queue under the lock: a closing link first rejects frames and then drains the table.
         let frame = frame_writer.queue(frame).map_err(|_| RpcError::NotSent)?;
         table.pending.insert(id, Pending { frame, answer: sender });
+        let others = table.pending.len() - 1;
         drop(table);
-        frame_writer.write();
+        frame_writer.write_among(if may_wait { others } else { 0 });
         Ok((PendingCall { link: self.clone(), id }, answer))
     }
 }
@@ -133,6 +135,10 @@ impl LinkHandler for CallLink {
             // The caller may be gone.
             let _ = pending.answer.send(result);
         }
+    }
+
+    fn awaits_answer(&self) -> bool {
+        !self.table().pending.is_empty()
     }
 
     /// Ends every pending call.

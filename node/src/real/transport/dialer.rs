@@ -34,6 +34,11 @@ pub(super) trait LinkHandler: Send + Sync {
     /// Handles a received frame. `admitted` is the result of the clock check.
     fn on_frame(&self, frame: Frame, admitted: bool);
 
+    /// Returns true while a call is pending.
+    fn awaits_answer(&self) -> bool {
+        false
+    }
+
     /// The connection is over. Frames from this number on were certainly not sent.
     fn closed(&self, unsent: u64);
 }
@@ -83,9 +88,10 @@ impl Dialer {
         // Notify the user on every exit path.
         let _close = Close { user, frame_writer: link.writer.clone() };
         let take = |frame, admitted| user.on_frame(frame, admitted);
+        let awaits = || user.awaits_answer();
         tokio::select! {
             biased;
-            why = link.run(&self.shared, self.peer, self.purpose, false, take) => Err(why),
+            why = link.run(&self.shared, self.peer, self.purpose, false, &awaits, take) => Err(why),
             _ = self.address.changed() => Ok(()),
         }
     }

@@ -7,8 +7,8 @@
 //! - I3. The reader assembles at most one maximum-size frame, or a few KiB before the handshake.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::BoxStream;
@@ -64,18 +64,41 @@ pub(super) struct FrameReader {
     last_received: Arc<LastReceived>,
 }
 
-/// When the last verified chunk arrived (I2).
+/// What a link has received that shows the peer to be live (I2).
 #[derive(Default)]
-pub(super) struct LastReceived(Mutex<Option<Instant>>);
+pub(super) struct LastReceived(Mutex<Signs>);
+
+/// The signs of life since the last [`LastReceived::take`].
+#[derive(Clone, Copy, Default)]
+pub(super) struct Signs {
+    /// When the last verified chunk arrived.
+    pub(super) at: Option<Instant>,
+    /// The pause that the last complete frame announced.
+    pub(super) pause: Option<Duration>,
+    /// Some frame, or a part of one, announced no pause.
+    pub(super) was_asked: bool,
+}
 
 impl LastReceived {
-    fn record(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    fn signs(&self) -> MutexGuard<'_, Signs> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns `None` if no chunk has arrived since the last call.
-    pub(super) fn take(&self) -> Option<Instant> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    fn record_chunk(&self, is_last: bool) {
+        let mut signs = self.signs();
+        signs.at = Some(Instant::now());
+        // The sender of a large frame cannot ask with a keepalive until the frame is through.
+        signs.was_asked |= !is_last;
+    }
+
+    pub(super) fn record_frame(&self, pause: Duration) {
+        let mut signs = self.signs();
+        signs.pause = Some(pause);
+        signs.was_asked |= pause.is_zero();
+    }
+
+    pub(super) fn take(&self) -> Signs {
+        std::mem::take(&mut *self.signs())
     }
 }
 
@@ -111,7 +134,7 @@ impl FrameReader {
             if length > bytes_max {
                 return Err(invalid(format!("{length} bytes exceed the limit of {bytes_max}")));
             }
-            self.last_received.record();
+            self.last_received.record_chunk(remaining == 0);
             if length == data.len() {
                 return M::decode(data).map_err(invalid);
             }

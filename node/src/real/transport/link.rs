@@ -6,6 +6,8 @@
 //! - No failover waits for a Raft or bulk link to close. These omit every second keepalive, and
 //!   tolerate one more interval of silence.
 //! - A control link sends none while lease support keeps it in steady use.
+//!
+//! Links to a peer that the node does not watch follow a [`Pulse`] instead.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,13 +15,14 @@ use std::time::{Duration, Instant};
 
 use kv::env::TaskScope;
 use kv::ids::NodeId;
+use kv::tree::MAX_PAUSE;
 
 use super::Shared;
 use super::frame::{FrameReader, LastReceived, LinkError, MAX_FRAME_BYTES, MAX_HELLO_BYTES};
 use super::proto::{Frame, Purpose};
 use super::wire::removed;
 use super::writer::FrameWriter;
-use crate::liveness::{KEEPALIVE, MAX_SILENCE};
+use crate::liveness::{Activity, KEEPALIVE, MAX_SILENCE, Pulse};
 use crate::real::pki::Serial;
 use crate::real::rpc::Connection;
 use crate::scope::ScopeHandle;
@@ -49,13 +52,15 @@ impl Link {
     }
 
     /// Passes each frame and its clock check result to `take` until the link closes. With
-    /// `answers`, reading pauses while the write queue is full.
+    /// `answers`, reading pauses while the write queue is full. `awaits_answer` returns whether a
+    /// call from this end is pending.
     pub(super) async fn run(
         &mut self,
         shared: &Shared,
         peer: NodeId,
         purpose: Purpose,
         answers: bool,
+        awaits_answer: &(dyn Fn() -> bool + Sync),
         mut take: impl FnMut(Frame, bool),
     ) -> LinkError {
         let Link { reader, writer, serial, .. } = self;
@@ -64,6 +69,7 @@ impl Link {
             loop {
                 let frame: Frame = reader.next(MAX_FRAME_BYTES).await?;
                 let admitted = shared.check_header(peer, frame.header)?;
+                received.record_frame(Duration::from_millis(frame.pause_ms.into()).min(MAX_PAUSE));
                 take(frame, admitted);
                 if answers {
                     writer.has_room().await;
@@ -75,11 +81,15 @@ impl Link {
             end.unwrap_err()
         };
         let read = pin!(read);
-        let look = pin!(keep_alive(shared, peer, purpose, writer, &received, serial.as_ref()));
+        let serial = serial.as_ref();
+        let look =
+            pin!(keep_alive(shared, peer, purpose, writer, &received, serial, awaits_answer));
+        let flush = pin!(writer.write_batches());
         tokio::select! {
             biased;
             // First, so that a busy reader cannot use up the task's budget and delay keepalives.
             why = look => why,
+            why = flush => why,
             why = read => why,
         }
     }
@@ -100,12 +110,14 @@ async fn keep_alive(
     writer: &FrameWriter,
     received: &LastReceived,
     serial: Option<&Serial>,
+    awaits_answer: &(dyn Fn() -> bool + Sync),
 ) -> LinkError {
     let (clock, mut silence) = (shared.clock(), Duration::ZERO);
     let is_relaxed = matches!(purpose, Purpose::Raft | Purpose::Bulk);
     let silence_max = if is_relaxed { MAX_SILENCE + KEEPALIVE } else { MAX_SILENCE };
     let (mut queued, mut was_used, mut omits) = (writer.queued(), false, true);
-    while silence < silence_max {
+    let (mut pulse, mut peers_pause) = (Pulse::default(), Duration::ZERO);
+    while silence < silence_max + peers_pause {
         if shared.is_revoked(peer) {
             clock.sleep(REMOVAL_GRACE).await;
             return LinkError::Refused(removed(peer));
@@ -113,20 +125,44 @@ async fn keep_alive(
         if let Err(why) = shared.check_not_revoked(serial) {
             return why;
         }
-        let (start, left) = (Instant::now(), silence_max - silence);
+        let (start, left) = (Instant::now(), silence_max + peers_pause - silence);
         let wait = if left < KEEPALIVE { clock.sleep(left) } else { clock.pace(KEEPALIVE) };
         wait.await;
-        let (before, since) = received.take().map_or((silence, start), |at| (Duration::ZERO, at));
+        let signs = received.take();
+        let (before, since) = signs.at.map_or((silence, start), |at| (Duration::ZERO, at));
         // The cap keeps a paused process from declaring all peers silent.
         silence = before + since.elapsed().min(KEEPALIVE);
-        let is_used = writer.queued() != queued;
-        omits =
-            if is_relaxed { !omits } else { purpose == Purpose::Control && is_used && was_used };
-        if !omits {
-            // A full queue needs no keepalive.
-            let _ = writer.send(shared.keepalive_frame(peer));
+        let earlier = std::mem::replace(&mut queued, writer.queued());
+        let is_used = queued != earlier;
+        let own_pause = shared.slot.with_store(|store| store.keepalive_pause(peer)).flatten();
+        let awaits_answer = awaits_answer();
+        peers_pause = signs.pause.unwrap_or(peers_pause);
+        if !peers_pause.is_zero() && (own_pause.is_none() || is_used || awaits_answer) {
+            peers_pause = Duration::ZERO;
+            // The peer was entitled to its silence, and is only now asked to end it (K2).
+            if signs.at.is_none() {
+                silence = Duration::ZERO;
+            }
         }
-        (queued, was_used) = (writer.queued(), is_used);
+        let announced = if let Some(pause) = own_pause {
+            let activity =
+                Activity { has_sent: is_used, was_asked: signs.was_asked, awaits_answer };
+            // The first keepalive after a pause must not be omitted.
+            omits = true;
+            pulse.beat(clock.monotonic(), pause, activity)
+        } else {
+            pulse = Pulse::default();
+            omits = match is_relaxed {
+                true => !omits,
+                false => purpose == Purpose::Control && is_used && was_used,
+            };
+            (!omits).then_some(Duration::ZERO)
+        };
+        // A full queue needs no keepalive.
+        if announced.is_some_and(|pause| writer.send(shared.keepalive_frame(peer, pause)).is_ok()) {
+            queued += 1;
+        }
+        was_used = is_used;
     }
     LinkError::Down("the peer is silent".into())
 }

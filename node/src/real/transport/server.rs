@@ -217,7 +217,7 @@ impl Acceptor {
                 inbound.raft(peer, frame.messages);
             }
         };
-        link.run(&self.shared, peer, Purpose::Raft, false, deliver).await
+        link.run(&self.shared, peer, Purpose::Raft, false, &|| false, deliver).await
     }
 
     /// Serves a peer's requests until the link closes.
@@ -229,20 +229,22 @@ impl Acceptor {
         mut link: Link,
     ) -> LinkError {
         let writer = link.writer.clone();
+        // Each request that is being served holds a reference.
+        let serving = (purpose == Purpose::Calls).then(Arc::<()>::default);
         let take = |frame: Frame, admitted| {
             for call in frame.calls {
-                self.take(executor, peer, call, admitted, &writer);
+                self.take(executor, peer, call, admitted, &writer, serving.clone());
             }
         };
         tokio::select! {
             biased;
-            why = link.run(&self.shared, peer, purpose, true, take) => why,
+            why = link.run(&self.shared, peer, purpose, true, &|| false, take) => why,
             // A disk stall may block the handlers. Closing the link fails all pending calls.
             () = self.shared.stalled() => LinkError::Down("disk stalled".into()),
         }
     }
 
-    /// Begins to serve a request.
+    /// Begins to serve a request. With `serving`, its reply may wait for others.
     fn take(
         &self,
         executor: &Executor,
@@ -250,6 +252,7 @@ impl Acceptor {
         call: Call,
         admitted: bool,
         frame_writer: &Arc<FrameWriter>,
+        serving: Option<Arc<()>>,
     ) {
         let Call { id, request } = call;
         let inbound = self.shared.slot.get().filter(|_| admitted);
@@ -269,7 +272,10 @@ impl Acceptor {
             let (header, replies) = (shared.header(peer), vec![reply]);
             let frame = encode(&Frame { header, replies, ..Frame::default() });
             // If the link has closed, the caller detects that itself.
-            frame_writer.send_when_ready(frame).await;
+            if frame_writer.queue_when_ready(frame).await {
+                let others = serving.map_or(0, |count| Arc::strong_count(&count).saturating_sub(2));
+                frame_writer.write_among(others);
+            }
         };
         executor.scope.spawn("rpc.serve", Box::pin(serve));
     }

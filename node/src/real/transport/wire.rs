@@ -1,6 +1,7 @@
 //! Builds and validates handshakes and headers, and packs messages into frames.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv::clock::{ClockReading, Timestamp};
@@ -69,9 +70,10 @@ impl Shared {
         frame::encode(&Frame { header: self.header(peer), messages, ..Frame::default() })
     }
 
-    /// Builds an empty keepalive frame.
-    pub(super) fn keepalive_frame(&self, peer: NodeId) -> Bytes {
-        self.raft_frame(peer, Vec::new())
+    /// Builds an empty keepalive frame that announces `pause`.
+    pub(super) fn keepalive_frame(&self, peer: NodeId, pause: Duration) -> Bytes {
+        let pause_ms = u32::try_from(pause.as_millis()).unwrap_or(u32::MAX);
+        frame::encode(&Frame { header: self.header(peer), pause_ms, ..Frame::default() })
     }
 
     /// Checks that a connection's certificate may act as `node`. Passes if this node is insecure.

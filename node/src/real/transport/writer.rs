@@ -1,6 +1,8 @@
 //! The sending side of a link: a queue of frames that tonic consumes as a stream.
 //!
-//! tonic packs all waiting frames into one HTTP/2 frame, so that they share a system call.
+//! tonic packs all waiting frames into one HTTP/2 frame, so that they share a system call. A
+//! frame is normally written at once. In a burst of concurrent calls or replies, it waits until the
+//! link's thread has run its other ready tasks, and leaves with the frames that they have queued.
 //!
 //! - I1. Frames are sent in queue order.
 //! - I2. A write never waits for another sender or the peer. The connection's task does large
@@ -12,17 +14,23 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use tokio::sync::Notify;
 
-use super::frame::Checksum;
+use super::frame::{Checksum, LinkError};
 use super::proto::Chunk;
 use crate::real::rpc::Driver;
 
 /// A sender writes on its own thread only if at most this many bytes are queued.
 const MAX_INLINE_BYTES: usize = 64 << 10;
+/// Frames that follow each other within this time form a burst.
+const BURST_GAP: Duration = Duration::from_micros(200);
+/// A burst is batched only if at least this many other calls are in flight on the link. With fewer,
+/// waking the link's task costs more than the system calls that it saves.
+const MIN_CONCURRENT: usize = 3;
 
 /// A link's shared write queue.
 pub(super) struct FrameWriter {
@@ -30,6 +38,8 @@ pub(super) struct FrameWriter {
     bytes_max: usize,
     /// Signalled when a full queue makes progress.
     room: Notify,
+    /// Signalled when a frame waits for [`FrameWriter::write_batches`].
+    batch_begun: Notify,
     driver: Driver,
 }
 
@@ -48,6 +58,8 @@ struct State {
     begun: u64,
     /// Set while the stream waits for a frame.
     stream: Option<Waker>,
+    /// When a frame last had enough concurrent calls for a batch.
+    last_concurrent: Option<Instant>,
 }
 
 /// Why a frame was not queued.
@@ -62,8 +74,8 @@ pub(super) enum NotQueued {
 impl FrameWriter {
     /// Creates a queue of up to `bytes_max` bytes, and the stream that drains it.
     pub(super) fn new(driver: Driver, bytes_max: usize) -> (Arc<Self>, BoxStream<'static, Chunk>) {
-        let (state, room) = (Mutex::default(), Notify::new());
-        let writer = Arc::new(FrameWriter { state, bytes_max, room, driver });
+        let (state, room, batch_begun) = (Mutex::default(), Notify::new(), Notify::new());
+        let writer = Arc::new(FrameWriter { state, bytes_max, room, batch_begun, driver });
         let (queue, mut frame, mut checksum) = (writer.clone(), Bytes::new(), Checksum::default());
         let chunks = futures::stream::poll_fn(move |cx| {
             if frame.is_empty() {
@@ -104,6 +116,29 @@ impl FrameWriter {
         if is_small { self.driver.wake_inline(stream) } else { stream.wake() }
     }
 
+    /// Writes queued frames, at once or with the next batch. `others` is the number of other calls
+    /// in flight on the link.
+    pub(super) fn write_among(&self, others: usize) {
+        match others >= MIN_CONCURRENT && self.continues_burst(Instant::now()) {
+            true => self.batch_begun.notify_one(),
+            false => self.write(),
+        }
+    }
+
+    fn continues_burst(&self, now: Instant) -> bool {
+        let last = self.state().last_concurrent.replace(now);
+        last.is_some_and(|last| now.saturating_duration_since(last) < BURST_GAP)
+    }
+
+    /// Writes the batches of [`FrameWriter::write_among`]. Never returns.
+    pub(super) async fn write_batches(&self) -> LinkError {
+        loop {
+            self.batch_begun.notified().await;
+            tokio::task::yield_now().await;
+            self.write();
+        }
+    }
+
     /// Queues a frame and writes.
     pub(super) fn send(&self, frame: Bytes) -> Result<(), NotQueued> {
         self.queue(frame)?;
@@ -111,14 +146,14 @@ impl FrameWriter {
         Ok(())
     }
 
-    /// Like [`FrameWriter::send`], but waits for space. A closed connection discards the frame.
-    pub(super) async fn send_when_ready(&self, frame: Bytes) {
+    /// Like [`FrameWriter::queue`], but waits for space. Returns false if the connection is over.
+    pub(super) async fn queue_when_ready(&self, frame: Bytes) -> bool {
         loop {
             let room = self.room.notified();
-            if self.send(frame.clone()) != Err(NotQueued::Full) {
-                return;
+            match self.queue(frame.clone()) {
+                Err(NotQueued::Full) => room.await,
+                queued => return queued.is_ok(),
             }
-            room.await;
         }
     }
 
@@ -181,13 +216,43 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_burst_of_concurrent_calls_leaves_in_one_write() {
+        use futures::{FutureExt, StreamExt};
+        let (writer, mut chunks) = FrameWriter::new(Default::default(), 1_000);
+        let mut drain = || std::iter::from_fn(|| chunks.next().now_or_never()).count();
+        let is_written = || writer.state().stream.is_none();
+        let call = |others| {
+            // The burst must not depend on the speed of this test.
+            writer.state().last_concurrent = Some(Instant::now() + Duration::from_secs(3_600));
+            writer.queue(Bytes::from_static(b"call")).unwrap();
+            writer.write_among(others);
+        };
+        assert_eq!(drain(), 0);
+        call(MIN_CONCURRENT - 1);
+        assert_eq!((is_written(), drain()), (true, 1));
+        (0..10).for_each(|_| call(MIN_CONCURRENT));
+        assert!(!is_written());
+        let mut batches = std::pin::pin!(writer.write_batches());
+        // The first poll yields to the other tasks.
+        assert!(futures::poll!(&mut batches).is_pending() && !is_written());
+        assert!(futures::poll!(&mut batches).is_pending());
+        assert_eq!((is_written(), drain()), (true, 10));
+        let now = Instant::now();
+        writer.state().last_concurrent = Some(now);
+        assert!(!writer.continues_burst(now + BURST_GAP));
+    }
+
+    #[tokio::test]
     async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
         let (frame_writer, chunks) = FrameWriter::new(Default::default(), 200);
         let hello = |n: u64| frame::encode(&proto::Hello { to: n + 1, ..Default::default() });
         let sent = (0..).take_while(|n| frame_writer.send(hello(*n)).is_ok()).count() as u64;
         assert!((50..150).contains(&sent), "{sent}");
         // A waiting sender eventually gets space.
-        let last = frame_writer.send_when_ready(hello(sent));
+        let last = async {
+            assert!(frame_writer.queue_when_ready(hello(sent)).await);
+            frame_writer.write();
+        };
         let read = async {
             let mut frame_reader = frame::FrameReader::new(futures::StreamExt::map(chunks, Ok));
             for n in 0..=sent {
