@@ -393,6 +393,8 @@ pub trait Ranges: Send + Sync {
     fn is_split_overdue(&self, _range: RangeId) -> bool {
         false
     }
+    /// Adds the bytes that a scan has read to the range's load, for placement.
+    fn note_read(&self, _range: RangeId, _bytes: u64) {}
     /// Returns true while bulk writers should wait for this node's compactions.
     fn is_congested(&self) -> bool {
         false
@@ -525,10 +527,12 @@ pub trait RangeService<P: Protocol>: Send + Sync {
     ) -> BoxFuture<'static, Result<P::Response, RangeError>>;
 }
 
-/// Where a split may cut.
+/// What the layers above know about keys.
 pub trait SplitKeyPolicy: Send + Sync {
     /// The greatest legal boundary at or before `key`, so that no row is divided. Pure.
     fn boundary(&self, key: &[u8]) -> Bytes;
+    /// Identifies the table that `key` belongs to, whose ranges placement spreads. Pure.
+    fn table(&self, key: &[u8]) -> Option<u64>;
 }
 
 /// Data that a request needed, and that the leaseholder has lost.

@@ -659,6 +659,15 @@ pub struct ServedRange {
     /// The lease sequence.
     #[prost(uint64, tag = "5")]
     pub sequence: u64,
+    /// Log entries a second. This and the following fields require `Gate::LoadPlacement`.
+    #[prost(uint64, tag = "440")]
+    pub entries: u64,
+    /// Bytes read by scans a second.
+    #[prost(uint64, tag = "441")]
+    pub read: u64,
+    /// Bytes written a second.
+    #[prost(uint64, tag = "442")]
+    pub written: u64,
 }
 
 /// A membership status change.

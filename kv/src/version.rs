@@ -58,6 +58,7 @@ gates! {
     PredicateBuckets = 2, "bucketed partial indexes";
     ObjectGrants = 3, "privileges on types and languages, and the roles for all data";
     SystemSplits = 3, "load-based splits of the system range, and sequences apart from the catalog";
+    LoadPlacement = 3, "placement by CPU load and by table";
     ScopedLocks = 3, "separate locks for roles and databases";
     DamageRepair = 3, "store checks and the repair of damaged replicas";
     BackupSettings = 3, "cluster settings and schedules in backups";

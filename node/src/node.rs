@@ -40,6 +40,11 @@ impl SplitKeyPolicy for EveryKey {
     fn boundary(&self, key: &[u8]) -> Bytes {
         Bytes::copy_from_slice(key)
     }
+
+    fn table(&self, key: &[u8]) -> Option<u64> {
+        let table = sql::row::table_of_key(key)?;
+        Some((u64::from(table.database.0) << 32) | u64::from(table.id.0))
+    }
 }
 
 /// Settings of a node.

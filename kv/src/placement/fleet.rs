@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Host;
+use super::balance::Balance;
 use super::locality::{Locality, TIERS_MAX};
 use super::zone_config::ResolvedZoneConfig;
 use crate::ids::NodeId;
@@ -98,6 +99,8 @@ pub(super) struct Fleet {
     groups: Vec<Group>,
     /// Weight above which a node is overloaded.
     full: u64,
+    /// The load and the tables of all replicas.
+    pub(super) balance: Balance,
 }
 
 impl Fleet {
@@ -121,7 +124,8 @@ impl Fleet {
             let is_taker = is_up && stays && host.has_room;
             candidates.push(Candidate { node, is_up, stays, group, is_taker, weight: 0, takes: 0 });
         }
-        Fleet { candidates, by_node: CandidateIndex::of(hosts), groups, full: u64::MAX }
+        let (by_node, balance) = (CandidateIndex::of(hosts), Balance::new(hosts.len()));
+        Fleet { candidates, by_node, groups, full: u64::MAX, balance }
     }
 
     /// Returns a node's index, if known.
@@ -169,6 +173,8 @@ impl Fleet {
         {
             self.groups[candidate.group].takers.insert((candidate.weight, at));
         }
+        let takes: Vec<bool> = self.candidates.iter().map(|node| node.is_taker).collect();
+        self.balance.settle(&takes);
         let takers = self.groups.iter().flat_map(|group| &group.takers);
         let count = takers.clone().count() as u64;
         let average = takers.map(|(weight, _)| weight).sum::<u64>() / count.max(1);
@@ -283,18 +289,18 @@ impl Fleet {
         takers.find(|(_, candidate)| !members.contains(candidate) && has_room(*candidate)).copied()
     }
 
-    /// Returns the groups that can accept a replica now, ordered by their lightest nodes.
-    pub(super) fn openings(&self) -> Vec<(u64, usize)> {
-        let opening = |(number, group)| Some((self.lightest(group, &[], true)?.0, number));
-        let mut openings: Vec<_> = self.groups.iter().enumerate().filter_map(opening).collect();
-        openings.sort_unstable();
+    /// Returns each group's nodes that can accept a replica now, with their `total`s. Nodes are
+    /// ordered by total and then by weight, and groups by their first nodes.
+    pub(super) fn openings(&self, total: &dyn Fn(usize) -> u64) -> Vec<Vec<(u64, usize)>> {
+        let open = |group: &Group| {
+            let nodes = group.takers.iter().map(|(_, node)| *node);
+            let nodes = nodes.filter(|node| self.candidates[*node].takes < TAKES_MAX);
+            let mut nodes: Vec<(u64, usize)> = nodes.map(|node| (total(node), node)).collect();
+            nodes.sort_by_key(|(total, _)| *total);
+            (!nodes.is_empty()).then_some(nodes)
+        };
+        let mut openings: Vec<_> = self.groups.iter().filter_map(open).collect();
+        openings.sort_by_key(|nodes| nodes[0].0);
         openings
-    }
-
-    /// Returns the group's lightest available non-member, if constraints allow the group.
-    pub(super) fn open_seat(&self, fit: &Fit, group: usize, members: &[usize]) -> Option<usize> {
-        let candidate =
-            fit.allowed[group].then(|| self.lightest(&self.groups[group], members, true));
-        candidate.flatten().map(|(_, candidate)| candidate)
     }
 }

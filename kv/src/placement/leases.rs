@@ -5,47 +5,50 @@
 //! 1. *Lease preferences* (`ResolvedZoneConfig::lease_preferences`): only replicas that match the
 //!    first satisfiable preference are eligible. Planned here, and respected by other transfers.
 //! 2. *Follow-the-workload*: a lease moves to a dominant gateway after four seconds
-//!    (`store::follow_workload`). It is not rebalanced while over half of its requests are local.
-//! 3. *Balance*: the remaining shared or idle ranges' leases move to less loaded nodes. Planned
-//!    here. Adjacent large idle ranges, which usually belong to one table, are spread first, so
-//!    that a scan runs on several nodes.
+//!    (`store::follow_workload`).
+//! 3. *Balance*: the other leases even out the CPU load, then each table's leases, then the number
+//!    of leases ([`super::balance`]). Planned here.
 //!
-//! Invariants:
+//! A lease can only go to one of its range's voters. If none of them is light enough, the planner
+//! exchanges two leases, or passes leases along a chain of nodes that ends at a light one.
 //!
-//! - L1. A lease moves only if the target's new load is below the source's old load by more than a
-//!   fifth of the average. This prevents oscillation and leaves small clusters alone. Busy ranges
-//!   are balanced by request rate and idle ones by count, since moving an idle lease sheds no work.
-//! - L2. A moved lease has a cooldown (`service::placement`) while its load is measured again.
-//!   Preferences do not depend on load, so they do not wait for it.
-//! - L3. Balancing never makes a run of large ranges less evenly spread, so the two cannot undo each
-//!   other.
+//! - L1. A transfer, exchange or chain as a whole satisfies B1 and B2 of [`super::balance`].
+//! - L2. A lease that moved for load has a cooldown ([`super::planner`]). Preferences do not depend
+//!   on load, so they do not wait for it.
+//! - L3. Balancing leaves a lease with its local clients ([`super::RangeStats::is_at_home`]), because
+//!   follow-the-workload would bring it back.
+//! - L4. Until an upgrade is finalized, an earlier binary may plan next. Leases then have that
+//!   binary's weights, so that neither planner undoes the other's transfers.
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BinaryHeap, VecDeque};
 
+use super::balance::{Balance, Goal, Holdings, Scale, Share, Shift, UNIT};
 use super::fleet::CandidateIndex;
-use super::{Host, RangeView};
+use super::load::REQUEST_COST;
+use super::{Host, RangeView, Restraints};
 use crate::ids::{NodeId, RangeId};
-use crate::range::descriptor::Replica;
 
-/// With fewer requests a second a range is idle.
-const BUSY: u64 = 10;
-/// The tolerated imbalance is the average load divided by this.
-const SLACK: u64 = 5;
-/// Minimum tolerated imbalance, in requests per second and in idle ranges.
-const SLACK_MIN: [u64; 2] = [500, 50];
-/// Size from which an idle range's lease is spread. Smaller ranges gain little from a parallel scan.
-const LARGE_BYTES: u64 = 16 << 20;
+/// From this many requests a second, earlier binaries weigh a lease by its requests, and below it
+/// by count (L4).
+const EARLIER_BUSY: u64 = 10;
+/// Leases of each node that are tried for an exchange.
+const EXCHANGE_TRIES: usize = 32;
+/// Maximum chains per round, since each search can visit every lease.
+const CHAINS_MAX: usize = 32;
 
 /// Why a lease moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseMoveReason {
     /// A lease preference favours another node.
     Preferred,
-    /// Rebalancing to a less loaded node.
-    Levels,
-    /// The leaseholder serves too many of the adjacent large ranges.
-    Spreads,
+    /// The CPU load is uneven.
+    Load,
+    /// A table's leases are unevenly spread.
+    Table,
+    /// The number of leases is uneven.
+    Count,
 }
 
 /// A planned lease transfer.
@@ -53,210 +56,359 @@ pub enum LeaseMoveReason {
 pub struct LeaseMove {
     /// The range.
     pub range: RangeId,
+    /// The leaseholder.
+    pub from: NodeId,
     /// The target node.
     pub to: NodeId,
     /// The reason for the transfer.
     pub why: LeaseMoveReason,
 }
 
-/// A range with a known leaseholder and other replicas.
-struct LeasedRange<'r> {
+/// A lease that can move.
+struct Lease<'r> {
     view: RangeView<'r>,
     holder: usize,
-    /// The load dimension: 0 for requests, 1 for idle ranges.
-    by: usize,
-    weight: u64,
-    /// Its position in `LeaseLoad::runs`, if it is large and idle.
-    run: Option<usize>,
+    share: Share,
+    /// Its weight on the scale of lease counts.
+    count: u64,
+    /// It may still move for balance in this round.
+    is_free: bool,
 }
 
-/// The lease counts by node of adjacent ranges that are large and idle.
-type Run = BTreeMap<usize, u64>;
+impl Lease<'_> {
+    fn weight(&self, goal: Goal) -> u64 {
+        match goal {
+            Goal::Load => self.share.load,
+            Goal::Table(table) => UNIT * u64::from(self.share.table == Some(table)),
+            Goal::Size => self.count,
+        }
+    }
 
-/// Lease load per node, including planned transfers.
-struct LeaseLoad<'h> {
-    hosts: &'h [Host],
+    fn may_move(&self, goal: Goal) -> bool {
+        self.is_free && (goal == Goal::Load || !self.view.stays_with_neighbours)
+    }
+}
+
+/// The transfer of the lease at a position in `Round::leases` to a node.
+#[derive(Clone, Copy)]
+struct Transfer {
+    at: usize,
+    to: usize,
+}
+
+/// One round of planning. The scales include the transfers planned so far.
+struct Round<'r> {
+    hosts: &'r [Host],
     by_node: CandidateIndex,
-    /// Requests a second, and idle ranges.
-    loads: Vec<[u64; 2]>,
-    /// Tolerated imbalance in each dimension.
-    slack: [u64; 2],
-    runs: Vec<Run>,
+    leases: Vec<Lease<'r>>,
+    balance: Balance,
+    counts: Scale,
+    /// The leases with load, which an exchange can return.
+    loaded: OnceCell<Holdings>,
+    moves: Vec<LeaseMove>,
+    most: usize,
+    chains: usize,
 }
 
-/// Plans up to `most` lease transfers, skipping the `resting` ranges. The `cooling` ones move only
-/// to satisfy a lease preference.
-pub fn plan_leases<'r>(
+/// Plans up to `most` lease transfers for ranges in key order.
+pub fn plan_leases(
     hosts: &[Host],
-    ranges: impl Iterator<Item = RangeView<'r>>,
-    resting: &BTreeSet<RangeId>,
-    cooling: &BTreeSet<RangeId>,
+    ranges: &[RangeView<'_>],
+    restraints: &Restraints,
     most: usize,
 ) -> Vec<LeaseMove> {
-    let by_node = CandidateIndex::of(hosts);
-    let mut serving = LeaseLoad {
+    let mut round = Round {
         hosts,
-        by_node,
-        loads: vec![[0; 2]; hosts.len()],
-        slack: [0; 2],
-        runs: Vec::new(),
+        by_node: CandidateIndex::of(hosts),
+        leases: Vec::with_capacity(ranges.len()),
+        balance: Balance::new(hosts.len()),
+        counts: Scale::dense(hosts.len()),
+        loaded: OnceCell::new(),
+        moves: Vec::new(),
+        most,
+        chains: 0,
     };
-    let mut held: Vec<LeasedRange<'r>> = ranges.filter_map(|view| serving.count(view)).collect();
-    serving.settle();
-    serving.find_runs(&mut held);
-    let mut moves = Vec::new();
-    let free = || held.iter().filter(|held| !resting.contains(&held.view.range.id()));
-    for held in free() {
-        if moves.len() == most {
-            return moves;
-        }
-        if let Some(to) = serving.preferred(held) {
-            moves.push(serving.give(held, to, LeaseMoveReason::Preferred));
-        }
-    }
-    let mut moved: BTreeSet<RangeId> = moves.iter().map(|lease| lease.range).collect();
-    moved.extend(cooling);
-    for held in free() {
-        if moves.len() < most
-            && let Some(to) = serving.spread(held)
-            && moved.insert(held.view.range.id())
+    ranges.iter().for_each(|view| round.enter(*view, restraints));
+    let takers: Vec<bool> = hosts.iter().map(Host::serves).collect();
+    round.balance.settle(&takers);
+    round.counts.settle(&takers, takers.iter().filter(|takes| **takes).count());
+    for at in 0..round.leases.len() {
+        if round.room() > 0
+            && let Some(to) = round.preferred(&round.leases[at])
         {
-            moves.push(serving.give(held, to, LeaseMoveReason::Spreads));
+            round.give(&[Transfer { at, to }], LeaseMoveReason::Preferred);
         }
     }
-    let gain = |(at, held): (usize, &LeasedRange<'r>)| {
-        // Follow-the-workload would move such a lease straight back to its clients' node.
-        if held.is_at_home() || moved.contains(&held.view.range.id()) {
-            return None;
-        }
-        let (gain, _) = serving.lighter(held)?;
-        Some((held.by, Reverse(gain), Reverse(held.weight), at))
-    };
-    let mut gains: Vec<_> = free().enumerate().filter_map(gain).collect();
-    gains.sort_unstable();
-    let free: Vec<&LeasedRange<'r>> = free().collect();
-    for (.., at) in gains {
-        if moves.len() == most {
-            break;
-        }
-        // Choose the target again, because the transfers planned so far have changed the loads.
-        if let Some((_, to)) = serving.lighter(free[at]) {
-            moves.push(serving.give(free[at], to, LeaseMoveReason::Levels));
+    for goal in round.balance.goals() {
+        if round.room() > 0 {
+            round.level(goal);
         }
     }
-    moves
+    round.moves
 }
 
-impl LeasedRange<'_> {
-    /// Returns true if most requests come from the leaseholder's own clients.
-    fn is_at_home(&self) -> bool {
-        let stats = &self.view.stats;
-        stats.foreign * 2 < stats.requests
-    }
-}
-
-impl LeaseLoad<'_> {
-    /// Adds a range to its leaseholder's load, and returns it if the lease can move.
-    fn count<'r>(&mut self, view: RangeView<'r>) -> Option<LeasedRange<'r>> {
-        let holder = self.by_node.find(view.stats.holder?)?;
-        let (by, weight) = match view.stats.requests {
-            0..BUSY => (1, 1),
-            requests => (0, requests),
+impl<'r> Round<'r> {
+    /// Adds a range to its leaseholder's totals, and lists it if the lease can move.
+    fn enter(&mut self, view: RangeView<'r>, restraints: &Restraints) {
+        let Some(node) = view.stats.holder else { return };
+        let Some(holder) = self.by_node.find(node) else { return };
+        let (range, rates) = (view.range, view.stats.rates);
+        let (load, count, table) = match (restraints.is_upgrading, rates.requests) {
+            (false, _) => (rates.lease_load(), UNIT, view.table),
+            (true, 0..EARLIER_BUSY) => (0, UNIT, None),
+            (true, requests) => (requests.min(u32::MAX.into()) * REQUEST_COST, 0, None),
         };
-        self.loads[holder][by] += weight;
-        let is_member = |member: &Replica| member.node() == self.hosts[holder].node;
-        (view.range.replicas.len() > 1 && view.range.replicas.iter().any(is_member))
-            .then_some(LeasedRange { view, holder, by, weight, run: None })
-    }
-
-    /// Computes the tolerated imbalance after all ranges are counted.
-    fn settle(&mut self) {
-        let able = || self.hosts.iter().zip(&self.loads).filter(|(host, _)| host.serves());
-        let count = able().count().max(1) as u64;
-        let slack = |by: usize| {
-            let all: u64 = able().map(|(_, load)| load[by]).sum();
-            (all / count / SLACK).max(SLACK_MIN[by])
-        };
-        self.slack = [slack(0), slack(1)];
-    }
-
-    /// Groups the large idle ranges into runs.
-    fn find_runs(&mut self, held: &mut [LeasedRange<'_>]) {
-        let mut large: Vec<_> = held.iter_mut().collect();
-        large
-            .retain(|held| held.view.stats.requests < BUSY && held.view.stats.bytes >= LARGE_BYTES);
-        large.sort_by(|a, b| a.view.range.start.cmp(&b.view.range.start));
-        for ranges in large.chunk_by_mut(|a, b| a.view.range.end == b.view.range.start) {
-            let mut run = Run::new();
-            for held in ranges {
-                held.run = Some(self.runs.len());
-                *run.entry(held.holder).or_default() += 1;
-            }
-            self.runs.push(run);
+        let is_listed = range.replicas.len() > 1
+            && range.replicas.iter().any(|member| member.node() == node)
+            && !restraints.resting.contains(&range.id());
+        let position = is_listed.then_some(self.leases.len());
+        let share = self.balance.enter((load, rates.requests), table, position);
+        self.balance.add(holder, share);
+        self.counts.add(holder, count);
+        if is_listed {
+            let is_free = self.hosts[holder].serves()
+                && !view.stats.is_at_home()
+                && !view.stats.is_provisional
+                && !restraints.cooling.contains(&range.id());
+            self.leases.push(Lease { view, holder, share, count, is_free });
         }
     }
 
-    /// Counts a node's leases in a range's run.
-    fn in_run(&self, held: &LeasedRange<'_>, node: usize) -> u64 {
-        held.run.and_then(|run| self.runs[run].get(&node).copied()).unwrap_or(0)
+    fn room(&self) -> usize {
+        self.most.saturating_sub(self.moves.len())
     }
 
-    /// Returns a node with clearly fewer leases of the range's run. Scans send few requests, so the
-    /// request rate does not show their load.
-    fn spread(&self, held: &LeasedRange<'_>) -> Option<usize> {
-        held.run.filter(|_| !held.is_at_home())?;
-        let load = |node: &usize| (self.in_run(held, *node), self.loads[*node], *node);
-        let target = self.eligible(held).min_by_key(load)?;
-        let least = self.in_run(held, target);
-        (self.in_run(held, held.holder) > least + 1 + least / SLACK).then_some(target)
-    }
-
-    /// The others that match the lease preferences at least as well as the leaseholder.
-    fn eligible(&self, held: &LeasedRange<'_>) -> impl Iterator<Item = usize> {
-        let rank = move |node: usize| held.view.terms.rank(&self.hosts[node].locality);
-        self.others(held).filter(move |node| rank(*node) <= rank(held.holder))
+    fn scale(&self, goal: Goal) -> &Scale {
+        match goal {
+            Goal::Load => &self.balance.load,
+            Goal::Table(table) => &self.balance.tables[table].scale,
+            Goal::Size => &self.counts,
+        }
     }
 
     /// The others that could serve a range.
-    fn others(&self, held: &LeasedRange<'_>) -> impl Iterator<Item = usize> {
-        let voters = held.view.range.voters();
-        let candidates = voters.filter_map(|member| self.by_node.find(member.node()));
-        candidates
-            .filter(move |candidate| *candidate != held.holder && self.hosts[*candidate].serves())
+    fn others(&self, lease: &Lease<'_>) -> impl Iterator<Item = usize> {
+        let voters = lease.view.range.voters();
+        let nodes = voters.filter_map(|member| self.by_node.find(member.node()));
+        nodes.filter(move |node| *node != lease.holder && self.hosts[*node].serves())
+    }
+
+    /// The others that match the lease preferences at least as well as the leaseholder.
+    fn eligible(&self, lease: &Lease<'_>) -> impl Iterator<Item = usize> {
+        let rank = move |node: usize| lease.view.terms.rank(&self.hosts[node].locality);
+        self.others(lease).filter(move |node| rank(*node) <= rank(lease.holder))
     }
 
     /// Returns a node that matches the lease preferences better than the leaseholder.
-    fn preferred(&self, held: &LeasedRange<'_>) -> Option<usize> {
-        if held.view.terms.lease_preferences.is_empty() {
+    fn preferred(&self, lease: &Lease<'_>) -> Option<usize> {
+        if lease.view.terms.lease_preferences.is_empty() {
             return None;
         }
-        let rank = |candidate: usize| held.view.terms.rank(&self.hosts[candidate].locality);
-        let best = self
-            .others(held)
-            .min_by_key(|candidate| (rank(*candidate), self.loads[*candidate], *candidate))?;
-        (rank(best) < rank(held.holder)).then_some(best)
+        let rank = |node: usize| lease.view.terms.rank(&self.hosts[node].locality);
+        let price =
+            |node: &usize| (rank(*node), self.balance.load.of(*node), self.counts.of(*node), *node);
+        let best = self.others(lease).min_by_key(price)?;
+        (rank(best) < rank(lease.holder)).then_some(best)
     }
 
-    /// Returns the load difference and target of a worthwhile rebalance (L1).
-    fn lighter(&self, held: &LeasedRange<'_>) -> Option<(u64, usize)> {
-        let load = |candidate: usize| self.loads[candidate][held.by];
-        let alike = self.eligible(held).filter(|candidate| {
-            held.run.is_none() || self.in_run(held, *candidate) < self.in_run(held, held.holder)
-        });
-        let lightest = alike.min_by_key(|candidate| (load(*candidate), *candidate))?;
-        let gain = load(held.holder).saturating_sub(load(lightest));
-        // The gap must exceed the lease's own load, or the transfer would only reverse the
-        // imbalance (L1).
-        (gain > held.weight + self.slack[held.by]).then_some((gain, lightest))
-    }
-
-    fn give(&mut self, held: &LeasedRange<'_>, to: usize, why: LeaseMoveReason) -> LeaseMove {
-        self.loads[held.holder][held.by] -= held.weight;
-        self.loads[to][held.by] += held.weight;
-        if let Some(run) = held.run {
-            *self.runs[run].entry(held.holder).or_default() -= 1;
-            *self.runs[run].entry(to).or_default() += 1;
+    /// Plans the transfers of one goal.
+    fn level(&mut self, goal: Goal) {
+        let (positions, least, why) = match goal {
+            Goal::Load => (0..self.leases.len(), 1, LeaseMoveReason::Load),
+            Goal::Table(table) => {
+                (self.balance.tables[table].ranges.clone(), UNIT, LeaseMoveReason::Table)
+            }
+            Goal::Size => (0..self.leases.len(), UNIT, LeaseMoveReason::Count),
+        };
+        let mut givers = self.scale(goal).givers(least);
+        if givers.is_empty() {
+            return;
         }
-        LeaseMove { range: held.view.range.id(), to: self.hosts[to].node, why }
+        let held = self.holdings(goal, positions);
+        let can_shed = |node: &usize| {
+            let mut weights = held.of(*node).map(|at| self.leases[at].share.load);
+            goal != Goal::Load || self.balance.load.can_relieve(*node, &mut weights)
+        };
+        let shedders: Vec<usize> = givers.iter().copied().filter(can_shed).collect();
+        let planned = self.moves.len();
+        self.transfer(goal, &shedders, &held, why);
+        // The next round sees whether single transfers were enough.
+        if self.moves.len() > planned {
+            return;
+        }
+        givers.sort_by_key(|node| Reverse(self.scale(goal).of(*node)));
+        let mut searched = vec![false; self.hosts.len()];
+        for from in givers {
+            if self.room() < 2 || self.chains == CHAINS_MAX {
+                return;
+            }
+            let chain = match shedders.binary_search(&from) {
+                Ok(_) => self.chain(goal, from, &held, &mut searched),
+                Err(_) => None,
+            };
+            // Without load, an exchange achieves nothing that a single transfer would not.
+            let has_load = || held.of(from).any(|at| self.leases[at].share.load > 0);
+            let found = match chain {
+                None if goal != Goal::Size && has_load() => self.exchange(goal, from, &held),
+                chain => chain,
+            };
+            if let Some(transfers) = found {
+                self.chains += 1;
+                self.give(&transfers, why);
+                searched.fill(false);
+            }
+        }
+    }
+
+    /// Groups the leases that may move for a goal by node. For load the heaviest come first, which
+    /// takes the fewest transfers. Otherwise the lightest do, which disturbs the fewest requests.
+    fn holdings(&self, goal: Goal, positions: std::ops::Range<usize>) -> Holdings {
+        let counts = |at: &usize| {
+            let lease = &self.leases[*at];
+            lease.may_move(goal) && lease.weight(goal) > 0
+        };
+        let mut pairs: Vec<(usize, usize)> =
+            positions.filter(counts).map(|at| (self.leases[at].holder, at)).collect();
+        pairs.sort_by_key(|(_, at)| {
+            let load = self.leases[*at].share.load;
+            if goal == Goal::Load { u64::MAX - load } else { load }
+        });
+        Holdings::new(pairs)
+    }
+
+    /// Plans single transfers, each from the heaviest node that has one.
+    fn transfer(&mut self, goal: Goal, givers: &[usize], held: &Holdings, why: LeaseMoveReason) {
+        let mut queues: Vec<_> = givers.iter().map(|node| held.of(*node)).collect();
+        let totals = givers.iter().map(|node| self.scale(goal).of(*node));
+        let mut heaviest: BinaryHeap<(u64, Reverse<usize>)> =
+            totals.zip((0..).map(Reverse)).collect();
+        while self.room() > 0
+            && let Some((_, Reverse(giver))) = heaviest.pop()
+        {
+            // A lease without a target finds none later in this round: light nodes only gain.
+            if let Some(transfer) = queues[giver].find_map(|at| self.lighter(goal, at)) {
+                self.give(&[transfer], why);
+                heaviest.push((self.scale(goal).of(givers[giver]), Reverse(giver)));
+            }
+        }
+    }
+
+    /// Returns the transfer of a lease to the lightest node for which that is worthwhile.
+    fn lighter(&self, goal: Goal, at: usize) -> Option<Transfer> {
+        let (lease, scale) = (&self.leases[at], self.scale(goal));
+        let helps = |to: &usize| {
+            scale.is_worthwhile(scale.of(lease.holder), scale.of(*to), lease.weight(goal))
+                && self.tolerates(goal, &[Transfer { at, to: *to }])
+        };
+        let price = |to: &usize| (scale.of(*to), self.counts.of(*to), *to);
+        let to = self.eligible(lease).filter(helps).min_by_key(price)?;
+        Some(Transfer { at, to })
+    }
+
+    /// Searches breadth first for the shortest chain of transfers from `from` to a light node.
+    /// `searched` marks the nodes that earlier searches have left without success.
+    fn chain(
+        &self,
+        goal: Goal,
+        from: usize,
+        held: &Holdings,
+        searched: &mut [bool],
+    ) -> Option<Vec<Transfer>> {
+        let scale = self.scale(goal);
+        let total = scale.of(from);
+        searched[from] = true;
+        let mut paths = VecDeque::from([Vec::<Transfer>::new()]);
+        while let Some(path) = paths.pop_front() {
+            let node = path.last().map_or(from, |last| last.to);
+            let weight_of = |transfer: &Transfer| self.leases[transfer.at].weight(goal);
+            let received = path.last().map_or(0, weight_of);
+            for at in held.of(node).filter(|at| self.leases[*at].is_free) {
+                let weight = self.leases[at].weight(goal);
+                let first = path.first().map_or(weight, weight_of);
+                // A node in between must not end up as heavy as the first one was.
+                let is_passable = received <= weight
+                    || scale.of(node) + received - weight + scale.margin(total, first) < total;
+                if !is_passable || !scale.is_worthwhile(total, 0, first) {
+                    continue;
+                }
+                for to in self.eligible(&self.leases[at]) {
+                    let ends = scale.is_worthwhile(total, scale.of(to), first.max(weight));
+                    let is_behind = to == from || path.iter().any(|earlier| earlier.to == to);
+                    if is_behind || (searched[to] && !ends) {
+                        continue;
+                    }
+                    let longer = [&path[..], &[Transfer { at, to }]].concat();
+                    if !self.tolerates(goal, &longer) {
+                        continue;
+                    }
+                    if ends && self.improves(goal, &longer) {
+                        return Some(longer);
+                    }
+                    if longer.len() < self.room() && !std::mem::replace(&mut searched[to], true) {
+                        paths.push_back(longer);
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    /// Finds a lease of `from` to exchange for a lighter one, or for one of another table.
+    fn exchange(&self, goal: Goal, from: usize, held: &Holdings) -> Option<Vec<Transfer>> {
+        let returns = self.loaded.get_or_init(|| self.holdings(Goal::Load, 0..self.leases.len()));
+        let scale = self.scale(goal);
+        let total = scale.of(from);
+        let may_move = |at: &usize| self.leases[*at].may_move(goal);
+        for at in held.of(from).filter(may_move).take(EXCHANGE_TRIES) {
+            let weight = self.leases[at].weight(goal);
+            // Two leases of equal load differ by noise, which must not count as a gain.
+            let noise = if goal == Goal::Load { scale.margin(total, weight) } else { 0 };
+            let limit = weight.saturating_sub(noise);
+            let differs = |back: &usize| self.leases[*back].weight(goal) < limit;
+            let is_light = |to: &usize| scale.is_worthwhile(total, scale.of(*to), 1);
+            for to in self.eligible(&self.leases[at]).filter(is_light) {
+                for back in returns.of(to).filter(may_move).filter(differs).take(EXCHANGE_TRIES) {
+                    let gain = weight - self.leases[back].weight(goal);
+                    let both = [Transfer { at, to }, Transfer { at: back, to: from }];
+                    if scale.is_worthwhile(total, scale.of(to), gain)
+                        && self.eligible(&self.leases[back]).any(|node| node == from)
+                        && self.tolerates(goal, &both)
+                    {
+                        return Some(both.to_vec());
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns true if the transfers lower the goal's excess.
+    fn improves(&self, goal: Goal, transfers: &[Transfer]) -> bool {
+        let shift = |&Transfer { at, to }: &Transfer| {
+            let lease = &self.leases[at];
+            Shift { from: lease.holder, to, weight: lease.weight(goal) }
+        };
+        self.scale(goal).change(&transfers.iter().map(shift).collect::<Vec<_>>()) < 0
+    }
+
+    /// Returns true if the transfers worsen no earlier goal.
+    fn tolerates(&self, goal: Goal, transfers: &[Transfer]) -> bool {
+        let moved =
+            |&Transfer { at, to }: &Transfer| (self.leases[at].holder, to, self.leases[at].share);
+        self.balance.tolerates(goal, &transfers.iter().map(moved).collect::<Vec<_>>())
+    }
+
+    fn give(&mut self, transfers: &[Transfer], why: LeaseMoveReason) {
+        for &Transfer { at, to } in transfers {
+            let lease = &mut self.leases[at];
+            let from = std::mem::replace(&mut lease.holder, to);
+            lease.is_free = false;
+            self.balance.remove(from, lease.share);
+            self.balance.add(to, lease.share);
+            self.counts.remove(from, lease.count);
+            self.counts.add(to, lease.count);
+            let (from, to) = (self.hosts[from].node, self.hosts[to].node);
+            self.moves.push(LeaseMove { range: lease.view.range.id(), from, to, why });
+        }
     }
 }

@@ -14,8 +14,9 @@
 //!   missing replica may hold acknowledged writes.
 //! - D4. A range has one move at a time. Concurrent moves are limited overall and per target node.
 //! - D5. A move continues while [`is_possible`], and a new plan prefers existing learners.
-//! - D6. Nodes are balanced by bytes and replica count, and each rebalance must justify its cost. A
-//!   new node receives its share without moves among the others.
+//! - D6. Replicas even out the CPU load, then each table, then bytes and replica count
+//!   ([`balance`]). Each rebalance must justify its cost. A new node receives its share without
+//!   moves among the others.
 //! - D7. Replicas are placed only where the zone configuration allows ([`zone_config`]). Counted
 //!   constraints take priority over the following goals.
 //! - D8. Replicas are spread over as many localities as possible, widest tier first ([`locality`]):
@@ -25,14 +26,19 @@
 //!   Voters are spread too, and are all added before any non-voter.
 //!
 //! A round visits each range once, and each locality for ranges that move, so its cost is linear in
-//! cluster size. `Fleet::taker` selects targets. See [`leases`] for lease placement.
+//! cluster size. `Fleet::taker` selects targets. See [`leases`] for lease placement, [`load`] for the
+//! estimate of CPU load, and [`planner`] for what one round remembers of earlier ones.
 //!
 //! Not supported: weighting by disk size (a nearly full disk just accepts no replicas), and
 //! multiple stores per node.
 
+mod balance;
 mod fleet;
 pub mod leases;
+pub mod load;
 pub mod locality;
+pub(crate) mod merges;
+pub mod planner;
 mod rebalance;
 mod replicas;
 pub mod zone_config;
@@ -43,7 +49,10 @@ use std::time::Duration;
 
 use fleet::{Fit, Fleet};
 pub use leases::{LeaseMove, LeaseMoveReason, plan_leases};
+pub use load::Usage;
 pub use locality::Locality;
+pub use planner::Planner;
+use rebalance::Rebalance;
 use replicas::{RangeInputs, has_voted};
 pub use zone_config::{
     Constraint, ConstraintGroup, ConstraintGroups, ResolvedZoneConfig, ZoneConfig, ZoneConfigMap,
@@ -56,11 +65,12 @@ use crate::range::nodes::{DiskStatus, MembershipStatus, NodeDescriptor, Nodes};
 
 /// A large cluster allows one concurrent move per this many nodes.
 const MOVERS: usize = 4;
-/// One in this many leases may move per round, which spreads a node's new splits within two
-/// minutes.
-const LEASES_PART: usize = 100;
+/// One in this many leases may move per round, which spreads one node's leases in half a minute.
+const LEASES_PART: usize = 32;
 /// Maximum lease transfers per allowed replica move.
 const LEASES_FOR_A_MOVE: usize = 16;
+/// Fewer requests a second than this may be the leaseholder's own maintenance.
+const HOME_REQUESTS_MIN: u64 = 3;
 
 /// Placement settings. Must match on all nodes, since the meta range's leaseholder applies its own.
 #[derive(Clone, Debug)]
@@ -149,10 +159,19 @@ pub struct RangeStats {
     pub holder: Option<NodeId>,
     /// Bytes of versions.
     pub bytes: u64,
-    /// Requests a second.
-    pub requests: u64,
-    /// The part of `requests` that comes from other nodes.
-    pub foreign: u64,
+    /// The work per second.
+    pub rates: Usage,
+    /// The rates are still partly those of the previous leaseholder.
+    pub is_provisional: bool,
+}
+
+impl RangeStats {
+    /// Returns true if over two thirds of the requests come from the leaseholder's own clients.
+    /// Follow-the-workload needs three quarters, so a lease that it has moved is at home.
+    pub fn is_at_home(&self) -> bool {
+        let Usage { requests, foreign, .. } = self.rates;
+        requests >= HOME_REQUESTS_MIN && foreign.saturating_mul(3) < requests
+    }
 }
 
 /// A range, as far as placement cares.
@@ -164,6 +183,26 @@ pub struct RangeView<'r> {
     pub terms: &'r Arc<ResolvedZoneConfig>,
     /// The reported statistics.
     pub stats: RangeStats,
+    /// Identifies the table in which the range starts.
+    pub table: Option<u64>,
+    /// The range is not spread by count, because it is about to merge or is one of the first
+    /// ranges, which a small cluster serves best from one node.
+    pub stays_with_neighbours: bool,
+}
+
+/// What earlier rounds and the cluster version forbid in this round.
+#[derive(Clone, Debug, Default)]
+pub struct Restraints {
+    /// Ranges whose leases do not move.
+    pub resting: BTreeSet<RangeId>,
+    /// Ranges whose leases move only to satisfy a lease preference.
+    pub cooling: BTreeSet<RangeId>,
+    /// Ranges whose replicas do not move for load.
+    pub copied: BTreeSet<RangeId>,
+    /// Lease transfers have not ended a node's overload, so replicas may move for load.
+    pub is_overloaded: bool,
+    /// Some nodes may run an earlier binary, whose planner knows neither tables nor CPU load.
+    pub is_upgrading: bool,
 }
 
 /// The reason for a move, most urgent first.
@@ -183,7 +222,11 @@ pub enum MoveReason {
     Shrinks,
     /// Locality diversity can improve.
     Spreads,
-    /// Rebalancing to a less loaded node.
+    /// The CPU load is uneven.
+    Load,
+    /// A table's replicas are unevenly spread.
+    Table,
+    /// Rebalancing to a node with fewer bytes.
     Levels,
 }
 
@@ -198,42 +241,54 @@ pub struct Move {
     pub why: MoveReason,
 }
 
-/// Plans the next moves, given the targets of the ranges already `moving`.
-pub fn plan<'r>(
+/// Plans the next moves for ranges in key order, given the targets of those already `moving`.
+pub fn plan(
     hosts: &[Host],
-    ranges: impl Iterator<Item = RangeView<'r>>,
+    ranges: &[RangeView<'_>],
     moving: &BTreeMap<RangeId, Vec<ReplicaTarget>>,
+    restraints: &Restraints,
     policy: &Policy,
 ) -> Vec<Move> {
     let mut fleet = Fleet::new(hosts);
-    let mut resting = Vec::with_capacity(ranges.size_hint().0);
+    let mut resting = Vec::with_capacity(ranges.len());
     // Store all ranges' node indexes in one vector. Adjacent ranges usually share a configuration.
     let mut candidates = Vec::with_capacity(resting.capacity() * policy.replicas);
     let mut terms: Vec<&Arc<ResolvedZoneConfig>> = Vec::new();
     for view in ranges {
-        let weight = replicas::weight(&view);
-        if let Some(places) = moving.get(&view.range.id()) {
-            fleet.count_move(view.range, weight, places);
+        let (weight, places) = (replicas::weight(view), moving.get(&view.range.id()));
+        // An earlier binary would undo moves for anything but bytes.
+        let (load, table) =
+            if restraints.is_upgrading { (0, None) } else { (replicas::load(view), view.table) };
+        let requests = view.stats.rates.requests.saturating_mul(view.terms.replicas as u64);
+        let position = places.is_none().then_some(resting.len());
+        let share = fleet.balance.enter((load, requests), table, position);
+        if let Some(places) = places {
+            fleet.count_move(view.range, (weight, share), places);
             continue;
         }
         let first = candidates.len();
         candidates
             .extend(view.range.replicas.iter().filter_map(|member| fleet.find(member.node())));
-        candidates[first..].iter().for_each(|candidate| fleet.add(*candidate, weight, false));
+        for candidate in &candidates[first..] {
+            fleet.add(*candidate, weight, false);
+            fleet.balance.add(*candidate, share);
+        }
         if candidates.len() - first < view.range.replicas.len() {
             candidates.truncate(first);
         }
         if terms.last() != Some(&view.terms) {
             terms.push(view.terms);
         }
-        resting.push((view.range, terms.len() - 1, weight, first..candidates.len()));
+        resting.push((view, terms.len() - 1, weight, share, first..candidates.len()));
     }
     let average = fleet.settle();
     let fits: Vec<Fit> = terms.iter().map(|terms| fleet.fit(terms)).collect();
-    let cases = resting.into_iter().map(|(range, terms, weight, own)| RangeInputs {
-        range,
+    let cases = resting.into_iter().map(|(view, terms, weight, share, own)| RangeInputs {
+        range: view.range,
         fit: &fits[terms],
         weight,
+        share,
+        view,
         candidates: &candidates[own],
     });
     let cases: Vec<RangeInputs<'_>> = cases.collect();
@@ -255,15 +310,7 @@ pub fn plan<'r>(
             moves.push(Move { range: case.range.id(), places, why });
         }
     }
-    if moves.is_empty() {
-        let levels = fleet.level(&cases, average, room);
-        moves.extend(levels.into_iter().map(|(number, places)| Move {
-            range: cases[number].range.id(),
-            places,
-            why: MoveReason::Levels,
-        }));
-    }
-    moves
+    if moves.is_empty() { Rebalance::plan(fleet, &cases, restraints, average, room) } else { moves }
 }
 
 /// Returns true if a move can still finish: all targets are live and staying, and new ones have

@@ -2,6 +2,7 @@
 
 use std::cmp::{Ordering, Reverse};
 
+use super::balance::Share;
 use super::fleet::{Fit, Fleet};
 use super::{MoveReason, RangeView};
 use crate::ids::NodeId;
@@ -16,6 +17,8 @@ pub(super) struct RangeInputs<'r> {
     pub(super) range: &'r RangeDescriptor,
     pub(super) fit: &'r Fit,
     pub(super) weight: u64,
+    pub(super) share: Share,
+    pub(super) view: &'r RangeView<'r>,
     /// Node indexes of the members. Empty if any node is unknown.
     pub(super) candidates: &'r [usize],
 }
@@ -23,6 +26,13 @@ pub(super) struct RangeInputs<'r> {
 /// Returns the weight of one replica.
 pub(super) fn weight(view: &RangeView<'_>) -> u64 {
     view.stats.bytes + REPLICA_WEIGHT
+}
+
+/// Returns the load of one replica. It includes an even part of the lease's load, because leases
+/// can only be as well spread as their replicas. A lease at home stays where it is (L3).
+pub(super) fn load(view: &RangeView<'_>) -> u64 {
+    let lease = if view.stats.is_at_home() { 0 } else { view.stats.rates.lease_load() };
+    view.stats.rates.replica_load() + lease / view.terms.replicas.max(1) as u64
 }
 
 /// Returns true unless the replica is outgoing.
@@ -281,7 +291,7 @@ impl Fleet {
     pub(super) fn count_move(
         &mut self,
         range: &RangeDescriptor,
-        weight: u64,
+        (weight, share): (u64, Share),
         places: &[ReplicaTarget],
     ) {
         for place in places {
@@ -289,13 +299,17 @@ impl Fleet {
             let comes = !range.replicas.iter().any(|member| member.node() == node);
             if let Some(candidate) = self.find(node) {
                 self.add(candidate, weight, comes);
+                self.balance.add(candidate, share);
             }
         }
     }
 
     /// Shifts a range's weight from its current nodes to its targets.
     pub(super) fn begin(&mut self, case: &RangeInputs<'_>, places: &[ReplicaTarget]) {
-        case.candidates.iter().for_each(|candidate| self.remove(*candidate, case.weight));
-        self.count_move(case.range, case.weight, places);
+        for candidate in case.candidates {
+            self.remove(*candidate, case.weight);
+            self.balance.remove(*candidate, case.share);
+        }
+        self.count_move(case.range, (case.weight, case.share), places);
     }
 }

@@ -17,6 +17,8 @@ pub struct Load {
     requests: AtomicU64,
     /// Requests from other nodes since the store was opened.
     foreign: AtomicU64,
+    /// Bytes that scans have read since the store was opened.
+    read: AtomicU64,
     sample: Mutex<Vec<RequestSpan>>,
     /// The last attempt to split the range by size found no split key.
     pub(crate) is_unsplittable: AtomicBool,
@@ -53,6 +55,16 @@ impl Load {
     /// How many requests of other nodes there have been.
     pub fn foreign(&self) -> u64 {
         self.foreign.load(Ordering::Relaxed)
+    }
+
+    /// Counts the bytes that a scan has read.
+    pub fn note_read(&self, bytes: u64) {
+        self.read.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the bytes that scans have read.
+    pub fn read(&self) -> u64 {
+        self.read.load(Ordering::Relaxed)
     }
 
     /// How many requests there were since this was called last, and a sample of them.

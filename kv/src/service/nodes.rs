@@ -323,7 +323,7 @@ impl<P: Protocol> Service<P> {
         {
             let mut received = self.node_reports.received();
             let served = std::mem::take(&mut report.served);
-            served.iter().for_each(|range| received.stats.record_stats(id, range));
+            served.iter().for_each(|range| received.stats.record_stats(id, range, now));
             received.reports.insert(id, (now, report.clone()));
         }
         self.change_nodes(|nodes| {

@@ -9,6 +9,8 @@
 //! - P4. Planning waits for the zone configurations, or it would undo their placement.
 //! - P5. A move outlasts a single request, because snapshots queue and can take minutes. Otherwise
 //!   successive plans would remove and re-add the learner forever.
+//! - P6. A round plans from the moves in progress as of before it read the directory. A move that
+//!   ends in between would otherwise leave an old descriptor unmarked (P3).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,13 +21,16 @@ use crate::api::{Protocol, SendError};
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
 use crate::mutant::Mutant;
+use crate::placement::merges::mark_neighbours;
+use crate::placement::planner::Survey;
 use crate::placement::{
-    Host, LeaseMove, LeaseMoveReason, Move, Policy, RangeView, ZoneConfigMap, hosts, is_possible,
-    plan, plan_leases,
+    Host, LeaseMove, Move, Planner, Policy, RangeView, ZoneConfigMap, hosts, is_possible,
 };
 use crate::range::bootstrap::META_RANGE;
 use crate::range::directory::Directory;
 use crate::range::members::ReplicaTarget;
+use crate::store::StoreConfig;
+use crate::version::Gate;
 
 /// Interval between planning rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -33,10 +38,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MANY: usize = 1_000;
 /// Maximum consecutive skipped rounds.
 const CALM_ROUNDS: u32 = 10;
-/// Cooldown after rebalancing a lease.
-const REST: Duration = Duration::from_secs(60);
-/// Retry delay for a transfer to a preferred locality.
-const RETRY: Duration = Duration::from_secs(5);
 /// Time after which an unfinished move is replanned.
 const MOVE_MAX: Duration = Duration::from_secs(600);
 
@@ -109,9 +110,7 @@ impl<P: Protocol> Service<P> {
     /// Runs replica and lease placement whenever this node holds the meta lease.
     pub async fn placement_loop(self, env: Env, policy: Policy) {
         let moving = ActiveMoves::default();
-        // Until when each moved lease is exempt from all moves, and from rebalancing.
-        let mut rested: BTreeMap<RangeId, Duration> = BTreeMap::new();
-        let mut cooled: BTreeMap<RangeId, Duration> = BTreeMap::new();
+        let mut planner = Planner::default();
         let mut last = LastRound::default();
         loop {
             env.clock.pace(INTERVAL).await;
@@ -125,6 +124,7 @@ impl<P: Protocol> Service<P> {
             // Register new and silent nodes before planning.
             let Ok(Some(responsive)) = self.live_nodes(&env, &policy).await else { continue };
             let Some(rules) = self.store.shared().zone_configs() else { continue };
+            let in_progress = moving.ranges().clone();
             let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
             let (draining, now_ms) = (self.node_reports.draining(), env.clock.now().wall_ms());
             let hosts = hosts(&nodes, &responsive, &draining, now_ms, &policy);
@@ -132,9 +132,15 @@ impl<P: Protocol> Service<P> {
             if last.is_calm(&hosts, &directory, &rules) {
                 continue;
             }
-            let views = self.views(&directory, &rules);
-            let moves = plan(&hosts, views.iter().copied(), &moving.ranges(), &policy);
-            last.has_planned = !moves.is_empty() || !moving.ranges().is_empty();
+            let survey = Survey {
+                now: env.clock.monotonic(),
+                hosts: &hosts,
+                ranges: self.views(&env, &directory, &rules),
+                moving: &in_progress,
+                is_upgrading: !env.version.is_active(Gate::LoadPlacement),
+            };
+            let (moves, leases) = planner.round(survey, &policy);
+            last.has_planned = !moves.is_empty() || !leases.is_empty() || !in_progress.is_empty();
             for planned in moves {
                 if let Some(range) = directory.of(planned.range) {
                     let start = range.start.clone();
@@ -142,22 +148,11 @@ impl<P: Protocol> Service<P> {
                     env.tasks.spawn("move", Box::pin(work));
                 }
             }
-            let now = env.clock.monotonic();
-            rested.retain(|_, until| now < *until);
-            let resting = moving.ranges().keys().chain(rested.keys()).copied().collect();
-            cooled.retain(|_, until| now < *until);
-            let cooling = cooled.keys().copied().collect();
-            let most = policy.lease_moves_among(hosts.len(), views.len());
-            for lease in plan_leases(&hosts, views.iter().copied(), &resting, &cooling, most) {
-                last.has_planned = true;
-                rested.insert(lease.range, now + RETRY);
-                if lease.why != LeaseMoveReason::Preferred {
-                    cooled.insert(lease.range, now + REST);
-                }
+            for lease in leases {
                 let Some(range) = directory.of(lease.range).cloned() else { continue };
                 let service = self.clone();
                 let work = async move {
-                    let LeaseMove { range: id, to, why } = lease;
+                    let LeaseMove { range: id, to, why, .. } = lease;
                     match service.router.give_lease(&range, to).await {
                         Ok(()) => {
                             tracing::info!(range = %id, %to, ?why, "a lease was moved");
@@ -172,15 +167,26 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Returns all ranges with their configurations and statistics.
-    fn views<'r>(&self, directory: &'r Directory, rules: &'r ZoneConfigMap) -> Vec<RangeView<'r>> {
-        self.node_reports.with_stats(directory, |stats| {
+    fn views<'r>(
+        &self,
+        env: &Env,
+        directory: &'r Directory,
+        rules: &'r ZoneConfigMap,
+    ) -> Vec<RangeView<'r>> {
+        let now = env.clock.monotonic();
+        let mut views: Vec<RangeView<'r>> = self.node_reports.with_stats(directory, |stats| {
             let view = |range| RangeView {
                 range,
                 terms: rules.of(&range.start),
-                stats: stats.of(range.id()),
+                stats: stats.of(range.id(), now),
+                table: self.policy.table(&range.start),
+                stays_with_neighbours: false,
             };
             directory.from(&[]).map(view).collect()
-        })
+        });
+        let requests_max = StoreConfig::recommended().merge_requests_max;
+        mark_neighbours(&mut views, rules, requests_max, env.clock.now().wall_ms());
+        views
     }
 
     /// Runs a move. The range counts as moving from this call until the future ends.

@@ -1,17 +1,19 @@
 //! Range statistics that leaseholders report for placement.
 //!
 //! Each report covers 1,000 ranges or a tenth of the node's ranges, whichever is more. The planner
-//! thus has all statistics within ten seconds, or one in a small cluster. Unchanged ranges are
-//! omitted unless the receiver has lost its state.
+//! thus has all statistics within ten seconds, or one in a small cluster. Ranges that have hardly
+//! changed are omitted unless the receiver has lost its state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::ids::{NodeId, RangeId};
-use crate::placement::RangeStats;
+use crate::placement::load::{Estimate, Meter};
+use crate::placement::{RangeStats, Usage};
 use crate::range::directory::Directory;
 use crate::rpc::{NodeReport, ServedRange};
 use crate::store::{Counts, StoreHandle};
+use crate::version::Gate;
 
 /// Minimum ranges visited per report.
 const MIN_BATCH_SIZE: usize = 1_000;
@@ -37,9 +39,9 @@ pub(super) struct StatsReporter {
 struct Sample {
     at: Duration,
     served: Counts,
-    /// The derived statistics, and when they were reported.
-    stats: ServedRange,
-    reported: Option<Duration>,
+    meter: Meter,
+    /// The size and rates that the receiver has, and when they were reported.
+    reported: Option<(u64, Usage, Duration)>,
 }
 
 impl StatsReporter {
@@ -53,7 +55,8 @@ impl StatsReporter {
         if next.is_none() {
             self.seen.retain(|_, seen| now.saturating_sub(seen.at) < REMEMBERED);
         }
-        let served = served.into_iter().filter_map(|served| self.news(served, now)).collect();
+        let is_detailed = store.env.version.is_active(Gate::LoadPlacement);
+        let served = served.into_iter().filter_map(|it| self.news(it, is_detailed, now)).collect();
         NodeReport { served, ..report }
     }
 
@@ -65,52 +68,84 @@ impl StatsReporter {
         self.node_reports = node_reports;
     }
 
-    /// Returns a range's statistics if they need reporting. Rates are smoothed with a weight of one
-    /// half.
-    fn news(&mut self, served: Counts, now: Duration) -> Option<ServedRange> {
-        let Counts { range, sequence, bytes, .. } = served;
-        let before = self.seen.get(&range).filter(|seen| seen.served.sequence == sequence);
+    /// Returns a range's statistics if they need reporting. Unless `is_detailed`, they have only
+    /// the rates that earlier binaries know.
+    fn news(&mut self, served: Counts, is_detailed: bool, now: Duration) -> Option<ServedRange> {
+        let Counts { range, sequence, bytes, usage, .. } = served;
+        let before = self.seen.remove(&range).filter(|seen| seen.served.sequence == sequence);
         // The first sample yields no rate.
-        let (requests, foreign) =
-            before.map_or((0, 0), |Sample { at, served: was, stats, .. }| {
-                let ms = u64::try_from((now - *at).as_millis()).unwrap_or(u64::MAX).max(1);
-                let rate = |is: u64, was: u64| is.saturating_sub(was).saturating_mul(1_000) / ms;
-                (
-                    stats.requests / 2 + rate(served.requests, was.requests) / 2,
-                    stats.foreign / 2 + rate(served.foreign, was.foreign) / 2,
-                )
-            });
-        let stats = ServedRange { range_id: range.0, sequence, bytes, requests, foreign };
-        let reported = before.filter(|seen| seen.stats == stats).and_then(|seen| seen.reported);
-        let reported = reported.filter(|reported| now - *reported < REPEATED_AFTER);
-        self.seen
-            .insert(range, Sample { at: now, served, stats, reported: reported.or(Some(now)) });
-        reported.is_none().then_some(stats)
+        let (meter, reported) = before.map_or((Meter::new(now, usage), None), |mut seen| {
+            let has_same_keys = seen.served.end == served.end;
+            if !has_same_keys {
+                seen.meter.forget();
+            }
+            // A merge or a recount changes the size without a write.
+            if !has_same_keys || !seen.served.is_counted {
+                seen.meter.skip_written(usage.written);
+            }
+            seen.meter.sample(now, usage);
+            (seen.meter, seen.reported)
+        });
+        let all = meter.rates();
+        let basic = Usage { requests: all.requests, foreign: all.foreign, ..Usage::default() };
+        let rates = if is_detailed { all } else { basic };
+        let known = reported.filter(|(size, known, at)| {
+            *size == bytes && !rates.differs_from(known) && now - *at < REPEATED_AFTER
+        });
+        let reported = known.or(Some((bytes, rates, now)));
+        self.seen.insert(range, Sample { at: now, served, meter, reported });
+        let Usage { requests, foreign, entries, read, written } = rates;
+        known.is_none().then_some(ServedRange {
+            range_id: range.0,
+            sequence,
+            bytes,
+            requests,
+            foreign,
+            entries,
+            read,
+            written,
+        })
     }
 }
 
-/// Reported statistics of all ranges, with their lease sequences.
+/// What a range's latest leaseholder has reported.
 #[derive(Default)]
-pub(super) struct ReportedStats(BTreeMap<RangeId, (u64, RangeStats)>);
+struct Reported {
+    sequence: u64,
+    holder: Option<NodeId>,
+    bytes: u64,
+    estimate: Estimate,
+}
+
+/// Reported statistics of all ranges.
+#[derive(Default)]
+pub(super) struct ReportedStats(BTreeMap<RangeId, Reported>);
 
 impl ReportedStats {
     /// Records a report unless it is from an older lease.
-    pub(super) fn record_stats(&mut self, node: NodeId, served_range: &ServedRange) {
-        let ServedRange { range_id, sequence, bytes, requests, foreign } = *served_range;
+    pub(super) fn record_stats(&mut self, node: NodeId, served: &ServedRange, now: Duration) {
+        let ServedRange { range_id, sequence, bytes, requests, foreign, entries, read, written } =
+            *served;
         let known = self.0.entry(RangeId(range_id)).or_default();
-        if sequence >= known.0 {
-            *known = (sequence, RangeStats { holder: Some(node), bytes, requests, foreign });
+        if sequence >= known.sequence {
+            let rates = Usage { requests, foreign, entries, read, written };
+            known.estimate.record(rates, sequence > known.sequence, now);
+            (known.sequence, known.holder, known.bytes) = (sequence, Some(node), bytes);
         }
     }
 
     /// Returns a range's latest statistics.
-    pub(super) fn of(&self, range: RangeId) -> RangeStats {
-        self.0.get(&range).map(|(_, stats)| *stats).unwrap_or_default()
+    pub(super) fn of(&self, range: RangeId, now: Duration) -> RangeStats {
+        let stats = |known: &Reported| {
+            let (rates, is_provisional) = known.estimate.rates(now);
+            RangeStats { holder: known.holder, bytes: known.bytes, rates, is_provisional }
+        };
+        self.0.get(&range).map(stats).unwrap_or_default()
     }
 
     /// Records a lease transfer.
     pub(super) fn given(&mut self, range: RangeId, to: NodeId) {
-        if let Some((_, known)) = self.0.get_mut(&range) {
+        if let Some(known) = self.0.get_mut(&range) {
             known.holder = Some(to);
         }
     }
@@ -127,26 +162,32 @@ impl ReportedStats {
 mod tests {
     use super::*;
 
+    fn counts(sequence: u64, requests: u64) -> Counts {
+        let usage = Usage { requests, ..Usage::default() };
+        let end = bytes::Bytes::new();
+        Counts { range: RangeId(7), sequence, end, bytes: 9, is_counted: true, usage }
+    }
+
     #[test]
     fn unchanged_range_is_not_reported() {
         let mut tally = StatsReporter::default();
         tally.note_receiver_epoch(Some(1));
         let report_at = |tally: &mut StatsReporter, second, sequence, requests| {
-            let served = Counts { range: RangeId(7), sequence, bytes: 9, requests, foreign: 0 };
-            tally.news(served, Duration::from_secs(second)).map(|reported| reported.requests)
+            let news = tally.news(counts(sequence, requests), true, Duration::from_secs(second));
+            news.map(|reported| reported.requests)
         };
-        let reported = [(0, 0), (1, 0), (2, 8), (3, 8), (4, 8), (5, 8), (6, 8)];
+        let reported = [(0, 0), (1, 100), (2, 200), (3, 303), (4, 303), (20, 303), (21, 303)];
         let reported =
             reported.map(|(second, requests)| report_at(&mut tally, second, 1, requests));
-        assert_eq!(reported, [Some(0), None, Some(4), Some(2), Some(1), Some(0), None]);
+        assert_eq!(reported, [Some(0), Some(100), None, None, Some(76), Some(0), None]);
         assert_eq!(
-            report_at(&mut tally, 7, 3, 8),
+            report_at(&mut tally, 22, 3, 8),
             Some(0),
             "another one has had the lease meanwhile"
         );
         tally.note_receiver_epoch(Some(1));
-        assert_eq!(report_at(&mut tally, 8, 3, 8), None);
-        for (second, node_reports) in [(9, Some(2)), (10, None)] {
+        assert_eq!(report_at(&mut tally, 23, 3, 8), None);
+        for (second, node_reports) in [(24, Some(2)), (25, None)] {
             tally.note_receiver_epoch(node_reports);
             assert_eq!(
                 report_at(&mut tally, second, 3, 8),
@@ -157,21 +198,35 @@ mod tests {
     }
 
     #[test]
+    fn writes_are_reported_behind_the_gate_and_a_recount_is_no_write() {
+        let rates = |is_detailed, is_counted| {
+            let (mut tally, first) = (StatsReporter::default(), counts(1, 0));
+            tally.news(Counts { is_counted, ..first.clone() }, is_detailed, Duration::ZERO);
+            let usage = Usage { requests: 5, entries: 4, written: 900, ..Usage::default() };
+            let news = tally.news(Counts { usage, ..first }, is_detailed, Duration::from_secs(1));
+            news.map(|news| (news.requests, news.entries, news.written))
+        };
+        assert_eq!(rates(true, true), Some((5, 4, 900)));
+        assert_eq!(rates(true, false), Some((5, 4, 0)));
+        assert_eq!(rates(false, true), Some((5, 0, 0)));
+    }
+
+    #[test]
     fn report_of_the_latest_leaseholder_wins() {
-        let mut known = ReportedStats::default();
+        let (mut known, later) = (ReportedStats::default(), Duration::from_secs(60));
         let served_range = |sequence, requests| ServedRange {
             range_id: 7,
             sequence,
             requests,
             ..ServedRange::default()
         };
-        known.record_stats(NodeId(1), &served_range(1, 100));
-        known.record_stats(NodeId(2), &served_range(2, 10));
-        known.record_stats(NodeId(1), &served_range(1, 300));
-        let now = known.of(RangeId(7));
-        assert_eq!((now.holder, now.requests), (Some(NodeId(2)), 10));
-        assert_eq!(known.of(RangeId(8)), RangeStats::default());
+        known.record_stats(NodeId(1), &served_range(1, 100), Duration::ZERO);
+        known.record_stats(NodeId(2), &served_range(2, 10), Duration::ZERO);
+        known.record_stats(NodeId(1), &served_range(1, 300), Duration::ZERO);
+        let now = known.of(RangeId(7), later);
+        assert_eq!((now.holder, now.rates.requests), (Some(NodeId(2)), 10));
+        assert_eq!(known.of(RangeId(8), later), RangeStats::default());
         known.sweep(&Directory::default());
-        assert_eq!(known.of(RangeId(7)), RangeStats::default());
+        assert_eq!(known.of(RangeId(7), later), RangeStats::default());
     }
 }

@@ -23,7 +23,7 @@ use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
 use crate::keys;
 use crate::mutant::Mutant;
-use crate::placement::{ResolvedZoneConfig, ZoneConfig, ZoneConfigMap};
+use crate::placement::{ResolvedZoneConfig, Usage, ZoneConfig, ZoneConfigMap};
 use crate::range::bootstrap::META_RANGE;
 use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES};
 use crate::range::descriptor::RangeDescriptor;
@@ -50,16 +50,18 @@ type View = Arc<dyn EngineSnapshot>;
 type Reading = (Timestamp, bool);
 
 /// Statistics of a range leased to this node.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Counts {
     pub(crate) range: RangeId,
     /// The lease sequence.
     pub(crate) sequence: u64,
+    /// The end key, which a split or merge changes.
+    pub(crate) end: Bytes,
     pub(crate) bytes: u64,
-    /// Requests since the store was opened.
-    pub(crate) requests: u64,
-    /// The part of `requests` that came from other nodes.
-    pub(crate) foreign: u64,
+    /// False while `bytes` is an estimate.
+    pub(crate) is_counted: bool,
+    /// The replica's counters. Every write adds a version, so `written` is the range's size.
+    pub(crate) usage: Usage,
 }
 
 /// A running store. Cheap to clone.
@@ -307,9 +309,16 @@ impl StoreHandle {
         let served = held.map(|replica| Counts {
             range: replica.descriptor.id(),
             sequence: replica.lease.as_ref().map_or(0, |lease| lease.sequence),
+            end: replica.descriptor.end.clone(),
             bytes: replica.size.total(),
-            requests: replica.tracker.begun(),
-            foreign: replica.load.foreign(),
+            is_counted: replica.is_counted,
+            usage: Usage {
+                requests: replica.tracker.begun(),
+                foreign: replica.load.foreign(),
+                entries: replica.applied_index,
+                read: replica.load.read(),
+                written: replica.size.total(),
+            },
         });
         (served.collect(), rest.next().map(|(range, _)| range))
     }
@@ -872,6 +881,12 @@ impl Ranges for StoreHandle {
         let large = self.large_ranges(std::slice::from_ref(&replica));
         large.iter().any(|(_, bytes, bytes_max)| bytes / 2 > *bytes_max)
             && !replica.load.is_unsplittable.load(Ordering::Relaxed)
+    }
+
+    fn note_read(&self, range: RangeId, bytes: u64) {
+        if let Some(replica) = self.shared.table().get(range) {
+            replica.load.note_read(bytes);
+        }
     }
 
     fn is_congested(&self) -> bool {

@@ -24,7 +24,8 @@ use futures::future::join_all;
 use crate::env::Event;
 use crate::ids::RangeId;
 use crate::mutant::Mutant;
-use crate::range::bootstrap::{FIRST_DATA_RANGE, META_RANGE, SYSTEM_RANGE};
+use crate::placement::merges::{INITIAL_RANGES, are_small};
+use crate::range::bootstrap::META_RANGE;
 use crate::range::command::{
     Command, CommandKind, CommitMerge, Freeze, PrepareMerge, RollbackMerge,
 };
@@ -42,10 +43,6 @@ use crate::store::shared::{Published, Shared, SharedRef};
 const MERGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed for replicas to catch up.
 const CATCHING_UP: Duration = Duration::from_secs(1);
-/// The initial ranges never merge leftwards, which keeps meta, system and data keys separate.
-const INITIAL_RANGES: [RangeId; 3] = [META_RANGE, SYSTEM_RANGE, FIRST_DATA_RANGE];
-/// Ranges merge if their combined size is at most the size limit divided by this.
-const SMALL: u64 = 4;
 /// Polling interval.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -416,17 +413,11 @@ impl StoreHandle {
     pub(crate) fn small_pairs(&self, now_ms: u64) -> Vec<Pair> {
         let Some(rules) = self.shared.zone_configs() else { return Vec::new() };
         let is_small = |left: &Published, right: &Published| {
-            let (from, to) = (&left.descriptor.start, &right.descriptor.end);
             let size = left.size.total().saturating_add(right.size.total());
             // Sizes are estimates after a split, and could make a large range look small.
             left.is_counted
                 && right.is_counted
-                && right.descriptor.kept_until_ms <= now_ms
-                && !INITIAL_RANGES.contains(&right.descriptor.id())
-                && left.descriptor.id() != META_RANGE
-                // A range that crossed a zone boundary would be split again.
-                && rules.border(from, to).is_none()
-                && size <= rules.of(from).range_bytes_max / SMALL
+                && are_small((&left.descriptor, &right.descriptor), size, &rules, now_ms)
         };
         let shown: Vec<_> = self.shared.table().by_key().cloned().collect();
         let neighbours = shown.windows(2).map(|pair| (&pair[0], &pair[1]));

@@ -1,6 +1,8 @@
 //! Randomized planner tests and the scripts in `kv/testdata/placement`. `UPDATE_GOLDENFILES=1`
 //! updates their output.
 
+mod load;
+
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::fmt::Write as _;
@@ -120,13 +122,28 @@ impl goldenscript::Runner for Script {
                 let stats = RangeStats {
                     holder: number("holder")?.map(NodeId),
                     bytes: number("mib")?.unwrap_or(0) << 20,
-                    requests: number("requests")?.unwrap_or(0),
-                    foreign: number("foreign")?.unwrap_or(0),
+                    rates: Usage {
+                        requests: number("requests")?.unwrap_or(0),
+                        foreign: number("foreign")?.unwrap_or(0),
+                        entries: number("entries")?.unwrap_or(0),
+                        read: number("read_mib")?.unwrap_or(0) << 20,
+                        written: 0,
+                    },
+                    is_provisional: false,
                 };
                 for id in ids {
                     world.ranges.get_mut(&id).ok_or("no such range")?.stats = stats;
                 }
             }
+            // Makes one table of these ranges.
+            "table" => {
+                let ids = some_ranges(world, args.next_pos().unwrap_or_default())?;
+                for id in &ids {
+                    world.ranges.get_mut(id).ok_or("no such range")?.table = Some(ids[0].0);
+                }
+            }
+            // Lease transfers have failed to even out the load.
+            "overloaded" => world.restraints.is_overloaded = true,
             // A range moves to these nodes already.
             "moving" => {
                 let range = RangeId(args.next_pos().unwrap_or_default().parse()?);
@@ -171,7 +188,7 @@ impl goldenscript::Runner for Script {
                 }
             }
             "leases" => {
-                for LeaseMove { range, to, why } in world.plan_leases() {
+                for LeaseMove { range, to, why, .. } in world.plan_leases() {
                     writeln!(out, "{to} is to serve {range}: {why:?}")?;
                 }
                 if out.is_empty() {
@@ -290,14 +307,15 @@ fn a_cooldown_delays_rebalancing_but_not_a_preference() {
     let all: BTreeSet<RangeId> = (1..=6).map(RangeId).collect();
     all.iter().for_each(|id| world.range_on(*id, &nodes));
     for (id, known) in &mut world.ranges {
-        known.stats = RangeStats { holder: Some(NodeId(1)), bytes: 0, requests: 900, foreign: 900 };
+        known.stats.holder = Some(NodeId(1));
+        known.stats.rates = Usage { requests: 900, foreign: 900, ..Usage::default() };
         if id.0 == 1 {
             Arc::make_mut(&mut known.terms).lease_preferences = demands("+zone=z2").unwrap();
         }
     }
-    assert!(world.plan_leases().iter().any(|lease| lease.why == LeaseMoveReason::Levels));
-    let hosts: Vec<Host> = world.hosts.values().cloned().collect();
-    let moves = plan_leases(&hosts, world.views(), &BTreeSet::new(), &all, all.len());
+    assert!(world.plan_leases().iter().any(|lease| lease.why == LeaseMoveReason::Load));
+    world.restraints.cooling = all;
+    let moves = world.plan_leases();
     let moves: Vec<_> = moves.iter().map(|lease| (lease.range, lease.why)).collect();
     assert_eq!(moves, [(RangeId(1), LeaseMoveReason::Preferred)]);
 }

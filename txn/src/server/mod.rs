@@ -62,6 +62,7 @@ mod records;
 mod recovery;
 mod replicated;
 mod resolve;
+mod scan_load;
 mod summary;
 mod wait;
 mod watch;
@@ -275,6 +276,7 @@ impl RangeService<BatchProtocol> for Server {
                 true => Box::pin(inner.run_or_defer(range, &request)).await?,
                 false => inner.run(range, &request).await?,
             };
+            scan_load::note(&*inner.ranges, range, &response);
             backpressure::wait_until_applied(&inner.latches, &inner.env.clock, &request).await;
             Ok(response)
         }

@@ -4,16 +4,18 @@
 //! live quorum (D3 of `placement`).
 
 mod phases;
+mod timeline;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use phases::{Phase, phases};
+pub use timeline::Timeline;
 
 use kv::ids::{NodeId, RangeId, ReplicaId};
 use kv::placement::{
-    Host, LeaseMove, Locality, Move, Policy, RangeStats, RangeView, ResolvedZoneConfig, plan,
-    plan_leases,
+    Host, LeaseMove, Locality, Move, Policy, RangeStats, RangeView, ResolvedZoneConfig, Restraints,
+    plan, plan_leases,
 };
 use kv::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 use kv::range::members::{NextStep, ReplicaTarget};
@@ -30,6 +32,8 @@ pub struct SimRange {
     pub terms: Arc<ResolvedZoneConfig>,
     /// The reported statistics.
     pub stats: RangeStats,
+    /// Its table. A table's ranges have consecutive IDs.
+    pub table: Option<u64>,
 }
 
 /// Nodes and ranges.
@@ -43,6 +47,8 @@ pub struct World {
     pub moving: BTreeMap<RangeId, Vec<ReplicaTarget>>,
     /// Placement settings.
     pub policy: Policy,
+    /// What every round must respect.
+    pub restraints: Restraints,
     /// The default configuration, shared between ranges as in a real cluster.
     usual: Arc<ResolvedZoneConfig>,
 }
@@ -72,7 +78,8 @@ impl World {
     /// Adds a range with these members.
     pub fn range(&mut self, id: RangeId, replicas: Vec<Replica>) {
         let range = RangeDescriptor { range_id: id.0, replicas, ..RangeDescriptor::default() };
-        let known = SimRange { range, terms: self.usual.clone(), stats: RangeStats::default() };
+        let (terms, stats) = (self.usual.clone(), RangeStats::default());
+        let known = SimRange { range, terms, stats, table: None };
         self.ranges.insert(id, known);
     }
 
@@ -83,25 +90,28 @@ impl World {
     }
 
     /// Returns the planner's view of each range.
-    pub fn views(&self) -> impl Iterator<Item = RangeView<'_>> {
-        self.ranges.values().map(|known| RangeView {
+    pub fn views(&self) -> Vec<RangeView<'_>> {
+        let views = self.ranges.values().map(|known| RangeView {
             range: &known.range,
             terms: &known.terms,
             stats: known.stats,
-        })
+            table: known.table,
+            stays_with_neighbours: false,
+        });
+        views.collect()
     }
 
     /// One round of planning.
     pub fn plan(&self) -> Vec<Move> {
         let hosts: Vec<Host> = self.hosts.values().cloned().collect();
-        plan(&hosts, self.views(), &self.moving, &self.policy)
+        plan(&hosts, &self.views(), &self.moving, &self.restraints, &self.policy)
     }
 
     /// Plans one round of lease transfers.
     pub fn plan_leases(&self) -> Vec<LeaseMove> {
         let hosts: Vec<Host> = self.hosts.values().cloned().collect();
         let most = self.policy.lease_moves_among(hosts.len(), self.ranges.len());
-        plan_leases(&hosts, self.views(), &BTreeSet::new(), &BTreeSet::new(), most)
+        plan_leases(&hosts, &self.views(), &self.restraints, most)
     }
 
     fn is_up(&self, node: NodeId) -> bool {
@@ -227,7 +237,7 @@ impl World {
             if let Some(holder) = stats.holder {
                 let (leases, requests) = served.entry(holder).or_default();
                 *leases += 1;
-                *requests += stats.requests;
+                *requests += stats.rates.requests;
             }
         }
         served

@@ -1,7 +1,7 @@
 //! A sequence of events in a large cluster, each with its minimum data movement.
 
 use kv::ids::{NodeId, RangeId};
-use kv::placement::{Locality, Move, RangeStats};
+use kv::placement::{Locality, Move, RangeStats, Usage};
 
 use super::{ConvergenceCost, World};
 
@@ -45,7 +45,8 @@ fn founded(nodes: u64, ranges: u64) -> World {
         let holder = replicas.get((id % REGIONS) as usize).copied();
         // 32 to 127 MiB, and as many requests.
         let size = 32 + ((id * 2_654_435_761) >> 7) % 96;
-        let stats = RangeStats { holder, bytes: size << 20, requests: size, foreign: size };
+        let rates = Usage { requests: size, foreign: size, ..Usage::default() };
+        let stats = RangeStats { holder, bytes: size << 20, rates, is_provisional: false };
         if let Some(known) = world.ranges.get_mut(&RangeId(id + 1)) {
             known.stats = stats;
         }
@@ -122,7 +123,7 @@ pub fn phases(
     live("some ranges get busy", &|world| {
         for (id, known) in &mut world.ranges {
             if id.0 % HOT < 3 && id.0 < ranges / 2 {
-                (known.stats.requests, known.stats.foreign) = (2_000, 1_800);
+                (known.stats.rates.requests, known.stats.rates.foreign) = (2_000, 1_800);
             }
         }
         0

@@ -1,0 +1,56 @@
+//! Which neighbours are small enough to merge (G1 and G3 of `service::merges`).
+//!
+//! A merge first brings both leases and all replicas together. Balancing by count must not
+//! separate them meanwhile.
+
+use super::{RangeView, ZoneConfigMap};
+use crate::ids::RangeId;
+use crate::range::bootstrap::{FIRST_DATA_RANGE, META_RANGE, SYSTEM_RANGE};
+use crate::range::descriptor::RangeDescriptor;
+
+/// The initial ranges never merge leftwards, which keeps meta, system and data keys separate.
+pub(crate) const INITIAL_RANGES: [RangeId; 3] = [META_RANGE, SYSTEM_RANGE, FIRST_DATA_RANGE];
+/// Ranges merge if their combined size is at most the size limit divided by this.
+const SMALL: u64 = 4;
+
+/// Returns true if two neighbours with `bytes` together merge once they are idle.
+pub(crate) fn are_small(
+    (left, right): (&RangeDescriptor, &RangeDescriptor),
+    bytes: u64,
+    rules: &ZoneConfigMap,
+    now_ms: u64,
+) -> bool {
+    right.kept_until_ms <= now_ms
+        && !INITIAL_RANGES.contains(&right.id())
+        && left.id() != META_RANGE
+        && bytes <= rules.of(&left.start).range_bytes_max / SMALL
+        // A range that crossed a zone boundary would be split again.
+        && rules.border(&left.start, &right.end).is_none()
+}
+
+/// Sets [`RangeView::stays_with_neighbours`] for ranges in key order. A pair with more than
+/// `requests_max` requests a second does not merge.
+pub(crate) fn mark_neighbours(
+    views: &mut [RangeView<'_>],
+    rules: &ZoneConfigMap,
+    requests_max: u64,
+    now_ms: u64,
+) {
+    for view in views.iter_mut() {
+        view.stays_with_neighbours = INITIAL_RANGES.contains(&view.range.id());
+    }
+    for at in 1..views.len() {
+        let (left, right) = (&views[at - 1], &views[at]);
+        let requests = left.stats.rates.requests.saturating_add(right.stats.rates.requests);
+        let bytes = left.stats.bytes.saturating_add(right.stats.bytes);
+        // A leaseholder sees only neighbours of which it has a replica.
+        let is_seen = right.range.replicas.iter().any(|it| Some(it.node()) == left.stats.holder);
+        if is_seen
+            && requests <= requests_max
+            && are_small((left.range, right.range), bytes, rules, now_ms)
+        {
+            views[at - 1].stays_with_neighbours = true;
+            views[at].stays_with_neighbours = true;
+        }
+    }
+}
