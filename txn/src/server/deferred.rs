@@ -279,11 +279,16 @@ impl ServerState {
         }
     }
 
+    /// Returns whether a request waits for the key, or a feed for its next version.
+    fn is_awaited(&self, key: &Bytes) -> bool {
+        self.locks.has_waiters(key) || !self.watchers.of(std::iter::once(key)).is_empty()
+    }
+
     /// Returns whether the cleanup of a batch's new intents may be deferred.
     fn agree(&self, range: RangeId, request: &BatchRequest) -> bool {
         let Some(txn) = request.txn.as_ref().filter(|_| request.may_defer) else { return false };
         let is_awaited = |one: &Request| match &one.kind {
-            Some(RequestKind::Put(put)) => self.locks.has_waiters(&put.key),
+            Some(RequestKind::Put(put)) => self.is_awaited(&put.key),
             _ => false,
         };
         // A waiter joins its queue before it demands. Agreeing before looking at the queues
@@ -309,7 +314,7 @@ impl ServerState {
         if !self.deferred.is_busy(range, self.env.clock.monotonic())
             || request.encoded_len() > MAX_REQUEST_BYTES
             || command::plan(request).is_err()
-            || keys.iter().any(|key| self.locks.has_waiters(key))
+            || keys.iter().any(|key| self.is_awaited(key))
         {
             return None;
         }

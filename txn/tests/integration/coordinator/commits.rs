@@ -154,28 +154,3 @@ async fn a_large_transaction_has_a_small_record() {
         assert!(end.spans.iter().any(covers));
     }
 }
-
-/// A read pushes the anchor's write. The write on the other range must move with it.
-#[tokio::test(start_paused = true)]
-async fn a_joint_commit_is_one_batch_at_one_timestamp() {
-    for mutant in [None, Some(kv::mutant::Mutant::JointTimestampsDiffer)] {
-        let cluster = mutant
-            .map_or_else(txn_testing::LocalCluster::new, txn_testing::LocalCluster::with_mutant);
-        cluster.split("m");
-        let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
-        db.detect_single_node(|| true);
-        let mut txn = db.begin(TxnOptions::default());
-        txn.put(b("a"), b("1")).expect("small");
-        txn.put(b("z"), b("1")).expect("small");
-        let mut reader = db.begin(TxnOptions::default());
-        assert_eq!(reader.get(b("a")).await, Ok(None));
-        let before = cluster.sent().len();
-        let ts = txn.commit().await.expect("committed");
-        settle().await;
-        assert_eq!(cluster.sent().len(), before + 1);
-        let at = |ts| db.begin(TxnOptions { as_of: Some(ts), ..TxnOptions::default() });
-        assert_eq!(at(ts).get(b("z")).await, Ok(Some(b("1"))));
-        let early = at(reader.read_ts()).get(b("z")).await.expect("read");
-        assert_eq!(early.is_some(), mutant.is_some());
-    }
-}

@@ -16,15 +16,9 @@ async fn a_crash_at_any_moment_of_a_commit_leaves_all_or_nothing() {
     for moment in 0..24 {
         let cluster = LocalCluster::with_splits(&["m"]);
         cluster.set_apply_delay(Duration::from_millis(50));
-        // The requests are sent together. One is delayed, and arrives only if the gateway is still
-        // alive.
-        for millis in [0, 100] {
-            cluster.meet(FaultTrigger {
-                request: "put".into(),
-                fate: SendFault::Late(millis),
-                times: 1,
-            });
-        }
+        // The batches are sent together. The one without the record is delayed, and arrives only if
+        // the gateway is still alive.
+        cluster.meet(FaultTrigger { request: "put".into(), fate: SendFault::Late(100), times: 1 });
         let scope = Arc::new(CrashableScope::default());
         let env = Env { tasks: scope.clone(), ..cluster.env.clone() };
         let gateway = Db::new(env, cluster.clone(), Config::default());

@@ -11,10 +11,12 @@
 
 mod commits;
 mod crashes;
+mod deferred;
 mod delete_span;
 mod end_to_end;
 mod fake;
 mod fast_read;
+mod joint;
 mod large;
 mod lifetimes;
 mod passing;

@@ -1,0 +1,165 @@
+//! Deferred cleanup: it saves entries, ends in time and delays no other transaction.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv::api::Ranges;
+use kv::env::Env;
+use kv::keys::Space;
+use kv::mutant::Mutant;
+use tokio::time::{Instant, sleep};
+use txn::api::RequestKind;
+use txn::db::{Config, Db, TxnOptions};
+use txn::feed::FeedOptions;
+use txn_testing::{CrashableScope, LocalCluster, ProposalFault};
+
+use super::end_to_end::{bytes, db, get, number};
+
+const MOMENT: Duration = Duration::from_millis(1);
+
+async fn set(db: &Db, keys: &[&str]) {
+    let mut txn = db.begin(TxnOptions::default());
+    for key in keys {
+        txn.put(key.as_bytes().to_vec().into(), bytes(1)).expect("small");
+    }
+    txn.commit().await.expect("committed");
+    sleep(MOMENT).await;
+}
+
+/// Makes both ranges busy.
+async fn warm_up(db: &Db) {
+    set(db, &["b"]).await;
+    set(db, &["y"]).await;
+}
+
+fn leftovers(cluster: &LocalCluster) -> usize {
+    cluster.count(Space::Lock) + cluster.count(Space::RangeLocal)
+}
+
+/// Returns two ranges with the deferred cleanup of a transaction that wrote `a` and `z`.
+async fn deferred(cluster: Arc<LocalCluster>) -> (Arc<LocalCluster>, Db) {
+    let db = db(&cluster);
+    warm_up(&db).await;
+    set(&db, &["a", "z"]).await;
+    assert_eq!(cluster.count(Space::RangeLocal), 1);
+    (cluster, db)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_costs_one_entry_for_each_busy_range() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let (db, entries) = (db(&cluster), || cluster.held()[0].applied_index);
+    set(&db, &["a", "z"]).await;
+    assert_eq!((entries(), leftovers(&cluster)), (5, 0), "idle ranges defer nothing");
+    for n in 0..50 {
+        set(&db, &[&format!("a{n}"), &format!("z{n}")]).await;
+    }
+    assert_eq!(entries(), 5 + 2 * 50);
+    sleep(Duration::from_millis(350)).await;
+    assert_eq!((leftovers(&cluster), cluster.count(Space::Data)), (0, 2 + 2 * 50));
+}
+
+/// The second node knows nothing of the record, so its waiter must push at once.
+#[tokio::test(start_paused = true)]
+async fn no_request_waits_for_deferred_cleanup() {
+    for key in ["a", "z"] {
+        // With a carrier, the record is committed and only the resolution of `z` is deferred.
+        for (locks, has_carrier) in [(false, false), (true, false), (false, true), (true, true)] {
+            let (_, db) = deferred(LocalCluster::pair("m")).await;
+            if has_carrier {
+                set(&db, &["c"]).await;
+            }
+            let (began, mut txn) = (Instant::now(), db.begin(TxnOptions::default()));
+            let found = match locks {
+                true => txn.get_for_update(key.into()).await,
+                false => txn.get(key.into()).await,
+            };
+            assert_eq!(number(found.expect("read")), 1);
+            assert_eq!(began.elapsed(), Duration::ZERO, "{key}, {locks}, {has_carrier}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queued_waiter_prevents_the_deferral() {
+    let db = db(&LocalCluster::pair("m"));
+    warm_up(&db).await;
+    let mut holder = db.begin(TxnOptions::default());
+    for key in ["a", "z"] {
+        holder.get_for_update(key.into()).await.expect("free");
+        holder.put(key.into(), bytes(1)).expect("small");
+    }
+    let mut waiter = db.begin(TxnOptions::default());
+    let waiter = tokio::spawn(async move { waiter.get_for_update("z".into()).await });
+    sleep(MOMENT).await;
+    let began = Instant::now();
+    holder.commit().await.expect("committed");
+    assert_eq!(waiter.await.expect("no panic"), Ok(Some(bytes(1))));
+    assert_eq!(began.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_feed_prevents_the_deferral() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let db = db(&cluster);
+    warm_up(&db).await;
+    let mut feed =
+        db.subscribe("z".into().."zz".into(), cluster.env.clock.now(), FeedOptions::default());
+    let changed =
+        tokio::spawn(async move { while feed.next().await.expect("read").changes.is_empty() {} });
+    sleep(5 * MOMENT).await;
+    let began = Instant::now();
+    set(&db, &["a", "z"]).await;
+    changed.await.expect("no panic");
+    assert!(began.elapsed() < 20 * MOMENT, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_record_is_committed_although_its_gateway_dies() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let scope = Arc::new(CrashableScope::default());
+    let env = Env { tasks: scope.clone(), ..cluster.env.clone() };
+    let gateway = Db::new(env, cluster.clone(), Config::default());
+    warm_up(&gateway).await;
+    set(&gateway, &["a", "z"]).await;
+    assert_eq!(cluster.count(Space::Lock), 2);
+    scope.crash();
+    sleep(MOMENT).await;
+    let began = Instant::now();
+    assert_eq!(get(&db(&cluster), "z").await, 1);
+    assert_eq!(began.elapsed(), Duration::ZERO);
+}
+
+/// An early answer would let the gateway delete the record of an unresolved intent.
+#[tokio::test(start_paused = true)]
+async fn a_request_runs_alone_if_its_carrier_fails() {
+    for mutant in [None, Some(Mutant::CarriedAnsweredEarly)] {
+        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        cluster.split("m");
+        let (cluster, db) = deferred(cluster).await;
+        set(&db, &["c"]).await;
+        cluster.next_proposal(ProposalFault::Rejected);
+        let mut txn = db.begin(TxnOptions::default());
+        txn.put("x".into(), bytes(1)).expect("small");
+        assert!(txn.commit().await.is_err());
+        sleep(Duration::from_secs(1)).await;
+        let mut requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
+        assert!(requests.any(|one| matches!(one.kind, Some(RequestKind::CollectTxn(_)))));
+        assert_eq!(cluster.count(Space::Lock), usize::from(mutant.is_some()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deferred_cleanup_follows_a_split_and_a_lease_change() {
+    for splits in [false, true] {
+        let (cluster, db) = deferred(LocalCluster::with_splits(&["m"])).await;
+        set(&db, &["c"]).await;
+        match splits {
+            true => cluster.split("yy"),
+            false => cluster.change_lease(b"z"),
+        }
+        set(&db, &["x"]).await;
+        assert_eq!(cluster.count(Space::Lock), 0);
+        assert_eq!(get(&db, "z").await, 1);
+    }
+}
