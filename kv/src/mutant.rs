@@ -292,6 +292,11 @@ mutants! {
     /// Unused sequence values are returned after others have allocated later ones (breaks
     /// N2 of `sql_statement::context::sequences`).
     SequenceSetBack "sequence-set-back" Sql 30;
+    /// A node's block keeps the value that its reservation has issued (breaks N1 of
+    /// `sql_statement::context::sequences`).
+    NodeBlockRepeats "node-block-repeats" Sql 30;
+    /// `setval` leaves other nodes' blocks valid (breaks S2 of `sql_schema::sequence`).
+    SetvalKeepsMark "setval-keeps-mark" Sql 30;
     /// A schema change does not wait for users of the old version (breaks
     /// L3 of `sql_schema::lease`).
     SchemaChangeDoesNotWait "schema-change-does-not-wait" Sql 30;

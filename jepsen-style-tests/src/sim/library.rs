@@ -4,6 +4,9 @@
 //!   and every loan has a reader.
 //! - K2. A sequence returns each number once.
 //! - K3. Only one committed transaction takes each task, and untaken tasks remain.
+//! - K4. A few seconds after `setval`, no node issues values from an earlier block.
+
+mod counters;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -35,7 +38,7 @@ const REFERRED: [&str; 1] = ["23503"];
 const TAKEN: [&str; 1] = ["23505"];
 
 /// Creates the tables, with cascading and restricting foreign keys.
-pub(super) const CREATION: [&str; 6] = [
+pub(super) const CREATION: [&str; 8] = [
     "CREATE TABLE IF NOT EXISTS reader (id INT PRIMARY KEY, name INT NOT NULL UNIQUE)",
     "CREATE TABLE IF NOT EXISTS card \
      (id BIGSERIAL PRIMARY KEY, reader INT NOT NULL REFERENCES reader ON DELETE CASCADE)",
@@ -44,6 +47,8 @@ pub(super) const CREATION: [&str; 6] = [
     "CREATE INDEX IF NOT EXISTS loan_reader ON loan (reader)",
     "CREATE TABLE IF NOT EXISTS task (id BIGSERIAL PRIMARY KEY)",
     "CREATE TABLE IF NOT EXISTS ticket (id INT PRIMARY KEY, seat INT NOT NULL UNIQUE)",
+    "CREATE SEQUENCE IF NOT EXISTS drawn",
+    "CREATE SEQUENCE IF NOT EXISTS moved",
 ];
 
 /// Queries that return rows only if a constraint is violated (K1).
@@ -84,7 +89,7 @@ impl Library {
             let rng = SeedRng::stream(seed, "library", number);
             tokio::task::spawn_local(self.clone().work(rng, number, end))
         };
-        (0..CLIENTS).map(client).collect()
+        (0..CLIENTS).map(client).chain(counters::start(&self.cluster, seed, end)).collect()
     }
 
     async fn work(self, rng: SeedRng, number: u64, end: Instant) {

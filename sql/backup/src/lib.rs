@@ -23,12 +23,11 @@ mod repository;
 mod secrets;
 mod source;
 
-mod sequences;
-
 mod rewrite;
 
 mod selection;
 
+mod sequences;
 mod state;
 
 mod large_objects;

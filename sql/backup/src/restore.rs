@@ -46,9 +46,8 @@ pub(crate) async fn prepare(
             return Err(refused(format!("the backup has no rows of table \"{}\"", table.name)));
         }
     }
-    for sequence in placement.originals().filter(|object| object.sequence().is_some()) {
-        let [_, state] = image::sequence_keys(sequence.place());
-        if !source.covers(&row::prefix_span(&state)) {
+    for sequence in placement.originals() {
+        if image::state_span(sequence).is_some_and(|state| !source.covers(&state)) {
             return Err(refused(format!(
                 "the backup has no position of sequence \"{}\"",
                 sequence.name
@@ -153,9 +152,7 @@ pub(crate) async fn complete(
 ) -> SqlResult<()> {
     let source = source(state, plan).await?;
     let mut image = read_image(&source, plan).await?;
-    let databases: Vec<_> =
-        plan.databases.iter().map(|database| DatabaseId(database.source)).collect();
-    Box::pin(sequences::advance(&source, &mut image, &databases)).await?;
+    Box::pin(sequences::advance(&source, &mut image, plan)).await?;
     cx.open.txn.catch_up().await.or_sql()?;
     let before: Roles = cx.roles().await?.and_then(|all| all.roles().cloned()).unwrap_or_default();
     let placement =

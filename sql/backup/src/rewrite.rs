@@ -209,6 +209,7 @@ impl Rewriter {
                 max: _,
                 cache: _,
                 cycle: _,
+                is_with_data: _,
                 owner,
             }) => self.each(owner.as_mut().map(|owner| &mut owner.table.0)),
             RelationKind::View(view) | RelationKind::MaterializedView(view) => self.view(view),

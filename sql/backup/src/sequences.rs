@@ -8,7 +8,9 @@
 //! - Q2. A restored sequence stands at the furthest position in that history.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
+use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_rows::OrSql;
@@ -20,8 +22,10 @@ use txn::db::{Txn, TxnOptions};
 use txn::feed::{FeedOptions, History};
 
 use crate::manifest::Record;
+use crate::selection;
 use crate::source::{Source, snapshot_time};
 use crate::spans::{self, Span};
+use crate::state::RestorePlan;
 
 /// Returns the furthest positions of the cluster's sequences that have moved on since the source's
 /// time. `spans` hold their states. The caller must have read the rows (Q1).
@@ -62,20 +66,51 @@ pub(crate) async fn for_manifest(source: &Source<'_>, spans: &[Span]) -> SqlResu
         return Ok(Vec::new());
     }
     let databases = source.image(Vec::new()).await?.databases()?;
-    let states = databases.iter().map(|database| image::sequence_span(database.id));
-    later_positions(source, states.flat_map(|all| spans::within(spans, &all)).collect()).await
+    let mut states = Vec::new();
+    for database in databases {
+        let catalog = image::descriptor_span(database.id);
+        if spans::cover(spans, &catalog) {
+            states.push(image::sequence_span(database.id));
+            states.extend(source.image(vec![catalog]).await?.state_spans(database.id)?);
+        }
+    }
+    later_positions(source, states.iter().flat_map(|all| spans::within(spans, all)).collect()).await
 }
 
-/// Moves the sequences of an image's databases to their furthest positions (Q2). For a copy, the
-/// caller must have read the rows.
+/// Returns the spans of the states among the data that a plan needs. Each may cost a file.
+fn needed_states(image: &Image, plan: &RestorePlan) -> SqlResult<Vec<Range<Bytes>>> {
+    let mut states = Vec::new();
+    for database in plan.databases.iter().map(|database| DatabaseId(database.source)) {
+        let mut own = image.state_spans(database)?;
+        if !plan.tables.is_empty() {
+            let all = &mut image.contents(database)?.descriptors;
+            selection::revert_schema_changes(all);
+            let chosen = selection::with_parts(all, &plan.tables);
+            selection::isolate(all, &chosen);
+            let needed = selection::with_dependencies(all, &chosen, |_| true)?;
+            own.retain(|span| {
+                image::sequence_of(&span.start).is_some_and(|it| needed.contains(&it.id))
+            });
+        }
+        states.append(&mut own);
+    }
+    Ok(states)
+}
+
+/// Adds the states that lie among the data to an image, and moves all sequences of the plan's
+/// databases to their furthest positions (Q2). For a copy, the caller must have read the rows.
 pub(crate) async fn advance(
     source: &Source<'_>,
     image: &mut Image,
-    databases: &[DatabaseId],
+    plan: &RestorePlan,
 ) -> SqlResult<()> {
-    let states = databases.iter().copied().map(image::sequence_span);
-    let spans =
-        spans::merged(states.filter(|all| image.0.range(all.clone()).next().is_some()).collect());
+    let mut states = needed_states(image, plan)?;
+    if !states.is_empty() {
+        image.0.append(&mut source.image(states.clone()).await?.0);
+    }
+    states.extend(plan.databases.iter().map(|it| image::sequence_span(DatabaseId(it.source))));
+    states.retain(|span| image.0.range(span.clone()).next().is_some());
+    let spans = spans::merged(states);
     if spans.is_empty() || source.engine.env.mutation(Mutant::RestoreCutsSequences) {
         return Ok(());
     }
@@ -101,5 +136,6 @@ pub(crate) async fn catch_up(
         return Ok(());
     }
     // As after `setval`, the new stamp voids the values that nodes have reserved ahead.
-    sequence::put(txn, id, SequenceState { stamp: state.stamp + 1, ..next }).or_sql()
+    let place = sequence::Place::new(id, definition);
+    sequence::put(txn, place, SequenceState { stamp: state.stamp + 1, ..next }).or_sql()
 }

@@ -24,7 +24,7 @@ use sql_catalog::descriptor::extension::installed_by;
 use sql_catalog::descriptor::foreign_key::{
     ForeignKeyDescriptor, ReferenceDescriptor, ReferentialAction,
 };
-use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceOwner, SequenceState};
+use sql_catalog::descriptor::sequence::{Mark, SequenceDescriptor, SequenceOwner, SequenceState};
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, Descriptor, Header, Identity,
     IndexDescriptor, Object, ObjectDefinition, ObjectDescriptor, ObjectKind, OnCommit, Persistence,
@@ -258,6 +258,8 @@ struct Sequence {
     cycle: bool,
     #[prost(message, optional, tag = "8")]
     owner: Option<Owner>,
+    #[prost(bool, tag = "459")]
+    is_with_data: bool,
 }
 
 /// The column that owns a sequence.
@@ -284,6 +286,9 @@ struct StoredSequenceState {
     /// A descriptor version whose definition is still current (S1 of `sequence`).
     #[prost(uint64, optional, tag = "450")]
     mark: Option<u64>,
+    /// The stamp of the first state with that mark.
+    #[prost(uint64, tag = "490")]
+    marked_since: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -586,6 +591,7 @@ fn encode_sequence(sequence: &SequenceDescriptor) -> Sequence {
         cache: sequence.cache,
         cycle: sequence.cycle,
         owner,
+        is_with_data: sequence.is_with_data,
     }
 }
 
@@ -606,6 +612,7 @@ fn decode_sequence(sequence: Sequence) -> SqlResult<SequenceDescriptor> {
         cache: sequence.cache,
         cycle: sequence.cycle,
         owner: owner.transpose()?,
+        is_with_data: sequence.is_with_data,
     })
 }
 
@@ -615,9 +622,10 @@ pub(crate) fn encode_state(state: SequenceState) -> Bytes {
 }
 
 /// Encodes a sequence state with a mark (S1 of `sequence`).
-pub(crate) fn encode_marked_state(state: SequenceState, mark: Option<u64>) -> Bytes {
+pub(crate) fn encode_marked_state(state: SequenceState, mark: Option<Mark>) -> Bytes {
     let SequenceState { last_value, is_called, stamp } = state;
-    encode(&StoredSequenceState { last_value, is_called, stamp, mark })
+    let (mark, marked_since) = (mark.map(|it| it.version), mark.map_or(0, |it| it.since));
+    encode(&StoredSequenceState { last_value, is_called, stamp, mark, marked_since })
 }
 
 /// See [`encode_state`].
@@ -626,8 +634,9 @@ pub(crate) fn decode_state(bytes: &[u8]) -> SqlResult<SequenceState> {
 }
 
 /// See [`encode_marked_state`].
-pub(crate) fn decode_marked_state(bytes: &[u8]) -> SqlResult<(SequenceState, Option<u64>)> {
-    let StoredSequenceState { last_value, is_called, stamp, mark } = decode(bytes)?;
+pub(crate) fn decode_marked_state(bytes: &[u8]) -> SqlResult<(SequenceState, Option<Mark>)> {
+    let StoredSequenceState { last_value, is_called, stamp, mark, marked_since } = decode(bytes)?;
+    let mark = mark.map(|version| Mark { version, since: marked_since });
     Ok((SequenceState { last_value, is_called, stamp }, mark))
 }
 

@@ -1,7 +1,8 @@
 //! A copy of the catalog's durable records, for backups and database copies.
 //!
 //! An image holds no leases, locks, jobs or other state of running nodes. Names and dependency
-//! links are derived from the descriptors again when its contents are written.
+//! links are derived from the descriptors again when its contents are written. The sequence states
+//! that lie among the data are present only if they were read too ([`Image::state_spans`]).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,7 +15,7 @@ use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
 use sql_catalog::descriptor::{Descriptor, Object, ObjectKind, TableId};
 use sql_catalog::system::{PUBLIC, is_temporary_schema};
 use sql_rows::OrSql;
-use sql_rows::row::prefix_span;
+use sql_rows::row::{prefix_span, table_of_key};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
 use txn::rows::Row;
@@ -22,11 +23,15 @@ use txn::rows::Row;
 use crate::comments::{self, Comment, Place, SHARED};
 use crate::keys::{self, PER_DATABASE, RestoredAs};
 use crate::schedules::Schedule;
+use crate::sequence;
 use crate::store::{DROPPED, names_of};
 use crate::{MAX_TABLES, codec, databases, links, salvage, statistics};
 
 /// Exceeds the number of values that one write of a sequence's state reserves without CACHE.
 const LARGEST_RESERVATION: u64 = 4_096;
+
+/// The kind of the attachments that are sequence states.
+const STATE: u8 = b's';
 
 fn range((start, end): (Bytes, Bytes)) -> Range<Bytes> {
     start..end
@@ -61,18 +66,32 @@ pub fn database_spans(database: DatabaseId, only: Option<&[TableId]>) -> Vec<Ran
     spans.into_iter().map(range).collect()
 }
 
-/// The span of a database's sequence states.
+/// The span of a database's descriptors.
+pub fn descriptor_span(database: DatabaseId) -> Range<Bytes> {
+    range(keys::descriptors(database))
+}
+
+/// The span of a database's sequence states in the system range.
 pub fn sequence_span(database: DatabaseId) -> Range<Bytes> {
     range(keys::states(database))
 }
 
-/// The keys of a sequence's descriptor and of its state.
-pub fn sequence_keys(QualifiedTableId { database, id }: QualifiedTableId) -> [Bytes; 2] {
-    [keys::descriptor(database, id), keys::state(database, id)]
+/// The span of a sequence's state. `None` for other objects.
+pub fn state_span(descriptor: &Descriptor) -> Option<Range<Bytes>> {
+    sequence::Place::of(descriptor).map(|place| prefix_span(&place.key()))
+}
+
+/// The keys of a sequence's descriptor, and of the two places that its state can have.
+pub fn sequence_keys(id: QualifiedTableId) -> [Bytes; 3] {
+    let state = |is_with_data| sequence::Place { id, is_with_data }.key();
+    [keys::descriptor(id.database, id.id), state(false), state(true)]
 }
 
 /// Returns the sequence whose state has this key.
 pub fn sequence_of(key: &[u8]) -> Option<QualifiedTableId> {
+    if let Some(id) = table_of_key(key) {
+        return (sequence::Place { id, is_with_data: true }.key() == key).then_some(id);
+    }
     let id = keys::table_of(key)?;
     let named = DatabaseId(u32::from_be_bytes(*key.get(2..)?.first_chunk()?));
     let mut databases = [DatabaseId::FIRST, named].into_iter();
@@ -170,11 +189,22 @@ impl Image {
         &self,
         id: QualifiedTableId,
     ) -> SqlResult<Option<(SequenceDescriptor, SequenceState)>> {
-        let [Some(table), Some(state)] = sequence_keys(id).map(|key| self.0.get(&key)) else {
-            return Ok(None);
-        };
+        let [table, in_catalog, with_data] = sequence_keys(id).map(|key| self.0.get(&key));
+        let (Some(table), Some(state)) = (table, in_catalog.or(with_data)) else { return Ok(None) };
         let (table, state) = (codec::decode_table(table)?, codec::decode_state(state)?);
         Ok(table.sequence().map(|sequence| (*sequence, state)))
+    }
+
+    /// Returns the spans of the states that lie among the data, for a database's permanent sequences.
+    pub fn state_spans(&self, database: DatabaseId) -> SqlResult<Vec<Range<Bytes>>> {
+        let mut spans = Vec::new();
+        for (_, value) in self.0.range(descriptor_span(database)) {
+            let table = codec::decode_table(value)?;
+            if table.sequence().is_some_and(|it| it.is_with_data) && !table.is_temporary() {
+                spans.extend(state_span(&table));
+            }
+        }
+        Ok(spans)
     }
 
     /// Takes a `later` value of a key. If that is a further position of one of the image's
@@ -234,6 +264,13 @@ impl Image {
                 }
             }
         }
+        for table in contents.descriptors.values() {
+            let place = sequence::Place::of(table).filter(|place| place.is_with_data);
+            if let Some(value) = place.and_then(|place| self.0.get(&place.key())) {
+                let (owner, suffix, value) = (table.id, Bytes::new(), value.clone());
+                contents.attachments.push(Attachment { owner, kind: STATE, suffix, value });
+            }
+        }
         Ok(contents)
     }
 }
@@ -289,7 +326,15 @@ impl Contents {
             txn.make_room().await.or_sql()?;
         }
         for attachment in &self.attachments {
-            txn.put(attachment.key(database), attachment.value.clone()).or_sql()?;
+            let owner = self.descriptors.get(&attachment.owner).and_then(Descriptor::sequence);
+            match owner.filter(|_| attachment.kind == STATE) {
+                // The state's mark refers to the source's descriptor.
+                Some(definition) => {
+                    let place = sequence::Place::new(database.place(attachment.owner), definition);
+                    sequence::put(txn, place, codec::decode_state(&attachment.value)?).or_sql()?;
+                }
+                None => txn.put(attachment.key(database), attachment.value.clone()).or_sql()?,
+            }
             txn.make_room().await.or_sql()?;
         }
         Ok(())

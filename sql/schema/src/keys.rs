@@ -19,7 +19,7 @@
 //! | `b` + table id + index number | index build heartbeat of a node without job support |
 //! | `x` + key prefix | pending deletion of a dropped object's keys |
 //! | `L` + 1, 2 or 3 + owner | spans, heartbeat or pending flag of staged indexes (`staging`) |
-//! | `s` + table id | sequence state |
+//! | `s` + table id | state of a sequence from before cluster version 3 (`sequence`) |
 //! | `o` + table id + column + sequence id | a column owns a sequence |
 //! | `u` + sequence id + table id + column | a column default uses a sequence |
 //! | `z` + milliseconds + 16 bytes + number | a transaction's notifications (`notify`) |
@@ -397,7 +397,7 @@ pub(crate) fn build(id: TableId, index: IndexId) -> Bytes {
     key(b'b', &[&id.0.to_be_bytes(), &index.0.to_be_bytes()])
 }
 
-/// Returns a sequence's state key.
+/// Returns the key of a sequence's state, if that is in the system range.
 pub(crate) fn state(database: DatabaseId, id: TableId) -> Bytes {
     own(database, b's', &[&id.0.to_be_bytes()])
 }

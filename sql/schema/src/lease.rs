@@ -5,7 +5,7 @@
 //! table's schema lock free.
 //!
 //! A schema change revokes leases by taking the schema lock, which each node polls several times a
-//! second (`Leases::keep`). The node then admits no new users of the lease and deletes its row when
+//! second (`Leases::keep`), in a large cluster through a delegate. The node then admits no new users of the lease and deletes its row when
 //! the last one finishes. The change proceeds when no row remains.
 //!
 //! Leases and changes have a level (`level`). The invariants hold per level, with its epoch as the
@@ -40,6 +40,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
@@ -47,6 +48,7 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::function::Registry;
 use tokio::sync::Notify;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::report::SharedPoll;
 use txn::{Env, Timestamp};
 
 use crate::absent_overloads::AbsentOverloads;
@@ -67,6 +69,8 @@ const RENEW_BELOW: Duration = Kind::SCHEMA_LEASE.renew_below();
 const ACQUIRE: Duration = Duration::from_secs(1);
 /// Schema lock polling interval, roughly how long a change waits for an idle node.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
+/// The longest wait for a change of the schema locks, after which leases in use are renewed.
+const QUIET: Duration = Duration::from_secs(1);
 /// Interval between sweeps for state abandoned by dead nodes.
 const SWEEP: Duration = Duration::from_secs(5);
 /// Timeout for polling schema locks, which must not delay renewals.
@@ -121,6 +125,18 @@ impl Release {
     }
 }
 
+/// Reads the tables whose schema lock is held.
+async fn closed(claims: &Claims) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
+    held_schema_locks(&mut claims.db.begin(claims.with_timeout(POLL_TIMEOUT))).await
+}
+
+/// Summarizes all that [`Leases::keep`] acts on.
+fn digest(locks: &[(TableId, HeldLock)]) -> Bytes {
+    let of_lock = |(id, lock): &(TableId, HeldLock)| [id.0.into(), lock.owner, lock.level as u64];
+    let bytes: Vec<u8> = locks.iter().flat_map(of_lock).flat_map(u64::to_be_bytes).collect();
+    Bytes::copy_from_slice(&xxhash_rust::xxh3::xxh3_64(&bytes).to_be_bytes())
+}
+
 /// Cleanup that a node with leases runs every [`SWEEP`].
 pub type Sweep = fn(&Arc<Leases>) -> BoxFuture<'_, ()>;
 
@@ -132,6 +148,8 @@ pub struct Leases {
     holder: u64,
     ids: Ids,
     sweep: Sweep,
+    /// Tells when the held schema locks may have changed.
+    lock_poll: SharedPoll,
     state: Mutex<State>,
     /// Signals that a table is no longer `busy`.
     settled: Notify,
@@ -149,8 +167,16 @@ impl Leases {
         let statistics = Arc::new(Statistics::new(db.clone(), env.clone()));
         let (ids, settled) = (Ids::default(), Notify::new());
         let absent_overloads = AbsentOverloads::new(built_ins);
+        let claims = Claims::new(db, env);
+        let polling = claims.clone();
+        let lock_poll =
+            SharedPoll::new(claims.db.reports(), "sql.locks", POLL_INTERVAL, move || {
+                let claims = polling.clone();
+                Box::pin(async move { Some(digest(&closed(&claims).await.ok()?)) })
+            });
         Arc::new(Leases {
-            claims: Claims::new(db, env),
+            claims,
+            lock_poll,
             holder,
             ids,
             sweep,
@@ -357,8 +383,9 @@ impl Leases {
         let mut swept = self.env().clock.monotonic();
         // A running sweep holds a second reference.
         let sweeping = Arc::new(());
+        let mut locks = Vec::new();
         loop {
-            self.env().clock.pace(POLL_INTERVAL).await;
+            let may_have_changed = self.wait_for_locks(&locks).await;
             let now = self.env().clock.now();
             {
                 let mut state = self.state();
@@ -368,9 +395,12 @@ impl Leases {
                     return;
                 }
             }
-            // On failure, retry at the next poll. At worst the change waits for expiration.
-            for (id, schema_lock) in self.closed().await.unwrap_or_default() {
-                self.release_unused(id, schema_lock.level).await;
+            if may_have_changed {
+                // On failure, retry at the next poll. At worst the change waits for expiration.
+                locks = closed(&self.claims).await.unwrap_or_default();
+                for (id, schema_lock) in &locks {
+                    self.release_unused(*id, schema_lock.level).await;
+                }
             }
             // An overloaded node may have let a lease lapse just now.
             let since = now.saturating_sub(Kind::SCHEMA_LEASE.lifetime);
@@ -380,7 +410,8 @@ impl Leases {
                 self.in_background(table, Some(Request { level, epoch: Some(epoch) }));
             }
             let time = self.env().clock.monotonic();
-            if time.saturating_sub(swept) >= SWEEP && Arc::strong_count(&sweeping) == 1 {
+            let period = self.db().reports().patrol_period(SWEEP);
+            if time.saturating_sub(swept) >= period && Arc::strong_count(&sweeping) == 1 {
                 swept = time;
                 // A sweep may wait for intents, which must not delay renewals.
                 let (leases, sweeping) = (self.clone(), sweeping.clone());
@@ -405,9 +436,15 @@ impl Leases {
         Ok(self.state().held.has_other_users(id, own, txn.read_ts()))
     }
 
-    /// Tables whose schema lock is held.
-    async fn closed(&self) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
-        held_schema_locks(&mut self.db().begin(self.claims.with_timeout(POLL_TIMEOUT))).await
+    /// Waits for the next round of [`Self::keep`]. Returns false if `locks` are still the held ones.
+    async fn wait_for_locks(&self, locks: &[(TableId, HeldLock)]) -> bool {
+        let clock = &self.env().clock;
+        // A change waits for this node, which must release each lease as soon as it is unused.
+        if locks.iter().any(|(id, lock)| self.state().held.has_affected(*id, lock.level)) {
+            clock.pace(POLL_INTERVAL).await;
+            return true;
+        }
+        clock.timeout(QUIET, self.lock_poll.changed_from(&digest(locks))).await.is_some()
     }
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones

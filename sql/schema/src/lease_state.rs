@@ -187,6 +187,12 @@ impl Held {
         all().map(|uses| uses.end).max().filter(|_| !is_used)
     }
 
+    /// Whether the node has a lease on a table that a change at this level waits for.
+    pub(crate) fn has_affected(&self, id: TableId, change: Level) -> bool {
+        let mut all = self.uses.range((id, change, 0)..);
+        all.next().is_some_and(|((table, ..), _)| *table == id)
+    }
+
     /// Whether more than `own` transactions use a table or may still commit to it.
     pub(crate) fn has_other_users(&self, id: TableId, own: usize, now: Timestamp) -> bool {
         let level = Level::Structure;

@@ -16,6 +16,7 @@ use sql_values::error::SqlResult;
 
 use crate::codec::{self, NextId};
 use crate::keys;
+use crate::sequence::Place;
 
 /// Object IDs skipped for allocations that no survivor has seen.
 const ID_GAP: u32 = 1_000;
@@ -32,7 +33,7 @@ pub fn is_needed(span: &Range<Bytes>) -> bool {
 /// The catalog at the recovery timestamp.
 #[derive(Default)]
 pub struct SalvagedCatalog {
-    /// The span and name of each relation that stores rows.
+    /// The span and name of each relation that stores rows or a position.
     tables: Vec<(Range<Bytes>, String)>,
     /// By the key of their state.
     sequences: BTreeMap<Bytes, SequenceDescriptor>,
@@ -41,8 +42,8 @@ pub struct SalvagedCatalog {
 }
 
 impl SalvagedCatalog {
-    /// Takes a system key, its recovered value and its `later` surviving values. Keys must ascend,
-    /// so that descriptors precede sequence states. Sequences skip `gap` values.
+    /// Takes a key, its recovered value and its `later` surviving values: first all system keys in
+    /// ascending order, then those of [`Self::state_spans`]. Sequences skip `gap` values.
     pub fn add(
         &mut self,
         key: &Bytes,
@@ -66,23 +67,30 @@ impl SalvagedCatalog {
     }
 
     fn add_descriptor(&mut self, id: QualifiedTableId, table: &Descriptor) {
-        match table.relation().map(|table| &table.kind) {
+        let has_data = match table.relation().map(|table| &table.kind) {
             Some(RelationKind::Sequence(sequence)) => {
-                self.sequences.insert(keys::state(id.database, id.id), *sequence);
+                self.sequences.insert(Place::new(id, sequence).key(), *sequence);
+                sequence.is_with_data
             }
-            Some(RelationKind::Table | RelationKind::MaterializedView(_)) => {
-                let mut name =
-                    format!("{}.{}", table.schema, table.name).escape_debug().to_string();
-                if id.database != DatabaseId::FIRST {
-                    name += &format!(" (database OID {})", id.database.0);
-                }
-                self.tables.push((row::table_span(id), name));
+            Some(RelationKind::Table | RelationKind::MaterializedView(_)) => true,
+            _ => false,
+        };
+        if has_data {
+            let mut name = format!("{}.{}", table.schema, table.name).escape_debug().to_string();
+            if id.database != DatabaseId::FIRST {
+                name += &format!(" (database OID {})", id.database.0);
             }
-            _ => {}
+            self.tables.push((row::table_span(id), name));
         }
     }
 
-    /// The names of the tables that can have rows or index entries in `span`.
+    /// Returns the spans of the sequence states that lie among the data.
+    pub fn state_spans(&self) -> Vec<Range<Bytes>> {
+        let with_data = self.sequences.iter().filter(|(_, sequence)| sequence.is_with_data);
+        with_data.map(|(key, _)| row::prefix_span(key)).collect()
+    }
+
+    /// The names of the tables and sequences that can have data in `span`.
     pub fn tables_in(&self, span: &Range<Bytes>) -> Vec<&str> {
         let overlaps = |table: &Range<Bytes>| table.start < span.end && span.start < table.end;
         self.tables.iter().filter(|(table, _)| overlaps(table)).map(|(_, name)| &**name).collect()
@@ -151,6 +159,7 @@ mod tests {
                 cache: 1,
                 cycle: false,
                 owner: None,
+                is_with_data: true,
             };
             let state = |last_value| SequenceState { last_value, is_called: true, stamp: 0 };
             let later: Vec<_> = later.iter().copied().map(state).collect();

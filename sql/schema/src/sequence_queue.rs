@@ -128,6 +128,7 @@ fn only_calls_that_were_waiting_share_a_reservation() {
         cache: 1,
         cycle: false,
         owner: None,
+        is_with_data: true,
     };
     second.share(sequence.take("s", sequence.beginning(), 2).unwrap().0);
     assert_eq!(third.now_or_never().unwrap().reserved(), Some(1));

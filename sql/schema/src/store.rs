@@ -658,8 +658,8 @@ impl TxnCatalog {
             crate::schedules::delete_ttl(txn, table)?;
         }
         txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
-        match table.sequence() {
-            Some(_) => txn.delete(keys::state(self.database, table.id)).or_sql()?,
+        match crate::sequence::Place::of(table) {
+            Some(place) => txn.delete(place.key()).or_sql()?,
             None if !table.is_relation() => {}
             None => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
         }

@@ -22,6 +22,7 @@ use txn::Env;
 use txn::db::{Db, TxnOptions};
 
 use crate::admission::{Admission, SessionScheduler};
+use crate::node_blocks::NodeBlocks;
 use crate::notify::Hub;
 use crate::object_store::ObjectStores;
 use crate::parse_cache::ParseCache;
@@ -80,6 +81,7 @@ pub struct SqlEngine {
     templates: Arc<ParseCache<OnceLock<Option<Box<Template>>>>>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
     pub(crate) sequence_reserves: Arc<Reserves>,
+    pub(crate) node_blocks: Arc<NodeBlocks>,
 }
 
 impl SqlEngine {
@@ -117,6 +119,7 @@ impl SqlEngine {
             templates: Arc::default(),
             sequence_queues: Arc::default(),
             sequence_reserves: Arc::default(),
+            node_blocks: Arc::default(),
         };
         Arc::new(SqlEngine { started: engine.now(), ..engine })
     }

@@ -12,6 +12,7 @@ pub mod clock_literals;
 pub mod cursors;
 pub mod dry_run;
 pub mod explain;
+mod node_blocks;
 mod notices;
 pub mod notify;
 pub mod object_store;
@@ -21,6 +22,7 @@ pub mod parse_cache;
 pub mod plan_cache;
 mod sampled_expression;
 mod sequence_reserve;
+mod sequence_steps;
 pub mod sinks;
 pub mod snapshot;
 

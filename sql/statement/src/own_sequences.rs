@@ -8,27 +8,28 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::sequence::SequenceState;
+use sql_schema::sequence::Place;
 
 /// The latest state after each creation or reset.
 #[derive(Default)]
 pub struct OwnSequences {
-    /// By sequence and number of the reset: the state, and the number of its last change.
-    states: BTreeMap<(TableId, u64), (SequenceState, u64)>,
+    /// By sequence and number of the reset: the state with its place, and the number of its last change.
+    states: BTreeMap<(TableId, u64), (Place, SequenceState, u64)>,
     changes: u64,
 }
 
 impl OwnSequences {
     /// Records that a schema change has created or reset a sequence.
-    pub fn note_reset(&mut self, id: TableId, state: SequenceState) {
+    pub fn note_reset(&mut self, place: Place, state: SequenceState) {
         self.changes += 1;
-        self.states.insert((id, self.changes), (state, self.changes));
+        self.states.insert((place.id.id, self.changes), (place, state, self.changes));
     }
 
     /// Records the result of `nextval` or `setval`.
     pub(crate) fn note_use(&mut self, id: TableId, state: SequenceState) {
         self.changes += 1;
         if let Some((_, latest)) = self.states.range_mut((id, 0)..=(id, u64::MAX)).next_back() {
-            *latest = (state, self.changes);
+            *latest = (latest.0, state, self.changes);
         }
     }
 
@@ -38,12 +39,12 @@ impl OwnSequences {
     }
 
     /// Forgets the resets since `mark`, and returns the states that must survive the rollback.
-    pub(crate) fn roll_back(&mut self, mark: u64) -> Vec<(TableId, SequenceState)> {
+    pub(crate) fn roll_back(&mut self, mark: u64) -> Vec<(Place, SequenceState)> {
         if mark == self.changes {
             return Vec::new();
         }
         self.states.retain(|(_, reset), _| *reset <= mark);
-        let used = self.states.iter().filter(|(_, (_, changed))| *changed > mark);
-        used.map(|((id, _), (state, _))| (*id, *state)).collect()
+        let used = self.states.iter().filter(|(_, (.., changed))| *changed > mark);
+        used.map(|(_, (place, state, _))| (*place, *state)).collect()
     }
 }

@@ -5,13 +5,8 @@
 //! and `setval` takes effect at once. The node returns unused values when the sequence goes idle,
 //! before a schema change and when it stops. They become a gap if the node crashes, or if another
 //! node uses the sequence first.
-//!
-//! A session with `sequence_node_cache` skips that read for [`TRUSTED`] after a reservation or a
-//! read began, so every node can issue its own block. Each block is at most twice what the node
-//! used of the previous one, which keeps gaps in proportion to use.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -27,8 +22,6 @@ const BUSY_STREAK: u64 = 500;
 const SINGLE_NODE_STREAK: u64 = 8;
 /// A sequence is idle after a pause of this length.
 pub(crate) const IDLE: Duration = Duration::from_millis(100);
-/// How long a node's block is issued without a read. Another node's `setval` applies after this.
-const TRUSTED: Duration = Duration::from_secs(1);
 
 type Key = (DatabaseId, TableId);
 
@@ -39,20 +32,9 @@ pub(crate) struct Revision {
     pub(crate) descriptor_version: u64,
 }
 
-/// A node's recently used sequences. Only the head of a sequence's queue replaces its entry.
+/// A node's recently used sequences. Only the head of a sequence's queue changes its entry.
 #[derive(Default)]
-pub(crate) struct Reserves {
-    all: Mutex<BTreeMap<Key, Reserve>>,
-    /// The number of `setval` calls on this node.
-    resets: AtomicU64,
-}
-
-/// The moment before a request that found a reserve to be current.
-#[derive(Clone, Copy)]
-pub(crate) struct Check {
-    at: Duration,
-    resets: u64,
-}
+pub(crate) struct Reserves(Mutex<BTreeMap<Key, Reserve>>);
 
 struct Reserve {
     revision: Revision,
@@ -60,9 +42,6 @@ struct Reserve {
     used_at: Duration,
     last_issued: i64,
     unused: Block,
-    /// The number of values issued from this reservation.
-    issued: u64,
-    checked: Option<Check>,
 }
 
 impl Reserve {
@@ -73,7 +52,6 @@ impl Reserve {
     fn issue(&mut self, count: u64, now: Duration) -> Block {
         let values = self.unused.split_off_front(count);
         self.last_issued = values.last().unwrap_or(self.last_issued);
-        self.issued += values.count() as u64;
         self.used_at = now;
         values
     }
@@ -81,7 +59,7 @@ impl Reserve {
 
 impl Reserves {
     fn all(&self) -> MutexGuard<'_, BTreeMap<Key, Reserve>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the stamp of the reservation that still has unused values, if any.
@@ -104,40 +82,6 @@ impl Reserves {
         }
     }
 
-    /// Returns the number of extra values for a node's own block of at most `limit` values.
-    pub(crate) fn extra_for_node(&self, key: Key, now: Duration, limit: u64) -> u64 {
-        let used = self.all().get(&key).filter(|one| !one.is_idle(now)).map_or(0, |one| one.issued);
-        used.saturating_mul(2).min(limit).saturating_sub(1)
-    }
-
-    /// Notes the moment before a reservation or a read, for [`Self::trust`].
-    pub(crate) fn begin_check(&self, now: Duration) -> Check {
-        Check { at: now, resets: self.resets.load(Ordering::SeqCst) }
-    }
-
-    /// Records that a request which began at `check` found the reserve to be current.
-    pub(crate) fn trust(&self, key: Key, check: Check) {
-        if let Some(reserve) = self.all().get_mut(&key) {
-            reserve.checked = Some(check);
-        }
-    }
-
-    /// Voids all checks after a `setval`, including those that are still under way.
-    pub(crate) fn note_reset(&self) {
-        self.resets.fetch_add(1, Ordering::SeqCst);
-    }
-
-    /// Issues a value without a read, if the reserve was checked recently at this version.
-    pub(crate) fn issue_trusted(&self, key: Key, version: u64, now: Duration) -> Option<i64> {
-        let mut all = self.all();
-        let reserve = all.get_mut(&key).filter(|one| one.revision.descriptor_version == version)?;
-        let check = reserve.checked?;
-        if now >= check.at + TRUSTED || check.resets != self.resets.load(Ordering::SeqCst) {
-            return None;
-        }
-        reserve.issue(1, now).next()
-    }
-
     /// Records a committed reservation, and issues its first `count` values.
     pub(crate) fn refill(
         &self,
@@ -151,15 +95,7 @@ impl Reserves {
         all.retain(|_, one| !one.is_idle(now) || !one.unused.is_empty());
         let previous = all.get(&key).filter(|one| one.revision.stamp + 1 == revision.stamp);
         let streak = previous.map_or(0, |one| one.streak) + 1;
-        let mut reserve = Reserve {
-            revision,
-            streak,
-            used_at: now,
-            last_issued: 0,
-            unused,
-            issued: 0,
-            checked: None,
-        };
+        let mut reserve = Reserve { revision, streak, used_at: now, last_issued: 0, unused };
         let values = reserve.issue(count, now);
         all.insert(key, reserve);
         values

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use sql::object_store::MemoryStore;
 use sql::session::Session;
 use txn::api::RequestKind;
+use txn::db::TxnOptions;
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, pause, run, session, two_sessions};
+use super::backups::{new_cluster, stored};
+use super::{engine, first, ok, pause, run, session, session_in, state, two_sessions, unfinalized};
 
 /// The numbers that a statement gives.
 async fn take(session: &mut Session, text: &str) -> Vec<i64> {
@@ -196,30 +200,82 @@ async fn values_reserved_ahead_keep_their_order_and_go_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reservation_reads_no_descriptor_and_follows_changes() {
-    let cluster = LocalCluster::new();
+async fn serial_inserts_leave_the_system_range_alone_and_follow_changes() {
+    let cluster = LocalCluster::with_splits(&["\x03"]);
     let (mut near, mut far) = (session(&engine(&cluster)), session(&engine(&cluster)));
     ok(&mut near, "create table t (id serial primary key, v int)").await;
     let insert = "insert into t (v) values (0) returning id";
-    let descriptor_locks = || {
+    let system_reads = || {
         let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
-        let locks = requests.filter(|request| match &request.kind {
-            Some(RequestKind::Get(get)) => get.lock && get.key.starts_with(b"\x02d"),
+        let reads = requests.filter(|request| match &request.kind {
+            Some(RequestKind::Get(get)) => get.key.starts_with(b"\x02"),
             _ => false,
         });
-        locks.count()
+        reads.count()
     };
-    let created = descriptor_locks();
     assert_eq!(take(&mut near, insert).await, [1]);
-    let marked = descriptor_locks();
-    assert!(marked > created);
     assert_eq!(take(&mut far, insert).await, [2]);
+    pause(100).await;
+    let before = system_reads();
     assert_eq!(take(&mut near, insert).await, [3]);
-    assert_eq!(descriptor_locks(), marked);
+    assert_eq!(take(&mut far, insert).await, [4]);
+    assert!(before > 0 && system_reads() == before);
     ok(&mut far, "alter sequence t_id_seq increment 10 maxvalue 20").await;
-    assert_eq!(take(&mut near, insert).await, [13]);
+    assert_eq!(take(&mut near, insert).await, [14]);
     let exhausted = format!("{:?}", run(&mut near, insert).await.unwrap_err());
     assert!(exhausted.contains("t_id_seq"), "{exhausted}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn sequences_from_before_and_after_an_upgrade_work_together() {
+    let store = MemoryStore::default();
+    let (node, version) = unfinalized(&LocalCluster::new(), ClusterVersion(2));
+    let node = super::backups::attach(node, &store);
+    ok(&mut session(&node), "create database shop").await;
+    let mut shop = session_in(&node, "shop").await;
+    ok(&mut shop, "create table t (old serial); insert into t default values").await;
+    let function = "create function f() returns int set sequence_node_cache = 5 return 1";
+    assert_eq!(state(&mut shop, function).await, "55000");
+    assert_eq!(stored(&node, b"\x04").await.len(), 1);
+    version.activate(ClusterVersion::NEWEST);
+    ok(&mut shop, "create sequence s start 10").await;
+    assert_eq!(stored(&node, b"\x04").await.len(), 2, "only the new state lies with the row");
+    ok(&mut shop, "alter table t add new int default nextval('s')").await;
+    let (insert, positions) = (
+        "insert into t default values returning old, new",
+        "select string_agg(last_value::text, ' ' order by sequencename) from pg_sequences",
+    );
+    assert_eq!(first(&mut shop, insert).await, "2,11");
+    assert_eq!(first(&mut shop, positions).await, "11 2");
+    ok(&mut shop, "backup table t into '/t'").await;
+    ok(&mut shop, "backup database shop into '/shop'").await;
+    ok(&mut session(&node), "create database copy template shop").await;
+    let (other, mut root) = new_cluster(&store);
+    ok(&mut root, "restore from '/t' with into_db = part").await;
+    ok(&mut root, "restore from '/shop'").await;
+    for (node, database) in [(&node, "copy"), (&other, "part"), (&other, "shop")] {
+        assert_eq!(first(&mut session_in(node, database).await, insert).await, "3,12");
+    }
+    ok(&mut shop, "drop table t; drop sequence s").await;
+    assert_eq!(first(&mut shop, "select count(*) from pg_sequences").await, "0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_position_must_be_set_again() {
+    let node = engine(&LocalCluster::new());
+    let mut one = session(&node);
+    ok(&mut one, "create sequence s; select nextval('s')").await;
+    let mut txn = node.db.begin(TxnOptions::default());
+    let span = sql::row::prefix_span(&[sql::row::DATA_PREFIX]);
+    let key = txn.scan(span.start, span.end, 1).await.unwrap().remove(0).key;
+    txn.delete(key).unwrap();
+    txn.commit().await.unwrap();
+    ok(&mut one, "alter sequence s increment 2").await;
+    assert_eq!(state(&mut one, "select nextval('s')").await, "55000");
+    ok(&mut one, "select setval('s', 7)").await;
+    assert_eq!(take(&mut one, "select nextval('s')").await, [9]);
+    ok(&mut one, "drop sequence s").await;
+    assert_eq!(stored(&node, &[sql::row::DATA_PREFIX]).await.len(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -242,7 +298,13 @@ async fn nodes_issue_their_own_blocks_on_request() {
         given.extend(take(&mut far, next).await);
     }
     assert_eq!(given.len(), 600);
-    assert!(commits() - before < 60, "{} commits", commits() - before);
+    assert!(commits() - before < 15, "{} commits", commits() - before);
+
+    // Neither a pause nor another node's reservation wastes a block.
+    let last = take(&mut near, next).await[0];
+    given.extend(take(&mut far, next).await);
+    pause(5_000).await;
+    assert_eq!(take(&mut near, next).await, [last + 1]);
 
     // A session without the setting never receives a value from an outdated block.
     let ordered = take(&mut session(&nodes[0]), next).await[0];
@@ -266,8 +328,12 @@ async fn hidden_row_ids_are_random_on_request() {
     ok(&mut one, "create table ascending (n int)").await;
     ok(&mut one, "set default_row_id = random").await;
     ok(&mut one, "create table spread (n int)").await;
+    ok(&mut one, "create table keyed (n int primary key)").await;
+    ok(&mut one, "alter table keyed drop constraint keyed_pkey").await;
     ok(&mut one, "reset default_row_id").await;
-    for (table, is_ordered) in [("ascending", true), ("spread", false)] {
+    ok(&mut one, "create function gen_random_uuid() returns uuid return null::uuid").await;
+    ok(&mut one, "set search_path = public, pg_catalog").await;
+    for (table, is_ordered) in [("ascending", true), ("spread", false), ("keyed", false)] {
         ok(&mut one, &format!("insert into {table} select generate_series(1, 50)")).await;
         let rows = take(&mut one, &format!("select n from {table} order by ctid")).await;
         assert_eq!((rows.len(), rows.is_sorted()), (50, is_ordered), "{table}");

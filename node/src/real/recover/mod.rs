@@ -89,11 +89,17 @@ pub async fn recover(
 
 fn read_catalog(cut: &Cut<'_>, sequence_gap: u64) -> Result<SalvagedCatalog> {
     let (mut catalog, mut failure) = (SalvagedCatalog::default(), None);
-    cut.scan(&sql::row::prefix_span(&[SYSTEM_PREFIX]), |key, value, later| {
-        if let Err(error) = catalog.add(key, value.as_ref(), &later, sequence_gap) {
-            failure = Some(format!("catalog key {}: {}", key.escape_ascii(), error.message));
-        }
-    })?;
+    let mut read = |catalog: &mut SalvagedCatalog, span| {
+        cut.scan(&span, |key, value, later| {
+            if let Err(error) = catalog.add(key, value.as_ref(), &later, sequence_gap) {
+                failure = Some(format!("catalog key {}: {}", key.escape_ascii(), error.message));
+            }
+        })
+    };
+    read(&mut catalog, sql::row::prefix_span(&[SYSTEM_PREFIX]))?;
+    for span in catalog.state_spans() {
+        read(&mut catalog, span)?;
+    }
     if cut.oldest.is_none() {
         // The survivors have seen every allocation.
         catalog.counters.clear();

@@ -126,6 +126,7 @@ async fn resolve(
             selection::isolate(all, &chosen);
             let mut needed = selection::with_dependencies(all, &chosen, |_| true)?;
             needed.retain(|id| chosen.contains(id) || all[id].sequence().is_some());
+            ranges.extend(needed.iter().filter_map(|id| image::state_span(&all[id])));
             ranges.extend(image::database_spans(database, Some(&Vec::from_iter(needed))));
         }
     }

@@ -27,6 +27,8 @@ pub struct SequenceDescriptor {
     pub cycle: bool,
     /// The owning column (OWNED BY).
     pub owner: Option<SequenceOwner>,
+    /// The state is stored among the tables' data, rather than in the system range. Never changes.
+    pub is_with_data: bool,
 }
 
 /// The column that owns a sequence.
@@ -49,6 +51,15 @@ pub struct SequenceState {
     pub is_called: bool,
     /// Incremented on each change, so an allocator can detect intervening updates.
     pub stamp: u64,
+}
+
+/// Shows that only allocations have changed a sequence for some time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mark {
+    /// A version of the descriptor whose definition is still current.
+    pub version: u64,
+    /// The stamp of the first state with this mark.
+    pub since: u64,
 }
 
 /// Values allocated but not yet returned.
@@ -226,7 +237,8 @@ mod tests {
     fn sequence(increment: i64, min: i64, max: i64, cycle: bool) -> SequenceDescriptor {
         let start = if increment > 0 { min } else { max };
         let ty = SqlType::Int8;
-        SequenceDescriptor { ty, start, increment, min, max, cache: 1, cycle, owner: None }
+        let (cache, owner, is_with_data) = (1, None, true);
+        SequenceDescriptor { ty, start, increment, min, max, cache, cycle, owner, is_with_data }
     }
 
     fn taken(sequence: &SequenceDescriptor, sizes: &[u64]) -> Vec<Result<Vec<i64>, String>> {

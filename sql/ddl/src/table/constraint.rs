@@ -27,6 +27,7 @@ pub(super) async fn drop_primary_key(cx: &mut StatementContext<'_>, old: &Table)
     let mut table = (**old).clone();
     let hidden = hidden_primary(&mut table, Catalog::of(cx).allocate(1).await?);
     table.indexes[0] = IndexDescriptor { id: old.primary_id(), ..hidden };
+    choose_row_ids(cx, &mut table);
     let values = rows::values_of_rows(old, &table)?;
     rows::rewrite(cx, old, &table, values).await?;
     Catalog::of(cx).update(old, table)
@@ -199,6 +200,15 @@ pub(super) fn key_constraint(
 /// Returns the error for multiple primary keys (42P16).
 pub(super) fn several_primary_keys(table: &TableDescriptor) -> SqlError {
     invalid_table(format!("multiple primary keys for table \"{}\" are not allowed", table.name))
+}
+
+/// Applies `default_row_id` to a new hidden key. Ascending IDs send every insert to one range.
+pub(super) fn choose_row_ids(cx: &StatementContext<'_>, table: &mut TableDescriptor) {
+    if cx.session.settings.get("default_row_id").as_deref() == Some("random") {
+        for column in table.columns.iter_mut().filter(|column| column.is_row_id()) {
+            column.default = Some("gen_random_uuid()".into());
+        }
+    }
 }
 
 /// Adds the hidden key column and returns its index. Keys ascend, so rows scan in insertion order.

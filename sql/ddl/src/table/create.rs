@@ -96,12 +96,7 @@ pub(crate) async fn create_table(
     }
     table.family.parents = parents.iter().map(|parent| parent.id).collect();
     constraint::add_primary(&mut Catalog::of(cx), &mut table, &constraints).await?;
-    if cx.session.settings.get("default_row_id").as_deref() == Some("random") {
-        // Ascending IDs would send every insert to the table's last range.
-        for column in table.columns.iter_mut().filter(|column| column.is_row_id()) {
-            column.default = Some("gen_random_uuid()".into());
-        }
-    }
+    constraint::choose_row_ids(cx, &mut table);
     for constraint in &constraints {
         constraint::add_constraint(cx, &mut table, constraint).await?;
     }

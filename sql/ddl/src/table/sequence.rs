@@ -9,10 +9,11 @@ use sql_parse::{
     AlterSequence, AlterSequenceAction, CreateSequence, Name, OwnedBy, SequenceOption,
 };
 use sql_rows::OrSql;
-use sql_schema::sequence::{self, Stored, not_a_sequence};
+use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
 use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
+use txn::version::Gate;
 
 use super::temporary;
 use crate::access::owner;
@@ -100,7 +101,8 @@ pub(super) async fn make_sequence(
     let (role, roles) = (cx.current_role.role, cx.roles().await?);
     let owning = sequence.owner.and_then(|owner| cx.open.catalog.known_by_id(owner.table));
     let owner = owning.map_or(role, |table| table.rights.own.owner);
-    let kind = RelationKind::Sequence(sequence);
+    let is_with_data = cx.open.txn.version().is_active(Gate::SystemSplits);
+    let kind = RelationKind::Sequence(SequenceDescriptor { is_with_data, ..sequence });
     let mut table = TableDescriptor::new(id, schema, name, kind).with_columns(columns());
     table.persistence = match persistence {
         _ if system::is_temporary_schema(schema) => Persistence::Temporary(OnCommit::PreserveRows),
@@ -110,8 +112,9 @@ pub(super) async fn make_sequence(
     let created = Catalog::of(cx).create(table);
     cx.open.catalog.set_creator(role, roles);
     created?;
-    sequence::put(&mut cx.open.txn, cx.session.engine.database.place(id), state).or_sql()?;
-    cx.open.call_state.lock().sequences.note_reset(id, state);
+    let place = Place { id: cx.session.engine.database.place(id), is_with_data };
+    sequence::put(&mut cx.open.txn, place, state).or_sql()?;
+    cx.open.call_state.lock().sequences.note_reset(place, state);
     Ok(id)
 }
 
@@ -214,10 +217,14 @@ pub(super) async fn change_sequence(
         }
         sequence.owner = owner;
     }
-    // Even an unchanged state must lose its mark (S2 of `sql_schema::sequence`).
-    sequence::put(&mut cx.open.txn, cx.session.engine.database.place(id), next).or_sql()?;
+    let place = Place::new(cx.session.engine.database.place(id), &before);
+    // Even an unchanged state must lose its mark (S2 of `sql_schema::sequence`). A lost one stays
+    // lost until it is restarted (S3).
+    if stored.state.is_some() || next != state {
+        sequence::put(&mut cx.open.txn, place, next).or_sql()?;
+    }
     if next != state {
-        cx.open.call_state.lock().sequences.note_reset(id, next);
+        cx.open.call_state.lock().sequences.note_reset(place, next);
     }
     let table = TableDescriptor { kind: RelationKind::Sequence(sequence), ..(*old).clone() };
     Catalog::of(cx).update(&old, table)
@@ -247,6 +254,7 @@ pub(super) fn described(
         cache: 1,
         cycle: false,
         owner: None,
+        is_with_data: false,
     });
     for option in options {
         match option {

@@ -38,6 +38,12 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         gate: Gate::StatisticsObjects,
         is_needed: |table| table.statistics_object().is_some(),
     },
+    GatedVersion {
+        byte: 22,
+        gate: Gate::SystemSplits,
+        is_needed: |table| table.sequence().is_some_and(|sequence| sequence.is_with_data),
+    },
+    GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: has_newer_settings },
     GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: reads_newer_catalog },
     GatedVersion {
         byte: 22,
@@ -84,6 +90,13 @@ fn uses_extensions(table: &Descriptor) -> bool {
     installed_by(table).is_some()
         || types_in(table).any(is_recent)
         || table.definitions().iter().any(|(_, text)| !providers(text).is_empty())
+}
+
+/// An earlier binary cannot call a function whose SET clause names a setting that it lacks.
+fn has_newer_settings(table: &Descriptor) -> bool {
+    const NEWER: [&str; 3] = ["default_row_id", "postgres_version", "sequence_node_cache"];
+    let mut settings = table.routines().iter().flat_map(|routine| &routine.settings);
+    settings.any(|(name, _)| NEWER.iter().any(|newer| name.eq_ignore_ascii_case(newer)))
 }
 
 /// An earlier binary would take the column numbers for those of PostgreSQL 15's system tables.

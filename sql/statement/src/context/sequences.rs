@@ -17,9 +17,8 @@
 //! - N5. Concurrent calls that each need one value share a reservation
 //!   ([`sql_schema::sequence_queue`]).
 //! - N6. A node reserves values ahead for a busy sequence ([`crate::sequence_reserve`]).
-//! - N7. With `sequence_node_cache`, a node issues such values for a short time without reading the
-//!   sequence. They are unique but unordered across nodes. Other sessions receive a reserved value
-//!   only after a read, so their values still rise.
+//! - N7. With `sequence_node_cache`, a node's sessions share a block ([`crate::node_blocks`]). Its
+//!   values are unique but unordered across nodes. Other sessions never receive them.
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
 //! must therefore lock and wait for nothing but its sequence.
@@ -29,27 +28,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
-use sql_catalog::descriptor::sequence::{Block, SequenceDescriptor, SequenceState};
+use sql_catalog::descriptor::sequence::{Block, SequenceState};
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::SequenceRequest;
 use sql_exec::Sequences;
 use sql_rows::{OrSql, from_txn};
-use sql_schema::sequence::{self, Stored, not_a_sequence};
+use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
 use sql_schema::sequence_queue::SequenceQueues;
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::version::Gate;
 
 use super::SessionContext;
 use super::transaction::Outer;
 use crate::call_state::CallState;
 use crate::engine::SqlEngine;
-use crate::sequence_reserve::{IDLE, Reserves, Revision};
+use crate::node_blocks;
+use crate::sequence_reserve::{IDLE, Reserves};
+use crate::sequence_steps::{
+    Known, Request, ReservedBlock, Step, found, missing, read_mark, read_revision, set, take,
+};
 
 /// Maximum block size.
 const MAX_BLOCK: u64 = 1_024;
@@ -151,98 +154,6 @@ pub(crate) struct StatementSequences<'a> {
 /// The current role's privileges and the tables that the statement inserts into.
 type Bound = (Arc<Authority>, BTreeSet<TableId>);
 
-/// A transactional operation on a sequence.
-type Step<T> = for<'t> fn(&'t mut Txn, Request) -> BoxFuture<'t, Result<SqlResult<T>, TxnError>>;
-
-/// The arguments of a `Step`.
-#[derive(Clone, Copy)]
-struct Request {
-    database: DatabaseId,
-    id: TableId,
-    /// Number of values to reserve, unless CACHE applies.
-    size: u64,
-    /// The value to set.
-    value: i64,
-    is_called: bool,
-    /// Set the value only if the stamp still matches.
-    stamp: Option<u64>,
-    lock_timeout: Option<Duration>,
-    /// The committed definition that the statement knows, if any.
-    known: Option<Known>,
-    /// The size limit of the node's block, if the values are for one (N7).
-    node_limit: Option<u64>,
-}
-
-/// A sequence's definition at one version of its descriptor.
-#[derive(Clone, Copy)]
-struct Known {
-    version: u64,
-    definition: SequenceDescriptor,
-}
-
-impl Request {
-    fn new(database: DatabaseId, id: TableId) -> Self {
-        Request {
-            database,
-            id,
-            size: 1,
-            value: 0,
-            is_called: true,
-            stamp: None,
-            lock_timeout: None,
-            known: None,
-            node_limit: None,
-        }
-    }
-
-    /// Returns the mark for a state whose descriptor has `version` (S1 of `sql_schema::sequence`).
-    /// Without a known definition, that version may be the transaction's own and yet roll back.
-    fn mark(&self, version: u64) -> Option<u64> {
-        self.known.map(|_| version)
-    }
-}
-
-fn missing(id: TableId) -> SqlError {
-    SqlError::new(SqlState::INTERNAL_ERROR, format!("could not open relation with OID {}", id.0))
-}
-
-/// Unwraps a stored sequence, failing if it is missing or another kind.
-fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(Descriptor, SequenceState)> {
-    let Stored { table, state } = stored.ok_or_else(|| missing(id))?;
-    let sequence = table.sequence().ok_or_else(|| not_a_sequence(&table))?;
-    let state = state.unwrap_or_else(|| sequence.beginning());
-    Ok((table, state))
-}
-
-/// The result of a reservation.
-struct ReservedBlock {
-    block: Block,
-    revision: Revision,
-    /// True if the values belong in the session's cache (N3).
-    is_cached: bool,
-}
-
-fn revision_of(table: &Descriptor, state: SequenceState) -> Revision {
-    Revision { stamp: state.stamp, descriptor_version: table.version }
-}
-
-fn read_revision(
-    txn: &mut Txn,
-    request: Request,
-) -> BoxFuture<'_, Result<SqlResult<Revision>, TxnError>> {
-    Box::pin(async move {
-        let place = request.database.place(request.id);
-        if let Some(Known { version, .. }) = request.known
-            && let Some(state) = sequence::read_marked(txn, place, version).await?
-        {
-            return Ok(Ok(Revision { stamp: state.stamp, descriptor_version: version }));
-        }
-        let stored = sequence::read(txn, place).await?;
-        let stored = stored.and_then(|stored| found(stored, request.id));
-        Ok(stored.map(|(table, state)| revision_of(&table, state)))
-    })
-}
-
 /// Returns the values that this node reserved ahead (N6). A failure leaves a gap.
 async fn return_reserve(db: &Db, queues: &SequenceQueues, reserves: &Reserves, request: Request) {
     let _head = queues.wait(request.database, request.id).await;
@@ -276,86 +187,6 @@ fn return_reserve_when_idle(engine: &SqlEngine, request: Request, stamp: u64) {
         }
     };
     engine.env.tasks.spawn("unused sequence values", Box::pin(task));
-}
-
-/// Computes a reservation and the state that follows it.
-fn reserve(
-    request: Request,
-    name: &str,
-    Known { version, definition }: Known,
-    state: SequenceState,
-) -> SqlResult<(ReservedBlock, SequenceState)> {
-    let is_cached = definition.cache > 1 && request.node_limit.is_none();
-    let size = if is_cached { definition.cache.unsigned_abs() } else { request.size };
-    let (block, state) = definition.take(name, state, size)?;
-    let revision = Revision { stamp: state.stamp, descriptor_version: version };
-    Ok((ReservedBlock { block, revision, is_cached }, state))
-}
-
-fn take(
-    txn: &mut Txn,
-    request: Request,
-) -> BoxFuture<'_, Result<SqlResult<ReservedBlock>, TxnError>> {
-    Box::pin(async move {
-        txn.set_lock_timeout(request.lock_timeout);
-        let place = request.database.place(request.id);
-        // An exhausted sequence falls through, because its error cites the current name.
-        if let Some(known) = request.known
-            && let Some(state) = sequence::lock_marked(txn, place, known.version).await?
-            && let Ok((reserved, state)) = reserve(request, "", known, state)
-        {
-            sequence::put_marked(txn, place, state, Some(known.version))?;
-            return Ok(Ok(reserved));
-        }
-        let stored = sequence::lock(txn, place).await?;
-        let taken =
-            stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
-                let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
-                let current = Known { version: table.version, definition: *sequence };
-                reserve(request, &table.name, current, state)
-            });
-        if let Ok((reserved, state)) = &taken {
-            let mark = request.mark(reserved.revision.descriptor_version);
-            sequence::put_marked(txn, place, *state, mark)?;
-        }
-        Ok(taken.map(|(reserved, _)| reserved))
-    })
-}
-
-fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, TxnError>> {
-    Box::pin(async move {
-        let is_blind = txn.mutation(Mutant::SequenceSetBack);
-        txn.set_lock_timeout(request.lock_timeout);
-        let place = request.database.place(request.id);
-        // Returning unused values needs only the state, like reserving them.
-        if let (Some(known), Some(stamp)) = (request.known, request.stamp)
-            && let Some(state) = sequence::lock_marked(txn, place, known.version).await?
-            && let Ok(next) = known.definition.set("", state, request.value, request.is_called)
-        {
-            if is_blind || stamp == state.stamp {
-                sequence::put_marked(txn, place, next, Some(known.version))?;
-            }
-            return Ok(Ok(()));
-        }
-        let stored = sequence::lock(txn, place).await?;
-        let state =
-            stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
-                let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
-                if !is_blind && request.stamp.is_some_and(|stamp| stamp != state.stamp) {
-                    return Ok(None);
-                }
-                sequence.set(&table.name, state, request.value, request.is_called).map(Some)
-            });
-        match state {
-            Ok(state) => {
-                if let Some(state) = state {
-                    sequence::put(txn, place, state)?;
-                }
-                Ok(Ok(()))
-            }
-            Err(error) => Ok(Err(error)),
-        }
-    })
 }
 
 impl<'a> StatementSequences<'a> {
@@ -488,7 +319,8 @@ impl<'a> StatementSequences<'a> {
         if self.is_changed(request.id) {
             let done = step(txn, request).await.or_sql()??;
             let place = request.database.place(request.id);
-            if let Some(state) = sequence::read_state(txn, place).await? {
+            let stored = sequence::read(txn, place).await.or_sql()??;
+            if let Some(state) = stored.and_then(|stored| stored.state) {
                 self.call_state.lock().sequences.note_use(request.id, state);
             }
             return Ok(done);
@@ -524,7 +356,7 @@ impl<'a> StatementSequences<'a> {
         } else {
             sequence::read(&mut self.db.begin(TxnOptions::default()), place).await
         };
-        let (table, state) = found(stored.or_sql()??, id)
+        let (Stored { table, .. }, _, state) = found(stored.or_sql()??, id)
             .or_else(|error| self.check_no_other(id).and(Err(error)))?;
         Ok((table, self.engine.sequence_reserves.visible((place.database, id), state)))
     }
@@ -553,6 +385,17 @@ impl<'a> StatementSequences<'a> {
         if let Some(value) = self.of_cache(txn, id).await? {
             return Ok(value);
         }
+        if let Some(known) = request.known
+            && self.node_cache > 0
+            && txn.version().is_active(Gate::SystemSplits)
+        {
+            let now = self.engine.env.clock.monotonic();
+            let value = match self.engine.node_blocks.issue(id, known.version, now) {
+                Some(value) => value,
+                None => Box::pin(self.renew_node_block(txn, request, known)).await?,
+            };
+            return self.session.took(id, value, None).map(|()| value);
+        }
         let is_own = self.is_changed(id);
         if !is_own {
             request.size = request.size.max(announced.min(MAX_BLOCK));
@@ -560,19 +403,6 @@ impl<'a> StatementSequences<'a> {
         // The wait in the queue does not observe a lock timeout.
         let may_queue = !is_own && self.lock_timeout.is_none();
         let (queues, reserves) = (&self.engine.sequence_queues, &self.engine.sequence_reserves);
-        if let Some(known) = request.known.filter(|_| self.node_cache > 0) {
-            let now = self.engine.env.clock.monotonic();
-            if let Some(value) = reserves.issue_trusted((request.database, id), known.version, now)
-            {
-                self.keep(id, value, Block::EMPTY, 0);
-                return self.session.took(id, value, None).map(|()| value);
-            }
-            // A statement that needs more than a node's block reserves its own (N2).
-            let limit = self.node_cache.max(known.definition.cache.unsigned_abs());
-            if may_queue && request.size < limit {
-                request = Request { size: 1, node_limit: Some(limit), ..request };
-            }
-        }
         let mut head = match request.size == 1 && may_queue {
             true => Some(queues.wait(request.database, id).await),
             false => None,
@@ -587,7 +417,7 @@ impl<'a> StatementSequences<'a> {
             let returned = return_reserve(self.db, queues, reserves, request);
             self.engine.env.clock.timeout(self.lock_timeout.unwrap_or(MAX_RETURN), returned).await;
         }
-        let ReservedBlock { mut block, revision, is_cached } = match head.is_some() {
+        let ReservedBlock { mut block, revision, is_cached, .. } = match head.is_some() {
             true => self.take_for_queue(txn, request).await?,
             false => self.step(txn, request, take).await?,
         };
@@ -604,29 +434,61 @@ impl<'a> StatementSequences<'a> {
         Ok(value)
     }
 
+    /// Takes a value from the node's block after checking or refilling it (N7).
+    async fn renew_node_block(
+        &self,
+        txn: &mut Txn,
+        request: Request,
+        known: Known,
+    ) -> SqlResult<i64> {
+        let (blocks, env, id) = (&self.engine.node_blocks, &self.engine.env, request.id);
+        // One call renews the block for all that wait, unless a lock timeout forbids waiting.
+        let mut head = match self.lock_timeout {
+            None => Some(self.engine.sequence_queues.wait(request.database, id).await),
+            Some(_) => None,
+        };
+        let shared = head.as_mut().and_then(|head| head.reserved());
+        if let Some(value) =
+            shared.or_else(|| blocks.issue(id, known.version, env.clock.monotonic()))
+        {
+            return Ok(value);
+        }
+        let check = blocks.begin_check(known.version, env.clock.monotonic());
+        if blocks.has_values(id) {
+            let stored = self.step(txn, request, read_mark).await?;
+            if let Some(value) = blocks.confirm(id, check, |mark| Some(mark) == stored) {
+                return Ok(value);
+            }
+        }
+        let size = node_blocks::size(&known.definition, self.node_cache);
+        let request = Request { size, is_for_node: true, ..request };
+        let ReservedBlock { mut block, mark, .. } = self.step(txn, request, take).await?;
+        let whole = block;
+        let value = block.next().ok_or_else(|| SqlError::internal("a block without values"))?;
+        if let Some(mark) = mark {
+            let rest = if env.mutation(Mutant::NodeBlockRepeats) { whole } else { block };
+            blocks.refill(id, check, mark, rest);
+        }
+        Ok(value)
+    }
+
     /// Takes values for the queued calls, from the node's reserve if it is still valid (N6).
     async fn take_for_queue(&self, txn: &mut Txn, request: Request) -> SqlResult<ReservedBlock> {
         let (reserves, clock) = (&self.engine.sequence_reserves, &self.engine.env.clock);
         let key = (request.database, request.id);
-        let now = clock.monotonic();
-        let check = reserves.begin_check(now);
-        // This precedes the read, which may abandon the reserve and its record of use.
-        let for_node = request.node_limit.map(|limit| reserves.extra_for_node(key, now, limit));
         if reserves.pending(key).is_some() {
             let revision = self.step(txn, request, read_revision).await?;
             let block = reserves.issue(key, revision, request.size, clock.monotonic());
             if !block.is_empty() {
-                reserves.trust(key, check);
-                return Ok(ReservedBlock { block, revision, is_cached: false });
+                return Ok(ReservedBlock { block, revision, mark: None, is_cached: false });
             }
         }
         let ahead = reserves.extra(key, clock.monotonic(), txn.is_on_single_node());
-        let size = request.size + for_node.unwrap_or(ahead);
+        let size = request.size + ahead;
         let mut reserved = self.step(txn, Request { size, ..request }, take).await?;
         if !reserved.is_cached {
             let ReservedBlock { block, revision, .. } = reserved;
             reserved.block = reserves.refill(key, revision, block, request.size, clock.monotonic());
-            reserves.trust(key, check);
             if let Some(stamp) = reserves.pending(key) {
                 return_reserve_when_idle(self.engine, request, stamp);
             }
@@ -669,7 +531,7 @@ impl<'a> StatementSequences<'a> {
         self.check_may_write(request.id, "setval")?;
         self.taken().remove(&request.id);
         self.step(txn, request, set).await?;
-        self.engine.sequence_reserves.note_reset();
+        self.engine.node_blocks.note_reset();
         let mut known = self.session.known();
         let used = known.entry(request.id)?;
         used.cached = None;
@@ -783,8 +645,11 @@ pub(crate) async fn all_states(
     txn: &mut Txn,
 ) -> SqlResult<BTreeMap<TableId, SequenceState>> {
     let mut other = engine.db.begin(TxnOptions::default());
+    // The other transaction would wait for the states that this one has written.
+    let unchanged = catalog.known().filter(|table| !catalog.is_changed(table.id));
+    let places = unchanged.filter_map(Place::of).collect();
     let mut states: BTreeMap<_, _> =
-        sequence::read_all(&mut other, catalog.database()).await?.into_iter().collect();
+        sequence::read_all(&mut other, catalog.database(), places).await?.into_iter().collect();
     for id in catalog.changed() {
         match sequence::read(txn, catalog.database().place(id)).await.or_sql()?? {
             Some(Stored { state: Some(state), .. }) => drop(states.insert(id, state)),

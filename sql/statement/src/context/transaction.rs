@@ -595,8 +595,7 @@ impl OpenTxn {
         self.call_state.lock().large_objects.close_since(self.savepoints[at].large_objects);
         self.call_state.lock().schema_changes.truncate(self.savepoints[at].schema_changes);
         let used = self.call_state.lock().sequences.roll_back(self.savepoints[at].sequences);
-        for (id, state) in used {
-            let place = self.catalog.database().place(id);
+        for (place, state) in used {
             sql_schema::sequence::put(&mut self.txn, place, state).or_sql()?;
         }
         self.txn.released().await;

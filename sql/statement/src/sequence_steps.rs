@@ -1,0 +1,207 @@
+//! The transactions that read and change a sequence's state, for `context::sequences`.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::sequence::{Block, Mark, SequenceDescriptor, SequenceState};
+use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::Mutant;
+use txn::db::{Txn, TxnError};
+use txn::version::Gate;
+
+use crate::sequence_reserve::Revision;
+
+/// The outcome of a [`Step`]. An SQL error leaves the transaction usable.
+type Outcome<'t, T> = BoxFuture<'t, Result<SqlResult<T>, TxnError>>;
+
+/// A transactional operation on a sequence.
+pub(crate) type Step<T> = for<'t> fn(&'t mut Txn, Request) -> Outcome<'t, T>;
+
+/// The arguments of a [`Step`].
+#[derive(Clone, Copy)]
+pub(crate) struct Request {
+    pub(crate) database: DatabaseId,
+    pub(crate) id: TableId,
+    /// Number of values to reserve, unless CACHE applies.
+    pub(crate) size: u64,
+    /// The values are for the node's block, so CACHE does not apply.
+    pub(crate) is_for_node: bool,
+    /// The value to set.
+    pub(crate) value: i64,
+    pub(crate) is_called: bool,
+    /// Set the value only if the stamp still matches.
+    pub(crate) stamp: Option<u64>,
+    pub(crate) lock_timeout: Option<Duration>,
+    /// The committed definition that the statement knows, if any.
+    pub(crate) known: Option<Known>,
+}
+
+/// A sequence's definition at one version of its descriptor.
+#[derive(Clone, Copy)]
+pub(crate) struct Known {
+    pub(crate) version: u64,
+    pub(crate) definition: SequenceDescriptor,
+}
+
+impl Request {
+    pub(crate) fn new(database: DatabaseId, id: TableId) -> Self {
+        Request {
+            database,
+            id,
+            size: 1,
+            is_for_node: false,
+            value: 0,
+            is_called: true,
+            stamp: None,
+            lock_timeout: None,
+            known: None,
+        }
+    }
+
+    fn place(&self, known: Known) -> Place {
+        Place::new(self.database.place(self.id), &known.definition)
+    }
+}
+
+pub(crate) fn missing(id: TableId) -> SqlError {
+    SqlError::new(SqlState::INTERNAL_ERROR, format!("could not open relation with OID {}", id.0))
+}
+
+/// Unwraps a stored sequence, failing if it is missing or another kind.
+pub(crate) fn found(
+    stored: Option<Stored>,
+    id: TableId,
+) -> SqlResult<(Stored, Known, SequenceState)> {
+    let stored = stored.ok_or_else(|| missing(id))?;
+    let definition = *stored.table.sequence().ok_or_else(|| not_a_sequence(&stored.table))?;
+    let current = Known { version: stored.table.version, definition };
+    let state = stored.state.unwrap_or_else(|| definition.beginning());
+    Ok((stored, current, state))
+}
+
+/// The result of a reservation.
+pub(crate) struct ReservedBlock {
+    pub(crate) block: Block,
+    pub(crate) revision: Revision,
+    pub(crate) mark: Option<Mark>,
+    /// True if the values belong in the session's cache.
+    pub(crate) is_cached: bool,
+}
+
+pub(crate) fn read_revision(txn: &mut Txn, request: Request) -> Outcome<'_, Revision> {
+    Box::pin(async move {
+        if let Some(known) = request.known
+            && let Some((state, mark)) = sequence::read_marked(txn, request.place(known)).await?
+            && mark.version == known.version
+        {
+            return Ok(Ok(Revision { stamp: state.stamp, descriptor_version: known.version }));
+        }
+        let stored = sequence::read(txn, request.database.place(request.id)).await?;
+        Ok(stored.and_then(|stored| found(stored, request.id)).map(|(_, current, state)| {
+            Revision { stamp: state.stamp, descriptor_version: current.version }
+        }))
+    })
+}
+
+pub(crate) fn read_mark(txn: &mut Txn, request: Request) -> Outcome<'_, Option<Mark>> {
+    Box::pin(async move {
+        let Some(known) = request.known else { return Ok(Ok(None)) };
+        txn.set_lock_timeout(request.lock_timeout);
+        Ok(Ok(sequence::read_marked(txn, request.place(known)).await?.map(|(_, mark)| mark)))
+    })
+}
+
+/// Computes a reservation and the state that follows it.
+fn reserve(
+    request: Request,
+    name: &str,
+    Known { version, definition }: Known,
+    state: SequenceState,
+    mark: Option<Mark>,
+) -> SqlResult<(ReservedBlock, SequenceState)> {
+    let is_cached = definition.cache > 1 && !request.is_for_node;
+    let size = if is_cached { definition.cache.unsigned_abs() } else { request.size };
+    let (block, state) = definition.take(name, state, size)?;
+    let revision = Revision { stamp: state.stamp, descriptor_version: version };
+    Ok((ReservedBlock { block, revision, mark, is_cached }, state))
+}
+
+/// Starting again would repeat values that rows elsewhere still have (S3 of `sql_schema::sequence`).
+fn lost(name: &str) -> SqlError {
+    let text = format!("the position of sequence \"{name}\" was lost in a recovery");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+        .hint("Set it with setval or ALTER SEQUENCE ... RESTART.")
+}
+
+pub(crate) fn take(txn: &mut Txn, request: Request) -> Outcome<'_, ReservedBlock> {
+    Box::pin(async move {
+        txn.set_lock_timeout(request.lock_timeout);
+        // An exhausted sequence falls through, because its error cites the current name.
+        if let Some(known) = request.known
+            && let place = request.place(known)
+            && let Some((state, mark)) = sequence::lock_marked(txn, place, known.version).await?
+            && let Ok((reserved, state)) = reserve(request, "", known, state, Some(mark))
+        {
+            sequence::put_marked(txn, place, state, Some(mark))?;
+            return Ok(Ok(reserved));
+        }
+        // Without a known definition, the version may be the transaction's own and yet roll back.
+        let may_mark = request.known.is_some() && txn.version().is_active(Gate::SystemSplits);
+        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
+        let taken = stored.and_then(|stored| {
+            let (stored, current, state) = found(stored, request.id)?;
+            if stored.state.is_none() && current.definition.is_with_data {
+                return Err(lost(&stored.table.name));
+            }
+            let new = Mark { version: current.version, since: state.stamp + 1 };
+            let kept = stored.mark.filter(|mark| mark.version == current.version);
+            let mark = kept.or(may_mark.then_some(new));
+            Ok((current, reserve(request, &stored.table.name, current, state, mark)?))
+        });
+        if let Ok((current, (reserved, state))) = &taken {
+            sequence::put_marked(txn, request.place(*current), *state, reserved.mark)?;
+        }
+        Ok(taken.map(|(_, (reserved, _))| reserved))
+    })
+}
+
+/// Runs `setval`, or with a stamp returns unused values.
+pub(crate) fn set(txn: &mut Txn, request: Request) -> Outcome<'_, ()> {
+    Box::pin(async move {
+        let is_overtaken = |state: SequenceState, txn: &Txn| {
+            request.stamp.is_some_and(|stamp| stamp != state.stamp)
+                && !txn.mutation(Mutant::SequenceSetBack)
+        };
+        // Returning values voids no other node's block, so it keeps the mark.
+        let keeps_mark = request.stamp.is_some() || txn.mutation(Mutant::SetvalKeepsMark);
+        let Request { value, is_called, .. } = request;
+        txn.set_lock_timeout(request.lock_timeout);
+        if let Some(known) = request.known
+            && let place = request.place(known)
+            && let Some((state, mark)) = sequence::lock_marked(txn, place, known.version).await?
+            && let Ok(next) = known.definition.set("", state, value, is_called)
+        {
+            if !is_overtaken(state, txn) {
+                sequence::put_marked(txn, place, next, keeps_mark.then_some(mark))?;
+            }
+            return Ok(Ok(()));
+        }
+        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
+        let (stored, current, state) = match stored.and_then(|stored| found(stored, request.id)) {
+            Ok(found) => found,
+            Err(error) => return Ok(Err(error)),
+        };
+        if is_overtaken(state, txn) {
+            return Ok(Ok(()));
+        }
+        let next = current.definition.set(&stored.table.name, state, value, is_called);
+        if let Ok(next) = next {
+            let mark = stored.mark.filter(|_| keeps_mark);
+            sequence::put_marked(txn, request.place(current), next, mark)?;
+        }
+        Ok(next.map(drop))
+    })
+}
