@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::report::Reports;
+use sql::monitoring::SQL_ADDRESS_REPORT as REPORT;
 
 /// The name of the startup parameter and setting.
 pub const SETTING: &str = "meridian.sql_addresses";
-const REPORT: &str = "sql_address";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes this node's address available to all nodes.

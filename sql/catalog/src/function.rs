@@ -108,6 +108,8 @@ pub enum MonitorRequest {
     ResetStatements(u32, u32, i64),
     /// Resets the counters of the current database.
     ResetCounters,
+    /// Lists the SQL address of each of these nodes, or NULL for one that does not answer.
+    SqlAddresses(Vec<u64>),
 }
 
 /// A session's random generator state; `None` until seeded.

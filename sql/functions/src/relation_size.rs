@@ -104,5 +104,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     request_function(2332, "pg_relation_size", &[REGCLASS, TEXT], of_fork),
     request_function(2997, "pg_table_size", &[REGCLASS], of_relation),
     request_function(2998, "pg_indexes_size", &[REGCLASS], of_indexes),
-    set(TABLE_RANGES, "meridian_table_ranges", &[TEXT], RECORD, table_ranges, &["predicate", "node_id"]).columns(&[SqlType::Text, SqlType::Int8]).volatile(),
+    set(TABLE_RANGES, "meridian_table_ranges", &[TEXT], RECORD, table_ranges, &["predicate", "node_id", "address"]).columns(&[SqlType::Text, SqlType::Int8, SqlType::Text]).volatile(),
 ];

@@ -33,6 +33,9 @@ pub use statements::{StatementFilter, StatementInfo};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+/// The report in which a node gives the cluster's ID and, after a space, its SQL address.
+pub const SQL_ADDRESS_REPORT: &str = "sql_address";
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

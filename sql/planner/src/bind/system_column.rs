@@ -75,7 +75,7 @@ impl Binder<'_> {
 }
 
 /// Returns the positions in `parent` of the primary key of `leaf`.
-fn key_in(leaf: &TableDescriptor, parent: &TableDescriptor) -> Option<Vec<usize>> {
+pub(super) fn key_in(leaf: &TableDescriptor, parent: &TableDescriptor) -> Option<Vec<usize>> {
     let place = |id| match leaf.position(id)? {
         at if leaf.id == parent.id => Some(at),
         at => parent.counterpart(&leaf.columns[at]),

@@ -8,7 +8,7 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::roles::{Authority, ROLES, Roles, SIGNAL_BACKEND};
 use sql_catalog::function::MonitorRequest;
 use sql_catalog::system;
-use sql_monitoring::{Command, Request, SessionInfo, Signal, Snapshot, StatementFilter};
+use sql_monitoring::{Command, Request, SQL_ADDRESS_REPORT, SessionInfo, Signal, Snapshot, StatementFilter};
 use sql_plan::Plan;
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -19,6 +19,7 @@ use super::{SessionContext, StatementContext};
 
 /// How often `pg_terminate_backend` checks whether the session has ended.
 const POLL_MILLIS: u64 = 50;
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the request for the monitoring views that a plan reads, if it reads any.
 pub(super) fn request_of(plan: &Plan) -> Option<Request> {
@@ -131,7 +132,25 @@ impl MonitorCall<'_> {
                 let database = self.session.engine.database.0;
                 self.reset("pg_stat_reset", Command::ResetCounters(database)).await
             }
+            MonitorRequest::SqlAddresses(nodes) => Ok(self.sql_addresses(&nodes).await),
         }
+    }
+
+    /// Needs no privilege, because any session can ask for the addresses when it starts.
+    async fn sql_addresses(&self, wanted: &[u64]) -> Datum {
+        let reports = self.session.engine.db.reports();
+        let mut nodes = reports.nodes();
+        nodes.retain(|node| wanted.contains(&node.0));
+        let mut calls = Vec::new();
+        for node in &nodes {
+            calls.push(reports.ask(*node, SQL_ADDRESS_REPORT, Default::default(), ADDRESS_TIMEOUT));
+        }
+        let answers = futures::future::join_all(calls).await;
+        let address = |id: &u64| {
+            let report = answers[nodes.iter().position(|node| node.0 == *id)?].as_ref().ok()?;
+            Some(Datum::text(std::str::from_utf8(report).ok()?.split_once(' ')?.1))
+        };
+        Datum::Array(wanted.iter().map(|id| address(id).unwrap_or(Datum::Null)).collect())
     }
 
     async fn blockers(&self, pid: i32) -> Vec<Datum> {
