@@ -533,6 +533,15 @@ mutants! {
     CachedReadUntracked "cached-read-untracked" Keys 10;
     /// A scan returns results from before a refresh (breaks S2 of `coordinator::scan_stream`).
     ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
+    /// A row call changes the version at its own timestamp instead of the newest (breaks
+    /// I1 of `command::modify_row`). `sql/tests/sessions/row_calls.rs` covers this.
+    RowCallReadsSnapshot "row-call-reads-snapshot" Nowhere 0;
+    /// A row call that changes nothing skips the timestamp cache (breaks
+    /// I2 of `command::modify_row`). `sql/tests/sessions/row_calls.rs` covers this.
+    RowCallReadForgotten "row-call-read-forgotten" Nowhere 0;
+    /// A statement runs again after its row call's response was lost (breaks
+    /// R2 of `coordinator::row_call`). `sql/tests/sessions/row_calls.rs` covers this.
+    RowCallSentAgain "row-call-sent-again" Nowhere 0;
     /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
 }

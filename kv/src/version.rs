@@ -62,7 +62,8 @@ gates! {
     ScopedLocks = 3, "separate locks for roles and databases";
     DamageRepair = 3, "store checks and the repair of damaged replicas";
     BackupSettings = 3, "cluster settings and schedules in backups";
-    ScanReduction = 3, "top-N and DISTINCT at the leaseholder";
+    ScanReduction = 3, "top-N, DISTINCT and joins at the leaseholder";
+    RowCalls = 3, "single-row updates in one call";
     ReaderPush = 3, "reads that pass an open transaction's writes";
     JointCommit = 3, "one-phase commits over several ranges";
     DeferredCleanup = 3, "records and intent resolutions that share log entries";

@@ -14,6 +14,7 @@ use kv::clock::Timestamp;
 use kv::engine::Run;
 
 pub use self::response::{BatchError, BatchResponse, ErrorKind, Response};
+use crate::processor::ModifyRow;
 pub use crate::rows::Row;
 use crate::rows::Rows;
 
@@ -289,7 +290,7 @@ macro_rules! requests {
 }
 
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -334,6 +335,8 @@ requests! {
     ("20") ShowLocks(ShowLocks): ShowLocks;
     /// Runs a program over the rows of a span. Must be alone in its batch.
     ("21", boxed) ProcessScan(Box<ProcessScan>): ProcessScan;
+    /// Changes a key by a program and commits. Must be alone in its batch.
+    ("500", boxed) ModifyRow(Box<ModifyRow>): ModifyRow;
 }
 
 /// PostgreSQL's row lock strengths, strongest first.

@@ -24,6 +24,7 @@ pub use crate::coordinator::{
     BodyError, CommitDeadline, Isolation, LockWaitObserver, ReadLog, Released, RetryCause, RowLock,
     Savepoint, ScanStream, SessionLocks, Suspended, Txn, TxnError,
 };
+pub use crate::coordinator::{RowCall, WrittenRow};
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
 use crate::ingest::{self, IngestOptions, Ingester};

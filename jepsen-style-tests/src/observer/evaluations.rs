@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kv::ids::NodeId;
 use kv::keys::successor;
 use txn::api::{
-    LockMode, PushTxn, RequestKind, Response, TXN_EXPIRY, TxnMeta, TxnStatus, WaitPolicy,
+    LockMode, PushTxn, Put, RequestKind, Response, TXN_EXPIRY, TxnMeta, TxnStatus, WaitPolicy,
 };
 use txn::observer::{Evaluated, Outcome, TxnEvent};
 
@@ -185,6 +185,16 @@ fn answered(
             if batch.is_one_phase {
                 model.key(&put.key).one_phase.insert(ts, id);
             }
+        }
+        RequestKind::ModifyRow(call) if response.record.is_some() => {
+            let put = Put { key: call.key.clone(), ..Put::default() };
+            let commit = Batch { is_one_phase: true, ..*batch };
+            answered(model, &commit, &RequestKind::Put(put), response)?;
+            releases(model, id, &[], true);
+            model.reach(batch.node, Path::RowCallCommitted);
+        }
+        RequestKind::ModifyRow(call) if !response.skipped => {
+            note_read(model, id, ts, (&call.key, &successor(&call.key)));
         }
         RequestKind::Stage(_) => model.txn(id).ignored = batch.txn.ignored.clone(),
         RequestKind::EndTxn(end) => {

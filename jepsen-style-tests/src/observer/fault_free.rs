@@ -31,8 +31,8 @@ const SERIALIZATION_FAILURE: &str = "40001";
 const DEADLOCK: &str = "40P01";
 const UNAVAILABLE: &str = "58000";
 
-/// Retries that the client or a schema change causes, or that select another way to delete.
-const REQUESTED_RETRIES: [&str; 3] = ["interrupted", "deadline", "deleted as a whole"];
+/// Retries that the client or a schema change causes, or that select another way to write.
+const REQUESTED_RETRIES: [&str; 4] = ["interrupted", "deadline", "deleted as a whole", "declined"];
 /// Retries of a transaction that was considered expired. Contention does not justify them.
 const EXPIRY_RETRIES: [&str; 3] =
     ["aborted by another", "before the current lease", "has already ended"];
@@ -58,12 +58,12 @@ pub(super) fn failed(
     if !is_calm(model, first_seen) || first_seen <= model.last_takeover + model.max_offset {
         return Ok(());
     }
-    let mentions = |texts: [&str; 3]| texts.iter().any(|text| message.contains(text));
+    let mentions = |texts: &[&str]| texts.iter().any(|text| message.contains(text));
     let has_cause = match code {
         SERIALIZATION_FAILURE => {
             has_stale_read
-                || mentions(REQUESTED_RETRIES)
-                || is_contended && !mentions(EXPIRY_RETRIES)
+                || mentions(&REQUESTED_RETRIES)
+                || is_contended && !mentions(&EXPIRY_RETRIES)
         }
         DEADLOCK => is_contended,
         UNAVAILABLE | UNKNOWN_OUTCOME => false,

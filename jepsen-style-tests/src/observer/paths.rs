@@ -53,6 +53,7 @@ paths! {
     VersionCommitted "new cluster version committed",
     OnePhaseEvaluated "one-phase commit evaluated",
     JointEvaluated "joint commit evaluated",
+    RowCallCommitted "single-row statement committed in one call",
     CommitQueried "commit queried after a lost answer",
     Staged "commit staged",
     RecoveredCommitted "abandoned staged commit found complete",

@@ -68,6 +68,7 @@ mod write;
 mod direct;
 mod op;
 mod point_read;
+mod row_call;
 
 #[cfg(test)]
 mod tests;
@@ -88,6 +89,7 @@ use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use point_read::PointRead;
 pub use pushdown::scan_processor;
+pub use row_call::DeferredRow;
 pub use write::unique_violation;
 
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column

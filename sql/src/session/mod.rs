@@ -44,6 +44,7 @@ mod reply;
 mod retry;
 mod root_password;
 mod row_buffer;
+mod row_call;
 mod simple;
 pub mod spans;
 mod statement;

@@ -544,6 +544,11 @@ impl Session {
             return Err(SqlError::internal("a portal without a query"));
         };
         let plan = self.plan_for(&prepared, query, &mut params).await?;
+        if self.may_call_row(&plan, sink)
+            && let Some(count) = Box::pin(self.call_row(&plan, &params, sink)).await?
+        {
+            return Ok(count);
+        }
         let count = self.statement_context()?.run(&plan, &params, sink).await?;
         self.apply_loads(false).await?;
         if let Some(portal) = self.portals.get_mut(name) {

@@ -253,7 +253,7 @@ impl Session {
             }
             Statement::Query(query) => self.run_query(query, &parsed.text, mode, sink).await?,
             Statement::Execute { name, arguments } => {
-                Box::pin(self.run_execute(name, arguments, sink)).await?
+                Box::pin(self.run_execute(name, arguments, mode.last, sink)).await?
             }
             Statement::Explain { options, statement } => {
                 Box::pin(explain::run(self, options, (statement, &parsed.text), mode, sink))
@@ -381,6 +381,11 @@ impl Session {
         }
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
+        if self.may_call_row(&plan, sink)
+            && let Some(affected) = Box::pin(self.call_row(&plan, params, sink)).await?
+        {
+            return Ok(sql_exec::tag(&plan, affected));
+        }
         let affected = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;
         Ok(match query.kind {
@@ -394,6 +399,7 @@ impl Session {
         &mut self,
         name: &str,
         arguments: &[Expression],
+        last: bool,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<String> {
         let (prepared, mut arguments) = self.prepared_call(name, arguments).await?;
@@ -408,7 +414,9 @@ impl Session {
         // CALL takes no snapshot of its own.
         if !arguments.may_have_written() || query.kind == QueryKind::Call {
             arguments.end(&mut self.statement_context()?);
-            let mode = Mode { types: &prepared.types, params: &arguments.values, last: false };
+            // A row call needs to know that the statement is the whole transaction.
+            let last = last && sql_exec::DeferredRow::may_fit(&plan);
+            let mode = Mode { types: &prepared.types, params: &arguments.values, last };
             return self.run_query(query, prepared.text(), mode, sink).await;
         }
         if let Some(values) =

@@ -14,7 +14,8 @@
 //!    `scan_stream` has leaseholders compute on long scans.
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work.
-//! 4. `delete_span` deletes whole spans, as a transaction's only write.
+//! 4. `delete_span` deletes whole spans, as a transaction's only write. `row_call` sends a change
+//!    of one key with the commit, as a whole transaction.
 //! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
 //!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive,
 //!    `cleanup` resolves intents after the acknowledgement, and `commit_wait` optionally delays the
@@ -65,6 +66,7 @@ mod pipeline;
 mod read;
 mod read_log;
 mod refresh;
+mod row_call;
 mod row_lock;
 mod running;
 mod scan_stream;
@@ -92,6 +94,7 @@ pub use isolation::Isolation;
 pub use locks::Released;
 use read::SpanPage;
 pub use read_log::ReadLog;
+pub use row_call::{RowCall, WrittenRow};
 pub use row_lock::RowLock;
 pub use scan_stream::ScanStream;
 pub use session::SessionLocks;
@@ -646,7 +649,10 @@ impl Txn {
 
     /// Returns whether the commit has anything to write.
     fn has_writes(&self) -> bool {
-        !self.buffer.is_empty() || self.flushed || !self.erased.is_empty()
+        !self.buffer.is_empty()
+            || self.flushed
+            || !self.erased.is_empty()
+            || self.commit.row_call.is_some()
     }
 
     fn report_failure(&self, error: &TxnError) {

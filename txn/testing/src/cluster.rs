@@ -253,6 +253,7 @@ fn kind_of(batch: &BatchRequest) -> &'static str {
         Some(RequestKind::Stage(_)) => "stage",
         Some(RequestKind::QueryWrites(_)) => "query writes",
         Some(RequestKind::Recover(_)) => "recover",
+        Some(RequestKind::ModifyRow(_)) => "modify",
         _ => "other",
     }
 }

@@ -75,6 +75,14 @@ impl Join {
         Join { input: Input::new(sides.probe), state, read: None }
     }
 
+    /// Returns the build rows, if they are all in memory.
+    pub(super) fn build_rows(&self) -> Option<&Batch> {
+        match &self.state {
+            State::Probing(table, _) => Some(&table.rows),
+            _ => None,
+        }
+    }
+
     pub(super) async fn next(
         &mut self,
         node: &node::Join,
@@ -108,6 +116,9 @@ impl Join {
                     *current = None;
                     let singly = run.shared.pace.evaluates_singly(sides.condition);
                     if let Some(batch) = self.input.next_batch(sides.probe, singly, run).await? {
+                        if self.input.op.is_placeholder(&batch) {
+                            return Ok(Some(batch));
+                        }
                         *current = Some(Box::new(Probe::new(batch, table, sides, run).await?));
                     } else if let State::Probing(table, _) =
                         std::mem::replace(&mut self.state, State::Ended)

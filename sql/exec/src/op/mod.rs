@@ -33,6 +33,7 @@ mod merge_join;
 mod parts;
 mod prefetch;
 mod project;
+mod pushed_joins;
 mod recursive_union;
 mod sample;
 mod scan;

@@ -32,6 +32,9 @@ impl Project {
                 let Some(batch) = self.input.next(input, run).await? else {
                     return Ok(None);
                 };
+                if self.input.is_placeholder(&batch) {
+                    return Ok(Some(batch));
+                }
                 self.rest = Some((batch, 0));
                 continue;
             };

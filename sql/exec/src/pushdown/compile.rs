@@ -8,9 +8,10 @@ use sql_values::types::SqlType;
 use super::columns;
 use super::expr::WireExpr;
 use super::join_filter::JoinFilter;
-use super::program::{VERSION, WireProgram};
+use super::program::{STAGED_VERSION, VERSION, WireProgram};
 use super::reduction::Reduction;
 use super::split::SplitAggregate;
+use super::stages::{MAX_STAGES_BYTES, WireStage};
 use crate::eval::Evaluator;
 
 /// Every request carries its program, so larger ones stay at the gateway.
@@ -27,14 +28,19 @@ pub(super) struct Compiled {
     pub(super) is_aggregated: bool,
 }
 
-/// Returns `None` if the scan, or the aggregate over it, must run at the gateway.
+/// Returns `None` if the scan, or the aggregate over it, must run at the gateway. `stages` lie
+/// between the two.
 pub(super) fn compile(
     scan: &node::Scan,
     aggregate: Option<&SplitAggregate>,
+    stages: Vec<WireStage>,
     join_filters: &[JoinFilter],
     reduction: Option<&Reduction>,
     evaluator: &Evaluator<'_>,
 ) -> Option<Compiled> {
+    if stages.iter().map(Message::encoded_len).sum::<usize>() > MAX_STAGES_BYTES {
+        return None;
+    }
     let types = scan.types();
     let columns = scan.columns.iter().zip(&types).map(|(id, ty)| columns::describe(scan, *id, *ty));
     let conditions = match &scan.filter {
@@ -42,12 +48,13 @@ pub(super) fn compile(
         filter => filter.as_slice(),
     };
     let mut program = WireProgram {
-        version: VERSION,
+        version: if stages.is_empty() { VERSION } else { STAGED_VERSION },
         columns: columns.collect::<Option<_>>()?,
         filter: conditions.iter().map_while(|part| WireExpr::of(part, evaluator)).collect(),
         aggregation: aggregate.map(|aggregate| aggregate.wire.clone()),
         join_filters: Vec::new(),
         reduction: None,
+        stages: Vec::new(),
     };
     // AND goes on after a NULL, so dropping such a row early would skip a volatile call.
     if program.encoded_len() > MAX_PROGRAM_BYTES || conditions.iter().any(Expr::is_volatile) {
@@ -62,6 +69,7 @@ pub(super) fn compile(
             program.reduction = None;
         }
     }
+    program.stages = stages;
     program.join_filters.extend(join_filters.iter().rev().take(MAX_JOIN_FILTERS).cloned());
     (fits && (is_filtered || aggregate.is_none())).then(|| Compiled {
         program: program.encode_to_vec().into(),

@@ -1,4 +1,4 @@
-//! Runs filters, column projections and partial aggregates where the rows are stored
+//! Runs filters, projections, joins, partial aggregates and single-row writes where the rows are stored
 //! ([`txn::processor`], `docs/internals/pushdown.md`).
 //!
 //! - D1. A program needs no catalog or session. It has only built-in types, immutable built-in
@@ -8,6 +8,7 @@
 //! - D3. Results arrive in key order, and only aggregates that merge exactly are split. Neither the
 //!   rows nor their order depend on chunk or range boundaries.
 
+mod aggregation;
 mod columns;
 mod compile;
 mod entries;
@@ -19,12 +20,18 @@ mod partial;
 mod processor;
 mod program;
 mod reduction;
+mod row_program;
+mod row_statement;
 mod scan;
 mod split;
+mod stages;
+mod task_context;
 
 pub(crate) use entries::EntryReader;
 pub(crate) use join_filter::JoinFilter;
 pub use processor::scan_processor;
 pub(crate) use reduction::Reduction;
+pub(crate) use row_statement::{Returning, RowStatement};
 pub(crate) use scan::{PushedScan, Step};
 pub(crate) use split::SplitAggregate;
+pub(crate) use stages::WireStage;

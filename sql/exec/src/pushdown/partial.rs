@@ -8,7 +8,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::types::SqlType;
 
-use super::program::{Aggregation, Call};
+use super::aggregation::{Aggregation, Call};
 use crate::accumulators::{GroupStates, group_states};
 use crate::batch::{Batch, BatchBuilder, RowBuffer};
 use crate::eval::Evaluator;

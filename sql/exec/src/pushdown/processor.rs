@@ -8,31 +8,24 @@ use prost::Message;
 use sql_catalog::function::Registry;
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
-use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
-use txn::processor::{Column, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
+use txn::processor::{Column, RowChange, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
 use txn::rows::Rows;
 
+use super::aggregation::Aggregation;
 use super::columns::{self, InputColumn};
 use super::expr::resolve_all;
 use super::join_filter::JoinFilter;
 use super::output::Batches;
 use super::packed::Packed;
 use super::partial::{PartialGroups, test};
-use super::program::{Aggregation, VERSION, WireProgram};
+use super::program::{STAGED_VERSION, VERSION, WireProgram};
 use super::reduction::{Reducer, Reduction};
+use super::row_program;
+use super::stages::{Stage, StageTask};
+use super::task_context::{TASK_BYTES, TaskContext};
 use crate::batch::column::variable_bytes;
 use crate::batch::{Batch, MAX_ROWS, RowBuffer};
-use crate::changes::ChangeLog;
-use crate::context::ExecContext;
-use crate::eval::Evaluator;
-use crate::lookup_cache::{LookupCache, ValueSet};
-use crate::scalar::detached_context;
-
-/// The work units that one chunk may take. The task cannot yield or be cancelled meanwhile.
-const CHUNK_WORK: u32 = 16 * MAX_ROWS as u32;
-/// The memory that one task may use.
-const TASK_BYTES: usize = 8 << 20;
 
 const _: () = assert!(txn::concurrency::CHUNK_ROWS as usize <= MAX_ROWS, "a chunk is one batch");
 
@@ -45,7 +38,10 @@ struct Processor(&'static Registry);
 
 impl ScanProcessor for Processor {
     fn prepare(&self, program: &Bytes) -> Option<Arc<dyn ScanProgram>> {
-        let wire = WireProgram::decode(program.clone()).ok().filter(|it| it.version == VERSION)?;
+        let wire = WireProgram::decode(program.clone()).ok()?;
+        if wire.version != if wire.stages.is_empty() { VERSION } else { STAGED_VERSION } {
+            return None;
+        }
         let conditions = resolve_all(&wire.filter, self.0)?;
         Some(Arc::new(Program {
             functions: self.0,
@@ -53,6 +49,7 @@ impl ScanProcessor for Processor {
             column_keys: wire.columns,
             filter: (!conditions.is_empty()).then_some(Expr::And(conditions)),
             join_filters: wire.join_filters,
+            stages: wire.stages.iter().map(|stage| stage.resolve(self.0)).collect::<Option<_>>()?,
             reduction: match &wire.reduction {
                 Some(reduction) => Some(Reduction::resolve(reduction, self.0)?),
                 None => None,
@@ -63,6 +60,10 @@ impl ScanProcessor for Processor {
             },
         }))
     }
+
+    fn modify(&self, program: &Bytes, value: Option<&Bytes>) -> Option<RowChange> {
+        row_program::modify(program, value, self.0)
+    }
 }
 
 struct Program {
@@ -71,6 +72,7 @@ struct Program {
     column_keys: Vec<Bytes>,
     filter: Option<Expr>,
     join_filters: Vec<JoinFilter>,
+    stages: Vec<Stage>,
     reduction: Option<Reduction>,
     aggregation: Option<Aggregation>,
 }
@@ -94,19 +96,21 @@ impl ScanProgram for Program {
     }
 
     fn start(&self) -> Option<Box<dyn ScanTask + '_>> {
-        let pool = Pool::new(TASK_BYTES);
-        let groups = self.aggregation.as_ref().map(|it| PartialGroups::new(it, &pool));
+        let context = TaskContext::new(self.functions);
+        let groups = self.aggregation.as_ref().map(|it| PartialGroups::new(it, &context.pool));
         let groups = groups.transpose().ok()?;
-        let reducer = self.reduction.as_ref().map(|it| Reducer::new(it, &pool));
+        let reducer = self.reduction.as_ref().map(|it| Reducer::new(it, &context.pool));
         let reducer = reducer.transpose().ok()?;
-        let context = TaskContext { functions: self.functions, pool, sets: LookupCache::new() };
-        Some(Box::new(Task { program: self, context, groups, reducer, output: Batches::default() }))
+        let stages = self.stages.iter().map(|stage| context.run(|it| stage.start(it)));
+        let (stages, output) = (stages.collect::<Option<_>>()?, Batches::default());
+        Some(Box::new(Task { program: self, context, stages, groups, reducer, output }))
     }
 }
 
 struct Task<'a> {
     program: &'a Program,
     context: TaskContext,
+    stages: Vec<StageTask<'a>>,
     groups: Option<PartialGroups<'a>>,
     reducer: Option<Reducer<'a>>,
     output: Batches,
@@ -118,23 +122,31 @@ impl ScanTask for Task<'_> {
         for (input, column) in self.program.columns.iter().zip(columns) {
             batch = batch.with_column(input.ty, column.values.downcast_ref::<Packed>()?.unpack()?);
         }
-        self.context.run(|evaluator| {
+        let mut batches = self.context.run(|evaluator| {
             if let Some(filter) = &self.program.filter {
                 let passes = test(filter, &batch, evaluator)?;
-                let Some(matching) = batch.filter(&passes)? else { return Ok(()) };
+                let Some(matching) = batch.filter(&passes)? else { return Ok(Vec::new()) };
                 batch = matching;
             }
-            let Some(batch) = JoinFilter::apply(&self.program.join_filters, batch)? else {
-                return Ok(());
-            };
+            Ok(Vec::from_iter(JoinFilter::apply(&self.program.join_filters, batch)?))
+        })?;
+        for stage in &mut self.stages {
+            batches = self.context.run(|evaluator| stage.apply(&batches, evaluator))?;
+        }
+        for batch in batches {
             self.output.matched += batch.len();
-            match (&mut self.groups, &mut self.reducer) {
-                (Some(groups), _) => groups.add(&batch, evaluator)?,
-                (None, Some(reducer)) => self.output.batches.extend(reducer.add(batch, evaluator)?),
-                (None, None) => self.output.batches.push(batch),
-            }
-            Ok(())
-        })
+            self.context.run(|evaluator| {
+                match (&mut self.groups, &mut self.reducer) {
+                    (Some(groups), _) => groups.add(&batch, evaluator)?,
+                    (None, Some(reducer)) => {
+                        self.output.batches.extend(reducer.add(batch, evaluator)?);
+                    }
+                    (None, None) => self.output.batches.push(batch),
+                }
+                Ok(())
+            })?;
+        }
+        Some(())
     }
 
     fn finish(self: Box<Self>) -> Option<Arc<dyn ScanOutput>> {
@@ -160,24 +172,4 @@ fn coalesce(batches: Vec<Batch>, pool: &Pool) -> SqlResult<Vec<Batch>> {
     }
     full.push(rows.finish()?);
     Ok(full)
-}
-
-struct TaskContext {
-    functions: &'static Registry,
-    pool: Pool,
-    sets: LookupCache<ValueSet>,
-}
-
-impl TaskContext {
-    /// Runs one bounded step, without a session. Any error declines (D2 of `pushdown`).
-    fn run<T>(&self, step: impl FnOnce(&Evaluator<'_>) -> SqlResult<T>) -> Option<T> {
-        self.pool.set_scratch(0);
-        let interrupt = Interrupt::bounded(CHUNK_WORK);
-        let eval = detached_context(self.functions, &interrupt, &self.pool);
-        let changes = ChangeLog::new(&self.pool);
-        let ctx = ExecContext::without_session(eval, &changes);
-        let mut evaluator = Evaluator::new(&ctx, &[]);
-        evaluator.sets = Some(&self.sets);
-        step(&evaluator).ok()
-    }
 }

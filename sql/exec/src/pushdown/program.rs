@@ -1,16 +1,17 @@
 //! The program that a gateway sends with a scan.
 
 use bytes::Bytes;
-use sql_catalog::function::{Function, Registry};
-use sql_plan::Expr;
-use sql_values::types::SqlType;
 
-use super::expr::{WireExpr, WireType, resolve_all};
+use super::aggregation::WireAggregation;
+use super::expr::WireExpr;
 use super::join_filter::JoinFilter;
+use super::stages::WireStage;
 
 /// The version of programs and their outputs. A node declines any other. Raise it when either
 /// changes, including the Arrow layout of a type. Arrow buffers are in native byte order.
 pub(super) const VERSION: u32 = if cfg!(target_endian = "little") { 1 } else { 1 << 16 };
+/// The version of a program with stages, which a node must not ignore.
+pub(super) const STAGED_VERSION: u32 = VERSION << 8;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct WireProgram {
@@ -31,6 +32,9 @@ pub(super) struct WireProgram {
     /// Applied last, and only without `aggregation`. Requires `Gate::ScanReduction`.
     #[prost(message, optional, tag = "480")]
     pub(super) reduction: Option<WireReduction>,
+    /// Applied in order between `join_filters` and `aggregation`. Requires `Gate::ScanReduction`.
+    #[prost(message, repeated, tag = "486")]
+    pub(super) stages: Vec<WireStage>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -50,59 +54,4 @@ pub(super) struct WireKey {
     pub(super) descending: bool,
     #[prost(bool, tag = "485")]
     pub(super) nulls_first: bool,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireAggregation {
-    #[prost(message, repeated, tag = "1")]
-    pub(super) keys: Vec<WireExpr>,
-    #[prost(message, repeated, tag = "2")]
-    pub(super) calls: Vec<WireCall>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireCall {
-    /// The OID of a built-in aggregate.
-    #[prost(uint32, tag = "1")]
-    pub(super) function: u32,
-    #[prost(message, repeated, tag = "2")]
-    pub(super) args: Vec<WireExpr>,
-    #[prost(message, optional, tag = "3")]
-    pub(super) filter: Option<WireExpr>,
-    #[prost(message, required, tag = "4")]
-    pub(super) ty: WireType,
-}
-
-/// Yields each group's keys and then the results of the calls.
-pub(super) struct Aggregation {
-    pub(super) keys: Vec<Expr>,
-    pub(super) calls: Vec<Call>,
-}
-
-pub(super) struct Call {
-    pub(super) function: &'static Function,
-    pub(super) args: Vec<Expr>,
-    pub(super) filter: Option<Expr>,
-    pub(super) ty: SqlType,
-}
-
-impl WireAggregation {
-    pub(super) fn resolve(&self, functions: &Registry) -> Option<Aggregation> {
-        let call = |call: &WireCall| {
-            Some(Call {
-                function: functions.function(call.function)?,
-                args: resolve_all(&call.args, functions)?,
-                filter: resolve_all(call.filter.as_slice(), functions)?.pop(),
-                ty: call.ty.resolve()?,
-            })
-        };
-        let calls = self.calls.iter().map(call).collect::<Option<_>>()?;
-        Some(Aggregation { keys: resolve_all(&self.keys, functions)?, calls })
-    }
-}
-
-impl Aggregation {
-    pub(super) fn types(&self) -> Vec<SqlType> {
-        self.keys.iter().map(Expr::ty).chain(self.calls.iter().map(|call| call.ty)).collect()
-    }
 }

@@ -18,6 +18,7 @@ use super::join_filter::JoinFilter;
 use super::output::Batches;
 use super::reduction::Reduction;
 use super::split::SplitAggregate;
+use super::stages::WireStage;
 use crate::batch::Batch;
 use crate::context::Run;
 use crate::eval::Evaluator;
@@ -111,23 +112,31 @@ impl PushedScan {
         self.wait_rows == 0
     }
 
-    /// Aggregates the rest of the scan at the replicas, if possible. The scan then returns batches
-    /// without columns in place of aggregated rows: see [`Self::take_partials`].
+    /// Runs `stages` and aggregates the rest of the scan at the replicas, if possible. The scan then
+    /// returns batches without columns in place of aggregated rows: see [`Self::take_partials`].
     pub(crate) fn aggregate(
         &mut self,
         scan: &node::Scan,
+        stages: Vec<WireStage>,
         node: &node::Aggregate,
         run: &Run<'_>,
     ) -> Option<SplitAggregate> {
         let is_filtered = self.compiled.as_ref().is_none_or(|compiled| compiled.is_filtered);
-        if scan.limit.is_some() || !is_filtered {
+        let is_allowed = stages.is_empty() || run.txn.version().is_active(Gate::ScanReduction);
+        if scan.limit.is_some() || !is_filtered || !is_allowed {
             return None;
         }
         let evaluator = Evaluator::new(run.ctx, &run.outer);
         let split = SplitAggregate::of(node, &evaluator)?;
-        self.compiled = Some(compile(scan, Some(&split), &self.join_filters, None, &evaluator)?);
+        let compiled = compile(scan, Some(&split), stages, &self.join_filters, None, &evaluator)?;
+        self.compiled = Some(compiled);
         (self.stream, self.wait_rows) = (None, 0);
         Some(split)
+    }
+
+    /// True if the last batch stands for partial rows.
+    pub(crate) fn has_partials(&self) -> bool {
+        !self.partials.is_empty()
     }
 
     /// Returns the partial rows that the last batch stands for, or none if it was an ordinary one.
@@ -147,7 +156,8 @@ impl PushedScan {
         if self.compiled.is_none() && matches!(keys.last(), Some(Keys::Span(..))) {
             let (evaluator, reduction) =
                 (Evaluator::new(run.ctx, &run.outer), self.reduction.as_ref());
-            self.compiled = compile(scan, None, &self.join_filters, reduction, &evaluator);
+            self.compiled =
+                compile(scan, None, Vec::new(), &self.join_filters, reduction, &evaluator);
             self.wait_rows = if self.compiled.is_some() { 0 } else { usize::MAX };
         }
         let Some(compiled) = &self.compiled else { return Ok(Step::Page) };

@@ -7,9 +7,9 @@ use sql_plan::{AggregateCall, Expr, Node, node};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, SqlType};
 
+use super::aggregation::{Aggregation, WireAggregation, WireCall};
 use super::expr::{WireExpr, WireType};
 use super::partial::{PartialGroups, evaluate};
-use super::program::{Aggregation, WireAggregation, WireCall};
 use crate::batch::Batch;
 use crate::eval::Evaluator;
 

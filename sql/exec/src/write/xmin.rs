@@ -12,7 +12,7 @@ use sql_values::types::Datum;
 use txn::db::Txn;
 
 /// Hashes the transaction's ID (FNV-1a) to 31 bits, avoiding PostgreSQL's reserved IDs.
-fn of(txn: &Txn) -> Datum {
+pub(crate) fn of(txn: &Txn) -> Datum {
     let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
     Datum::Oid((txn.id().iter().fold(0x811c_9dc5, step) >> 1).max(3))
 }

@@ -52,9 +52,9 @@ impl Binder<'_> {
         let oid = |id: TableId| Expr::Const(Datum::Oid(id.0), SqlType::Oid);
         let mut args = vec![oid(table.id)];
         for (leaf, key) in leaves.iter().zip(&keys) {
-            let key = key.as_ref().filter(|key| {
-                has_ctid || key.iter().all(|at| !table.columns[*at].hidden)
-            });
+            let key = key
+                .as_ref()
+                .filter(|key| has_ctid || key.iter().all(|at| !table.columns[*at].hidden));
             for at in key.into_iter().flatten() {
                 self.require_column(Some((table.id, table.columns[*at].id)));
             }

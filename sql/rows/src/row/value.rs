@@ -77,6 +77,17 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
     Ok(out.freeze())
 }
 
+/// Builds a row from the stored IDs and the encoded values of its columns.
+pub fn of_encoded<'v>(columns: impl Iterator<Item = (ColumnId, &'v [u8])>) -> Bytes {
+    let mut out = BytesMut::with_capacity(128);
+    out.put_u8(VALUE_VERSION);
+    for (column, value) in columns {
+        put_varint(&mut out, u64::from(column.0));
+        out.put_slice(value);
+    }
+    out.freeze()
+}
+
 /// Appends a column that an encoded row lacks.
 pub fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<Bytes> {
     let mut out = BytesMut::from(row);

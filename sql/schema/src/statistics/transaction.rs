@@ -147,7 +147,7 @@ impl TxnStatistics {
     }
 
     /// Hands the changes to the node after the commit.
-    pub(crate) fn committed(&mut self, at: Timestamp) {
+    pub fn committed(&mut self, at: Timestamp) {
         for (id, own) in std::mem::take(&mut self.tables) {
             let table = self.database.place(id);
             if own.is_dropped {

@@ -342,6 +342,10 @@ async fn run_as(
             }
             Ok(RunResult::Rows(rows))
         }
+        RunMode::Defer(row) => {
+            *row = exec::DeferredRow::prepare(plan, txn, context).await?;
+            Ok(RunResult::Count(0))
+        }
         RunMode::Load(load) => {
             Box::pin(exec::run_load(plan, txn, context, load)).await.map(RunResult::Count)
         }

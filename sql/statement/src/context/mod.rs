@@ -29,6 +29,7 @@ mod redact;
 mod requirements;
 pub mod restricted;
 pub mod routines;
+pub mod row_call;
 mod row_security;
 pub mod schema_change;
 mod search_trigger;
@@ -89,6 +90,8 @@ enum RunMode<'j> {
     Profile(&'j mut Execution, &'j mut Profile, &'j mut (dyn FnMut(&[Row]) + Send)),
     /// Without output, to collect the descriptors that it needs and that are not loaded.
     Dry(&'j mut BTreeSet<Missing>),
+    /// Not at all: the plan becomes the transaction's commit, if it can.
+    Defer(&'j mut Option<sql_exec::DeferredRow>),
 }
 
 /// The result of running a plan.

@@ -163,6 +163,7 @@ pub(super) fn word(request: &Request) -> &'static str {
         RequestKind::CollectTxn(_) => "collect",
         RequestKind::DeleteSpan(_) => "erase",
         RequestKind::ProcessScan(_) => "process",
+        RequestKind::ModifyRow(_) => "modify",
         RequestKind::Ingest(_) => "ingest",
         RequestKind::ShowLocks(_) => "show",
         RequestKind::Changes(_) => "changes",

@@ -166,6 +166,7 @@ impl State {
             | RequestKind::QueryWrites(_)
             | RequestKind::Recover(_)
             | RequestKind::ProcessScan(_)
+            | RequestKind::ModifyRow(_)
             | RequestKind::Ingest(_)
             | RequestKind::ShowLocks(_) => {
                 unreachable!("a coordinator never pushes")

@@ -10,6 +10,7 @@ use crate::batch::Batch;
 use crate::context::Run;
 use crate::eval::Evaluator;
 use crate::op::Op;
+use crate::op::pushed_joins::probed_scan;
 use crate::pushdown::SplitAggregate;
 
 pub(super) struct Source<'n> {
@@ -24,7 +25,8 @@ pub(super) struct Source<'n> {
 }
 
 impl<'n> Source<'n> {
-    /// Reads a scan's first batch, and pushes the aggregation down if more may follow.
+    /// Reads the first batch of a scan and its joins, and pushes the aggregation down if more may
+    /// follow.
     pub(super) async fn open(
         input: Op,
         node: &'n node::Aggregate,
@@ -33,20 +35,29 @@ impl<'n> Source<'n> {
         let (rows, partials) = (Vec::new(), VecDeque::new());
         let mut source =
             Source { node: &node.input, input: Some(input), split: None, rows, partials };
-        if let Node::Scan(scan) = source.node {
+        if let Some(scan) = probed_scan(source.node) {
             source.read(run).await?;
-            let input = source.input.as_mut().and_then(Op::as_scan);
-            let pushed = input.filter(|input| input.has_span_left()).and_then(|it| it.pushed());
-            source.split =
-                pushed.and_then(|pushed| pushed.aggregate(scan, node, run)).map(Arc::new);
+            source.split = source.push_down(scan, node, run).map(Arc::new);
         }
         Ok(source)
+    }
+
+    fn push_down(
+        &mut self,
+        scan: &node::Scan,
+        node: &node::Aggregate,
+        run: &Run<'_>,
+    ) -> Option<SplitAggregate> {
+        let input = self.input.as_mut()?;
+        input.probed_scan().filter(|scan| scan.has_span_left())?.pushed()?;
+        let stages = input.stages(self.node, &Evaluator::new(run.ctx, &run.outer))?;
+        input.probed_scan()?.pushed()?.aggregate(scan, stages, node, run)
     }
 
     async fn read(&mut self, run: &mut Run<'_>) -> SqlResult<()> {
         let Some(input) = &mut self.input else { return Ok(()) };
         let batch = input.next(self.node, run).await?;
-        if let Some(pushed) = input.as_scan().and_then(|scan| scan.pushed()) {
+        if let Some(pushed) = input.probed_scan().and_then(|scan| scan.pushed()) {
             self.partials.extend(pushed.take_partials());
         }
         match batch {

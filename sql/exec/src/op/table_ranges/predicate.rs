@@ -70,7 +70,9 @@ impl<'t> KeyColumns<'t> {
     pub(super) fn bound(&self, stored: &[u8]) -> SqlResult<Bound> {
         let ids: Vec<ColumnId> = self.columns.iter().map(|column| column.id).collect();
         let mut bound = Bound::new();
-        for (value, column) in row::decode_wanted(self.table, &ids, stored)?.iter().zip(&self.columns) {
+        for (value, column) in
+            row::decode_wanted(self.table, &ids, stored)?.iter().zip(&self.columns)
+        {
             let mut key = Vec::new();
             row::encode_key_datum(&mut key, column.ty, value, false)?;
             let literal = match column.hidden {
@@ -100,7 +102,8 @@ impl<'t> KeyColumns<'t> {
         let equal = |bound: &[Value], width: usize| -> Vec<String> {
             (0..width).map(|at| self.compare(at, "=", bound)).collect()
         };
-        let above = |at: usize| self.compare(at, if at + 1 == lower.len() { ">=" } else { ">" }, lower);
+        let above =
+            |at: usize| self.compare(at, if at + 1 == lower.len() { ">=" } else { ">" }, lower);
         let mut spans: Vec<Vec<String>> = Vec::new();
         for at in (common + 1..lower.len()).rev() {
             spans.push([equal(lower, at), vec![above(at)]].concat());

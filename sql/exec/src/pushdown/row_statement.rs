@@ -1,0 +1,257 @@
+//! Decides whether an UPDATE or DELETE can be a row call, and builds its program.
+//!
+//! - R1. The ordinary path would write nothing but the row's primary entry, and would queue no
+//!   constraint check and no trigger.
+//! - R2. The gateway evaluates RETURNING after the commit, so it has only plain columns and
+//!   expressions that the leaseholder has evaluated without an error.
+
+use bytes::Bytes;
+use prost::Message;
+use sql_catalog::descriptor::layout::XMIN;
+use sql_catalog::descriptor::{ColumnId, TableDescriptor};
+use sql_catalog::function::Registry;
+use sql_plan::{Expr, Node, PolicyStage, WaitPolicy, WriteRules, node};
+use sql_rows::Row;
+use sql_rows::row::{self, encode_datum};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{Datum, SqlType};
+
+use super::expr::{WireExpr, WireType};
+use super::row_program::{Assignment, RowColumn, RowProgram, VERSION};
+use super::task_context::TaskContext;
+use crate::eval::Evaluator;
+
+/// A larger program, which usually has a long value, takes the ordinary path.
+const MAX_PROGRAM_BYTES: usize = 128 << 10;
+
+/// An UPDATE or DELETE of one row by its primary key.
+pub(crate) struct RowStatement<'p> {
+    pub(crate) scan: &'p node::Scan,
+    /// `None` for a DELETE.
+    update: Option<&'p node::Update>,
+    input: &'p Node,
+    returning: Option<&'p [Expr]>,
+}
+
+/// Computes a row call's RETURNING values from the row (R2).
+pub(crate) struct Returning {
+    exprs: Vec<Expr>,
+    functions: &'static Registry,
+}
+
+impl Returning {
+    pub(crate) fn evaluate(&self, table: &TableDescriptor, stored: &[u8]) -> SqlResult<Row> {
+        let row = row::decode_row(table, stored)?;
+        let values = TaskContext::new(self.functions).run(|evaluator| {
+            self.exprs.iter().map(|expr| evaluator.value(expr, &row)).collect::<SqlResult<Row>>()
+        });
+        values.ok_or_else(|| SqlError::internal("RETURNING failed only at the gateway"))
+    }
+}
+
+impl<'p> RowStatement<'p> {
+    /// Returns `None` unless the plan's shape and its table satisfy R1.
+    pub(crate) fn of(root: &'p Node) -> Option<Self> {
+        let (table, input, rules, returning, update) = match root {
+            Node::Update(it @ node::Update { leaves: None, .. }) => {
+                (&it.table, &*it.input, &it.rules, &it.returning, Some(it))
+            }
+            Node::Delete(it @ node::Delete { leaves: None, .. }) => {
+                (&it.table, &*it.input, &it.rules, &it.returning, None)
+            }
+            _ => return None,
+        };
+        let mut source = input;
+        while let Node::Filter(node::Filter { input, .. })
+        | Node::Project(node::Project { input, .. }) = source
+        {
+            source = &**input;
+        }
+        let Node::Scan(scan) = source else { return None };
+        let primary = table.primary()?;
+        let is_point = scan.table.id == table.id
+            && scan.index == primary.id
+            && scan.lock.is_some_and(|lock| lock.policy == WaitPolicy::Block)
+            && scan.limit != Some(0)
+            && scan.search.is_none()
+            && matches!(&scan.spans[..], [span] if span.is_point(primary.key.len()));
+        let is_plain = table.is_stored()
+            && !table.is_temporary()
+            && table.triggers.is_empty()
+            && table.building.is_empty()
+            && table.layout.transition.is_none()
+            && table.layout.change_logs.is_empty()
+            && table.position(XMIN).is_none()
+            && rules.fires.is_empty()
+            && rules.shows.is_none()
+            && !rules.returns_versions;
+        if !is_point || !is_plain {
+            return None;
+        }
+        let is_one_write = match update {
+            Some(update) => !changed_columns(update)
+                .into_iter()
+                .any(|at| is_in_key(table, table.columns[at].id)),
+            None => table.indexes.len() == 1 && table.references.is_empty(),
+        };
+        is_one_write.then_some(RowStatement {
+            scan,
+            update,
+            input,
+            returning: returning.as_deref(),
+        })
+    }
+
+    pub(crate) fn is_delete(&self) -> bool {
+        self.update.is_none()
+    }
+
+    /// Returns the program and the RETURNING list, or `None` if an expression needs the gateway.
+    pub(crate) fn compile(
+        &self,
+        xmin: &Datum,
+        evaluator: &Evaluator<'_>,
+    ) -> Option<(Bytes, Option<Returning>)> {
+        let (table, functions) = (&*self.scan.table, evaluator.ctx.eval.functions);
+        let mut filter = Vec::new();
+        let slots = flatten(self.input, &mut filter)?;
+        let mut compiler = Compiler { evaluator, is_read: vec![false; table.columns.len()] };
+        let mut program = RowProgram { version: VERSION, ..RowProgram::default() };
+        program.filter = filter.iter().map(|it| compiler.expr(it)).collect::<Option<_>>()?;
+        if let Some(update) = self.update {
+            let is_column =
+                |(at, slot): (usize, &Expr)| matches!(slot, Expr::Slot(it, _) if *it == at);
+            let width = table.columns.len();
+            if slots.len() != width || !slots.iter().enumerate().all(is_column) {
+                return None;
+            }
+            compiler.update(update, &mut program)?;
+            program.xmin = Some(encode_datum(xmin).ok()?);
+        }
+        let mut exprs = Vec::new();
+        for expr in self.returning.unwrap_or_default() {
+            exprs.push(match substituted(expr, &slots) {
+                column @ Expr::Slot(..) => column,
+                computed => {
+                    program.returning.push(compiler.expr(&computed)?);
+                    program.returning.last()?.resolve(functions)?
+                }
+            });
+        }
+        for (column, is_read) in table.columns.iter().zip(compiler.is_read) {
+            program.columns.push(RowColumn {
+                stored: table.layout.stored(column.id).0.into(),
+                missing: column.missing.as_ref().map(encode_datum).transpose().ok()?,
+                ty: if is_read { Some(WireType::of(column.ty)?) } else { None },
+                not_null: column.not_null,
+            });
+        }
+        let returning = self.returning.map(|_| Returning { exprs, functions });
+        let program = Bytes::from(program.encode_to_vec());
+        (program.len() <= MAX_PROGRAM_BYTES).then_some((program, returning))
+    }
+}
+
+/// Returns the positions of the assigned columns, and of the generated ones that depend on them.
+fn changed_columns(update: &node::Update) -> Vec<usize> {
+    let mut changed: Vec<usize> = update.assignments.iter().map(|(at, _)| *at).collect();
+    for (at, expr) in &update.rules.generated {
+        if expr.slots().iter().any(|slot| changed.contains(slot)) {
+            changed.push(*at);
+        }
+    }
+    changed
+}
+
+/// True if the column is in an index or on either side of a foreign key.
+fn is_in_key(table: &TableDescriptor, column: ColumnId) -> bool {
+    table.indexes.iter().flat_map(|index| &index.key).any(|(id, _)| *id == column)
+        || table.foreign_keys.iter().any(|key| key.columns.contains(&column))
+        || table.references.iter().any(|key| key.columns.contains(&column))
+}
+
+/// Restates the slots of a scan, and of the filters and projections above it, over the table's
+/// columns. Adds the conditions to `filter`, in the order of their evaluation.
+fn flatten(node: &Node, filter: &mut Vec<Expr>) -> Option<Vec<Expr>> {
+    match node {
+        Node::Scan(scan) => {
+            let slot = |id: &ColumnId| {
+                let at = scan.table.position(*id)?;
+                Some(Expr::Slot(at, scan.table.columns[at].ty))
+            };
+            let slots: Vec<Expr> = scan.columns.iter().map(slot).collect::<Option<_>>()?;
+            filter.extend(scan.filter.as_ref().map(|condition| substituted(condition, &slots)));
+            Some(slots)
+        }
+        Node::Filter(node) => {
+            let slots = flatten(&node.input, filter)?;
+            filter.push(substituted(&node.predicate, &slots));
+            Some(slots)
+        }
+        // A computed slot could fail, or have an effect, even if nothing reads it.
+        Node::Project(node)
+            if node.exprs.iter().all(|it| matches!(it, Expr::Slot(..) | Expr::Const(..))) =>
+        {
+            let slots = flatten(&node.input, filter)?;
+            Some(node.exprs.iter().map(|expr| substituted(expr, &slots)).collect())
+        }
+        _ => None,
+    }
+}
+
+fn substituted(expr: &Expr, slots: &[Expr]) -> Expr {
+    let mut expr = expr.clone();
+    expr.map_slots(&mut |slot, ty| match &slots[slot] {
+        Expr::Slot(column, _) => Expr::Slot(*column, ty),
+        constant => constant.clone(),
+    });
+    expr
+}
+
+struct Compiler<'a> {
+    evaluator: &'a Evaluator<'a>,
+    /// By column: an expression reads it.
+    is_read: Vec<bool>,
+}
+
+impl Compiler<'_> {
+    fn expr(&mut self, expr: &Expr) -> Option<WireExpr> {
+        for slot in expr.slots() {
+            *self.is_read.get_mut(slot)? = true;
+        }
+        WireExpr::of(expr, self.evaluator)
+    }
+
+    fn assignment(&mut self, (at, expr): &(usize, Expr)) -> Option<Assignment> {
+        let slot = *at as u32;
+        if expr.waits() || expr.is_volatile() || !expr.slots().is_empty() {
+            return Some(Assignment { slot, expr: Some(self.expr(expr)?), value: Bytes::new() });
+        }
+        // After an error, the ordinary path decides whether there is a row to report it for.
+        let value = encode_datum(&self.evaluator.value(expr, &[]).ok()?).ok()?;
+        Some(Assignment { slot, expr: None, value })
+    }
+
+    fn update(&mut self, update: &node::Update, program: &mut RowProgram) -> Option<()> {
+        let WriteRules { generated, checks, partition, demands, policies, .. } = &update.rules;
+        for assignment in &update.assignments {
+            program.assignments.push(self.assignment(assignment)?);
+        }
+        // The inputs of the others are unchanged (R1), and they must keep matching their entries.
+        let table = &update.table;
+        for column in generated.iter().filter(|(at, _)| !is_in_key(table, table.columns[*at].id)) {
+            program.generated.push(self.assignment(column)?);
+        }
+        // NULL satisfies a constraint, but neither a policy nor a view's check option.
+        for check in checks.iter().map(|(_, check)| check).chain(partition) {
+            let parts = vec![check.clone(), Expr::Const(Datum::Bool(true), SqlType::Bool)];
+            program.checks.push(self.expr(&Expr::Coalesce(parts, SqlType::Bool))?);
+        }
+        let policies = policies.iter().filter(|policy| policy.stage == PolicyStage::Updated);
+        let demands = demands.iter().map(|(_, demand)| demand);
+        for condition in policies.map(|policy| &policy.condition).chain(demands) {
+            program.checks.push(self.expr(condition)?);
+        }
+        Some(())
+    }
+}
