@@ -69,7 +69,7 @@ gates! {
     DeferredCleanup = 3, "records and intent resolutions that share log entries";
     Revocation = 3, "single-use tokens and revoked credentials";
     StatisticsObjects = 3, "extended statistics";
-    DividedWork = 3, "backups on several nodes";
+    DividedWork = 3, "backups, restores, index builds and ANALYZE on several nodes";
     LargeClusters = 3, "delegates and slower keepalives in large clusters";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }

@@ -125,6 +125,19 @@ impl Ingester {
         self.fence = Some(ts);
     }
 
+    /// Starts a new range at the first run. The parts of a divided load would otherwise all begin
+    /// in one range.
+    pub fn start_own_range(&mut self) {
+        self.since_split = u64::MAX / 2;
+    }
+
+    /// Starts a range at `key` on a less loaded node, for a load whose runs will overlap. A failure
+    /// only makes the load slower.
+    #[kv::boxed]
+    pub async fn prepare_range(&self, key: Bytes) {
+        split_and_scatter(&self.sender, key).await;
+    }
+
     /// Buffers a pair. Keys should ascend: a lower key starts a new run, and overlapping runs are
     /// slower. Call [`Ingester::send`] whenever [`Ingester::is_full`] returns true.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), IngestError> {

@@ -222,7 +222,7 @@ impl Rewriter {
 
     fn definition(&mut self, definition: &mut ObjectDefinition) -> SqlResult<()> {
         match definition {
-            ObjectDefinition::Extension(_) | ObjectDefinition::Marker => {}
+            ObjectDefinition::Extension(..) | ObjectDefinition::Marker => {}
             ObjectDefinition::Cast(UserCast { types, context: _, conversion, label: _ }) => {
                 self.each(types);
                 if let Conversion::Function(function) = conversion {

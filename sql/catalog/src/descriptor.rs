@@ -60,7 +60,7 @@ pub struct ColumnId(pub u16);
 pub const FIRST_INDEX: IndexId = IndexId(1);
 
 /// Marks the OID of a row type, which is derived from its table's ID.
-pub(crate) const ROW_TYPE_BIT: u32 = 1 << 30;
+pub const ROW_TYPE_BIT: u32 = 1 << 30;
 
 /// Returns the table that has a row type, and whether the OID is that of an array of its rows.
 pub fn table_of_row_type(oid: u32) -> Option<(u32, bool)> {
@@ -123,8 +123,8 @@ pub enum ObjectDefinition {
     Routines(Vec<RoutineDescriptor>),
     /// A collation.
     Collation(Loaded<NamedCollation>),
-    /// An installed extension.
-    Extension(Extension),
+    /// An installed extension, and the version that was requested. Earlier releases stored none.
+    Extension(Extension, Option<String>),
     /// A user-defined cast.
     Cast(cast::UserCast),
     /// A text search configuration or dictionary.
@@ -358,7 +358,7 @@ impl Descriptor {
             ObjectDefinition::Type(_) => ObjectKind::Type,
             ObjectDefinition::Routines(_) => ObjectKind::Routines,
             ObjectDefinition::Collation(_) => ObjectKind::Collation,
-            ObjectDefinition::Extension(_) => ObjectKind::Extension,
+            ObjectDefinition::Extension(..) => ObjectKind::Extension,
             ObjectDefinition::Cast(_) | ObjectDefinition::Marker => ObjectKind::Unscoped,
             ObjectDefinition::TextSearch(SearchObject::Configuration(_)) => {
                 ObjectKind::SearchConfiguration

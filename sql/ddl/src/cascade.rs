@@ -224,12 +224,14 @@ async fn dependents(
             users.into_iter().map(|user| (user, true)).collect()
         }
         ObjectAddress::Object(table) if let Some(extension) = installed_by(table) => {
-            Catalog::of(cx).search_dependents().await?;
+            let applies = |bound: &bind::BoundDefinition| bound.operators_of.contains(&extension);
+            let sites = Box::pin(definition::bound_so_that(cx, &applies)).await?;
+            let operators = sites.iter().map(|(user, site)| (defined_at(user, *site), true));
             let users = cx.open.catalog.known();
             let parts = |user: &Descriptor| {
                 [parts_using_extension(user, extension), indexes_using(user, extension)]
             };
-            users.flat_map(parts).flatten().collect()
+            users.flat_map(parts).flatten().chain(operators).collect()
         }
         ObjectAddress::Object(table) if table.cast().is_some() => {
             let sites = Box::pin(definition::applying_cast(cx, table.id)).await?;

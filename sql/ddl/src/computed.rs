@@ -70,7 +70,18 @@ pub(crate) async fn computed(
         let (input, exprs) = (values(table, all), vec![as_generated(table, at, value)]);
         let role = restriction.as_ref().map(|restriction| restriction.role());
         let root = Node::Project(node::Project { input, exprs });
-        let found = Box::pin(rows_of(&mut cx.as_role(role), root)).await?;
+        // `now()` in a shadow column is the time of the ALTER TABLE, as it is for writers.
+        let transition = table.layout.transition.as_ref();
+        let time = transition.and_then(|it| it.time);
+        let started = cx.open.started;
+        let found = {
+            let mut cx = cx.as_role(role);
+            cx.open.started = time.unwrap_or(started);
+            cx.session.statement_time = time.unwrap_or(cx.session.statement_time);
+            Box::pin(rows_of(&mut cx, root)).await
+        };
+        cx.open.started = started;
+        let found = found?;
         restriction.map_or(Ok(()), |restriction| restriction.finish(cx))?;
         all.iter_mut().zip(found.into_iter().flatten()).for_each(|(row, value)| row[at] = value);
     }

@@ -55,6 +55,7 @@ async fn bind_new(
     let reading = session_reading(cx);
     let bound = cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
     check_gate(&cx.open.txn, &bound)?;
+    Box::pin(type_users::keep_labels(&mut Catalog::of(cx), &bound.constant_types)).await?;
     // An expression over an existing table is evaluated for its rows.
     let is_evaluated = matches!(usage, Usage::Check(table) | Usage::Generated(table, _) | Usage::Index(table)
         if cx.open.catalog.known_by_id(table.id).is_some());
@@ -154,6 +155,7 @@ pub(crate) async fn body(
         let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
         gate.map_err(|closed| SqlError::new(state, closed.to_string()))?;
     }
+    Box::pin(type_users::keep_labels(&mut Catalog::of(cx), &bound.constant_types)).await?;
     cx.check_definition(&bound.required_privileges, false).await?;
     (routine.text, routine.is_bound) = (bound.text, true);
     Ok(())
@@ -228,6 +230,14 @@ pub(crate) async fn applying_cast(
     cx: &mut StatementContext<'_>,
     cast: TableId,
 ) -> SqlResult<Vec<(Descriptor, Site)>> {
+    bound_so_that(cx, &|bound| bound.casts.contains(&cast)).await
+}
+
+/// Binds all definitions again, and returns those that `is_wanted` accepts.
+pub(crate) async fn bound_so_that(
+    cx: &mut StatementContext<'_>,
+    is_wanted: &(dyn Fn(&BoundDefinition) -> bool + Sync),
+) -> SqlResult<Vec<(Descriptor, Site)>> {
     Catalog::of(cx).search_dependents().await?;
     let all: Vec<Descriptor> = cx.open.catalog.known().cloned().collect();
     let (mut found, reading) = (Vec::new(), ConstantMode::Stored(None));
@@ -235,7 +245,7 @@ pub(crate) async fn applying_cast(
         for (site, text) in user.definitions() {
             let bind = |env: &bind::Environment<'_>| bind_at(user, site, text, &reading, env);
             match cx.bind_with(&[], bind).await {
-                Ok(bound) if bound.casts.contains(&cast) => found.push((user.clone(), site)),
+                Ok(bound) if is_wanted(&bound) => found.push((user.clone(), site)),
                 Err(error) if !is_permanent(&error) => return Err(error),
                 _ => {}
             }
@@ -390,12 +400,12 @@ pub(crate) async fn upgrade_users(cx: &mut StatementContext<'_>, name: &str) -> 
 }
 
 /// Converts constants and field names to the next version of a type, before that is stored. Only
-/// descriptors with a definition that contains `word` can be affected.
+/// descriptors with a definition that contains `word` can be affected. Returns whether any was.
 pub(crate) async fn convert_to(
     cx: &mut StatementContext<'_>,
     new: UserType,
     word: &str,
-) -> SqlResult<()> {
+) -> SqlResult<bool> {
     upgrade_users(cx, word).await?;
     let users = mentioning(&mut Catalog::of(cx), word).await?;
     convert(cx, &users, new).await
@@ -405,7 +415,7 @@ async fn convert(
     cx: &mut StatementContext<'_>,
     users: &[Descriptor],
     new: UserType,
-) -> SqlResult<()> {
+) -> SqlResult<bool> {
     // Bind all before storing any: a converted domain or view does not bind with the old type.
     let mut converted = Vec::new();
     for table in users {
@@ -414,7 +424,7 @@ async fn convert(
     for new in converted.iter().filter(|new| new.differs) {
         store(cx, &new.table).await?;
     }
-    Ok(())
+    Ok(converted.iter().any(|new| new.differs))
 }
 
 /// Converts the definitions that use a table's row type, before `action` changes its columns.
@@ -451,7 +461,7 @@ pub(crate) async fn convert_rows(
         return Ok(());
     }
     let new = CompositeType { fields: fields.into(), ..old }.kept()?;
-    convert(cx, &users, UserType::Composite(new)).await
+    convert(cx, &users, UserType::Composite(new)).await.map(drop)
 }
 
 /// Returns the other descriptors whose definitions may hold a value of a table's row type.

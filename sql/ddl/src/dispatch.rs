@@ -34,7 +34,7 @@ macro_rules! dispatch {
                     done.map_err(|error| without_position(statement, error))
                 })*
             }?;
-            Box::pin(type_users::renew_copied_enums(&mut Catalog::of(cx))).await?;
+            Box::pin(type_users::renew_copied_types(&mut Catalog::of(cx))).await?;
             change::keep_named_roles(cx.open).await.map(|()| done)
         }
 

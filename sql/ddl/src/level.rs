@@ -1,8 +1,8 @@
 //! Which transactions a schema change has to wait for.
 
-use sql_catalog::descriptor::ObjectKind;
+use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
 use sql_parse::{AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, Name, Refresh};
-use sql_schema::level::{Level, may_gain_children};
+use sql_schema::level::Level;
 use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
 use txn::db::{Isolation, Txn};
@@ -27,9 +27,8 @@ pub(crate) async fn of(cx: &mut StatementContext<'_>, change: &Ddl) -> SqlResult
         Ddl::AlterTable(alter) if alter.actions.iter().all(adds_foreign_key) => Level::Writes,
         _ if !has_narrow_levels(&cx.open.txn) => Level::Structure,
         Ddl::AlterTable(alter) => of_alter_table(cx, alter).await?,
-        Ddl::CreateTable(create) if create.partition_of.is_none() => {
-            of_new_child(cx, &create.inherits).await?
-        }
+        // `inherit::begin_change_of_parent` chooses the level for the parents.
+        Ddl::CreateTable(create) if create.partition_of.is_none() => Level::Writes,
         Ddl::CreateIndex(create) => of_new_index(cx, create).await?,
         Ddl::CreateTrigger(_) => Level::Writes,
         Ddl::Refresh(refresh) => of_refresh(cx, refresh).await?,
@@ -47,6 +46,18 @@ fn has_narrow_levels(txn: &Txn) -> bool {
 pub(crate) fn narrow_to(catalog: &mut Catalog<'_>, level: Level) -> Level {
     let level = if has_narrow_levels(catalog.txn) { level } else { Level::Structure };
     catalog.store.set_change_level(level)
+}
+
+/// Locks a type for a change that its users need not wait for, and makes the statement's further
+/// changes use the level for them. DDL that copies the type counts as a writer of it, and waits.
+pub(crate) async fn begin_passive_change_of_type(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+) -> SqlResult<Descriptor> {
+    narrow_to(&mut Catalog::of(cx), Level::Writes);
+    let old = cx.begin_object_change(id).await?;
+    narrow_to(&mut Catalog::of(cx), Level::Privileges);
+    Ok(old)
 }
 
 /// Returns the level at which a job publishes an index or a validated constraint.
@@ -80,7 +91,7 @@ async fn of_alter_table(cx: &mut StatementContext<'_>, alter: &AlterTable) -> Sq
     Ok(match actions {
         [AlterAction::ValidateConstraint(_)] if validates_freely => Level::Privileges,
         [AlterAction::ValidateConstraint(_)] => Level::Writes,
-        [AlterAction::Attach { .. }] => of_new_child(cx, std::slice::from_ref(&alter.name)).await?,
+        [AlterAction::Attach { .. }] => of_attach(cx, &alter.name).await?,
         // ALTER INDEX is parsed as ALTER TABLE.
         [AlterAction::Rename(_)] if cx.find_table(&alter.name).await?.is_none() => {
             Level::Privileges
@@ -141,14 +152,15 @@ async fn has_complete_indexes(cx: &mut StatementContext<'_>, root: &Table) -> Sq
     Ok(true)
 }
 
-async fn of_new_child(cx: &mut StatementContext<'_>, parents: &[Name]) -> SqlResult<Level> {
-    for parent in parents {
-        let found = cx.find_table(parent).await?;
-        if !found.is_some_and(|parent| may_gain_children(&parent) && !parent.is_unbound) {
-            return Ok(Level::Structure);
-        }
-    }
-    Ok(Level::Writes)
+/// A new partition narrows the constraint of a default partition, whose writers therefore count as
+/// writers of the parent.
+async fn of_attach(cx: &mut StatementContext<'_>, parent: &Name) -> SqlResult<Level> {
+    let parent = cx.find_table(parent).await?.filter(|it| it.is_partitioned() && !it.is_unbound);
+    Ok(match parent.map(|parent| parent.family.default_partition()) {
+        Some(None) => Level::Privileges,
+        Some(Some(_)) => Level::Writes,
+        None => Level::Structure,
+    })
 }
 
 async fn of_refresh(cx: &mut StatementContext<'_>, refresh: &Refresh) -> SqlResult<Level> {

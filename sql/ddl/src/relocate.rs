@@ -2,6 +2,7 @@
 
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::system;
+use sql_schema::level::Level;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -58,7 +59,13 @@ pub(crate) async fn move_object(
     table: &Descriptor,
     schema: &str,
 ) -> SqlResult<()> {
+    let level = cx.open.catalog.change_level();
+    if table.is_type() {
+        // DDL that copies the type counts as a writer of it, and must wait.
+        cx.open.catalog.set_change_level(level.min(Level::Writes));
+    }
     let old = cx.follow_object_change(table.id).await?;
+    cx.open.catalog.set_change_level(level);
     let schema = schema.to_owned();
     if let Some(ty) = old.user_type() {
         let ty = ty.renamed(&schema, &ty.name())?;

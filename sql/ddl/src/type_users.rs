@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{
 use sql_catalog::system;
 use sql_schema::level::Level;
 use sql_schema::links;
-use sql_schema::store::enums_in;
+use sql_schema::store::{concurrent_change, copies_in};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{SqlType, UserType};
@@ -77,24 +77,40 @@ fn put_user_of_type(catalog: &mut Catalog<'_>, old: &Descriptor, ty: UserType) -
     catalog.update(old, new)
 }
 
-/// Keeps the enums that a statement has copied from gaining labels until the commit, and adds the
-/// labels that the copies have missed.
+/// Keeps the types that a statement has copied from changing until the commit, and renews the
+/// copies that have missed a change.
 ///
-/// A new label waits for no user of a table, so a statement can copy an outdated enum from one.
-pub(crate) async fn renew_copied_enums(catalog: &mut Catalog<'_>) -> SqlResult<()> {
-    for (user, oid) in catalog.store.take_copied_enums() {
+/// A new label or name waits for no user of a table, so a statement can copy an outdated type from
+/// one.
+pub(crate) async fn renew_copied_types(catalog: &mut Catalog<'_>) -> SqlResult<()> {
+    for (user, oid) in catalog.store.take_copied_types() {
         let Some(user) = catalog.store.known_by_id(user).cloned() else { continue };
         if !catalog.store.is_changed(user.id) {
             continue;
         }
         let found = catalog.store.descriptor_for_writes(catalog.txn, TableId(oid)).await?;
-        let Some(UserType::Enum(ty)) = found.and_then(|found| found.user_type()) else { continue };
-        let is_behind = |copy: UserType| {
-            matches!(copy, UserType::Enum(copy)
-                if copy == ty && copy.get().labels.len() < ty.get().labels.len())
-        };
-        if enums_in(&user).any(is_behind) {
-            put_user_of_type(catalog, &user, UserType::Enum(ty))?;
+        let Some(ty) = found.and_then(|found| found.user_type()) else { continue };
+        if copies_in(&user).any(|copy| copy.ty().is_other_version_of(ty.ty())) {
+            put_user_of_type(catalog, &user, ty)?;
+        }
+    }
+    Ok(())
+}
+
+/// Keeps the labels in a new definition's constants from being renamed until the commit. Fails with
+/// 40001 if the definition was bound with a table's copy of an enum that has missed a rename.
+pub(crate) async fn keep_labels(catalog: &mut Catalog<'_>, types: &[SqlType]) -> SqlResult<()> {
+    let copies: Vec<UserType> = types.iter().copied().flat_map(SqlType::user_types).collect();
+    for copy in copies {
+        let UserType::Enum(used) = copy else { continue };
+        let found = catalog.store.descriptor_for_writes(catalog.txn, TableId(copy.oid())).await?;
+        let Some(UserType::Enum(current)) = found.and_then(|it| it.user_type()) else { continue };
+        if used.is_same_version(current) {
+            continue;
+        }
+        let (used, current) = (used.get(), current.get());
+        if !used.labels.iter().all(|label| current.labels.contains(label)) {
+            return Err(concurrent_change());
         }
     }
     Ok(())

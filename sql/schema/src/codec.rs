@@ -20,7 +20,7 @@ mod xml;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::descriptor::extension::installed_by;
+use sql_catalog::descriptor::extension::{installed_by, recorded_version};
 use sql_catalog::descriptor::foreign_key::{
     ForeignKeyDescriptor, ReferenceDescriptor, ReferentialAction,
 };
@@ -128,6 +128,9 @@ struct Table {
     /// The name of the extension that the descriptor installs.
     #[prost(string, optional, tag = "92")]
     extension: Option<String>,
+    /// Its requested version. Written only once `Gate::NewerSql` is active.
+    #[prost(string, optional, tag = "521")]
+    extension_version: Option<String>,
     /// Since version 22: it is a cast.
     #[prost(message, optional, tag = "330")]
     cast: Option<cast::StoredCast>,
@@ -528,6 +531,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         search_object: descriptor.search_object().map(|(_, it)| text_search::encode(it)),
         is_marker: matches!(descriptor.definition(), Some(ObjectDefinition::Marker)),
         extension: installed_by(descriptor).map(|extension| extension.name().to_owned()),
+        extension_version: recorded_version(descriptor).map(str::to_owned),
         database: Some(descriptor.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
     };
     encode_as(version_byte, &table)
@@ -727,8 +731,8 @@ fn take_definition(stored: &mut Table) -> SqlResult<Option<ObjectDefinition>> {
     } else if stored.is_marker {
         ObjectDefinition::Marker
     } else if let Some(name) = &stored.extension {
-        let extension = Extension::named(name);
-        ObjectDefinition::Extension(extension.ok_or_else(|| corrupted("an unknown extension"))?)
+        let extension = Extension::named(name).ok_or_else(|| corrupted("an unknown extension"))?;
+        ObjectDefinition::Extension(extension, stored.extension_version.take())
     } else if let Some(object) = stored.statistics.take() {
         ObjectDefinition::Statistics(statistics_object::decode(object))
     } else if let Some(ty) = stored.made.take() {

@@ -16,6 +16,7 @@
 
 use std::collections::BTreeSet;
 
+use sql_catalog::descriptor::definition::map_references;
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
 use sql_catalog::descriptor::{Descriptor, Header, RelationKind, TableDescriptor};
 use sql_values::types::{SqlType, UserType};
@@ -26,10 +27,11 @@ use sql_values::types::{SqlType, UserType};
 pub enum Level {
     /// Everything that a query depends on: names, columns, existing indexes, the storage layout.
     Structure = 0,
-    /// Foreign keys, triggers, the constraints of domains, and further indexes and children.
+    /// Foreign keys, triggers, the constraints of domains, and further indexes.
     Writes = 1,
-    /// Privileges, roles, and what a running statement can do without: index names, storage
-    /// parameters, whether a constraint is validated, function bodies and further enum labels.
+    /// Privileges, roles, and what a running statement can do without: the names of schemas,
+    /// indexes, types and functions, storage parameters, whether a constraint is validated,
+    /// function bodies, enum labels, and further children (`store::children`).
     Privileges = 2,
 }
 
@@ -74,6 +76,7 @@ impl Level {
         if self == Level::Structure {
             return true;
         }
+        let old = &with_labels_of(new, old);
         // Two versions of a type are equal.
         let may_redefine = old.is_type() && old.user_type() == new.user_type()
             || old.is_routine_group() && keeps_interfaces(old.routines(), new.routines());
@@ -83,6 +86,10 @@ impl Level {
             (None, _) => old.clone(),
         };
         expected.version = new.version;
+        expected.schema.clone_from(&new.schema);
+        if !old.is_relation() {
+            expected.name.clone_from(&new.name);
+        }
         expected.rights.clone_from(&new.rights);
         // Compares the stored form, because a NaN default is not equal to itself.
         crate::codec::encode_table(&expected) == crate::codec::encode_table(new)
@@ -110,6 +117,12 @@ impl Level {
             key.validated = new.validated;
         }
         renew_types(&mut expected, new);
+        let kept: BTreeSet<_> = new.family.children.iter().map(|child| child.table).collect();
+        let keeps_all = old.family.children.iter().all(|child| kept.contains(&child.table));
+        // A new partition narrows the constraint of a default one, which writers check.
+        if keeps_all && (self == Level::Writes || !narrows_default(old, new)) {
+            expected.family.children.clone_from(&new.family.children);
+        }
         if self == Level::Writes {
             // Index expressions and predicates become hidden columns.
             let added = new.columns.iter().skip(old.columns.len());
@@ -118,11 +131,6 @@ impl Level {
             expected.next_column = new.next_column;
             for (index, new) in expected.indexes.iter_mut().zip(&new.indexes) {
                 index.parent = index.parent.or(new.parent);
-            }
-            let kept: BTreeSet<_> = new.family.children.iter().map(|child| child.table).collect();
-            let keeps_all = old.family.children.iter().all(|child| kept.contains(&child.table));
-            if may_gain_children(old) && keeps_all {
-                expected.family.children.clone_from(&new.family.children);
             }
             expected.foreign_keys.clone_from(&new.foreign_keys);
             expected.disabled_foreign_keys.clone_from(&new.disabled_foreign_keys);
@@ -142,6 +150,24 @@ impl Level {
         }
         expected
     }
+}
+
+fn narrows_default(old: &TableDescriptor, new: &TableDescriptor) -> bool {
+    old.family.default_partition().is_some()
+        && new.family.children.len() > old.family.children.len()
+}
+
+/// Returns `old` with the definitions of `new` that differ only in the names after object IDs.
+fn with_labels_of(new: &Descriptor, old: &Descriptor) -> Descriptor {
+    let unlabelled = |text| map_references(text, |object, _| Some(object.qualifier()));
+    let mut relabelled = old.clone();
+    for ((site, before), (_, after)) in old.definitions().into_iter().zip(new.definitions()) {
+        if before != after && unlabelled(before) == unlabelled(after) {
+            // After a failure the definitions differ, and the change is refused.
+            let _ = relabelled.set_definition(site, after.to_owned());
+        }
+    }
+    relabelled
 }
 
 /// Replaces the types that `table` embeds with their versions in `new`.
@@ -173,15 +199,6 @@ pub fn keeps_interfaces(old: &[RoutineDescriptor], new: &[RoutineDescriptor]) ->
     old.len() <= new.len() && old.iter().zip(new).all(is_kept)
 }
 
-/// Whether a change at level `Writes` may add a partition or an inheritance child.
-///
-/// A new partition narrows the constraint of a default partition, whose writers therefore count as
-/// writers of the parent. A first inheritance child would oblige the readers of all tables to look
-/// for one (`store::children`).
-pub fn may_gain_children(table: &TableDescriptor) -> bool {
-    table.has_family()
-}
-
 /// Returns the number of partitions or inheritance children.
 pub(crate) fn child_count(descriptor: &Descriptor) -> usize {
     descriptor.relation().map_or(0, |table| table.family.children.len())
@@ -204,9 +221,9 @@ pub(crate) fn differ_in_domains(one: &Descriptor, other: &Descriptor) -> bool {
 pub(crate) fn reads_alike(one: &Descriptor, other: &Descriptor) -> bool {
     // Without a change of the structure, indexes and children can only be added. Older rows may
     // violate a newer domain, and a copy between columns of one domain checks nothing.
-    Level::Writes.agrees(one, other)
-        || Level::Structure.agrees(one, other)
-            && one.indexes().len() == other.indexes().len()
-            && child_count(one) == child_count(other)
-            && !differ_in_domains(one, other)
+    child_count(one) == child_count(other)
+        && (Level::Writes.agrees(one, other)
+            || Level::Structure.agrees(one, other)
+                && one.indexes().len() == other.indexes().len()
+                && !differ_in_domains(one, other))
 }

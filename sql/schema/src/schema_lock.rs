@@ -26,7 +26,7 @@
 //!   abort, and the lock's owner reads above it. A fence is valid while its owner holds the schema
 //!   lock, and is deleted with the schema lock.
 //! - B8. A schema lock affects only the leases that its level does (`level`). Its owner can raise
-//!   it, or lower it to `Writes`, which rewrites the row. The owner's transaction therefore neither
+//!   it or lower it, which rewrites the row. The owner's transaction therefore neither
 //!   locks the row nor depends on it; the commit deadline (B4) alone proves ownership.
 
 use std::sync::{Arc, Weak};
@@ -398,10 +398,10 @@ impl SchemaLockGuard {
         Ok(())
     }
 
-    /// Opens the schema lock for readers and keeps it shut for writers (B8).
-    pub(crate) async fn lower(&mut self) -> SqlResult<()> {
+    /// Opens the schema lock for the leases that a change at `level` leaves valid (B8).
+    pub(crate) async fn lower(&mut self, level: Level) -> SqlResult<()> {
         // If the write is cancelled, a later `raise` must not trust the old level.
-        self.level = Level::Writes;
+        self.level = level;
         let is_shut =
             shut(&self.leases, self.table, self.claim.owner, self.level).await.or_sql()?;
         if is_shut == Some(true) { Ok(()) } else { Err(lost()) }
@@ -532,7 +532,8 @@ async fn shut(
             let Some(schema_lock) = found else { return Ok::<_, TxnError>(None) };
             let is_last = is_drained(txn, table, level).await?;
             if is_last || schema_lock.level != level {
-                let shut_for_writes = schema_lock.is_shut_for(Level::Writes);
+                let shut_for_writes =
+                    level <= Level::Writes && schema_lock.is_shut_for(Level::Writes);
                 let next = SchemaLock { shut_for_writes, ..row(owner, level, !is_last) };
                 txn.put(keys::schema_lock(table), codec::encode(&next))?;
             }

@@ -51,7 +51,7 @@ use crate::statistics::TxnStatistics;
 use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops, staging};
 use acquire::{FoundTable, decoded};
 use dependents::Searches;
-pub use dependents::enums_in;
+pub use dependents::copies_in;
 pub use publish::Staged;
 pub use release::LockMark;
 pub use roles::{MAX_ROLES, RoleChanges};
@@ -98,6 +98,8 @@ struct Used {
     is_in_use: bool,
     /// The transaction found no fence on the table, and its commit depends on that.
     is_unfenced: bool,
+    /// A first child of the table would have to wait for this transaction (G3 of `children`).
+    stays_childless: bool,
 }
 
 impl Used {
@@ -115,6 +117,7 @@ impl Used {
             is_stale: false,
             is_in_use: false,
             is_unfenced: false,
+            stays_childless: false,
         }
     }
 
@@ -204,8 +207,8 @@ pub struct TxnCatalog {
     /// The names and IDs that were browsed one by one, whether or not they exist.
     browsed_keys: BTreeSet<Missing>,
     searches: Searches,
-    /// The descriptors that the running statement gave a copy of an enum, with the enum's OID.
-    copied_enums: BTreeSet<(TableId, u32)>,
+    /// The descriptors that the running statement gave a copy of a type, with the type's OID.
+    copied_types: BTreeSet<(TableId, u32)>,
     statement: Statement,
     /// The level at which the running statement changes descriptors.
     change_level: Level,
@@ -260,7 +263,7 @@ impl TxnCatalog {
             change_level: Level::Structure,
             unleased_writes: BTreeMap::new(),
             searches: Searches::default(),
-            copied_enums: BTreeSet::new(),
+            copied_types: BTreeSet::new(),
             has_nested_change: false,
             has_written_names: false,
             schemas: None,
@@ -596,7 +599,7 @@ impl TxnCatalog {
         roles::roles_in(&table).difference(&named).for_each(|role| self.name_role(*role));
         codec::check_writable(old, &table, txn.version())?;
         self.check_outlives_nothing(&table)?;
-        self.note_copied_enums(old, &table);
+        self.note_copied_types(old, &table);
         self.has_written_names = true;
         let (gone, here) = (old.map(names_of).unwrap_or_default(), names_of(&table));
         for (name, object) in &gone {

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::definition::{ObjectRef, map_provided, map_references};
-use sql_catalog::descriptor::extension::{Provider, descriptor_name, installed_by};
+use sql_catalog::descriptor::extension::{
+    Provider, descriptor_name, installed_by, is_descriptor_name,
+};
 use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
@@ -248,10 +250,13 @@ impl<'a> StatementCatalog<'a> {
         if system::is_virtual_schema(schema) {
             return self.identity.version.table(schema, name).map(Descriptor::from);
         }
-        let schema = match self.identity.temporary {
-            Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => own,
-            _ => schema,
-        };
+        match self.identity.temporary {
+            Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => self.stored_in(own, name),
+            _ => self.stored_in(schema, name),
+        }
+    }
+
+    fn stored_in(&self, schema: &str, name: &str) -> Option<Descriptor> {
         let found = self.by_name().get(&(schema, name)).map(|table| Descriptor::clone(table));
         if found.as_ref().is_none_or(|table| self.catalog.must_acquire(table.id)) {
             self.miss(Missing::Name((schema.to_owned(), name.to_owned())));
@@ -396,7 +401,14 @@ impl CatalogView for StatementCatalog<'_> {
         schema: Option<&str>,
         extension: Extension,
     ) -> SqlResult<Option<Descriptor>> {
-        Ok(self.find(schema, &descriptor_name(extension), |found| installed_by(found).is_some()))
+        let name = descriptor_name(extension);
+        let found = self.find(schema, &name, |found| installed_by(found).is_some());
+        // Few extensions are in `pg_catalog`, so only a failed search pays for that lookup.
+        let is_settled = self.missing.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        if found.is_none() && is_settled && schema.is_none_or(|schema| schema == "pg_catalog") {
+            return Ok(self.stored_in("pg_catalog", &name));
+        }
+        Ok(found)
     }
 
     fn installed(&self, extension: Extension) -> SqlResult<Option<Descriptor>> {
@@ -466,7 +478,7 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Descriptor>> {
-        if system::is_virtual_schema(schema) {
+        if system::is_virtual_schema(schema) && !is_descriptor_name(name) {
             return Ok(self.identity.version.table(schema, name).map(Descriptor::from));
         }
         let by_index = self.by_index.get_or_init(|| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::Descriptor;
-use sql_catalog::descriptor::extension::descriptor_name;
+use sql_catalog::descriptor::extension::{descriptor_name, recorded_version};
 use sql_catalog::descriptor::text_search::{PG_TS_DICT, UNACCENT_TEMPLATE};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::EXTENSIONS;
@@ -88,6 +88,13 @@ pub(super) fn extensions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRe
         let found = installation(ctx, extension)?;
         let mut values = common(extension.name(), extension.version(), true, found.is_some());
         values.push(("comment", text(extension.comment())));
+        if let Some(version) = found.as_ref().and_then(recorded_version) {
+            let is_installed_version =
+                |name: &str| matches!(name, "extversion" | "installed_version");
+            for (_, value) in values.iter_mut().filter(|(name, _)| is_installed_version(name)) {
+                *value = text(version);
+            }
+        }
         match found {
             Some(found) => values.extend([
                 ("oid", Datum::Oid(found.id.0)),

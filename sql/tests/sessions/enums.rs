@@ -4,8 +4,7 @@ use txn_testing::LocalCluster;
 
 use super::{engine, ok, pause, run, session, sessions_on_two_nodes, two_sessions};
 
-/// A renamed label waits for another node's open block, which leases the table. That node can then
-/// write new labels and sees renamed ones.
+/// Another node's open block, which leases the table, can write new labels and sees renamed ones.
 #[tokio::test(start_paused = true)]
 async fn labels_change_behind_open_blocks() {
     let cluster = LocalCluster::new();
@@ -24,7 +23,7 @@ async fn labels_change_behind_open_blocks() {
         },
         async {
             pause(5_000).await;
-            ok(&mut two, "insert into t values (3, 'sad')").await;
+            ok(&mut two, "insert into t values (3, 'low')").await;
             ok(&mut two, "commit").await;
         }
     );

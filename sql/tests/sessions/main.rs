@@ -41,6 +41,7 @@ mod newer_writes;
 mod parameters;
 mod passwords;
 mod pushdown;
+mod renames;
 mod reported_version;
 mod roles;
 mod row_addresses;

@@ -315,3 +315,30 @@ async fn a_job_that_ingests_gives_the_same_table_as_a_block() {
         assert_eq!(results[0], results[1], "{change}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_conversion_uses_the_time_of_its_statement() {
+    for change in [
+        "alter table t alter s type timestamptz using now()",
+        "alter table t alter s type timestamptz using statement_timestamp()",
+        "alter table t alter s type timestamptz using (left(a::text, 0) || 'now')::timestamptz",
+        "alter table t drop s, add s timestamptz default now() + random() * interval '0'",
+    ] {
+        let cluster = LocalCluster::new();
+        let there = engine(&cluster);
+        resume_jobs(&there);
+        let mut one = session(&there);
+        let fill = "insert into t select g from generate_series(1, 1400) g";
+        ok(&mut one, &format!("create table t (a int primary key, s text); {fill}")).await;
+        let lock = hold_up(&cluster, &mut one).await;
+        let runner = on_mortal_node(&cluster, change);
+        pause(3_000).await;
+        runner.crash();
+        assert_eq!(youngest(&mut one).await.1, "running", "{change}");
+        drop(lock);
+        ok(&mut one, "insert into t values (0)").await;
+        comes_to(&mut one, "succeeded").await;
+        let times = ok(&mut one, "select count(distinct s), count(s) from t").await;
+        assert_eq!(times[0], "1,1401", "{change}");
+    }
+}

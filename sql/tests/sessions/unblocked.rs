@@ -401,3 +401,95 @@ async fn a_new_volatility_applies_from_the_next_statement() {
         assert_eq!(ok(changer, "select sum(n) from log").await[0], sum, "{level}");
     }
 }
+
+const PARTITIONED: &str = "create table t (id int primary key) partition by list (id);
+    create table a partition of t for values in (1, 3);
+    create table b (id int primary key); insert into b values (2)";
+const ATTACH: &str = "alter table t attach partition b for values in (2, 4)";
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_that_a_new_partition_did_not_wait_for_uses_it() {
+    for level in LEVELS {
+        let [changer, user] = &mut *pair(PARTITIONED).await;
+        ok(user, &format!("begin isolation level {level}; insert into t values (1)")).await;
+        assert_eq!(outcome(changer, ATTACH, 5_000).await, "00000", "{level}");
+        ok(user, "insert into t values (4); delete from t where id = 2; commit").await;
+        assert_eq!(ok(changer, "select id from t order by 1").await, ["1", "4", "SELECT 2"]);
+    }
+}
+
+/// The DELETE must follow the new partition, whose row it has missed, and precede it.
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_is_no_phantom_for_a_writer() {
+    let [changer, user] = &mut *pair(&format!("{PARTITIONED}; create table log (n int)")).await;
+    ok(user, "begin; delete from t").await;
+    ok(changer, &format!("begin; select count(*) from log; {ATTACH}; commit")).await;
+    assert_eq!(state(user, "insert into log values (1); commit").await, "40001");
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_attachments_both_commit() {
+    let [one, two] = &mut *pair(&format!("{PARTITIONED}; create table c (like b)")).await;
+    ok(one, &format!("begin; {ATTACH}")).await;
+    ok(two, "begin; select 1").await;
+    let commit = async {
+        pause(1_000).await;
+        ok(one, "commit").await
+    };
+    let attach = ok(two, "alter table t attach partition c for values in (5); commit");
+    tokio::join!(Box::pin(commit), Box::pin(attach));
+    assert_eq!(ok(one, "insert into t values (4), (5)").await, ["INSERT 0 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_begins_beside_a_first_child_notices_it() {
+    let setup = "create table t (id int); insert into t values (1); create table log (n int)";
+    for (level, count, end) in [
+        ("read committed", "2", "00000"),
+        ("repeatable read", "1", "00000"),
+        ("serializable", "1", "40001"),
+    ] {
+        let [changer, user] = &mut *pair(setup).await;
+        ok(changer, "begin; create table b () inherits (t); insert into b values (2)").await;
+        let begin = format!("begin isolation level {level}; select count(*) from t");
+        assert_eq!(outcome(user, &begin, LONG).await, "00000", "{level}");
+        ok(changer, "select count(*) from log; commit").await;
+        assert_eq!(ok(user, "select count(*) from t").await[0], count, "{level}");
+        assert_eq!(outcome(user, "insert into log values (1); commit", LONG).await, end, "{level}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_child_keeps_an_earlier_lock_of_its_parent() {
+    let [changer, user] = &mut *pair("create table t (id int primary key)").await;
+    for change in
+        ["lock t in share mode; create table b ()", "create table b (up int references t)"]
+    {
+        ok(changer, &format!("begin; {change} inherits (t)")).await;
+        assert_eq!(outcome(user, "select from t", LONG).await, "00000", "{change}");
+        assert_eq!(outcome(user, "insert into t values (1)", LONG).await, "waits", "{change}");
+        ok(changer, "rollback").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_concurrent_detach_lets_new_users_pass_while_it_waits() {
+    let cluster = txn_testing::LocalCluster::new();
+    let [changer, holder, user] =
+        &mut *Box::new([(); 3].map(|()| super::session(&super::engine(&cluster))));
+    ok(changer, &format!("{PARTITIONED}; {ATTACH}")).await;
+    ok(holder, "begin; select from t").await;
+    let detach = "alter table t detach partition b concurrently";
+    ok(changer, "set lock_timeout = '3s'").await;
+    assert_eq!(state(changer, detach).await, "55P03");
+    ok(changer, "reset lock_timeout").await;
+    let others = async {
+        for _ in 0..20 {
+            pause(300).await;
+            assert_eq!(outcome(user, "update t set id = id", LONG).await, "00000");
+        }
+        assert_eq!(ok(holder, "select count(*) from t; commit").await[0], "1");
+    };
+    tokio::join!(Box::pin(ok(changer, detach)), Box::pin(others));
+    assert_eq!(ok(user, "select count(*) from t").await[0], "0");
+}

@@ -52,7 +52,7 @@ impl UserCast {
     pub fn converts(&self, object: &Descriptor) -> bool {
         self.types.iter().any(|oid| match object.definition() {
             Some(ObjectDefinition::Type(ty)) => [ty.oid(), ty.array_oid()].contains(oid),
-            Some(ObjectDefinition::Extension(extension)) => {
+            Some(ObjectDefinition::Extension(extension, _)) => {
                 Extension::of_oid(*oid) == Some(*extension)
             }
             _ => table_of_row_type(*oid).is_some_and(|(id, _)| id == object.id.0),

@@ -49,10 +49,23 @@ pub fn descriptor_name(extension: Extension) -> String {
     format!("{}\0e", extension.name())
 }
 
+/// Returns whether a name is in the namespace of extensions.
+pub fn is_descriptor_name(name: &str) -> bool {
+    name.ends_with("\0e")
+}
+
 /// Returns the extension that a descriptor installs.
 pub fn installed_by(descriptor: &Descriptor) -> Option<Extension> {
     match descriptor.definition()? {
-        ObjectDefinition::Extension(extension) => Some(*extension),
+        ObjectDefinition::Extension(extension, _) => Some(*extension),
+        _ => None,
+    }
+}
+
+/// Returns the version that an extension's descriptor records, if any.
+pub fn recorded_version(descriptor: &Descriptor) -> Option<&str> {
+    match descriptor.definition()? {
+        ObjectDefinition::Extension(_, version) => version.as_deref(),
         _ => None,
     }
 }

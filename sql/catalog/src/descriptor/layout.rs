@@ -49,6 +49,9 @@ pub struct Transition {
     pub foreign_keys: Vec<u32>,
     /// The time zone in which all writers compute shadow columns.
     pub time_zone: String,
+    /// The statement's time in microseconds since 2000, which is `now()` in shadow columns. Absent
+    /// before cluster version 3.
+    pub time: Option<i64>,
     /// The table's next column ID before shadow columns were added.
     pub next_column: u16,
 }

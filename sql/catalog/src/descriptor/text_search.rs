@@ -76,7 +76,7 @@ impl SearchObject {
     /// Returns whether `object` is one of its dictionaries, or the extension that provides a part.
     pub fn uses(&self, object: &Descriptor) -> bool {
         self.parts().into_iter().any(|oid| match object.definition() {
-            Some(ObjectDefinition::Extension(extension)) => {
+            Some(ObjectDefinition::Extension(extension, _)) => {
                 Extension::of_oid(oid) == Some(*extension)
             }
             _ => oid == object.id.0,

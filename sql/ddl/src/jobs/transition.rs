@@ -15,8 +15,8 @@
 //!
 //! - F1. No other change to the table is allowed during a transition (55006). The statement's other
 //!   dependencies may change, so the job fails unless the final run yields the original plan.
-//! - F2. A shadow column (`Carrier`) has the same value in any session, apart from randomness. A
-//!   default is computed once per row and kept by later writes.
+//! - F2. A shadow column (`Carrier`) has the same value in any session and at any time, apart from
+//!   volatile functions. A default is computed once per row and kept by later writes.
 //! - F3. A row has either all of its shadow values and new index entries or none, as its mark
 //!   records. A writer adds them all under the row lock, so no unmarked row moves behind the scan
 //!   and no writer deletes another row's entry.
@@ -38,6 +38,7 @@ use sql_statement::context::StatementContext;
 use sql_statement::dry_run::{DryRun, Origin};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
+use txn::version::Gate;
 
 use super::transition_plan::{Strategy, TransitionPlan, plan};
 use crate::catalog::Catalog;
@@ -84,13 +85,15 @@ impl Transition for StatementContext<'_> {
         }
         let begun = self.open.txn.savepoint().or_sql()?;
         let (notices, notes, after) = dry_run_actions(self, old, alter, Vec::new()).await?;
+        let keeps_time = self.open.txn.version().is_active(Gate::NewerSql);
+        let time = keeps_time.then_some(self.session.statement_time);
         // Versions only increase, so no earlier transition used this mark.
         let strategy = plan(
             old,
             &after,
             &notes,
             old.version.cast_signed(),
-            &self.session.settings.present().time_zone,
+            (&self.session.settings.present().time_zone, time),
         )?;
         if !matches!(strategy, Strategy::Nothing) {
             self.open.txn.rollback_to(begun).or_sql()?;
@@ -206,8 +209,8 @@ pub(super) async fn complete_transition(
     Catalog::of(cx).update(&ended, before)?;
     let before = cx.begin_change(during.id).await?;
     let (_, notes, after) = dry_run_actions(cx, &before, alter, shadow_columns).await?;
-    match plan(&before, &after, &notes, transition.mark.unwrap_or_default(), &transition.time_zone)?
-    {
+    let clock = (transition.time_zone.as_str(), transition.time);
+    match plan(&before, &after, &notes, transition.mark.unwrap_or_default(), clock)? {
         Strategy::Job(form) if is_as_planned(during, &form) => {
             adopt_shadow_data(&mut Catalog::of(cx), during, &after, &form)
         }

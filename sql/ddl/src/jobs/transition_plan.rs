@@ -61,7 +61,7 @@ pub(super) fn plan(
     after: &TableDescriptor,
     notes: &DryRun,
     mark: i64,
-    time_zone: &str,
+    (time_zone, time): (&str, Option<i64>),
 ) -> SqlResult<Strategy> {
     let during = TableDescriptor {
         next_column: after.next_column,
@@ -72,6 +72,7 @@ pub(super) fn plan(
         TransitionPlan { during, foreign_keys: Vec::new(), becomes: Vec::new(), moved: Vec::new() };
     let transition = Transition {
         time_zone: time_zone.to_owned(),
+        time,
         next_column: before.next_column,
         ..Transition::default()
     };

@@ -146,7 +146,19 @@ async fn alter_domain(
     let Some(UserType::Domain(before)) = found.user_type() else {
         return Err(wrong_type(format!("\"{}\" is not a domain", alter.name.name)));
     };
-    let old = cx.begin_object_change(found.id).await?;
+    // A statement that still uses the previous version after these changes stores no invalid value.
+    let is_passive = matches!(
+        alter.action,
+        AlterDomainAction::Rename(_)
+            | AlterDomainAction::SetSchema(_)
+            | AlterDomainAction::Default(_)
+            | AlterDomainAction::Drop { .. }
+            | AlterDomainAction::RenameConstraint(..)
+    );
+    let old = match is_passive {
+        true => level::begin_passive_change_of_type(cx, found.id).await?,
+        false => cx.begin_object_change(found.id).await?,
+    };
     let (mut ty, loaded) = (before.cloned(), before.get());
     let before: &DomainType = &loaded;
     let place = |name: &str| before.checks.iter().position(|check| *check.name == *name);
@@ -200,8 +212,10 @@ async fn alter_domain(
     }
     let wants_values = ty.not_null && !before.not_null;
     let ty = UserType::Domain(ty.kept()?);
-    // Constraints and defaults concern only the writers of the tables that store the domain.
-    level::narrow_to(&mut Catalog::of(cx), Level::Writes);
+    if !is_passive {
+        // A new constraint concerns only the writers of the tables that store the domain.
+        level::narrow_to(&mut Catalog::of(cx), Level::Writes);
+    }
     definition::put_type(cx, &old, ty).await?;
     check_domain(cx, ty).await?;
     if wants_values || demanded.is_some() {

@@ -110,20 +110,19 @@ async fn alter_type(
     }
     cx.check_owns(&found)?;
     definition::upgrade_users(cx, &found.name).await?;
-    let adds_label = matches!(
-        (action, found.user_type()),
-        (AlterTypeAction::Add { .. }, Some(UserType::Enum(_)))
-    );
-    // A new label waits only for DDL that copies the type, which counts as a writer of it.
-    level::narrow_to(
-        &mut Catalog::of(cx),
-        if adds_label { Level::Writes } else { Level::Structure },
-    );
-    let old = cx.begin_object_change(found.id).await?;
-    level::narrow_to(
-        &mut Catalog::of(cx),
-        if adds_label { Level::Privileges } else { Level::Structure },
-    );
+    let is_passive = match action {
+        AlterTypeAction::Rename(_) | AlterTypeAction::SetSchema(_) => true,
+        AlterTypeAction::Add { .. } | AlterTypeAction::RenameValue { .. } => {
+            matches!(found.user_type(), Some(UserType::Enum(_)))
+        }
+        _ => false,
+    };
+    let old = if is_passive {
+        level::begin_passive_change_of_type(cx, found.id).await?
+    } else {
+        cx.open.catalog.set_change_level(Level::Structure);
+        cx.begin_object_change(found.id).await?
+    };
     match action {
         AlterTypeAction::Rename(name) => {
             composite::rename_type(cx, &old, name).await?;
@@ -187,7 +186,13 @@ async fn alter_type(
     }
     let ty = UserType::Enum(ty.kept()?);
     if let AlterTypeAction::RenameValue { from, .. } = action {
-        definition::convert_to(cx, ty, from).await?;
+        // Stored definitions spell a label, so they and the type must change together for all users.
+        let passive = cx.open.catalog.set_change_level(Level::Structure);
+        if definition::convert_to(cx, ty, from).await? {
+            cx.follow_object_change(old.id).await?;
+        } else {
+            cx.open.catalog.set_change_level(passive);
+        }
     }
     definition::put_type(cx, &old, ty).await?;
     Ok(Vec::new())

@@ -1,13 +1,14 @@
 //! CREATE, ALTER and DROP EXTENSION. Those in [`EXTENSIONS`] are always installed, and migrations
 //! may request them. The others are descriptors.
 
-use sql_catalog::descriptor::extension::{descriptor_name, types_of};
+use sql_catalog::descriptor::extension::{descriptor_name, recorded_version, types_of};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::system::{EXTENSIONS, is_temporary_schema, is_virtual_schema};
 use sql_parse::{AlterExtension, CreateExtension, DropExtension};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
+use txn::version::Gate;
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
@@ -33,7 +34,7 @@ pub(super) async fn find(
     let schemas = cx.bind_with(&[], |environment| Ok(environment.catalog.schemas())).await?;
     let name = descriptor_name(extension);
     for (schema, _) in schemas {
-        if !is_virtual_schema(&schema) && Catalog::of(cx).is_named(&schema, &name).await? {
+        if schema != "information_schema" && Catalog::of(cx).is_named(&schema, &name).await? {
             return Catalog::of(cx).descriptor(&schema, &name).await;
         }
     }
@@ -44,13 +45,20 @@ pub(super) fn missing(name: &str) -> SqlError {
     undefined_object(format!("extension \"{name}\" does not exist"))
 }
 
+fn numbers(version: &str) -> Vec<u32> {
+    version.split('.').map(|number| number.parse().unwrap_or(u32::MAX)).collect()
+}
+
+/// Returns whether all nodes know recorded versions, and look for extensions in `pg_catalog`.
+fn is_upgraded(cx: &StatementContext<'_>) -> bool {
+    cx.open.txn.version().is_active(Gate::NewerSql)
+}
+
 /// Accepts the provided version and earlier ones, whose interfaces it includes.
 fn check_version(extension: Extension, wanted: Option<&str>) -> SqlResult<()> {
     let Some(wanted) = wanted else { return Ok(()) };
-    let numbers = |version: &str| -> Vec<u32> {
-        version.split('.').map(|number| number.parse().unwrap_or(u32::MAX)).collect()
-    };
-    if numbers(wanted) <= numbers(extension.version()) {
+    let wanted_numbers = numbers(wanted);
+    if !wanted_numbers.contains(&u32::MAX) && wanted_numbers <= numbers(extension.version()) {
         return Ok(());
     }
     let text = format!("extension \"{}\" has no version \"{wanted}\"", extension.name());
@@ -121,21 +129,48 @@ impl Run for CreateExtension {
             SqlError::new(error.state, format!("permission denied to create extension \"{name}\""))
                 .hint("The role needs the CREATE privilege on the database.")
         })?;
-        let (mut schema, mut notices) = (self.schema.clone(), Vec::new());
-        if schema.as_deref() == Some("pg_catalog") {
-            schema = Some("public".to_owned());
-            notices.push(notice(format!(
-                "installing extension \"{name}\" in schema public, because pg_catalog is read-only"
-            )));
-        }
-        let schema = target_schema(cx, schema).await?;
+        let mut notices = Vec::new();
+        let schema = match self.schema.as_deref() {
+            Some("pg_catalog") if is_upgraded(cx) => "pg_catalog".to_owned(),
+            Some("pg_catalog") => {
+                notices.push(notice(format!(
+                    "installing extension \"{name}\" in schema public until the upgrade is finalized"
+                )));
+                target_schema(cx, Some("public".to_owned())).await?
+            }
+            _ => target_schema(cx, self.schema.clone()).await?,
+        };
         check_type_names(&mut Catalog::of(cx), extension, &schema).await?;
-        let (id, kind) =
-            (TableId(Catalog::of(cx).allocate(1).await?), ObjectDefinition::Extension(extension));
+        let version = self.version.as_deref().unwrap_or(extension.version()).to_owned();
+        let kind = ObjectDefinition::Extension(extension, is_upgraded(cx).then_some(version));
+        let id = TableId(Catalog::of(cx).allocate(1).await?);
         let descriptor = Descriptor::object(id, &schema, &descriptor_name(extension), kind);
         Catalog::of(cx).create(descriptor)?;
         Ok((Self::NAME.into(), notices))
     }
+}
+
+/// Records another version of an installed extension. Returns false if it has that version.
+async fn update(
+    cx: &mut StatementContext<'_>,
+    extension: Extension,
+    found: &Descriptor,
+    wanted: Option<&str>,
+) -> SqlResult<bool> {
+    let wanted = wanted.unwrap_or(extension.version());
+    if !is_upgraded(cx) || recorded_version(found).unwrap_or(extension.version()) == wanted {
+        return Ok(false);
+    }
+    // Without a record, the extension may have been created with any earlier version.
+    if let Some(has) = recorded_version(found).filter(|has| numbers(has) > numbers(wanted)) {
+        return Err(invalid_value(format!(
+            "extension \"{}\" has no update path from version \"{has}\" to version \"{wanted}\"",
+            extension.name()
+        )));
+    }
+    let old = cx.begin_object_change(found.id).await?;
+    let new = old.with_definition(ObjectDefinition::Extension(extension, Some(wanted.to_owned())));
+    Catalog::of(cx).update(&old, new).map(|()| true)
 }
 
 impl Run for AlterExtension {
@@ -146,12 +181,20 @@ impl Run for AlterExtension {
         match (Extension::named(name).zip(find(cx, name).await?), &self.schema) {
             (Some((extension, found)), Some(schema)) => {
                 check_type_names(&mut Catalog::of(cx), extension, schema).await?;
-                relocate::set_schema(cx, &found, schema).await?;
+                if schema == "pg_catalog" && is_upgraded(cx) {
+                    cx.begin_object_change(found.id).await?;
+                    relocate::move_object(cx, &found, schema).await?;
+                } else {
+                    relocate::set_schema(cx, &found, schema).await?;
+                }
                 return Ok((Self::NAME.into(), Vec::new()));
             }
             (Some((extension, found)), None) => {
                 cx.check_owns(&found)?;
                 check_version(extension, self.version.as_deref())?;
+                if update(cx, extension, &found, self.version.as_deref()).await? {
+                    return Ok((Self::NAME.into(), Vec::new()));
+                }
             }
             (None, _) if !is_built_in(name) => return Err(missing(name)),
             (None, Some(_)) => {

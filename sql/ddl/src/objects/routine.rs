@@ -569,9 +569,13 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         }
         return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
     };
-    // Callers need not wait for another volatility or other settings.
+    // Callers need not wait for another volatility, other settings or another name.
     let is_compatible = !group.is_unbound
-        && matches!(&alter.action, AlterRoutineAction::Options(it) if it.strict.is_none() && it.others.is_empty());
+        && match &alter.action {
+            AlterRoutineAction::Options(it) => it.strict.is_none() && it.others.is_empty(),
+            AlterRoutineAction::Rename(_) | AlterRoutineAction::SetSchema(_) => true,
+            AlterRoutineAction::Owner(_) => false,
+        };
     let wanted = if is_compatible { Level::Privileges } else { Level::Structure };
     let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
     if cx.open.catalog.change_level() == Level::Privileges {
@@ -610,12 +614,16 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         return Ok(());
     }
     cx.check_may_create(&schema).await?;
-    // Move the function to the descriptor for its new name.
+    let target = Catalog::of(cx).group(&schema, &name).await?;
+    if target.is_none() && old.routines().len() == 1 {
+        return Box::pin(rename_group(cx, &old, &schema, &name)).await;
+    }
+    // Move the function to the descriptor for its new name. Its callers know only the old one.
+    cx.follow_object_change(old.id).await?;
     let mut routine = table.overloads_mut()?.remove(at);
     bodies::rename_function(cx, &mut routine, old.routine_name(), &name).await?;
     let rights = table.rights.parts.remove(&oid).map(|rights| (oid, rights));
     let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
-    let target = Catalog::of(cx).group(&schema, &name).await?;
     let id = match &target {
         Some(target) => target.id.0,
         None => Catalog::of(cx).allocate(1).await?,
@@ -655,6 +663,26 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         [old.id, TableId(id)].map(|descriptor| ObjectRef { descriptor, routine: Some(oid) });
     definition::follow_rename(cx, from, to, &name).await?;
     follow_move(cx, Callable { group: old.id.0, oid }, id).await
+}
+
+/// Renames the descriptor of a function without overloads. References to it stay valid.
+async fn rename_group(
+    cx: &mut StatementContext<'_>,
+    old: &Descriptor,
+    schema: &str,
+    name: &str,
+) -> SqlResult<()> {
+    let (mut new, mut routine) = (old.clone(), old.routines()[0].clone());
+    bodies::rename_function(cx, &mut routine, old.routine_name(), name).await?;
+    let function = ObjectRef { descriptor: old.id, routine: Some(routine.oid) };
+    new.routines_mut()[0] = routine;
+    new.schema = schema.to_owned();
+    new.name = group_name(name);
+    Catalog::of(cx).update(old, new)?;
+    let outer = level::narrow_to(&mut Catalog::of(cx), Level::Privileges);
+    definition::follow_rename(cx, function, function, name).await?;
+    cx.open.catalog.set_change_level(outer);
+    Ok(())
 }
 
 /// Updates triggers and aggregates after their function moves to another descriptor.

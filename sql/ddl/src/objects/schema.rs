@@ -4,6 +4,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::system;
 use sql_parse::{AlterSchema, AlterSchemaAction, CreateSchema, Ddl, DropSchema, RoleSpec};
+use sql_schema::level::Level;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -153,6 +154,8 @@ impl Run for AlterSchema {
             return Err(error);
         }
         definition::upgrade_users(cx, &self.name).await?;
+        // Running statements and stored definitions refer to the objects by ID.
+        crate::level::narrow_to(&mut Catalog::of(cx), Level::Privileges);
         cx.open.catalog.create_schema(&mut cx.open.txn, to, oid)?;
         for table in Catalog::of(cx).objects_of_schema(&self.name).await? {
             relocate::move_object(cx, &table, to).await?;

@@ -23,7 +23,7 @@ use super::foreign_key::{self, deferral_of};
 use super::generated::{self, check_no_identity, check_spec};
 use super::index::{self, change_options};
 use super::{
-    action_order, alter_constraint, column_type, index_marks, inherit, online, partition,
+    action_order, alter_constraint, column_type, detach, index_marks, inherit, online, partition,
     propagate, sequence, statistics_object, storage_parameters, temporary, trigger, ttl,
 };
 use crate::access::owner;
@@ -80,6 +80,9 @@ impl Run for AlterTable {
                 _ => cx.stored_table(&self.name).await?,
             },
         };
+        if let Some(partition) = detach::concurrently(self) {
+            Box::pin(detach::lock_when_unused(cx, &found, partition)).await?;
+        }
         let old = cx.begin_change(found.id).await?;
         online::check_no_validation(cx, old.id).await?;
         cx.open.alone &= old.family.children.is_empty();
@@ -87,6 +90,10 @@ impl Run for AlterTable {
             return Ok((Self::NAME.into(), notices));
         }
         Ok((Self::NAME.into(), take_actions(cx, &old, self).await?))
+    }
+
+    fn runs_alone(&self) -> Option<&'static str> {
+        detach::concurrently(self).map(|_| "ALTER TABLE ... DETACH CONCURRENTLY")
     }
 }
 
@@ -113,7 +120,7 @@ fn name_of(action: &AlterAction) -> &'static str {
         AlterAction::EnableTriggers { enabled: 'D', .. } => "DISABLE TRIGGER",
         AlterAction::EnableTriggers { .. } => "ENABLE TRIGGER",
         AlterAction::Attach { .. } | AlterAction::AttachIndex(_) => "ATTACH PARTITION",
-        AlterAction::Detach(_) => "DETACH PARTITION",
+        AlterAction::Detach(..) => "DETACH PARTITION",
         AlterAction::Inherit { is: true, .. } => "INHERIT",
         AlterAction::Inherit { is: false, .. } => "NO INHERIT",
         AlterAction::Owner(_) => "OWNER TO",
@@ -289,7 +296,7 @@ impl Alter for StatementContext<'_> {
             AlterAction::Attach { partition, bound } => {
                 partition::attach(self, &old, partition, bound).await
             }
-            AlterAction::Detach(partition) => partition::detach(self, &old, partition).await,
+            AlterAction::Detach(name, mode) => detach::detach(self, &old, name, *mode).await,
             AlterAction::Inherit { parent, is: true } => inherit::inherit(self, &old, parent).await,
             AlterAction::Inherit { parent, is: false } => {
                 inherit::disinherit(self, &old, parent).await

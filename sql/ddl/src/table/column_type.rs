@@ -13,6 +13,7 @@ use sql_statement::context::{StatementContext, quote};
 use sql_statement::dry_run::{Origin, Value};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Form, SqlType, TextStyle};
+use txn::version::Gate;
 
 use super::generated::{check_identity_type, sequence_in};
 use super::{foreign_key, index_method, online, sequence};
@@ -53,8 +54,12 @@ fn stays_equal(from: SqlType, to: SqlType) -> bool {
     is_integer(from) && (is_integer(to) || matches!(to, SqlType::Numeric(None | Some((_, 0..)))))
 }
 
+/// The built-in functions that return the time of the statement or of its transaction.
+const CLOCKS: [&str; 3] = ["now", "statement_timestamp", "transaction_timestamp"];
+
 /// Returns whether `value` is independent of the session, apart from time zone and text style.
-fn is_session_independent(value: &Expr) -> bool {
+/// `keeps_time` tells whether a job can reproduce the statement's time.
+fn is_session_independent(value: &Expr, keeps_time: bool) -> bool {
     let is_moment = |ty: SqlType| {
         matches!(
             ty.form(),
@@ -66,8 +71,9 @@ fn is_session_independent(value: &Expr) -> bool {
             let is_random = function.volatility == Volatility::Volatile && args.is_empty();
             let is_of_time =
                 !args.is_empty() && args.iter().map(Expr::ty).chain([*ty]).any(is_moment);
+            let is_now = keeps_time && CLOCKS.iter().any(|name| function.name == *name);
             !(part.is_immutable()
-                || matches!(function.body, Body::Scalar(_)) && (is_random || is_of_time))
+                || matches!(function.body, Body::Scalar(_)) && (is_random || is_of_time || is_now))
         }
         // Names are looked up by the search path.
         Expr::Cast { input, ty, .. } => input.ty().holds_names() || ty.holds_names(),
@@ -328,8 +334,10 @@ fn conversion_note(
     // Any number of extra digits gives the shortest text that is exact.
     let is_usual =
         TextStyle { float_digits: style.float_digits.min(1), ..style } == TextStyle::DEFAULT;
+    let keeps_time = cx.open.txn.version().is_active(Gate::NewerSql);
     let Some(dry_run) = change::dry_run(cx.open, old.id) else { return Ok(None) };
-    dry_run.is_beyond_jobs |= !(value.is_immutable() || is_usual && is_session_independent(value));
+    dry_run.is_beyond_jobs |=
+        !(value.is_immutable() || is_usual && is_session_independent(value, keeps_time));
     let text = dry_run.over_shadow_columns(old, using.as_ref().unwrap_or(&quote(name)))?;
     let column = ColumnDescriptor::new(column(old, name)?.id, *name, *ty);
     Ok(Some(Value { column, text, origin }))

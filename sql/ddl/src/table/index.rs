@@ -104,7 +104,8 @@ pub(super) async fn create_index(
     let before = cx.begin_change(found.id).await?;
     create_on(cx, found.id, create, Default::default()).await?;
     if drains_readers && level::may_extend_rows(&cx.open.txn, &before) {
-        cx.open.catalog.admit_readers(&mut cx.open.txn, cx.schema_locks, &before).await?;
+        let open = &mut *cx.open;
+        open.catalog.admit_users(&mut open.txn, cx.schema_locks, &before, Level::Writes).await?;
     }
     Ok((tag(), Vec::new()))
 }

@@ -10,6 +10,7 @@ use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, RelationKind, TableDes
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Name};
 use sql_planner::bind::Usage;
+use sql_schema::level::Level;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -183,7 +184,7 @@ pub(super) async fn with_parents(
     let mut torn: Vec<String> = Vec::new();
     for name in &create.inherits {
         let parent = cx.stored_table(name).await?;
-        let parent = cx.begin_change(parent.id).await?;
+        let parent = begin_change_of_parent(cx, &parent).await?;
         check_may_inherit(&parent, create.persistence.is_temporary())?;
         if all.parents.iter().any(|known| known.id == parent.id) {
             return Err(twice(&parent.name));
@@ -292,16 +293,39 @@ pub(super) async fn with_parents(
     Ok(all)
 }
 
-/// Links a parent and an already compatible child.
+/// Locks a table that is about to gain a child, without blocking its users.
+async fn begin_change_of_parent(cx: &mut StatementContext<'_>, found: &Table) -> SqlResult<Table> {
+    let wanted = if found.is_unbound { Level::Structure } else { Level::Privileges };
+    let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
+    let parent = cx.begin_change(found.id).await;
+    cx.open.catalog.set_change_level(outer);
+    parent
+}
+
+/// Links a parent, which `begin_change_of_parent` has locked, and an already compatible child.
 pub(super) async fn enter_child(
     cx: &mut StatementContext<'_>,
     parent: TableId,
     child: TableId,
 ) -> SqlResult<()> {
-    let old = cx.begin_change(parent).await?;
+    let old = Catalog::of(cx).table_by_id(parent).await?;
+    let old = old.ok_or_else(|| SqlError::internal("parent not found"))?;
+    // The open users of a table without children do not look for one (G3 of `store::children`).
+    let held = cx.open.catalog.locked_level(parent);
+    let held = held.filter(|held| *held > Level::Structure && !old.has_family());
+    if held.is_some() {
+        let open = &mut *cx.open;
+        open.catalog
+            .begin_change_at(&mut open.txn, cx.schema_locks, parent, Level::Structure)
+            .await?;
+    }
     let mut table = (*old).clone();
     table.family.children.push(Child { table: child, bound: None });
     Catalog::of(cx).update(&old, table)?;
+    if let Some(held) = held {
+        let open = &mut *cx.open;
+        open.catalog.admit_users(&mut open.txn, cx.schema_locks, &old, held).await?;
+    }
     let old = cx.begin_change(child).await?;
     let mut table = (*old).clone();
     if !table.family.parents.contains(&parent) {
@@ -318,7 +342,7 @@ pub(super) async fn inherit(
 ) -> SqlResult<()> {
     check_may_change(child)?;
     let parent = cx.stored_table(name).await?;
-    let parent = cx.begin_change(parent.id).await?;
+    let parent = begin_change_of_parent(cx, &parent).await?;
     check_may_inherit(&parent, child.is_temporary())?;
     if child.family.parents.contains(&parent.id) {
         return Err(twice(&parent.name));
@@ -500,7 +524,7 @@ pub(super) async fn alter_below(
     action: &AlterAction,
     notices: &mut Vec<Notice>,
 ) -> SqlResult<()> {
-    if matches!(action, AlterAction::Attach { .. } | AlterAction::Detach(_)) {
+    if matches!(action, AlterAction::Attach { .. } | AlterAction::Detach(..)) {
         // The other partitions do not change, and stay unlocked.
         return Ok(());
     }

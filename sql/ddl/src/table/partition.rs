@@ -1,4 +1,4 @@
-//! Partition keys, bounds, ATTACH and DETACH.
+//! Partition keys, bounds and ATTACH.
 //!
 //! A partition is a table with its own key span. Its parent's descriptor records its bound
 //! (`sql_catalog::descriptor::family`). The parent's indexes and foreign keys are created on every
@@ -22,7 +22,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::key::{MAX_KEY, check_ordered};
-use super::{online, propagate, trigger};
+use super::online;
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
@@ -458,6 +458,11 @@ pub(super) async fn attach(
         );
         return Err(wrong_type(text).detail("This operation is not supported for tables."));
     }
+    if parent.family.default_partition().is_some() {
+        // The default partition may be newer than the choice of the statement's level.
+        let (open, locks) = (&mut *cx.open, &mut *cx.schema_locks);
+        open.catalog.begin_change_at(&mut open.txn, locks, parent.id, Level::Writes).await?;
+    }
     let child = cx.stored_table(name).await?;
     let child = begin_change_of_new_partition(cx, child.id).await?;
     rows::check_no_index_build(&child)?;
@@ -507,35 +512,4 @@ pub(super) async fn attach(
     }
     Catalog::of(cx).update(&child, table)?;
     enter_partition(cx, parent.id, child.id, bound).await
-}
-
-/// Runs DETACH PARTITION, which leaves a standalone table.
-pub(super) async fn detach(
-    cx: &mut StatementContext<'_>,
-    parent: &Table,
-    name: &Name,
-) -> SqlResult<()> {
-    let child = cx.stored_table(name).await?;
-    if parent.family.bound_of(child.id).is_none() {
-        let text = format!(
-            "relation \"{}\" is not a partition of relation \"{}\"",
-            child.name, parent.name
-        );
-        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text));
-    }
-    propagate::check_not_referred(cx, &child).await?;
-    let old = cx.begin_change(parent.id).await?;
-    let mut table = (*old).clone();
-    table.family.children.retain(|other| other.table != child.id);
-    Catalog::of(cx).update(&old, table)?;
-    let old = cx.begin_change(child.id).await?;
-    let mut table = (*old).clone();
-    table.family.parents.clear();
-    table.family.is_partition = false;
-    table.columns.iter_mut().for_each(|column| column.inherited = false);
-    table.checks.iter_mut().for_each(|check| check.inherited = false);
-    table.indexes.iter_mut().for_each(|index| index.parent = None);
-    Catalog::of(cx).update(&old, table)?;
-    trigger::detach_triggers(cx, child.id).await?;
-    propagate::detach_foreign_keys(cx, child.id).await
 }

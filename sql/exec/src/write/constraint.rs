@@ -47,6 +47,8 @@ impl Run<'_> {
         let eval = EvalContext {
             time_zone: &transition.time_zone,
             style: TextStyle::DEFAULT,
+            statement_time: transition.time.unwrap_or(self.ctx.eval.statement_time),
+            transaction_time: transition.time.unwrap_or(self.ctx.eval.transaction_time),
             ..self.ctx.eval
         };
         let ctx = ExecContext { eval, ..*self.ctx };

@@ -16,6 +16,17 @@ use crate::Name;
 use crate::cursor::Cursor;
 use crate::types::NamedType;
 
+/// The option of DETACH PARTITION.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DetachMode {
+    /// No option.
+    Plain,
+    /// CONCURRENTLY.
+    Concurrently,
+    /// FINALIZE.
+    Finalize,
+}
+
 /// One action of ALTER TABLE.
 #[derive(Clone, Debug)]
 pub enum AlterAction {
@@ -135,7 +146,7 @@ pub enum AlterAction {
         bound: PartitionBound,
     },
     /// DETACH PARTITION.
-    Detach(Name),
+    Detach(Name, DetachMode),
     /// ALTER INDEX … ATTACH PARTITION.
     AttachIndex(Name),
     /// INHERIT and NO INHERIT.
@@ -444,11 +455,14 @@ fn of_partition(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         }
     } else if cursor.eat("detach partition") {
         let partition = cursor.name()?;
-        // No query uses an outdated plan, so CONCURRENTLY has nothing to wait for.
-        if !cursor.eat("concurrently") {
-            cursor.eat("finalize");
-        }
-        AlterAction::Detach(partition)
+        let mode = if cursor.eat("concurrently") {
+            DetachMode::Concurrently
+        } else if cursor.eat("finalize") {
+            DetachMode::Finalize
+        } else {
+            DetachMode::Plain
+        };
+        AlterAction::Detach(partition, mode)
     } else if cursor.eat("inherit") {
         AlterAction::Inherit { parent: cursor.name()?, is: true }
     } else if cursor.eat("no inherit") {

@@ -20,6 +20,7 @@ use sql_parse::walk;
 use sql_parse::{FunctionAlias, Resolution, VALUE, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::extension::Extension;
 use sql_values::types::{Datum, SqlType, TextFormat, TypeId, UserType, geometry};
 use sqlparser::ast::{self, AccessExpr};
 
@@ -79,6 +80,11 @@ pub struct BoundDefinition {
     pub primary_keys: BTreeSet<TableId>,
     /// The user-defined casts without which it would have another meaning, or none.
     pub casts: BTreeSet<TableId>,
+    /// The extensions whose operators it applies to operands of other types. Bound SQL does not
+    /// qualify operators.
+    pub operators_of: Vec<Extension>,
+    /// The types that its string constants received, other than text.
+    pub constant_types: Vec<SqlType>,
     /// The privileges that evaluating the definition requires.
     pub required_privileges: Vec<sql_plan::RequiredPrivilege>,
 }
@@ -394,6 +400,7 @@ impl Origin {
             && !(ty.is_text() || ty == SqlType::Unknown)
         {
             recorder.constants.entry(*position).or_insert((text.clone(), Vec::new())).1.push(ty);
+            recorder.result.constant_types.push(ty);
         }
     }
 
@@ -457,6 +464,16 @@ impl Origin {
     pub(crate) fn record_cast(&mut self, cast: TableId) {
         if let Some(recorder) = self.recorder() {
             recorder.result.casts.insert(cast);
+        }
+    }
+
+    /// Records an operator of an extension that the types of its operands do not reveal.
+    pub(crate) fn record_operator(&mut self, oid: u32, operands: &[SqlType]) {
+        if let Some(recorder) = self.recorder()
+            && let Some(extension) = Extension::of_oid(oid)
+            && operands.iter().all(|ty| ty.base().extension() != Some(extension))
+        {
+            recorder.result.operators_of.push(extension);
         }
     }
 

@@ -101,6 +101,7 @@ impl Binder<'_> {
     ) -> SqlResult<(Operator, Vec<Expr>, SqlType)> {
         let types: Vec<SqlType> = operands.iter().map(|(expr, _)| expr.ty()).collect();
         let operator = self.written_operator(name, &types, position)?;
+        self.origin.record_operator(operator.oid, &types);
         if let Some(extension) = extension::required_by(&operator)
             && let Some(found) = self.resolver.catalog.installed(extension)?
         {

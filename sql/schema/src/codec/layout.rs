@@ -46,6 +46,9 @@ struct StoredTransition {
     time_zone: String,
     #[prost(uint32, tag = "8")]
     next_column: u32,
+    /// Written only once `Gate::NewerSql` is active.
+    #[prost(sint64, optional, tag = "520")]
+    time: Option<i64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -94,6 +97,7 @@ fn encode_transition(transition: Transition) -> StoredTransition {
             .collect(),
         foreign_keys: transition.foreign_keys,
         time_zone: transition.time_zone,
+        time: transition.time,
         next_column: transition.next_column.into(),
     }
 }
@@ -128,6 +132,7 @@ fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {
         checks: stored.checks.into_iter().map(|check| (check.name, check.expr)).collect(),
         foreign_keys: stored.foreign_keys,
         time_zone: stored.time_zone,
+        time: stored.time,
         next_column: column_id(stored.next_column)?.0,
     })
 }

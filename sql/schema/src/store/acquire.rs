@@ -24,7 +24,7 @@ use txn::version::{Gate, NodeVersion};
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
 use crate::deadlock::{Holder, SessionWaits, Waiter};
 use crate::lease_state::Lease;
-use crate::level::{Level, differ_in_domains, reads_alike};
+use crate::level::{Level, child_count, differ_in_domains, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
 use crate::table_lock::TableLocks;
@@ -75,7 +75,7 @@ impl TxnCatalog {
         for attempt in 0..MAX_NAMESAKES {
             let id = match known.take() {
                 Some(id) => id,
-                None => match Box::pin(self.resolve(txn, schema, name, attempt > 1)).await? {
+                None => match Box::pin(self.resolve(txn, schema, name, attempt)).await? {
                     Some(object) if object.kind.has_descriptor() => object.table,
                     _ => return Ok(None),
                 },
@@ -90,18 +90,21 @@ impl TxnCatalog {
     }
 
     /// Resolves a name in the snapshot, or else in the current catalog. A transaction that can
-    /// advance its snapshot skips it, unless that approach `has_failed`.
+    /// advance its snapshot skips it, unless that approach has failed in earlier attempts.
     async fn resolve(
         &self,
         txn: &mut Txn,
         schema: &str,
         name: &str,
-        has_failed: bool,
+        attempt: usize,
     ) -> SqlResult<Option<Object>> {
         if self.statement.changes_schema {
             return self.object(txn, schema, name).await;
         }
-        if has_failed || !self.may_begin_later(txn) {
+        // A rename that waits for no transaction also applies to older snapshots, and another
+        // object may have taken the name.
+        let is_renamed = attempt == MAX_NAMESAKES - 1 && !self.is_past;
+        if !is_renamed && (attempt > 1 || !self.may_begin_later(txn)) {
             let found = self.peek_name(txn, schema, name).await?;
             if found.is_some() || self.is_past {
                 return Ok(found);
@@ -469,14 +472,22 @@ impl TxnCatalog {
     async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         let Some(used) = self.used.get(&id).filter(|used| used.is_stale) else { return Ok(()) };
         let is_leased = used.lease.is_some();
-        let mut current = None;
+        let (mut current, mut stays_childless) = (None, false);
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
-            current = self.committed_descriptor(id).await?;
+            current = self.leases.by_id(self.place(id), Level::Privileges).map(|it| it.table);
+            stays_childless = current.as_ref().is_some_and(|table| child_count(table) == 0);
+            if current.is_none() {
+                current = Box::pin(self.read_committed_descriptor(id)).await?;
+            }
         }
         let (mut is_usable, mut in_snapshot) = (false, None);
         if let (true, Some(used), Some(current)) = (is_leased, self.used.get(&id), &current) {
             is_usable = reads_alike(&used.table, current);
             if !is_usable && Level::Structure.agrees(&used.table, current) {
+                if used.write_lease.is_some() {
+                    // The transaction may be about to insert into a new partition.
+                    txn.try_catch_up().await.or_sql()?;
+                }
                 // The lease has outlived the creation of an index, which the snapshot may contain.
                 let read = Box::pin(txn.peek(keys::descriptor(self.database, id))).await;
                 in_snapshot = decoded(read, txn.version())?;
@@ -485,6 +496,7 @@ impl TxnCatalog {
         }
         let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
         used.is_stale = false;
+        used.stays_childless |= stays_childless;
         // The snapshot may lie between two changes, and needs the children that the first added.
         if let Some(seen) = in_snapshot.filter(|seen| seen.version > used.table.version) {
             used.table = seen;

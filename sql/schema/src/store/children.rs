@@ -1,16 +1,20 @@
-//! Lets a table gain partitions or inheritance children without waiting for its readers.
+//! Lets a table gain partitions or inheritance children without blocking its users.
 //!
-//! Such a change has level `Writes`, so a reader's lease no longer vouches for the list of children.
-//! A query that missed a child would miss its rows.
+//! Such a change has level `Privileges`, so no transaction's lease vouches for the list of
+//! children. A query that missed a child would miss its rows.
 //!
 //! - G1. Before a plan runs, its list is compared with the one at the read timestamp. Under a
 //!   `Structure` lease the list only grows, so its length identifies it.
 //! - G2. A change that extends the list also writes a marker key, which a query of all children adds
 //!   to its read set. The read timestamp therefore cannot pass such a change unnoticed.
+//! - G3. The markers of all tables would send every refresh to the catalog's range. A first child
+//!   therefore drains the table's users once, and then lowers its schema lock. A transaction is
+//!   exempt from G1 and G2 if, while it held its lease, its node had a `Privileges` lease on a
+//!   version without children: no such change can have been past its drain then.
 
 use std::collections::BTreeSet;
 
-use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Txn, TxnOptions};
@@ -18,13 +22,14 @@ use txn::db::{Txn, TxnOptions};
 use super::acquire::decoded;
 use super::{TxnCatalog, Used, concurrent_change};
 use crate::keys;
-use crate::level::{Level, child_count, may_gain_children};
+use crate::level::{Level, child_count};
 
 /// Whether the table may have gained a child since the transaction acquired it.
 fn is_exposed(used: &Used) -> bool {
-    used.lease.is_some()
-        && used.write_lease.is_none()
-        && used.table.relation().is_some_and(|table| may_gain_children(table))
+    let may_grow = |table: &TableDescriptor| {
+        table.has_family() || !used.stays_childless && table.kind == RelationKind::Table
+    };
+    used.lease.is_some() && used.table.relation().is_some_and(|table| may_grow(table))
 }
 
 /// Writes the marker if a change has extended the list of children (G2).

@@ -11,7 +11,7 @@ use sql_catalog::descriptor::cast::UserCast;
 use sql_catalog::descriptor::definition::{providers, references};
 use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};
 use sql_catalog::descriptor::text_search::search_objects_in;
-use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, ROW_TYPE_BIT, TableId};
 use sql_catalog::system::is_temporary_schema;
 use sql_rows::OrSql;
 use sql_rows::row::FIRST_USER_TABLE;
@@ -43,7 +43,9 @@ fn depends_on(user: &Descriptor, object: &Descriptor) -> bool {
     if let Some(extension) = installed_by(object) {
         let mut named = user.definitions().into_iter().flat_map(|(_, text)| providers(text));
         return types.any(|ty| holds_member(ty, extension))
-            || named.any(|provider| provider == Provider::Extension(extension));
+            || named.any(|provider| provider == Provider::Extension(extension))
+            // Only the binder can tell whether an operator belongs to the extension.
+            || user.definitions().iter().any(|(_, text)| text.contains(['%', '<', '>', '#']));
     }
     let oid = object.user_type().map(UserType::oid);
     let oid = oid.or(object.collation().map(|collation| collation.def.oid));
@@ -58,9 +60,14 @@ fn depends_on(user: &Descriptor, object: &Descriptor) -> bool {
             || named.any(|reference| reference.descriptor == object.id))
 }
 
-/// Returns the copies of enums that a descriptor holds.
-pub fn enums_in(table: &Descriptor) -> impl Iterator<Item = UserType> + '_ {
-    types_in(table).flat_map(SqlType::user_types).filter(|ty| matches!(ty, UserType::Enum(_)))
+/// Returns the copies that a descriptor holds of types that have descriptors of their own.
+pub fn copies_in(table: &Descriptor) -> impl Iterator<Item = UserType> + '_ {
+    types_in(table).flat_map(SqlType::user_types).filter(|ty| match ty {
+        UserType::Enum(_) | UserType::Domain(_) | UserType::Range(_) => true,
+        // Row types and anonymous records have higher OIDs.
+        UserType::Composite(_) => ty.oid() < ROW_TYPE_BIT,
+        UserType::Multirange(_) => false,
+    })
 }
 
 /// What a transaction needs to validate its searches.
@@ -124,20 +131,20 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Records the enums of which a descriptor's next version has a new copy.
-    pub(super) fn note_copied_enums(&mut self, old: Option<&Descriptor>, new: &Descriptor) {
-        let had: Vec<UserType> = old.into_iter().flat_map(enums_in).collect();
+    /// Records the types of which a descriptor's next version has a new copy.
+    pub(super) fn note_copied_types(&mut self, old: Option<&Descriptor>, new: &Descriptor) {
+        let had: Vec<UserType> = old.into_iter().flat_map(copies_in).collect();
         let is_new = |ty: &UserType| {
             had.iter().all(|old| old != ty || old.ty().is_other_version_of(ty.ty()))
         };
-        let copied = enums_in(new).filter(is_new);
-        self.copied_enums.extend(copied.map(|ty| (new.id, ty.oid())));
+        let copied = copies_in(new).filter(is_new);
+        self.copied_types.extend(copied.map(|ty| (new.id, ty.oid())));
     }
 
-    /// Returns the descriptors that have received a copy of an enum since the last call, each with
-    /// the enum's OID.
-    pub fn take_copied_enums(&mut self) -> BTreeSet<(TableId, u32)> {
-        std::mem::take(&mut self.copied_enums)
+    /// Returns the descriptors that have received a copy of a type since the last call, each with
+    /// the type's OID.
+    pub fn take_copied_types(&mut self) -> BTreeSet<(TableId, u32)> {
+        std::mem::take(&mut self.copied_types)
     }
 
     /// Before the commit: fails with 40001 if a search would now have another result.

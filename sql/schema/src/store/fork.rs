@@ -36,7 +36,7 @@ impl TxnCatalog {
             holder: self.holder.clone(),
             unleased_writes: self.unleased_writes.clone(),
             searches: self.searches.clone(),
-            copied_enums: self.copied_enums.clone(),
+            copied_types: self.copied_types.clone(),
             has_nested_change: false,
             has_written_names: self.has_written_names,
             schemas: self.schemas.clone(),

@@ -2,6 +2,7 @@
 //! (`sql_statement::context::table_locks`).
 
 use std::collections::btree_map::Entry;
+use std::time::Duration;
 
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Header, Object, TableId};
@@ -11,9 +12,17 @@ use txn::db::{Txn, TxnOptions};
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
 use crate::lease_state::Lease;
-use crate::level::Level;
-use crate::schema_lock::SchemaLockGuard;
+use crate::level::{Level, child_count};
+use crate::schema_lock::{SchemaLockGuard, WaitOptions};
 use crate::{codec, keys};
+
+/// How long [`TxnCatalog::lock_when_unused`] makes new users queue, and then lets them pass. Idle
+/// nodes need about half of the first.
+const BRIEF_WAIT: Duration = Duration::from_millis(400);
+const BETWEEN_WAITS: Duration = Duration::from_millis(1_600);
+/// Every so many attempts wait longer, to outlast overlapping transactions and to find deadlocks.
+const LONG_WAIT: Duration = Duration::from_secs(3);
+const LONG_WAIT_PERIOD: u32 = 10;
 
 impl TxnCatalog {
     /// Acquires a table's schema lock before a change (C2 of `sql_schema::store`). Fails if the
@@ -77,20 +86,80 @@ impl TxnCatalog {
         let table = self.descriptor_by_id(txn, id).await?.ok_or_else(gone)?;
         self.searches.note_change(&table);
         self.unleased_writes.retain(|of, then| *of != id || !Level::Writes.agrees(then, &table));
-        if before.is_some_and(|(before, known)| !known.agrees(&before, &table)) {
+        // A change takes the list of children from the locked version.
+        let has_only_grown = |before: &Descriptor| {
+            Level::Writes.agrees(before, &table)
+                && child_count(before) < child_count(&table)
+                && (&before.schema, &before.rights) == (&table.schema, &table.rights)
+        };
+        if before.is_some_and(|(it, known)| !known.agrees(&it, &table) && !has_only_grown(&it)) {
             return Err(concurrent_change());
         }
         Ok(table)
     }
 
-    /// Lets readers use a table again, if the running statement has drained them but left their
-    /// version valid. `before` is the descriptor that it found under the schema lock.
+    /// Takes the schema locks of tables in brief attempts, so that new users do not queue behind a
+    /// long transaction. The caller has checked its privileges, and has not accessed their rows.
     #[txn::boxed]
-    pub async fn admit_readers(
+    pub async fn lock_when_unused(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        ids: &[TableId],
+    ) -> SqlResult<()> {
+        // A restarted statement still has its locks.
+        if !schema_locks.is_empty() {
+            return Ok(());
+        }
+        ids.iter().for_each(|id| self.do_without_lease(txn, *id));
+        let leases = self.leases.clone();
+        let (clock, mut attempts) = (&leases.env().clock, 0);
+        let give_up = self.lock_timeout.map(|limit| clock.monotonic().saturating_add(limit));
+        'attempts: loop {
+            attempts += 1;
+            let patience = if attempts % LONG_WAIT_PERIOD == 0 { LONG_WAIT } else { BRIEF_WAIT };
+            for id in ids {
+                let left = give_up.map_or(patience, |end| end.saturating_sub(clock.monotonic()));
+                let mut options =
+                    WaitOptions { limit: Some(patience.min(left)), ..self.wait_options(txn) };
+                options.waiter.can_requeue = schema_locks.is_empty();
+                let closing =
+                    SchemaLockGuard::close(&leases, *id, Level::Structure, options, Vec::new());
+                let error = match closing.await {
+                    Ok(schema_lock) => {
+                        schema_locks.0.insert(*id, schema_lock);
+                        self.set_schema_locks(schema_locks);
+                        continue;
+                    }
+                    Err(error) => error,
+                };
+                schema_locks.clear();
+                self.set_schema_locks(schema_locks);
+                let left = give_up.map(|end| end.saturating_sub(clock.monotonic()));
+                if error.state != SqlState::LOCK_NOT_AVAILABLE || left == Some(Duration::ZERO) {
+                    return Err(error);
+                }
+                clock.sleep(left.map_or(BETWEEN_WAITS, |left| left.min(BETWEEN_WAITS))).await;
+                continue 'attempts;
+            }
+            return Ok(());
+        }
+    }
+
+    /// Returns the level at which the transaction holds a table's schema lock.
+    pub fn locked_level(&self, id: TableId) -> Option<Level> {
+        self.entered.get(&id).map(|entered| entered.level)
+    }
+
+    /// Lowers a schema lock to `level`, if the running statement has drained a table's users but
+    /// left their version valid. `before` is the descriptor that it found under the schema lock.
+    #[txn::boxed]
+    pub async fn admit_users(
         &mut self,
         txn: &mut Txn,
         schema_locks: &mut SchemaLocks,
         before: &Header,
+        level: Level,
     ) -> SqlResult<()> {
         let id = before.id;
         let (Some(now), Some(schema_lock)) =
@@ -98,15 +167,15 @@ impl TxnCatalog {
         else {
             return Ok(());
         };
-        if !self.searches.committed(id).is_some_and(|old| Level::Writes.permits(old, &now)) {
+        if !self.searches.committed(id).is_some_and(|old| level.permits(old, &now)) {
             return Ok(());
         }
-        // The readers' leases must stay valid after the commit.
+        // The users' leases must stay valid after the commit.
         let mut next = now.clone();
-        next.version = Level::Writes.next_version(before.version);
+        next.version = level.next_version(before.version);
         self.write(txn, Some(&now), next)?;
-        self.entered.entry(id).and_modify(|entered| entered.level = Level::Writes);
-        schema_lock.lower().await
+        self.entered.entry(id).and_modify(|entered| entered.level = level);
+        schema_lock.lower(level).await
     }
 
     /// Returns whether the transaction may change a table at this level without a further lock.

@@ -23,6 +23,7 @@ fn a_layout_comes_back_and_earlier_builds_refuse_it() {
         checks: vec![("positive".into(), "a > 0".into())],
         foreign_keys: vec![16_400],
         time_zone: "Asia/Tokyo".into(),
+        time: Some(5),
         next_column: 4,
     };
     let indexes = vec![IndexDescriptor::new(IndexId(3), 16_385, "t_pkey", Vec::new())];

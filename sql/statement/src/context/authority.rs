@@ -236,7 +236,7 @@ pub fn name_in_errors(table: &Descriptor) -> &str {
     match table.definition() {
         Some(ObjectDefinition::Routines(_)) => table.routine_name(),
         Some(ObjectDefinition::Collation(collation)) => &collation.def.name,
-        Some(ObjectDefinition::Extension(extension)) => extension.name(),
+        Some(ObjectDefinition::Extension(extension, _)) => extension.name(),
         Some(ObjectDefinition::TextSearch(_)) => table.search_object().map_or("", |(name, _)| name),
         _ => table.statistics_object().map_or(table.name.as_str(), |(name, _)| name),
     }

@@ -37,7 +37,7 @@ use txn::db::Isolation;
 
 use super::exemption::{Exemption, exempt};
 use super::triggers::PendingTriggers;
-use super::{RunMode, StatementContext, quote, quoted};
+use super::{RunMode, StatementContext, by_id, quote};
 use crate::sinks::Collected;
 
 /// Maximum keys per check query.
@@ -190,7 +190,7 @@ impl Columns {
 
 /// Formats a table reference that includes partitions but not inheritance children.
 fn own(table: &TableDescriptor) -> String {
-    if table.is_partitioned() { quoted(table) } else { format!("only {}", quoted(table)) }
+    if table.is_partitioned() { by_id(table) } else { format!("only {}", by_id(table)) }
 }
 
 /// A foreign key with the columns on both sides.

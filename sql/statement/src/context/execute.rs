@@ -22,7 +22,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::db::Txn;
 
-use super::plan_writes::{inserted, verb, writes_itself, written_tables};
+use super::plan_writes::{inserted, needing_children, verb, writes_itself, written_tables};
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
 use super::session_view::SessionView;
@@ -89,7 +89,7 @@ impl StatementContext<'_> {
         self.check_writable(plan, verb(plan))?;
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
-            self.open.catalog.check_children(&mut self.open.txn, &plan.tables).await?;
+            self.open.catalog.check_children(&mut self.open.txn, &needing_children(plan)).await?;
         }
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;

@@ -70,7 +70,7 @@ use crate::notify::Listening;
 use advisory::SessionAdvisory;
 use authority::{CurrentRole, SessionIdentity};
 use exemption::Exemption;
-pub use names::{quote, quoted, undefined};
+pub use names::{by_id, quote, quoted, undefined};
 use routines::Depth;
 use sequences::SessionSequences;
 use system_tables::SystemRows;

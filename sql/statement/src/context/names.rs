@@ -1,6 +1,7 @@
 //! Object names in the text of internal queries and errors.
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::definition::{FIRST_USER_OID, ObjectRef};
 use sql_parse::Name;
 use sql_values::error::{SqlError, SqlState};
 use sql_values::types::SqlType;
@@ -8,6 +9,15 @@ use sql_values::types::SqlType;
 /// Returns a table's quoted, qualified name.
 pub fn quoted(table: &TableDescriptor) -> String {
     format!("{}.{}", quote(&table.schema), quote(&table.name))
+}
+
+/// Like [`quoted`], for a statement whose plan is cached. Its schema may be renamed while the table
+/// is in use, and the cached plan of that name may then belong to another table.
+pub fn by_id(table: &TableDescriptor) -> String {
+    match table.id.0 >= FIRST_USER_OID {
+        true => ObjectRef::to(table.id).labelled(&table.name),
+        false => quoted(table),
+    }
 }
 
 /// Quotes an identifier.

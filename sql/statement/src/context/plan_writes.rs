@@ -53,6 +53,35 @@ fn collect_parents_of_defaults(routing: &PartitionRouting, found: &mut BTreeSet<
     }
 }
 
+/// Returns the plan's tables, without the parents that only receive an INSERT's rows. A new child
+/// cannot change where such a row goes: it gets an error at worst.
+pub(super) fn needing_children(plan: &Plan) -> Vec<(TableId, u64)> {
+    fn collect(routing: &PartitionRouting, found: &mut BTreeSet<TableId>) {
+        found.insert(routing.table.id);
+        for part in &routing.parts {
+            if let Part::Division(below) = part {
+                grow_stack(|| collect(below, found));
+            }
+        }
+    }
+    let mut targets = BTreeSet::new();
+    // A query of an ancestor would read the target without naming it.
+    if let Node::Insert(node::Insert { table, leaves, .. }) = &plan.root
+        && table.family.parents.is_empty()
+        && plan.ctes.is_empty()
+    {
+        targets.insert(table.id);
+        if let Some(routing) = leaves.as_ref().and_then(|leaves| leaves.division.as_ref()) {
+            collect(routing, &mut targets);
+        }
+    }
+    let mut needs = plan.required_privileges().iter().filter(|need| targets.contains(&need.table));
+    if needs.any(|need| need.rights.iter().any(|(right, _)| *right != Privileges::INSERT)) {
+        targets.clear();
+    }
+    plan.tables.iter().filter(|(id, _)| !targets.contains(id)).copied().collect()
+}
+
 /// Returns whether a plan writes, ignoring function calls.
 pub(super) fn writes_itself(node: &Node) -> bool {
     grow_stack(|| {
