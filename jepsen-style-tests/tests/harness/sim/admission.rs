@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::costs::plain_seed;
 use super::{holder, in_the_world};
 use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::NODES;
 use jepsen_style_tests::sim::wire_client::WireClient;
 
 const MS: Duration = Duration::from_millis(1);
@@ -113,6 +114,47 @@ async fn long_queries_queue_and_are_shed_but_never_blocked() {
         for _ in 0..2 {
             assert_eq!(run(&mut admin, LONG).await, (None, 0), "the slot is free");
         }
+        cluster.stop().await;
+    })
+    .await;
+}
+
+/// A client that waits for its answers stalls while any node that it needs is in a burst.
+#[tokio::test(start_paused = true)]
+async fn reads_across_three_nodes_keep_half_of_their_rate_beside_scans() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        holder(&cluster).await;
+        let nodes = NODES.map(|id| (cluster.node(id).unwrap().0.env().clone(), Semaphore::new(2)));
+        let (reads, slices, start) = (Cell::new(0), Cell::new(0), Instant::now());
+        let (from, end) = (start + 500 * MS, start + 2_500 * MS);
+        let count = |it: &Cell<u32>| it.set(it.get() + u32::from(Instant::now() > from));
+        let scans = (0..6).map(async |scan: u32| {
+            let (env, threads) = &nodes[scan as usize % 3];
+            sleep(scan % 3 * 5 * MS).await;
+            while Instant::now() < end {
+                env.pace().await;
+                let _thread = threads.acquire().await;
+                sleep(2 * MS).await;
+                count(&slices);
+            }
+        });
+        // Each of four clients could make a read per millisecond.
+        let clients = (0..4).map(async |client: usize| {
+            for turn in (0..).take_while(|_| Instant::now() < end) {
+                let route = [client, client + 1 + turn % 2].map(|node| &nodes[node % 3]);
+                for ((env, threads), (sender, _)) in [(route[1], route[0]), (route[0], route[1])] {
+                    drop(threads.acquire().await);
+                    env.clock.update(sender.clock.now()).unwrap();
+                    env.note_short();
+                }
+                count(&reads);
+                sleep(MS).await;
+            }
+        });
+        join(join_all(scans), join_all(clients)).await;
+        let (reads, slices) = (f64::from(reads.get()) / 8e3, f64::from(slices.get()) / 6e3);
+        assert!(reads >= 0.5 && slices >= 0.15, "shares: {reads} of reads, {slices} of scans");
         cluster.stop().await;
     })
     .await;
