@@ -127,7 +127,7 @@ async fn any_node_delivers_a_cancel_request() {
 #[tokio::test]
 async fn max_connections_admits_ten_thousand_sessions() {
     let files = node::real::files::FileBudget::acquire(1).unwrap();
-    assert!(files.sessions_max >= 10_000, "this test needs a hard limit of 16,384 open files");
+    assert!(files.sessions_max >= 10_000, "this test needs 16,384 open files and 3 GB of memory");
     let node = Node::temporary();
     node.sql("SET CLUSTER SETTING max_connections = 10000");
     let mut sessions = Vec::new();
@@ -138,4 +138,6 @@ async fn max_connections_admits_ten_thousand_sessions() {
     assert!(sessions.len() >= 10_000, "{} sessions", sessions.len());
     let count = sessions[0].query_one("SELECT count(*) FROM pg_stat_activity", &[]).await.unwrap();
     assert!(count.get::<_, i64>(0) >= 10_000);
+    let shown = sessions[0].query_one("SHOW max_connections", &[]).await.unwrap();
+    assert_eq!(shown.get::<_, &str>(0), "10000");
 }

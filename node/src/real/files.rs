@@ -1,13 +1,19 @@
 //! Divides the process's limit on open files, so that clients cannot starve the storage engine.
+//! Memory also bounds the number of sessions.
 
 use std::io;
 
+use super::machine;
 use crate::pg::Limits;
 
 /// The soft limit that a process asks for. Every share is at its maximum here.
 const WANTED: usize = 65_536;
 /// Shares are never computed from less, so that a node can serve under any limit.
 const SMALLEST: usize = 256;
+/// The memory of a session between statements, with its buffers and TLS state.
+const SESSION_BYTES: u64 = 64 << 10;
+/// Sessions above the default number may take one part in this many of the memory.
+const SESSIONS_PART: u64 = 4;
 
 /// How many files each part of a node may keep open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +50,14 @@ impl FileBudget {
                  raise the hard limit (ulimit -Hn, or LimitNOFILE for systemd) to {WANTED}"
             );
         }
-        Ok(budget)
+        let memory = machine::memory().unwrap_or(machine::FALLBACK_MEMORY);
+        Ok(budget.with_memory(memory / nodes.max(1) as u64))
+    }
+
+    /// Lowers the most sessions to what `memory` allows, but not below their default number.
+    fn with_memory(self, memory: u64) -> FileBudget {
+        let fitting = usize::try_from(memory / SESSIONS_PART / SESSION_BYTES).unwrap_or(usize::MAX);
+        FileBudget { sessions_max: self.sessions_max.min(fitting).max(self.sessions), ..self }
     }
 
     fn within(limit: usize) -> FileBudget {
@@ -68,5 +81,12 @@ mod tests {
     fn sessions_get_the_remaining_file_budget() {
         let sessions = [0, 256, 1_024, 2_048, usize::MAX].map(|n| FileBudget::within(n).sessions);
         assert_eq!(sessions, [64, 64, 560, 1_000, 1_000]);
+    }
+
+    #[test]
+    fn files_and_memory_both_bound_max_connections() {
+        let most = |files, mib: u64| FileBudget::within(files).with_memory(mib << 20).sessions_max;
+        assert_eq!([most(WANTED, 64), most(WANTED, 4_096)], [1_000, 16_384]);
+        assert_eq!([most(1_024, 4_096), most(16_384, 4_096)], [560, 10_364]);
     }
 }

@@ -115,8 +115,18 @@ struct Acceptor<F> {
 impl<F: SessionFactory> Acceptor<F> {
     async fn accept(self, listener: TcpListener, files: FileBudget) {
         let (mut slots, mut sockets) = (files.sessions, files.sessions);
+        let mut known = 0;
         let mut follow_setting = || {
             let setting = MAX_CONNECTIONS.number(&self.db.settings().values()).unwrap_or(0);
+            if std::mem::replace(&mut known, setting) != setting
+                && setting > files.sessions_max as u64
+            {
+                tracing::warn!(
+                    "max_connections is {setting}, but this node's memory and limit of open files \
+                     allow {} sessions",
+                    files.sessions_max
+                );
+            }
             // A setting below the default does not limit superusers, so logins enforce it.
             let wanted = (setting as usize).min(files.sessions_max).max(files.sessions);
             resize(self.server.slots(), &mut slots, wanted);

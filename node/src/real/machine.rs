@@ -6,7 +6,7 @@ use std::path::Path;
 use kv::engine::fjall::FjallOptions;
 
 /// Assumed where the memory size is unknown.
-const FALLBACK_MEMORY: u64 = 8 << 30;
+pub(super) const FALLBACK_MEMORY: u64 = 8 << 30;
 
 /// Returns the engine options for a node that has this machine or container to itself.
 pub fn engine_options() -> FjallOptions {

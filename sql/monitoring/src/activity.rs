@@ -16,6 +16,8 @@ use crate::lock;
 
 /// Bytes that are kept of a statement's text: PostgreSQL's `track_activity_query_size`.
 const QUERY_BYTES: usize = 1_024;
+/// Bytes that a snapshot has of all sessions' texts, so that it fits in a node's report.
+const ALL_QUERIES_BYTES: usize = txn::report::MAX_REPORT_BYTES / 4;
 
 /// The size of each node's block of process IDs, which must be unique across the cluster.
 pub const PID_BLOCK: u32 = 1 << 20;
@@ -169,15 +171,26 @@ impl Activities {
         Some(lock(&own).clone())
     }
 
+    /// Counts all local sessions, without visiting them.
+    pub fn total(&self) -> usize {
+        lock(&self.0).len()
+    }
+
     /// Counts the local sessions that satisfy `condition`.
     pub fn count(&self, condition: impl Fn(&Activity) -> bool) -> usize {
         lock(&self.0).values().filter(|own| condition(&lock(own))).count()
     }
 
-    /// Returns a snapshot of all sessions.
+    /// Returns a snapshot of all sessions. With very many, their statements' texts are shorter.
     pub fn all(&self) -> Vec<(i32, Activity)> {
         let all = lock(&self.0).clone();
-        all.into_iter().map(|(number, own)| (number, lock(&own).clone())).collect()
+        let query_bytes = ALL_QUERIES_BYTES / all.len().max(1);
+        let copy = |own: &Mutex<Activity>| {
+            let mut copy = lock(own).clone();
+            copy.query.truncate(copy.query.floor_char_boundary(query_bytes));
+            copy
+        };
+        all.into_iter().map(|(number, own)| (number, copy(&own))).collect()
     }
 }
 

@@ -59,7 +59,7 @@ impl Login {
     pub fn check_limits(&self, engine: &SqlEngine, role: &str, database: &str) -> SqlResult<()> {
         let of_role = || engine.activities.count(|other| other.role == self.role);
         let of_database = || engine.activities.count(|other| other.database.0 == engine.database);
-        let of_node = || engine.activities.count(|_| true) as u64;
+        let of_node = || engine.activities.total() as u64;
         let node_limit = MAX_CONNECTIONS.number(&engine.db.settings().values());
         let (kind, name) = match (self.role_limit, self.database_limit) {
             _ if self.is_superuser => return Ok(()),
