@@ -45,7 +45,7 @@ pub(super) fn cluster_seed(seed: u64) -> u64 {
 
 /// Describes a cluster that one node founds.
 pub(super) fn growth() -> Growth {
-    let mut growth = Growth::of_size(ALL.len() as u64);
+    let mut growth = Growth::of_size(ALL.len() as u64, true);
     growth.founders = &NODES[..1];
     growth
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jepsen_style_tests::sim::cluster::Cluster;
-use jepsen_style_tests::sim::scale::Bench;
+use jepsen_style_tests::sim::scale::{Bench, Layout, Operation};
 use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::engine::Engine;
 use kv::ids::NodeId;
@@ -41,7 +41,9 @@ async fn shows(client: &mut WireClient, count: u32) -> bool {
 #[tokio::test(start_paused = true)]
 async fn a_joint_commit_leaves_no_intent_and_survives_a_crash_whole_or_not_at_all() {
     in_the_world(async {
-        let bench = Bench::start(1).await.unwrap();
+        let bench = Bench::start(Layout { ranges: 2, ..Layout::even(1) }, &[Operation::Tpcb])
+            .await
+            .unwrap();
         let cluster = &bench.cluster;
         let mut client = WireClient::open(cluster, NODE).await.unwrap();
         let (mut count, mut outcomes) = (0, [0; 2]);
