@@ -14,7 +14,7 @@
 //!   changes are in the carrier's command.
 //! - D2. It is answered only after that command has committed. After any other outcome it runs
 //!   alone, which is safe because it is idempotent (I3 of `txn::server`).
-//! - D3. No request waits for a deferred one. A push, or a wait for one of the transaction's keys,
+//! - D3. No request waits out the delay. A push, or a wait for one of the transaction's keys,
 //!   *demands* its cleanup: deferred requests run at once, and later ones are not deferred. A
 //!   leaseholder that has agreed pushes at once for its first waiter, which takes the demand to the
 //!   record.
@@ -38,8 +38,8 @@ use tokio::sync::oneshot;
 use super::evaluation::{Effect, Evaluation};
 use super::{Proposed, ServerState, command};
 use crate::api::{BatchRequest, BatchResponse, Request, RequestKind, Response};
-use crate::concurrency::{Holder, LatchGuard};
-use crate::mvcc::{Finished, Owners};
+use crate::concurrency::LatchGuard;
+use crate::mvcc::{Finished, Intent, Owners};
 use crate::sync::{Mutex, MutexGuard};
 
 /// Maximum deferred requests on a node. Each occupies a call of its gateway.
@@ -325,15 +325,32 @@ impl ServerState {
         self.deferred.add(range, request.clone(), blocker.cloned())
     }
 
-    /// Demands the cleanup of the transactions that block a request (D3). Returns whether one may
-    /// be deferred on another node, so that the request must push at once.
-    pub(super) fn demand_cleanup(&self, holders: &[Holder]) -> bool {
-        let mut must_push = false;
-        for holder in holders {
-            let (had_agreed, deferred) = self.deferred.demand(&holder.txn.id);
-            must_push |= had_agreed && deferred.is_empty();
+    /// Demands the cleanup of a transaction that blocks a request (D3). Returns whether it may be
+    /// deferred on another node, so that the request must push at once.
+    pub(super) fn demand_cleanup(&self, id: &Bytes) -> bool {
+        let (had_agreed, deferred) = self.deferred.demand(id);
+        had_agreed && deferred.is_empty()
+    }
+
+    /// Demands in the background the cleanup of all unfinished writers that a read has met, except
+    /// the first, for which it waits. Otherwise it would pay a round of consensus for each in turn.
+    pub(super) fn demand_ahead(self: &Arc<Self>, found: &[(Bytes, Intent)], known: &Owners) {
+        let mut seen = BTreeSet::new();
+        let writers = found.iter().map(|(_, intent)| intent).filter(|it| seen.insert(&it.txn.id));
+        for intent in writers.skip(1).take(MAX_DEFERRED) {
+            if known.finished.contains_key(&intent.txn.id) || !self.demand_cleanup(&intent.txn.id) {
+                continue;
+            }
+            let (server, txn, last_active) = (self.clone(), intent.txn.clone(), intent.local_ts());
+            let push = async move {
+                let pushed = server.push(None, &txn, last_active).await;
+                if let Some(finished) = pushed.and_then(|(record, _)| Finished::of_record(&record))
+                {
+                    server.finished.learn(&txn.id, &finished);
+                }
+            };
+            self.env.tasks.spawn("demand-cleanup", push.boxed());
         }
-        must_push
     }
 
     /// Adds the range's deferred requests to a batch that was evaluated under `eval`.

@@ -104,6 +104,7 @@ impl ServerState {
             }
             Conflict::Intents { found, mode } => {
                 let has_new_outcome = attempt.recall(self, &found);
+                self.demand_ahead(&found, &attempt.owners);
                 let Some((key, _)) = found.first() else { return Ok(()) };
                 let passage = match mode {
                     // A locking request needs the key itself, so moving the writer's timestamp does
@@ -128,6 +129,7 @@ impl ServerState {
                 {
                     return Ok(());
                 }
+                self.demand_ahead(&found, &attempt.owners);
                 let Some((key, intent)) = found.first() else { return Ok(()) };
                 // A refresh does not queue. It pushes once, in case the writer has finished, and
                 // otherwise fails the transaction.
@@ -246,7 +248,10 @@ impl ServerState {
             let verdict = entered.as_mut().map_or(&mut none, |entered| &mut entered.verdict);
             // A holder whose cleanup is deferred at its anchor releases the key only after a push
             // (D3 of `server::deferred`).
-            let must_push = self.demand_cleanup(&blocked.holders);
+            let mut must_push = false;
+            for holder in &blocked.holders {
+                must_push |= self.demand_cleanup(&holder.txn.id);
+            }
             let (wakeup, reported, pushed) = if must_push {
                 (None, &[][..], &blocked.holders)
             } else {

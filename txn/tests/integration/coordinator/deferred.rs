@@ -81,6 +81,25 @@ async fn no_request_waits_for_deferred_cleanup() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_scan_waits_one_round_for_all_deferred_records() {
+    let anchors = ["a", "c", "e", "g"];
+    let cluster = LocalCluster::with_splits(&["c", "e", "g", "m"]);
+    let db = db(&cluster);
+    set(&db, &["y"]).await;
+    for anchor in anchors {
+        set(&db, &[&format!("{anchor}0")]).await;
+        set(&db, &[anchor, &format!("z{anchor}")]).await;
+    }
+    assert_eq!(cluster.count(Space::Lock), 2 * anchors.len());
+    let round = 5 * MOMENT;
+    cluster.set_apply_delay(round);
+    let (began, mut txn) = (Instant::now(), db.begin(TxnOptions::default()));
+    let rows = txn.scan("z".into(), "zz".into(), 100).await.expect("read");
+    assert_eq!(rows.len(), anchors.len());
+    assert!(began.elapsed() <= 2 * round, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_queued_waiter_prevents_the_deferral() {
     let db = db(&LocalCluster::pair("m"));
     warm_up(&db).await;
