@@ -45,6 +45,7 @@ mod renames;
 mod reported_version;
 mod roles;
 mod row_addresses;
+mod row_calls;
 mod schedules;
 mod schema;
 mod scripts;

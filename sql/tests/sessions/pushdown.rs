@@ -1,15 +1,22 @@
 //! Scan pushdown and the column cache.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use kv::api::{Routing, SendError};
+use kv::ids::NodeId;
+use kv::range::descriptor::RangeDescriptor;
+use kv::rpc::RangeStatus;
 use sql::memory::Memory;
 use sql::session::{Session, SqlEngine};
-use txn::api::RequestKind;
+use txn::api::{BatchProtocol, BatchRequest, BatchResponse, RequestKind};
 use txn::db::{Config, Db};
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use txn_testing::LocalCluster;
 
-use super::{code_of, engine, ok, pause, run, session, state};
+use super::{code_of, engine, engine_over, ok, pause, run, session, state, unfinalized};
 
 /// Returns two sessions, and a table `t` with the keys 1 to `rows`.
 async fn numbers(rows: usize) -> (Arc<LocalCluster>, Session, Session) {
@@ -251,5 +258,105 @@ async fn top_n_and_distinct_send_few_rows_and_keep_their_results() {
         "select distinct on (v % 2) k, s from t",
     ] {
         check(&mut client, query).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn joins_with_a_small_side_are_aggregated_at_the_leaseholder() {
+    let (cluster, mut client, _) = numbers(3_000).await;
+    let setup = "create table d (v bigint, name text, weight numeric);
+        insert into d values (0, 'zero', 1.5), (1, 'one', null), (1, 'uno', 2), (null, 'none', 3),
+            (5, null, 0), (9, 'nine', 1);
+        create table e (name text, kind int); insert into e values ('one', 1), ('zero', 2)";
+    ok(&mut client, setup).await;
+    ok(&mut client, "analyze").await;
+    let star =
+        "select kind, count(*), max(s) from t join d using (v) join e using (name) group by 1";
+    let outer = "select name, sum(k * weight), max(s) from t left join d using (v) group by 1";
+    for query in [star, outer] {
+        let [rows, _, bytes] = counters(&mut client, query).await;
+        assert!(rows > 2_800 && bytes < 5_000, "{query}: {rows} rows, {bytes} bytes");
+    }
+    let (old, _) = unfinalized(&cluster, ClusterVersion(2));
+    for query in [outer, "select * from t order by s limit 1", "select distinct v from t"] {
+        assert!(counters(&mut session(&old), query).await[2] > 10_000, "{query}");
+    }
+    ok(&mut client, "delete from t where k > 90; update t set v = null where k % 11 = 0").await;
+    for query in [
+        star,
+        outer,
+        "select count(*) from t join d using (v)",
+        "select t.v, count(name), min(k) from t left join d on t.v = d.v and k > 40 * weight group by 1",
+        "select v, count(*) from t where exists (select from d where d.v = t.v) group by 1",
+        "select v, count(*) from t where exists (select from d where d.v = t.v and weight < k % 3) group by 1",
+        "select v, count(*) from t where not exists (select from d where d.v = t.v) group by 1",
+        "select count(*) from t where v not in (select v from d)",
+        "select name, count(*) from t join d on d.v = k % 10 and length(name) = t.v group by 1",
+        "select count(*), count(k) from t full join d using (v)",
+        "select sum(k / weight) from t join d using (v) where k > 50",
+        "select count(*) from t join d on t.v = d.v and 1 / (k - 70 + d.v) < 9",
+        "select (select count(*) from t join d using (v) where k > 30 * kind) from e",
+    ] {
+        check(&mut client, query).await;
+    }
+}
+
+/// Reports each range on its own one of `nodes` nodes, and delays the requests of processed scans.
+struct Spread {
+    cluster: Arc<LocalCluster>,
+    nodes: u64,
+    /// The scan requests in flight, and the most that there were.
+    load: Arc<Mutex<(usize, usize)>>,
+}
+
+type Sent<T> = BoxFuture<'static, Result<T, SendError>>;
+
+impl Routing<BatchProtocol> for Spread {
+    fn lookup(&self, key: Bytes, _: Duration) -> Sent<RangeDescriptor> {
+        let mut range = self.cluster.range_of(&key);
+        range.replicas[0].node_id = 1 + range.range_id % self.nodes;
+        Box::pin(async { Ok(range) })
+    }
+
+    fn send(
+        &self,
+        range: RangeDescriptor,
+        batch: Arc<BatchRequest>,
+        repeatable: bool,
+        deadline: Duration,
+    ) -> Sent<(BatchResponse, NodeId)> {
+        let (cluster, load) = (self.cluster.clone(), self.load.clone());
+        Box::pin(async move {
+            if matches!(batch.requests[0].kind, Some(RequestKind::ProcessScan(_))) {
+                load.lock().map(|mut it| *it = (it.0 + 1, it.1.max(it.0 + 1))).unwrap();
+                pause(10).await;
+                load.lock().unwrap().0 -= 1;
+            }
+            Routing::send(&*cluster, range, batch, repeatable, deadline).await
+        })
+    }
+
+    fn split(&self, key: Bytes) -> Sent<()> {
+        Routing::split(&*self.cluster, key)
+    }
+
+    fn status(&self, key: Bytes) -> Sent<RangeStatus> {
+        Routing::status(&*self.cluster, key)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_reads_more_ranges_at_once_in_a_larger_cluster() {
+    let (cluster, mut client, _) = numbers(200).await;
+    let bounds: Vec<_> = (1..50).map(|range| format!("({})", 4 * range)).collect();
+    ok(&mut client, &format!("alter table t split at values {}", bounds.join(", "))).await;
+    for (nodes, window) in [(3, 4), (12, 16)] {
+        let load = Arc::<Mutex<(usize, usize)>>::default();
+        let routing = Arc::new(Spread { cluster: cluster.clone(), nodes, load: load.clone() });
+        let db = Db::new(cluster.env.clone(), routing, Config::default());
+        let mut client = session(&engine_over(db, &cluster.env));
+        ok(&mut client, "set scan_pushdown = always").await;
+        assert_eq!(ok(&mut client, "select sum(k) from t").await[0], "20100");
+        assert_eq!(load.lock().unwrap().1, window, "{nodes} nodes");
     }
 }

@@ -1,0 +1,329 @@
+//! Single-row statements that are one call to the leaseholder.
+
+use std::sync::Arc;
+
+use sql::session::{Session, SqlEngine};
+use txn::api::{BatchRequest, RequestKind};
+use txn::db::{Config, Db};
+use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn::{Env, Mutant};
+use txn_testing::{FaultTrigger, LocalCluster, SendFault};
+
+use super::{
+    Transcript, code_of, db, engine_over, first, ok, outcome, pause, rows, run, session, state,
+    text,
+};
+
+const INCREMENT: &str = "update t set v = v + 1 where k = 1 returning v";
+
+/// Returns a gateway that takes itself for one of several nodes.
+fn gateway(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
+    let db = db(cluster);
+    db.detect_single_node(|| false);
+    engine_over(db, &cluster.env)
+}
+
+/// Returns two sessions, and a leased table `t` whose rows 1 to 3 have the value 0.
+async fn counters(cluster: &Arc<LocalCluster>) -> (Session, Session) {
+    let engine = gateway(cluster);
+    let mut client = session(&engine);
+    ok(&mut client, "create table t (k int primary key, v int)").await;
+    ok(&mut client, "insert into t values (1, 0), (2, 0), (3, 0)").await;
+    (client, session(&engine))
+}
+
+fn is_call(batch: &BatchRequest) -> bool {
+    matches!(batch.requests[0].kind, Some(RequestKind::ModifyRow(_)))
+}
+
+fn calls(cluster: &LocalCluster) -> usize {
+    cluster.sent().iter().filter(|batch| is_call(batch)).count()
+}
+
+fn fail(cluster: &LocalCluster, request: &str, fate: SendFault) {
+    cluster.meet(FaultTrigger { request: request.into(), fate, times: 1 });
+}
+
+/// Runs a statement through the extended protocol.
+async fn prepared(client: &mut Session, statement: &str, values: &[&str]) -> Vec<String> {
+    let (values, mut output): (Vec<_>, _) =
+        (values.iter().map(|value| text(value)).collect(), Transcript::default());
+    client.parse("", statement, &[]).await.unwrap();
+    client.bind("", "", &values).await.unwrap();
+    client.execute("", 0, true, &mut output).await.unwrap();
+    client.sync().await.unwrap();
+    output.lines
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_form_of_a_statement_is_one_request_at_each_level() {
+    let cluster = LocalCluster::new();
+    let (mut client, _) = counters(&cluster).await;
+    ok(&mut client, "prepare p (int) as update t set v = v + $1 where k = 1 returning v").await;
+    for (round, level) in [(0, "serializable"), (1, "read committed"), (2, "repeatable read")] {
+        ok(&mut client, &format!("set default_transaction_isolation = '{level}'")).await;
+        ok(&mut client, "insert into t values (4, 7), (5, 8)").await;
+        let before = cluster.sent().len();
+        let updated = |n: i32| [(3 * round + n).to_string(), "UPDATE 1".to_owned()];
+        assert_eq!(ok(&mut client, INCREMENT).await, updated(1));
+        assert_eq!(ok(&mut client, "execute p (1)").await, updated(2));
+        let update = "update t set v = v + $2 where k = $1 returning v";
+        assert_eq!(prepared(&mut client, update, &["1", "1"]).await, updated(3));
+        assert_eq!(prepared(&mut client, update, &["9", "1"]).await, ["UPDATE 0"]);
+        let delete = "delete from t where k = 4 returning *";
+        assert_eq!(ok(&mut client, delete).await, ["4,7", "DELETE 1"]);
+        assert_eq!(prepared(&mut client, "delete from t where k = $1", &["5"]).await, ["DELETE 1"]);
+        let sent = cluster.sent().split_off(before);
+        assert!(sent.len() == 6 && sent.iter().all(is_call), "{level}: {sent:?}");
+    }
+}
+
+const TABLES: &str = "create type mood as enum ('sad', 'ok');
+    create table p (id int primary key, note text);
+    create table w (a text, b numeric, n smallint not null check (n < 10), s varchar(3), m mood,
+        twice int generated always as (n * 2) stored, u text unique, p int references p, at timestamptz,
+        l int[], primary key (a, b));
+    create index on w (lower(u));
+    create table h (k bigint primary key using hash, v int);
+    create view small as select * from h where v < 5 with check option;
+    create role r; grant select, update, delete on h to r; grant select on p to r;
+    alter table h enable row level security;
+    create policy odd on h using (k % 2 = 1) with check (v < 3);
+    insert into p values (1, ''), (2, '');
+    insert into w (a, b, n, m, u, p) values ('x', 1.0, 1, 'sad', 'X', 1), ('y', 2, 2, null, 'Y', null);
+    insert into h select g, 1 from generate_series(1, 5) g";
+
+/// Statements with their number of row calls: 1 unless they are known to need the gateway.
+const STATEMENTS: &[(&str, usize)] = &[
+    ("update w set n = n + 1 where a = 'x' and b = 1.00 returning *", 1),
+    ("update w set n = n where a = 'x' and b = 1", 1),
+    (
+        "update w set m = 'ok', s = 'ab   ', l = l || n::int where a = 'y' and b = 2 returning m, s, l",
+        1,
+    ),
+    ("update w set n = length(s), s = a || 'z' where a = 'y' and b = 2 returning n * 7, s, 'c'", 1),
+    ("update w set at = '2024-01-01Z' where a = 'y' and b = 2 and now() is not null", 1),
+    ("update w set n = 0 where a = 'x' and b = 1 and s = 'no' returning n", 1),
+    ("update w set n = 0 where a = 'z' and b = 1 returning n", 1),
+    ("update w set n = n + 9 where a = 'x' and b = 1", 1),
+    ("update w set n = null where a = 'x' and b = 1", 1),
+    ("update w set s = a || 'long' where a = 'x' and b = 1", 1),
+    ("update w set n = 5 where a = 'x' and b = 1 returning 1 / (n - 5)", 1),
+    ("update w set n = 5 where a = 'x' and b = 1 and 1 / (n - n) = 0", 1),
+    ("update w set u = 'Y' where a = 'x' and b = 1", 0),
+    ("update w set p = 9 where a = 'x' and b = 1", 0),
+    ("update w set b = 3 where a = 'y' and b = 2", 0),
+    ("update w set n = (select count(*) from p) where a = 'x' and b = 1", 0),
+    ("update w set n = random() * 0 where a = 'x' and b = 1", 0),
+    ("update w set n = 4 where a = 'x' and b = 1 returning xmin = xmin", 0),
+    ("delete from w where a = 'y' and b = 3", 0),
+    ("update p set note = note || id where id = 1 returning note", 1),
+    ("delete from p where id = 1", 0),
+    ("update small set v = v + 1 where k = 2 returning v", 1),
+    ("update small set v = v + 9 where k = 2", 1),
+    ("delete from h where k = 4 and v = 2", 1),
+    ("delete from h where k = 4 and v = 1 returning v - k, k", 1),
+    ("set role r", 0),
+    ("update p set note = '' where id = 1", 0),
+    ("update h set v = 0 where k = 2", 1),
+    ("update h set v = v + 1 where k = 1", 1),
+    ("update h set v = v + 1 where k = 1", 1),
+    ("delete from h where k = 2", 1),
+    ("reset role", 0),
+    ("alter table h add d int not null default 7, alter v type bigint", 0),
+    ("insert into h values (8, 8)", 0),
+    ("update h set v = v + d + 4000000000 where k = 3 returning *", 1),
+    ("set default_transaction_read_only = on", 0),
+    ("delete from h where k = 3", 0),
+];
+
+/// Returns all rows and their `xmin`.
+async fn contents(client: &mut Session) -> Vec<(String, String)> {
+    let query = "select p::text, xmin::text from p union all select w::text, xmin::text from w
+        union all select h::text, xmin::text from h order by 1";
+    let split = |line: &String| line.rsplit_once(',').map(|(a, b)| (a.to_owned(), b.to_owned()));
+    rows(client, query).await.iter().filter_map(split).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn results_errors_rows_and_xmin_are_those_of_the_ordinary_path() {
+    let mut histories = Vec::new();
+    for mode in ["off", "on"] {
+        let cluster = LocalCluster::new();
+        let engine = gateway(&cluster);
+        let (mut client, mut observer) = (session(&engine), session(&engine));
+        ok(&mut client, TABLES).await;
+        ok(&mut client, &format!("set scan_pushdown = {mode}")).await;
+        ok(&mut client, "update p set note = ''; update w set n = n; update small set v = v").await;
+        let (mut history, mut before) = (Vec::new(), contents(&mut observer).await);
+        let mut unexpected = Vec::new();
+        for (statement, expected) in STATEMENTS {
+            let earlier = calls(&cluster);
+            let result = run(&mut client, statement).await;
+            if calls(&cluster) - earlier != expected * usize::from(mode == "on") {
+                unexpected.push(statement);
+            }
+            let after = contents(&mut observer).await;
+            let is_new = |xmin: &String| before.iter().all(|(_, old)| old != xmin);
+            let shown: Vec<_> =
+                after.iter().map(|(row, xmin)| (row.clone(), is_new(xmin))).collect();
+            history.push((statement, result, shown));
+            before = after;
+        }
+        assert!(unexpected.is_empty(), "{mode}: {unexpected:#?}");
+        let counts =
+            "select relname, n_tup_upd, n_tup_del from pg_stat_user_tables where relname = 'h'";
+        histories.push((history, rows(&mut observer, counts).await));
+    }
+    let [(ordinary, counts), (called, called_counts)] = &histories[..] else { unreachable!() };
+    ordinary.iter().zip(called).for_each(|(ordinary, called)| assert_eq!(ordinary, called));
+    assert_eq!(counts, called_counts);
+    let errors =
+        called.iter().filter_map(|(_, result, _)| Some(code_of(result.as_ref().err()?.state)));
+    let expected = "23514 23502 22001 22012 22012 23505 23503 23503 44000 42501 42501 25006";
+    assert_eq!(errors.collect::<Vec<_>>().join(" "), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_locked_row_is_awaited_in_the_ordinary_way() {
+    let cluster = LocalCluster::new();
+    let (mut client, mut holder) = counters(&cluster).await;
+    ok(
+        &mut holder,
+        "begin; update t set v = 5 where k = 1; select from t where k = 2 for key share",
+    )
+    .await;
+    assert_eq!(ok(&mut client, "update t set v = 9 where k = 1 and v = 5").await, ["UPDATE 0"]);
+    assert_eq!(ok(&mut client, "update t set v = 9 where k = 2").await, ["UPDATE 1"]);
+    for statement in [INCREMENT, "delete from t where k = 2"] {
+        let waited =
+            tokio::time::timeout(std::time::Duration::from_millis(30), run(&mut client, statement));
+        assert!(waited.await.is_err(), "{statement}");
+        assert_eq!(code_of(client.cancelled().state), "57014");
+    }
+    assert_eq!(calls(&cluster), 4);
+    ok(&mut holder, "rollback; begin; update t set v = 5 where k = 1").await;
+    let commit = async {
+        pause(50).await;
+        ok(&mut holder, "commit").await
+    };
+    assert_eq!(tokio::join!(first(&mut client, INCREMENT), commit).0, "6");
+}
+
+/// Returns the values that two concurrent increments return.
+async fn concurrent_increments(cluster: Arc<LocalCluster>) -> [String; 2] {
+    let (mut slow, mut fast) = counters(&cluster).await;
+    ok(&mut fast, "update t set v = 0 where k = 2").await;
+    fail(&cluster, "modify", SendFault::Late(2_000));
+    let overtake = async {
+        pause(1_000).await;
+        first(&mut fast, INCREMENT).await
+    };
+    tokio::join!(first(&mut slow, INCREMENT), overtake).into()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_call_changes_the_newest_version() {
+    assert_eq!(concurrent_increments(LocalCluster::new()).await, ["2", "1"]);
+    let mutated = LocalCluster::with_mutant(Mutant::RowCallReadsSnapshot);
+    assert_eq!(concurrent_increments(mutated).await, ["1", "1"]);
+}
+
+/// Returns the outcome of a commit that must come after a call that found no row, although it has
+/// read a value that was changed before that call.
+async fn commit_after_miss(cluster: Arc<LocalCluster>) -> &'static str {
+    let (mut client, mut early) = counters(&cluster).await;
+    ok(&mut early, "begin; select v from t where k = 1").await;
+    ok(&mut client, INCREMENT).await;
+    assert_eq!(ok(&mut client, "delete from t where k = 9").await, ["DELETE 0"]);
+    outcome(&mut early, "insert into t values (9, 0); commit", 1_000).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_finds_no_row_counts_as_a_read() {
+    assert_eq!(commit_after_miss(LocalCluster::new()).await, "40001");
+    let mutated = LocalCluster::with_mutant(Mutant::RowCallReadForgotten);
+    assert_eq!(commit_after_miss(mutated).await, "00000");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_request_or_response_changes_the_row_once() {
+    let cluster = LocalCluster::new();
+    let (mut client, _) = counters(&cluster).await;
+    for (fate, value) in [(SendFault::Unanswered, "1"), (SendFault::Lost, "2")] {
+        fail(&cluster, "modify", fate);
+        assert_eq!(ok(&mut client, INCREMENT).await, [value, "UPDATE 1"]);
+    }
+    fail(&cluster, "modify", SendFault::Unanswered);
+    assert_eq!(ok(&mut client, "delete from t where k = 2 returning *").await, ["2,0", "DELETE 1"]);
+    cluster.deliver_twice();
+    assert_eq!(ok(&mut client, INCREMENT).await, ["3", "UPDATE 1"]);
+    assert_eq!(ok(&mut client, "update t set v = 0 where k = 1 and v = 9").await, ["UPDATE 0"]);
+    assert_eq!(
+        (calls(&cluster), first(&mut client, "select sum(v) from t").await),
+        (5, "3".into())
+    );
+
+    let cluster = LocalCluster::with_mutant(Mutant::RowCallSentAgain);
+    let (mut client, _) = counters(&cluster).await;
+    fail(&cluster, "modify", SendFault::Unanswered);
+    assert_eq!(first(&mut client, INCREMENT).await, "2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_lease_change_only_an_unchanged_row_proves_that_a_call_failed() {
+    for (fate, expected) in [(SendFault::Lost, "00000"), (SendFault::Unanswered, "40003")] {
+        let cluster = LocalCluster::new();
+        let (mut client, _) = counters(&cluster).await;
+        fail(&cluster, "modify", fate);
+        fail(&cluster, "query", SendFault::Late(100));
+        let restart = async {
+            pause(50).await;
+            cluster.change_lease(b"\x03");
+        };
+        assert_eq!(tokio::join!(outcome(&mut client, INCREMENT, 60_000), restart).0, expected);
+        assert_eq!(first(&mut client, "select v from t where k = 1").await, "1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_in_flight_is_cancelled_with_an_unknown_outcome() {
+    let cluster = LocalCluster::new();
+    let (mut client, _) = counters(&cluster).await;
+    fail(&cluster, "modify", SendFault::Silent);
+    let sent =
+        tokio::time::timeout(std::time::Duration::from_millis(30), run(&mut client, INCREMENT));
+    assert!(sent.await.is_err());
+    assert_eq!(code_of(client.cancelled().state), "40003");
+    ok(&mut client, "set statement_timeout = 100").await;
+    fail(&cluster, "lock", SendFault::Silent);
+    assert_eq!((state(&mut client, INCREMENT).await, calls(&cluster)), ("57014", 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_whole_transaction_in_a_finalized_cluster_is_a_call() {
+    let cluster = LocalCluster::new();
+    let (mut client, _) = counters(&cluster).await;
+    ok(&mut client, &format!("{INCREMENT}; {INCREMENT}")).await;
+    for statement in ["begin", INCREMENT, "rollback", &format!("explain analyze {INCREMENT}")] {
+        ok(&mut client, statement).await;
+    }
+    assert_eq!(
+        (first(&mut client, "select max(v) from t").await, calls(&cluster)),
+        ("3".into(), 0)
+    );
+    let version = NodeVersion::new(VersionRange::BUILD);
+    version.activate(ClusterVersion(2));
+    let env = Env { version: version.clone(), ..cluster.env.clone() };
+    for (is_single, is_finalized) in [(false, false), (true, true), (false, true)] {
+        let db = Db::new(env.clone(), cluster.clone(), Config::default());
+        db.detect_single_node(move || is_single);
+        if is_finalized {
+            version.activate(ClusterVersion::NEWEST);
+        }
+        let mut client = session(&engine_over(db, &env));
+        ok(&mut client, INCREMENT).await;
+        ok(&mut client, INCREMENT).await;
+        assert_eq!(calls(&cluster) > 0, is_finalized && !is_single);
+    }
+}
