@@ -14,6 +14,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kv::clock::{Clock, ClockReading, Timestamp};
@@ -35,6 +36,11 @@ pub trait Inbound: Send + Sync {
     /// The node's store, against which the transport checks peers (`kv::lineage`).
     fn store(&self) -> Option<&StoreHandle> {
         None
+    }
+    /// How long unused links to `peer` may pause, or `None` if the node watches it
+    /// ([`crate::liveness`]).
+    fn keepalive_pause(&self, peer: NodeId) -> Option<Duration> {
+        self.store()?.keepalive_pause(peer)
     }
 }
 
@@ -121,8 +127,6 @@ impl ClockGate {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use kv::clock::TimeSource;
 
     use super::*;

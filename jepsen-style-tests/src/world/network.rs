@@ -300,7 +300,6 @@ impl SimNetwork {
         let calls = state.calls.values().filter(|call| call.from == node);
         let awaited: Vec<NodeId> = calls.map(|call| call.to).collect();
         let own = state.nodes.get(&node).and_then(|endpoint| endpoint.slot.get());
-        let store = own.as_ref().and_then(|inbound| inbound.store());
         // A crashed node gets no keepalives, but its links must still close.
         let crashed = state.links.range((node, NodeId(0))..=(node, NodeId(u64::MAX)));
         let crashed = crashed.map(|((_, to), _)| *to).filter(|to| !state.nodes.contains_key(to));
@@ -308,7 +307,7 @@ impl SimNetwork {
         for &other in others.iter().chain(&crashed) {
             let keepalives = &mut state.link(node, other).keepalives;
             keepalives.activity.awaits_answer = awaited.contains(&other);
-            let pause = store.and_then(|store| store.keepalive_pause(other));
+            let pause = own.as_ref().and_then(|inbound| inbound.keepalive_pause(other));
             let beat = keepalives.beat(clock.monotonic(), pause);
             silent.extend(beat.gives_up.then_some(other));
             if crashed.contains(&other) {

@@ -11,6 +11,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use kv::env::TaskScope;
@@ -134,7 +135,7 @@ async fn keep_alive(
         silence = before + since.elapsed().min(KEEPALIVE);
         let earlier = std::mem::replace(&mut queued, writer.queued());
         let is_used = queued != earlier;
-        let own_pause = shared.slot.with_store(|store| store.keepalive_pause(peer)).flatten();
+        let own_pause = shared.slot.get().and_then(|inbound| inbound.keepalive_pause(peer));
         let awaits_answer = awaits_answer();
         peers_pause = signs.pause.unwrap_or(peers_pause);
         if !peers_pause.is_zero() && (own_pause.is_none() || is_used || awaits_answer) {
@@ -161,6 +162,7 @@ async fn keep_alive(
         // A full queue needs no keepalive.
         if announced.is_some_and(|pause| writer.send(shared.keepalive_frame(peer, pause)).is_ok()) {
             queued += 1;
+            shared.keepalives_sent.fetch_add(1, Ordering::Relaxed);
         }
         was_used = is_used;
     }

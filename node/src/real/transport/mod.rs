@@ -126,6 +126,8 @@ pub struct TransportStats {
     pub clock_refused: u64,
     /// Links that this node dialled and that were accepted.
     pub links_opened: u64,
+    /// Keepalives sent on all links.
+    pub keepalives_sent: u64,
 }
 
 /// One node's end of the network.
@@ -160,6 +162,7 @@ pub struct Shared {
     raft_dropped: AtomicU64,
     handshakes_refused: AtomicU64,
     links_opened: AtomicU64,
+    keepalives_sent: AtomicU64,
 }
 
 /// Addresses that peers advertised in their handshakes.
@@ -206,6 +209,7 @@ impl RealTransport {
             raft_dropped: AtomicU64::new(0),
             handshakes_refused: AtomicU64::new(0),
             links_opened: AtomicU64::new(0),
+            keepalives_sent: AtomicU64::new(0),
         });
         let (loopback, own) = loopback();
         shared.scope.spawn("transport.loopback", Box::pin(own.run(shared.clone())));
@@ -300,6 +304,7 @@ impl RealTransport {
             handshakes_refused: self.shared.handshakes_refused.load(Ordering::Relaxed),
             clock_refused: self.shared.gate.refused(),
             links_opened: self.shared.links_opened.load(Ordering::Relaxed),
+            keepalives_sent: self.shared.keepalives_sent.load(Ordering::Relaxed),
         }
     }
 }

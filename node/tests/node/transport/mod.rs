@@ -2,6 +2,7 @@
 //! matter.
 
 mod admission;
+mod pauses;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -57,6 +58,8 @@ struct RecordingInbound {
     /// Simulates a disk stall.
     stalled: AtomicBool,
     asked: AtomicU64,
+    /// The node watches no peer.
+    pauses: AtomicBool,
 }
 
 impl Inbound for RecordingInbound {
@@ -73,6 +76,10 @@ impl Inbound for RecordingInbound {
             panic!("only range requests are sent here");
         };
         Box::pin(async move { RpcResponse { body: Some(ResponseBody::Payload(payload)) } })
+    }
+
+    fn keepalive_pause(&self, _: NodeId) -> Option<Duration> {
+        self.pauses.load(Ordering::SeqCst).then_some(kv::tree::MAX_PAUSE)
     }
 
     fn stalled(&self) -> BoxFuture<'static, ()> {
