@@ -9,8 +9,8 @@ use kv::placement::load::{Estimate, Meter};
 use kv::placement::planner::Survey;
 use kv::placement::{Host, Move, Planner, Usage};
 
+use super::super::rng::Seeded;
 use super::World;
-use crate::rng::Seeded;
 
 /// Seconds for which a replica move is in progress.
 const COPY_SECONDS: u64 = 2;
