@@ -22,7 +22,8 @@ pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
 pub use crate::coordinator::{
     BodyError, CommitDeadline, Isolation, LockWaitObserver, ReadLog, Released, RetryCause, RowLock,
-    Savepoint, ScanStream, SessionLocks, Suspended, Txn, TxnError,
+    Savepoint, ScanStream, SessionLocks, SnapshotScope, StatementSnapshot, Suspended, Txn,
+    TxnError, WriteView,
 };
 pub use crate::coordinator::{RowCall, WrittenRow};
 use crate::coordinator::{list_locks, report_wait};

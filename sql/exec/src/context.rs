@@ -22,6 +22,7 @@ use crate::batch::Batch;
 use crate::batch_policy::BatchPolicy;
 use crate::bulk::Load;
 use crate::changes::{ChangeLog, TriggerCall};
+use crate::lineage::{self, Selection};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::materialized::Materialized;
 use crate::pending::{BufferedWrites, Pending};
@@ -290,6 +291,18 @@ pub(crate) struct Shared {
     pub(crate) repeated_writes: u64,
     /// The existing row that ON CONFLICT has just updated, in the layout of the statement's target.
     pub(crate) upserted: Option<Vec<Datum>>,
+    /// The most rows that the running operator's consumer wants for now. An operator locks no more.
+    pub(crate) demand: u64,
+    /// Other statements run between the fetches ([`crate::Execution::pause`]).
+    pub(crate) is_paused: bool,
+    /// The statement reads one row by its key, and nothing else.
+    pub(crate) is_single_read: bool,
+    /// While a query's LockSources reads its input: whether the scans take the locks instead.
+    pub(crate) scans_lock: Option<bool>,
+    /// At READ COMMITTED, how the statement selects among the rows of its locking scans.
+    pub(crate) selections: Vec<Selection>,
+    /// During a recheck: the addresses of scans, each with the only stored row that it reads.
+    pub(crate) replaced: Vec<(usize, Option<bytes::Bytes>)>,
     /// Set for EXPLAIN ANALYZE.
     pub(crate) profile: Option<Box<Profile>>,
     /// Memory reserved for the fields above.
@@ -317,6 +330,12 @@ impl Shared {
             repeated_writes: 0,
             upserted: None,
             load: None,
+            demand: u64::MAX,
+            is_paused: false,
+            is_single_read: false,
+            scans_lock: None,
+            selections: Vec::new(),
+            replaced: Vec::new(),
             profile: None,
             pending: Pending::new(&pool),
             held,
@@ -341,6 +360,14 @@ pub(crate) struct Run<'a> {
 const STEP: u32 = 16;
 
 impl Run<'_> {
+    /// Prepares for rechecks of the rows that the scans of a plan lock.
+    pub(crate) fn trace_locks(&mut self, plan: &Node) {
+        if self.txn.has_snapshot() && !self.shared.is_single_read {
+            let found = lineage::selections(plan, Vec::new(), &|scan| scan.is_locking());
+            self.shared.selections.extend(found);
+        }
+    }
+
     /// Starts measuring a call of a node, if the execution has a profile.
     #[inline]
     pub(crate) fn begin_measuring(&mut self) -> Option<Box<Measurement>> {

@@ -43,6 +43,7 @@ mod accumulators;
 mod pending;
 
 pub mod exclusion;
+mod lineage;
 mod lookup_cache;
 mod materialized;
 mod row_set;
@@ -73,12 +74,12 @@ mod row_call;
 #[cfg(test)]
 mod tests;
 
-use sql_plan::{Node, Plan};
+use sql_plan::{Effects, Node, Plan};
 use sql_rows::{OrSql, Row};
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::stack::GrowStack;
-use txn::db::Txn;
+use txn::db::{StatementSnapshot, Txn, WriteView};
 
 use crate::sink::ResultSink;
 pub use authorized::{Authorized, PrivilegeCheck};
@@ -218,6 +219,19 @@ fn has_modification(plan: &Plan) -> bool {
     plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&Node::is_modification))
 }
 
+/// True for a query whose rows must not be computed before they are fetched, because that takes
+/// row locks or has other side effects.
+pub fn has_fetch_effects(plan: &Plan) -> bool {
+    let acts = |node: &Node| node.effects() > Effects::None || node.contains(&lineage::locks_rows);
+    !has_modification(plan) && plan.ctes.iter().chain([&plan.root]).any(acts)
+}
+
+/// True if a direct plan has no condition or subquery that could see the statement's snapshot.
+fn is_single_read(plan: &Plan) -> bool {
+    let reads_more = |node: &Node| matches!(node, Node::Filter(_)) || !node.subplans().is_empty();
+    !plan.root.contains(&reads_more)
+}
+
 /// How a statement is run.
 enum State {
     /// In one step, without batches.
@@ -258,6 +272,12 @@ pub struct Execution {
     given: u64,
     /// Rows after which the statement ends early.
     wanted: Option<usize>,
+    /// The most rows that the current fetch wants.
+    demand: u64,
+    /// At READ COMMITTED, the snapshot that the caller must enter for each fetch.
+    pub snapshot: Option<StatementSnapshot>,
+    /// The writes that a paused query sees.
+    view: Option<WriteView>,
 }
 
 impl Execution {
@@ -279,12 +299,32 @@ impl Execution {
             written: None,
             given: 0,
             wanted: None,
+            demand: u64::MAX,
+            snapshot: None,
+            view: None,
         }
     }
 
     /// Ends the statement as soon as it has produced `rows` rows. Modifications still complete.
     pub fn stop_after(&mut self, rows: usize) {
         self.wanted = Some(rows);
+    }
+
+    /// Lets other statements run between the fetches of a query. It sees none of their writes,
+    /// provided that each fetch runs under the pin of [`Execution::view`].
+    pub fn pause(&mut self, txn: &mut Txn) {
+        if self.view.is_some() {
+            return;
+        }
+        (self.view, self.shared.is_paused) = (Some(txn.view_writes()), true);
+        if self.snapshot.is_none() {
+            self.snapshot = txn.take_snapshot();
+        }
+    }
+
+    /// Returns the writes that a paused query sees.
+    pub fn view(&self) -> Option<&WriteView> {
+        self.view.as_ref()
     }
 
     /// Prepares for a run under a pin that hides earlier writes of the transaction. Unique checks
@@ -332,16 +372,26 @@ impl Execution {
         max: usize,
     ) -> SqlResult<Vec<Row>> {
         let modifies = plan.writes && has_modification(plan);
-        // Once a function has written to the query's tables, the query cannot pause: the snapshot
-        // that hides those writes ends with this call.
+        // Once a function has written to the query's tables, the query cannot stop without a view:
+        // the savepoint that hides those writes ends with this call.
+        let is_paused = self.view.is_some();
         while !matches!(self.state, State::Ended)
-            && (modifies || self.shared.pending.has_written_through() || self.ready.len() < max)
+            && (modifies
+                || self.shared.pending.has_written_through() && !is_paused
+                || self.ready.len() < max)
         {
+            self.demand = max
+                .checked_sub(self.ready.len())
+                .filter(|left| *left > 0)
+                .map_or(u64::MAX, |left| left as u64);
             let rows = self.advance(plan, txn, ctx).await?.into_rows()?;
             if plan.writes {
                 rows.iter().try_for_each(|row| self.held.grow_row(row))?;
             }
             self.ready.extend(rows);
+        }
+        if is_paused {
+            self.shared.pending.apply(txn).await?;
         }
         let rows: Vec<Row> = self.ready.drain(..max.min(self.ready.len())).collect();
         if self.ready.is_empty() {
@@ -362,6 +412,7 @@ impl Execution {
         if plan.writes {
             return self.next_rows(Authorized(plan), txn, ctx, max).await;
         }
+        self.demand = max.max(1) as u64;
         while self.ready.is_empty() && !matches!(self.state, State::Ended) {
             let rows = self.advance(plan, txn, ctx).await?.into_rows()?;
             self.ready.extend(rows);
@@ -397,8 +448,15 @@ impl Execution {
     ) -> GrowStack<'f, SqlResult<Output>> {
         GrowStack::new(async move {
             let rows = self.make_rows(plan, txn, ctx).await;
-            if rows.is_err() {
+            if matches!(self.state, State::Ended) {
+                self.view = None;
+            }
+            if let Err(error) = &rows {
                 self.shared.pending.abandon(txn);
+                // The statement may have tested for the key, and would find it after a restart.
+                if error.state == SqlState::UNIQUE_VIOLATION && txn.is_snapshot_behind() {
+                    txn.advance_snapshot().await.or_sql()?;
+                }
             }
             rows
         })
@@ -415,15 +473,20 @@ impl Execution {
         let mut run = Run { txn, ctx, shared: &mut self.shared, outer: Vec::new() };
         let rows = match state {
             State::Direct => {
+                run.shared.is_single_read =
+                    run.txn.has_snapshot() && !run.shared.is_paused && is_single_read(plan);
+                run.trace_locks(&plan.root);
                 let (rows, written) = direct::rows(&plan.root, &mut run).await?;
                 self.written = written;
                 rows
             }
             State::Operators(mut op) => {
                 if !self.started {
+                    run.trace_locks(&plan.root);
                     run_ctes(plan, &mut run).await?;
                     self.started = true;
                 }
+                run.shared.demand = self.demand;
                 if self.wanted != Some(0)
                     && let Some(batch) = op.next(&plan.root, &mut run).await?
                 {
@@ -441,24 +504,38 @@ impl Execution {
     }
 }
 
-/// Runs the WITH queries and keeps their rows. A query whose calls have side effects is only
-/// opened: its readers advance it.
+/// True if a plan has a LIMIT that does not follow a sort of all rows.
+fn has_row_limit(root: &Node) -> bool {
+    root.contains(&|node| {
+        matches!(node, Node::Limit(limit) if !limit.input.contains(&|it| matches!(it, Node::Sort(_))))
+    })
+}
+
+/// Runs the WITH queries and keeps their rows. A query is only opened, and its readers advance
+/// it, if it has side effects or they may stop early.
 async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
     // CALL is planned as a WITH query without a reader.
     let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
+    let may_stop = !plan.ctes.is_empty() && has_row_limit(&plan.root);
     for (index, node) in plan.ctes.iter().enumerate() {
         let mut rows = spill::Spool::new(&node.types(), &run.shared.pool);
         let is_lazy = !is_call
-            && run.shared.pace.reads_singly(node)
+            && (may_stop
+                || run.shared.pace.reads_singly(node)
+                || node.contains(&|node| {
+                    lineage::locks_rows(node) || matches!(node, Node::RecursiveUnion(_))
+                }))
             && !node.contains(&Node::is_modification);
         if is_lazy {
             let node = Box::new(sql_values::stack::grow_stack(|| node.clone()));
             if let Some(profile) = &mut run.shared.profile {
                 profile.note_copy(&node, &plan.ctes[index]);
             }
+            run.trace_locks(&node);
             let op = Some(open_subplan(&node));
             run.shared.lazy_ctes.insert(index, context::LazyCte { node, op });
         } else {
+            run.trace_locks(node);
             let mut op = Op::open(node);
             while let Some(batch) = op.next(node, run).await? {
                 rows.push(batch)?;

@@ -6,6 +6,7 @@ mod lookups;
 mod matching;
 mod nearest;
 mod postings;
+pub(crate) mod recheck;
 mod searches;
 
 use bytes::Bytes;
@@ -38,8 +39,10 @@ fn cannot_retry(run: &Run<'_>) -> bool {
 
 /// Whether a scan takes a lock itself that the plan leaves to [`node::LockSources`].
 pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
-    lock.policy == WaitPolicy::Block
-        && (cannot_retry(run) || run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS)
+    run.shared.scans_lock.unwrap_or_else(|| {
+        lock.policy == WaitPolicy::Block
+            && (cannot_retry(run) || run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS)
+    })
 }
 
 /// How rows are read.
@@ -156,8 +159,9 @@ pub(crate) async fn rows_of(
         ReadMode::Plain => false,
         // The row may be locked by another transaction, or deleted since its entry was read.
         ReadMode::Looking(_) => true,
-        // SKIP LOCKED omits rows that other transactions have locked.
-        ReadMode::Locked(lock) => lock.policy == WaitPolicy::Skip,
+        // SKIP LOCKED omits rows that other transactions have locked. An entry in a statement's
+        // snapshot may belong to a row that has been deleted since.
+        ReadMode::Locked(lock) => lock.policy == WaitPolicy::Skip || run.txn.has_snapshot(),
     };
     let values = many(&keys, how, run).await?;
     let row = |(key, value): (Bytes, Option<Bytes>)| match value {
@@ -171,6 +175,11 @@ pub(crate) async fn rows_of(
 /// Runs a point scan. Returns the row's columns if it exists and passes the filter.
 pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
     let node::Scan { table, index, columns, .. } = node;
+    if !run.shared.replaced.is_empty()
+        && let Some(row) = Box::pin(recheck::replaced(node, run)).await?
+    {
+        return Ok(row);
+    }
     let how = ReadMode::of(node, run);
     let index = table.index(*index);
     let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
@@ -195,11 +204,18 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
     let Some(entry) = entry else {
         return Ok(None);
     };
-    let row = if table.holds_rows(index) {
+    let is_locked = matches!(how, ReadMode::Locked(_));
+    // A statement that reads nothing else may as well have begun after its wait.
+    let is_current = run.shared.is_single_read || !run.txn.is_snapshot_behind();
+    let row = if table.holds_rows(index) && (!is_locked || is_current && !run.shared.is_paused) {
         Some(row::decode_wanted(table, columns, &entry.1))
     } else {
         let entries = [entry].into_iter().collect();
-        let rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
+        let mut rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
+        if is_locked {
+            rows = Box::pin(recheck::page(node, rows, run)).await?;
+            rows = Box::pin(recheck::without_own_changes(rows, run)).await?;
+        }
         // `rows` is empty if SKIP LOCKED skipped the row.
         rows.iter().next().map(|(_, stored)| row::decode_wanted(table, columns, stored))
     };

@@ -21,6 +21,7 @@ mod publish;
 mod release;
 mod role_scope;
 mod roles;
+mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

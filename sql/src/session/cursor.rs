@@ -1,8 +1,9 @@
 //! DECLARE, FETCH and MOVE, and cursor handling on writes, rollbacks and commits.
 //!
 //! A cursor returns the rows as of its declaration. It reads lazily, but buffers the rest before
-//! the transaction writes ([`Session::read_ahead`]) or, WITH HOLD, commits. A session's cursors
-//! share one buffer limit ([`MAX_KEPT_BYTES`]). A cursor that exceeds it fails with 53200 after its
+//! the transaction writes ([`Session::read_ahead`]) or, WITH HOLD, commits. A cursor that
+//! locks rows or has other side effects is paused instead of buffered. A session's cursors share
+//! one buffer limit ([`MAX_KEPT_BYTES`]). A cursor that exceeds it fails with 53200 after its
 //! buffered rows.
 //!
 //! [`MAX_KEPT_BYTES`]: super::row_buffer::MAX_KEPT_BYTES
@@ -13,6 +14,7 @@ use std::sync::Arc;
 
 use sql_parse::{DeclareCursor, FetchDirection, Statement};
 use sql_planner::bind;
+use sql_statement::context::paused;
 use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -147,7 +149,7 @@ impl Session {
         }
     }
 
-    /// Buffers open cursors before a write that they must not see. Their errors are deferred to
+    /// Buffers or pauses open cursors before a write that they must not see. Their errors are deferred to
     /// FETCH. The statement's functions may then use them.
     pub(super) async fn read_ahead(&mut self) -> SqlResult<()> {
         self.read_ahead_except(None).await?;
@@ -158,12 +160,14 @@ impl Session {
     /// Like [`Session::read_ahead`], but skips the portal that is about to start.
     pub(super) async fn read_ahead_except(&mut self, but: Option<&str>) -> SqlResult<()> {
         let open = self.portals.iter().filter(|(name, portal)| {
-            portal.is_open_query() && but.is_none_or(|but| but != name.as_str())
+            portal.is_open_query()
+                && portal.rest.is_none()
+                && but.is_none_or(|but| but != name.as_str())
         });
         let names: Vec<String> = open.map(|(name, _)| name.clone()).collect();
         for name in names {
             let mut portal = self.portals.take(&name)?;
-            let read = Box::pin(self.read_to_end(&mut portal)).await;
+            let read = Box::pin(self.pause_or_read(&name, &mut portal)).await;
             match read {
                 Ok(()) => {}
                 Err(error) if error.is_retryable() => return Err(error),
@@ -175,6 +179,23 @@ impl Session {
             self.portals.insert(name, portal);
         }
         Ok(())
+    }
+
+    async fn pause_or_read(&mut self, name: &str, portal: &mut Portal) -> SqlResult<()> {
+        // The start of another portal may already have done it.
+        if portal.end.is_some() || portal.rest.is_some() {
+            return Ok(());
+        }
+        self.start_portal(portal).await?;
+        match &mut portal.run {
+            // The unnamed portal is not lent, so a function's schema change could not complete it.
+            Some((plan, execution)) if !name.is_empty() && sql_exec::has_fetch_effects(plan) => {
+                let cx = &mut self.statement_context()?;
+                paused::pause(cx, plan, execution).await?;
+                paused::resolve(cx, execution).await
+            }
+            _ => self.read_to_end(portal).await,
+        }
     }
 
     async fn read_to_end(&mut self, portal: &mut Portal) -> SqlResult<()> {

@@ -274,7 +274,9 @@ impl Session {
         self.apply_call_effects(sink)?;
         if more {
             self.recorder.note_rows(given);
-            self.state.resolve_uncertainty().await?;
+            if let Some(portal) = self.portals.get_mut(name) {
+                portal.resolve_uncertainty(&mut self.state).await?;
+            }
             return Ok(None);
         }
         let done = self.portals.get(name).and_then(|portal| match (&portal.run, &portal.ran) {

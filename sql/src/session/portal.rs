@@ -18,9 +18,10 @@ use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Sta
 use sql_plan::{Node, OutputColumn, Plan, node};
 use sql_rows::Row;
 use sql_statement::clock_literals;
-use sql_statement::context::StatementContext;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
 use sql_statement::context::transaction::State;
+use sql_statement::context::{StatementContext, paused, snapshots};
+use sql_statement::cursors::Rest;
 use sql_statement::plan_cache::Shape;
 use sql_statement::sinks::send_row;
 use sql_system::settings::ParsedSettings;
@@ -216,6 +217,8 @@ pub(super) struct Portal {
     /// The memory of `kept`, and what `run` holds without having charged the node.
     pub(super) rows_held: Option<Reservation>,
     pub(super) run: Option<(Arc<Plan>, Execution)>,
+    /// Holds `run` while the functions of a statement may fetch from the portal.
+    pub(super) rest: Option<Arc<Rest>>,
     /// The plan and row count, if the portal ran to completion in one call.
     pub(super) ran: Option<(Arc<Plan>, u64)>,
     /// Set once the rows are exhausted or unavailable.
@@ -251,6 +254,7 @@ impl Portal {
             own_held: None,
             rows_held: None,
             run: None,
+            rest: None,
             ran: None,
             end: None,
             at: 0,
@@ -291,6 +295,16 @@ impl Portal {
     /// True iff rows were asked for.
     pub(super) fn is_begun(&self) -> bool {
         self.run.is_some() || self.ran.is_some()
+    }
+
+    /// Ensures that the remaining rows need no retry, which is impossible once some are sent.
+    pub(super) async fn resolve_uncertainty(&mut self, state: &mut State) -> SqlResult<()> {
+        match (&mut self.run, state) {
+            (Some((_, execution)), State::Open(open)) => {
+                snapshots::resolve_uncertainty(&mut open.txn, execution).await
+            }
+            (_, state) => state.resolve_uncertainty().await,
+        }
     }
 
     pub(super) fn is_broken(&self) -> bool {
@@ -605,7 +619,7 @@ impl Session {
             given += count as u64;
             if let Some(sink) = &mut sink {
                 if sink.is_full() && sink.can_discard() {
-                    self.state.resolve_uncertainty().await?;
+                    portal.resolve_uncertainty(&mut self.state).await?;
                 }
                 sink.ready().await?;
             }
@@ -628,6 +642,9 @@ impl Session {
 
     /// Reads more rows into the portal's buffer.
     pub(super) async fn read_more(&mut self, portal: &mut Portal, count: usize) -> SqlResult<()> {
+        if portal.reclaim() {
+            return Ok(());
+        }
         let others: usize = self.portals.values().map(|portal| portal.kept.bytes()).sum();
         let rows = self.next_rows(portal, count).await?;
         self.charge_rows(portal, rows.iter().map(|row| row_bytes(row)).sum())?;
@@ -655,15 +672,12 @@ impl Session {
         held.set(portal.kept.bytes() + added + running)
     }
 
-    async fn next_rows(&mut self, portal: &mut Portal, max: usize) -> SqlResult<Vec<Row>> {
+    /// Plans a portal's query, unless it has begun.
+    pub(super) async fn start_portal(&mut self, portal: &mut Portal) -> SqlResult<()> {
         let prepared = portal.prepared.clone();
         let Some(Statement::Query(query)) = prepared.statement() else {
             return Err(SqlError::internal("a portal without a query"));
         };
-        if portal.run.as_ref().is_some_and(|(plan, _)| plan.writes) {
-            // Its functions may write, which cursors opened since its last fetch must not see.
-            self.read_ahead().await?;
-        }
         if portal.run.is_none() {
             let plan = self.plan_for(&prepared, query, &mut portal.params).await?;
             if let State::Open(open) = &mut self.state
@@ -673,9 +687,23 @@ impl Session {
                 open.catalog.keep_leases();
             }
             portal.table = table_of(&plan);
-            let execution = Execution::new(&plan, &self.statement_context()?.memory());
+            let cx = &mut self.statement_context()?;
+            let mut execution = Execution::new(&plan, &cx.memory());
+            // The query must not see what its own functions write.
+            if plan.writes && sql_exec::has_fetch_effects(&plan) {
+                paused::pause(cx, &plan, &mut execution).await?;
+            }
             portal.run = Some((plan, execution));
         }
+        Ok(())
+    }
+
+    async fn next_rows(&mut self, portal: &mut Portal, max: usize) -> SqlResult<Vec<Row>> {
+        if portal.run.as_ref().is_some_and(|(plan, _)| plan.writes) {
+            // Its functions may write, which cursors opened since its last fetch must not see.
+            self.read_ahead().await?;
+        }
+        self.start_portal(portal).await?;
         let Some((plan, execution)) = &mut portal.run else {
             return Err(SqlError::internal("portal is not running"));
         };
@@ -753,6 +781,8 @@ fn table_of(plan: &Plan) -> Option<Arc<TableDescriptor>> {
             Node::Project(node::Project { input, .. })
             | Node::Filter(node::Filter { input, .. })
             | Node::Sort(node::Sort { input, .. })
+            | Node::LockSources(node::LockSources { input, .. })
+            | Node::LockRows(node::LockRows { input, .. })
             | Node::Limit(node::Limit { input, .. }) => input,
             // One table, read by several indexes.
             Node::Append(node::Append { inputs, choice: None }) => inputs.first()?,

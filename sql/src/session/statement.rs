@@ -6,7 +6,7 @@ use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_rows::OrSql;
 use sql_schema::store::{self, schema_exists};
 use sql_statement::context::transaction::{OpenTxn, State};
-use sql_statement::context::{SessionContext, StatementContext, loads, nested, prepared};
+use sql_statement::context::{SessionContext, StatementContext, loads, nested, paused, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::cursor::plpgsql;
@@ -291,6 +291,9 @@ impl Session {
                     self.forbid_transaction(what)?;
                 }
                 self.read_ahead().await?;
+                if self.running.changes_schema {
+                    paused::complete_all(&mut self.statement_context()?).await?;
+                }
                 self.ensure_open();
                 self.set_alone(mode.last);
                 if change.makes_temporary() || self.settings.creates_temporary() {

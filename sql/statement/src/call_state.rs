@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sql_catalog::descriptor::TableId;
 use sql_catalog::function::FunctionRef;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Memory, Reservation};
+use txn::Timestamp;
 
 use crate::cursors::Cursors;
 use crate::open_objects::OpenObjects;
@@ -23,8 +25,8 @@ pub struct Shared {
     pub cursors: Cursors,
     pub(crate) large_objects: OpenObjects,
     pub sequences: OwnSequences,
-    /// A function has run SELECT with a locking clause since the last nested snapshot.
-    pub(crate) has_locked_rows: bool,
+    /// A snapshot's timestamp, and the tables whose descriptors were found to be valid at it.
+    checked: (Timestamp, Vec<TableId>),
     /// By role name, whether a schema of that name exists.
     pub(crate) user_schemas: BTreeMap<String, bool>,
     /// The DDL that the running statement's functions have run and not rolled back.
@@ -35,6 +37,19 @@ pub struct Shared {
     pub schema_changes_held: Option<Reservation>,
     /// The memory of the deferred checks and triggers of small statements.
     deferred_held: Option<Reservation>,
+}
+
+impl Shared {
+    pub(crate) fn is_checked(&self, table: TableId, ts: Timestamp) -> bool {
+        self.checked.0 == ts && self.checked.1.contains(&table)
+    }
+
+    pub(crate) fn note_checked(&mut self, table: TableId, ts: Timestamp) {
+        if self.checked.0 != ts {
+            self.checked = (ts, Vec::new());
+        }
+        self.checked.1.push(table);
+    }
 }
 
 /// A function's DDL statement, kept for the audit log and the event log.

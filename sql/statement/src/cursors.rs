@@ -1,11 +1,13 @@
-//! The cursors that PL/pgSQL uses. OPEN computes all rows, which count against the node's SQL memory
-//! until the cursor is closed or the transaction ends. The session lends the client's cursors to a
-//! statement once it has buffered their rows.
+//! The cursors that PL/pgSQL uses. OPEN computes all rows, unless that has side effects
+//! (`context::paused`). The rows count against the node's SQL memory until the cursor is closed or
+//! the transaction ends. The session lends the client's cursors to a statement once it has buffered
+//! or paused them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_exec::Execution;
 use sql_parse::{FetchDirection, Script};
 use sql_plan::{Node, OutputColumn, Plan};
 use sql_rows::Row;
@@ -15,6 +17,59 @@ use sql_values::types::Datum;
 
 /// Open cursors per transaction.
 const MAX_CURSORS: usize = 1_000;
+
+/// A query between two fetches.
+pub struct PausedQuery {
+    /// Its plan.
+    pub plan: Arc<Plan>,
+    /// Its state.
+    pub execution: Execution,
+    /// Its parameters.
+    pub params: Vec<Datum>,
+}
+
+/// The part of a result that is computed as it is fetched.
+pub struct Rest(Mutex<RestState>);
+
+/// The contents of a [`Rest`].
+pub struct RestState {
+    /// `None` during a fetch and after the end.
+    pub query: Option<Box<PausedQuery>>,
+    /// The rows so far.
+    pub rows: Vec<Row>,
+    /// Set once the query has finished or failed.
+    pub end: Option<SqlResult<()>>,
+    held: Reservation,
+}
+
+impl Rest {
+    /// Locks the contents. Never hold them across a fetch.
+    pub fn lock(&self) -> MutexGuard<'_, RestState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RestState {
+    /// Records the result of a fetch, and returns its error.
+    pub(crate) fn add(
+        &mut self,
+        query: Box<PausedQuery>,
+        rows: SqlResult<Vec<Row>>,
+    ) -> SqlResult<()> {
+        let charged = rows.and_then(|rows| {
+            rows.iter().try_for_each(|row| self.held.grow_row(row))?;
+            Ok(rows)
+        });
+        let rows = charged.inspect_err(|error| self.end = Some(Err(error.clone())))?;
+        if rows.is_empty() || query.execution.is_done() {
+            self.end = Some(Ok(()));
+        } else {
+            self.query = Some(query);
+        }
+        self.rows.extend(rows);
+        Ok(())
+    }
+}
 
 /// The result of a cursor's query.
 #[derive(Default)]
@@ -27,6 +82,8 @@ pub struct CursorRows {
     pub source: Option<(TableId, usize)>,
     /// Each row's columns, then its primary key if the query is a simple scan, then object names.
     pub rows: Arc<VecDeque<Row>>,
+    /// The rows that follow `rows`.
+    pub rest: Option<Arc<Rest>>,
     /// The number of earlier rows, which a client's cursor has discarded.
     pub discarded: u64,
     /// The number and the primary key of a row that may have been discarded.
@@ -40,6 +97,18 @@ pub struct CursorRows {
 }
 
 impl CursorRows {
+    /// Returns a row by the index that [`Cursor::fetch`] gives.
+    pub fn row(&self, index: usize) -> Option<Row> {
+        match index.checked_sub(self.rows.len()) {
+            None => self.rows.get(index).cloned(),
+            Some(index) => self.rest.as_ref()?.lock().rows.get(index).cloned(),
+        }
+    }
+
+    fn computed_rows(&self) -> usize {
+        self.rows.len() + self.rest.as_ref().map_or(0, |rest| rest.lock().rows.len())
+    }
+
     /// Returns [`CursorRows::source`] for a plan.
     pub(crate) fn source_of(plan: &Plan) -> Option<(TableId, usize)> {
         let (mut source, mut next) = (&plan.root, Some(&plan.root));
@@ -78,11 +147,29 @@ impl Lent {
 }
 
 impl Cursor {
+    /// If the query is paused, returns how many rows its rest must have before a fetch.
+    pub fn needs(&self, direction: FetchDirection) -> Option<(Arc<Rest>, usize)> {
+        use FetchDirection as D;
+        let result = &*self.result;
+        let last = match direction {
+            D::All | D::Absolute(..0) => i64::MAX,
+            D::BackwardAll => 0,
+            D::Relative(count) | D::RelativeRow(count) => self.position.saturating_add(count),
+            D::Absolute(number) => number,
+        };
+        let known = result.discarded as i64 + result.rows.len() as i64;
+        Some((result.rest.clone()?, usize::try_from(last.saturating_sub(known)).ok()?))
+    }
+
+    fn has(&self, rest: &Arc<Rest>) -> bool {
+        self.result.rest.as_ref().is_some_and(|own| Arc::ptr_eq(own, rest))
+    }
+
     /// Moves the cursor and returns the indexes of the fetched rows, in fetch order.
     pub fn fetch(&mut self, direction: FetchDirection) -> SqlResult<Vec<usize>> {
         use FetchDirection as D;
         let first = self.result.discarded as i64 + 1;
-        let (from, end) = (self.position, first + self.result.rows.len() as i64);
+        let (from, end) = (self.position, first + self.result.computed_rows() as i64);
         let (to, is_range) = match direction {
             D::All => (end + 1, true),
             D::BackwardAll => (-1, true),
@@ -113,7 +200,7 @@ impl Cursor {
     }
 
     /// Returns the primary key of the current row, for WHERE CURRENT OF.
-    pub(crate) fn key(&self, name: &str, table: &TableDescriptor) -> SqlResult<&[Datum]> {
+    pub(crate) fn key(&self, name: &str, table: &TableDescriptor) -> SqlResult<Row> {
         let invalid = |what: &str| {
             SqlError::new(SqlState::INVALID_CURSOR_STATE, format!("cursor \"{name}\" {what}"))
         };
@@ -125,10 +212,10 @@ impl Cursor {
             )));
         };
         let at = usize::try_from(self.position - 1 - result.discarded as i64).ok();
-        let (row, width) = (at.and_then(|at| result.rows.get(at)), result.columns.len());
+        let (row, width) = (at.and_then(|at| result.row(at)), result.columns.len());
         let saved = result.saved_key.as_ref().filter(|(at, _)| *at as i64 == self.position);
-        row.and_then(|row| row.get(width..width + key_len))
-            .or(saved.map(|(_, key)| key.as_slice()))
+        row.and_then(|row| row.get(width..width + key_len).map(<[Datum]>::to_vec))
+            .or_else(|| saved.map(|(_, key)| key.clone()))
             .ok_or_else(|| invalid("is not positioned on a row"))
     }
 }
@@ -142,6 +229,10 @@ pub struct Cursors {
     pub(crate) lent: BTreeMap<String, Lent>,
     /// The cursors as of the end of the client's last statement.
     pub published: BTreeMap<String, Cursor>,
+    /// The paused queries of these cursors and of running loops.
+    paused: Vec<Weak<Rest>>,
+    /// The running statement has had effects on an earlier one's cursor that a restart would lose.
+    pub(crate) is_unrepeatable: bool,
     opened: u64,
     /// One pool for all cursors, so that small ones add up.
     memory: Option<Pool>,
@@ -175,6 +266,31 @@ impl Cursors {
         let cursor = Cursor { result: Arc::new(result), position: 0, number: self.opened };
         self.open.insert(name.clone(), cursor);
         Ok(name)
+    }
+
+    /// Registers a paused query.
+    pub fn pause(&mut self, query: PausedQuery, memory: &Memory) -> Arc<Rest> {
+        let held = self.memory.get_or_insert_with(|| memory.statement(usize::MAX)).reserve();
+        let state = RestState { query: Some(Box::new(query)), rows: Vec::new(), end: None, held };
+        let rest = Arc::new(Rest(Mutex::new(state)));
+        self.paused.retain(|known| known.strong_count() > 0);
+        self.paused.push(Arc::downgrade(&rest));
+        rest
+    }
+
+    /// Returns the paused queries that a cursor or a loop may still fetch from.
+    pub(crate) fn paused(&self) -> Vec<Arc<Rest>> {
+        let is_closed = |rest: &Arc<Rest>| {
+            self.published.values().any(|it| it.has(rest))
+                && !self.open.values().any(|it| it.has(rest))
+        };
+        self.paused.iter().filter_map(Weak::upgrade).filter(|rest| !is_closed(rest)).collect()
+    }
+
+    /// Records a fetch from `rest` that has failed or may have written.
+    pub(crate) fn note_unrepeatable(&mut self, rest: &Arc<Rest>) {
+        let lent = self.lent.values().filter_map(|lent| lent.cursor.as_ref());
+        self.is_unrepeatable |= self.published.values().chain(lent).any(|it| it.has(rest));
     }
 
     /// Carries a loop's cursor over from the previous transaction.

@@ -8,8 +8,11 @@
 //!   savepoint may need them. Rolling back sent writes marks their sequence numbers as ignored
 //!   everywhere, since the writes may also arrive late.
 //! - B4. Writes of a withheld key stay in the buffer, with their undo entries, until the commit.
+//! - B5. A view keeps overwritten entries as a savepoint does, but outside their stack. It lasts
+//!   until it is dropped.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
@@ -19,6 +22,16 @@ use crate::api::{Put, SequenceRange};
 /// A mark in a transaction's writes, to roll back to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Savepoint(u32);
+
+/// A state of a transaction's writes that stays readable while a clone of this exists (B5).
+#[derive(Clone, Debug)]
+pub struct WriteView(Arc<u32>);
+
+impl WriteView {
+    pub(super) fn sequence(&self) -> u32 {
+        *self.0
+    }
+}
 
 #[derive(Clone, Debug)]
 struct Entry {
@@ -48,6 +61,8 @@ pub(crate) struct WriteBuffer {
     entries: BTreeMap<Bytes, Entry>,
     undo: Vec<(Bytes, Option<Entry>)>,
     marks: Vec<Mark>,
+    /// The sequence numbers of the views, ascending.
+    views: Vec<Weak<u32>>,
     /// The few keys that a flush skips (B4).
     withheld: Vec<Bytes>,
     next_mark: u32,
@@ -66,6 +81,7 @@ impl WriteBuffer {
             entries: BTreeMap::new(),
             undo: Vec::new(),
             marks: Vec::new(),
+            views: Vec::new(),
             withheld: Vec::new(),
             next_mark: 0,
             sequence: 0,
@@ -106,7 +122,7 @@ impl WriteBuffer {
     }
 
     /// Follows the undo log back to the last write numbered `until` or lower. The result is exact
-    /// only if a savepoint taken at `until` is live.
+    /// only if a savepoint or view taken at `until` is live.
     fn version<'b>(&'b self, mut entry: &'b Entry, until: u32) -> Option<&'b Option<Bytes>> {
         while entry.sequence > until
             && let Some((_, previous)) = entry.previous.and_then(|at| self.undo.get(at))
@@ -155,9 +171,26 @@ impl WriteBuffer {
             && u32::try_from(keys).is_ok_and(|keys| self.sequence.checked_add(keys).is_some())
     }
 
-    /// Returns the sequence number at the latest savepoint. No rollback restores a later write.
+    /// Returns the sequence number at the latest savepoint or view. Nothing needs a later write once
+    /// it is overwritten.
     pub(crate) fn kept(&self) -> u32 {
-        self.marks.last().map_or(0, |mark| mark.sequence)
+        self.last_kept().unwrap_or(0)
+    }
+
+    fn last_kept(&self) -> Option<u32> {
+        self.marks.last().map(|mark| mark.sequence).max(self.last_view())
+    }
+
+    /// Returns the sequence number of the latest live view.
+    pub(crate) fn last_view(&self) -> Option<u32> {
+        self.views.iter().rev().find_map(Weak::upgrade).map(|sequence| *sequence)
+    }
+
+    pub(crate) fn view(&mut self) -> WriteView {
+        self.views.retain(|view| view.strong_count() > 0);
+        let view = Arc::new(self.sequence);
+        self.views.push(Arc::downgrade(&view));
+        WriteView(view)
     }
 
     /// Excludes a key from [`WriteBuffer::send`] and [`WriteBuffer::forget`] (B4).
@@ -173,6 +206,7 @@ impl WriteBuffer {
 
     /// Forgets all savepoints and lets every write be sent.
     pub(crate) fn prepare_commit(&mut self) {
+        self.views.clear();
         self.release_all();
         self.withheld.clear();
     }
@@ -222,11 +256,11 @@ impl WriteBuffer {
         }
         self.bytes = grown;
         self.sequence = sequence;
-        let must_log = match (self.marks.last(), old) {
+        let must_log = match (self.last_kept(), old) {
             (None, _) => false,
             (Some(_), None) => true,
             // Written after the last savepoint: the log already holds the earlier state.
-            (Some(mark), Some(old)) => old.sequence <= mark.sequence,
+            (Some(kept), Some(old)) => old.sequence <= kept,
         };
         entry.previous =
             if must_log { Some(self.undo.len()) } else { old.and_then(|old| old.previous) };
@@ -290,6 +324,9 @@ impl WriteBuffer {
     /// Forgets all savepoints; the writes stay.
     pub(crate) fn release_all(&mut self) {
         self.marks.clear();
+        if self.last_view().is_some() {
+            return;
+        }
         for (key, old) in self.undo.drain(..) {
             self.bytes -= key.len() + old.map_or(0, |entry| entry.size());
             if let Some(entry) = self.entries.get_mut(&key) {
@@ -416,6 +453,24 @@ mod tests {
         put(&mut buffer, "w", "3");
         buffer.prepare_commit();
         assert_eq!(buffer.send().len(), 1);
+    }
+
+    #[test]
+    fn a_view_outlives_the_savepoints_around_it() {
+        let mut buffer = WriteBuffer::new(100, 1_000);
+        let savepoint = buffer.savepoint().expect("within bounds");
+        put(&mut buffer, "a", "1");
+        let view = buffer.view();
+        put(&mut buffer, "a", "2");
+        buffer.release(savepoint).expect("live");
+        put(&mut buffer, "a", "3");
+        put(&mut buffer, "b", "4");
+        assert_eq!(buffer.get_until(&"a".into(), view.sequence()), Some(&Some("1".into())));
+        assert_eq!(buffer.get_until(&"b".into(), view.sequence()), None);
+        assert_eq!(buffer.kept(), 1);
+        drop(view);
+        buffer.release_all();
+        assert_eq!((buffer.kept(), buffer.bytes()), (0, 4));
     }
 
     #[test]

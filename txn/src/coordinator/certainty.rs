@@ -65,6 +65,9 @@ impl Txn {
     /// Above READ COMMITTED, this applies only to a transaction that has only read.
     #[kv::boxed]
     pub async fn resolve_uncertainty(&mut self) -> Result<(), TxnError> {
+        if self.certainty.is_restartable && self.has_snapshot() {
+            self.resolve_snapshot().await?;
+        }
         let applies = self.isolation == Isolation::ReadCommitted || self.has_only_read();
         if !(applies && self.certainty.is_restartable && self.state.is_uncertain()) {
             return Ok(());

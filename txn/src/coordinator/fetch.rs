@@ -23,6 +23,7 @@ impl Txn {
         self.ensure_no_span_deletion()?;
         self.set_visible_sequence(self.pinned);
         let (mut rows, mut last_yield) = (RowsBuilder::default(), keys.len());
+        self.select_snapshot();
         while let Some(found) = self.fetch_locally(&mut keys) {
             rows.append(found);
             if !keys.is_empty() && last_yield - keys.len() >= SLICE {
@@ -30,6 +31,7 @@ impl Txn {
                 self.sender.env.tasks.give_way().await;
             }
         }
+        self.deselect_snapshot();
         if !keys.is_empty() {
             let keys: Vec<Bytes> =
                 keys.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Txn;
+use super::buffer::WriteView;
 use super::error::TxnError;
 use super::row_lock::RowLock;
 use super::spans::SpanSet;
@@ -20,6 +21,12 @@ pub struct OuterReads(SpanSet);
 /// The write visibility of a statement suspended by [`Txn::suspend`].
 #[derive(Clone, Copy, Debug)]
 pub struct Suspended(Option<u32>);
+
+impl From<&WriteView> for Suspended {
+    fn from(view: &WriteView) -> Self {
+        Suspended(Some(view.sequence()))
+    }
+}
 
 impl Txn {
     /// Flushes the buffer if it exceeds the flush threshold. Call between the writes of a
@@ -78,6 +85,17 @@ impl Txn {
     /// Makes all of the transaction's writes visible until [`Txn::resume`].
     pub fn lift_pin(&mut self) -> Suspended {
         Suspended(self.pinned.take())
+    }
+
+    /// Preserves the transaction's writes as they are now. [`Txn::resume`] with the view hides all
+    /// later ones, whichever savepoints have been released since.
+    pub fn view_writes(&mut self) -> WriteView {
+        self.buffer.view()
+    }
+
+    /// True while a [`WriteView`] exists. Writes that bypass the buffer could not be hidden from it.
+    pub fn has_write_views(&self) -> bool {
+        self.buffer.last_view().is_some()
     }
 
     /// Returns the number of the last write that the read in progress may see.
@@ -143,7 +161,11 @@ impl Txn {
     #[kv::boxed]
     pub async fn written_since_pin(&mut self, keys: &[Bytes]) -> Result<BTreeSet<Bytes>, TxnError> {
         keys.iter().try_for_each(|key| self.ready(key))?;
+        if !self.flushed {
+            return Ok(self.since_pin(keys, Vec::new()));
+        }
         self.set_visible_sequence(None);
+        self.select_snapshot();
         let read = self.read_keys(keys, None, None).await;
         let own = self.settle(read)?.own;
         Ok(self.since_pin(keys, own))

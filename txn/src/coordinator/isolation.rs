@@ -17,8 +17,9 @@
 //!   until released. Transactions that must not fail at commit use them ([`Txn::replicate_locks`]).
 //!   So does READ COMMITTED beyond [`MAX_FIRM`] keys, because merged refresh spans would cover keys
 //!   that others change.
-//! - V3. At READ COMMITTED, only the current statement's plain reads tie it to a timestamp. If they
-//!   change, the statement restarts in the same transaction and keeps its locks, so each attempt
+//! - V3. At READ COMMITTED, only the current statement's plain reads tie it to a timestamp, and
+//!   those of its tables have their own (`snapshot`). If a timestamp must advance past a change to
+//!   them, the statement restarts in the same transaction and keeps its locks, so each attempt
 //!   makes progress. Rows inserted into a span whose rows were locked are ignored, because the
 //!   statement began before them.
 //! - V4. A statement must see the commits acknowledged before its first attempt. Retries do not
@@ -48,6 +49,7 @@ use kv::mutant::Mutant;
 use super::buffer::Savepoint;
 use super::error::TxnError;
 use super::row_lock::RowLock;
+use super::spans::SpanSet;
 use super::{Phase, Txn};
 use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 
@@ -96,6 +98,7 @@ impl Txn {
 
     /// Like [`Txn::rely`] for one key, as if the current statement had read it.
     pub fn rely_on(&mut self, key: &Bytes) {
+        self.deselect_snapshot();
         self.state.reads.insert(key.clone(), successor(key));
         if self.isolation != Isolation::Serializable {
             self.firm.insert(key.clone(), successor(key));
@@ -111,6 +114,7 @@ impl Txn {
         self.ensure_open()?;
         (self.relies, self.repeats) = (false, 0);
         // Keep only the reads of earlier statements that the commit depends on.
+        self.snapshots.unprotected = SpanSet::default();
         self.state.reads = self.firm.clone();
         self.locks.track_local(&mut self.state.reads);
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
@@ -147,6 +151,7 @@ impl Txn {
         (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
         // Nothing depends on the failed attempt's reads any more.
         self.firm = self.firm_before.clone();
+        self.snapshots.unprotected = SpanSet::default();
         self.state.reads = self.firm.clone();
         self.locks.track_local(&mut self.state.reads);
         // Keep the uncertainty interval and observed timestamps (V4).
@@ -214,6 +219,10 @@ impl Txn {
         // A locking read protects only its rows, not the rest of the span.
         if self.relies && lock.is_none() && level != Isolation::Serializable {
             self.firm.insert(start.clone(), end.clone());
+        }
+        if lock.is_none() && self.allows_snapshots() && !self.snapshots.is_used {
+            self.snapshots.unprotected.insert(start.clone(), end.clone());
+            self.snapshots.unprotected.condense_reads(config);
         }
         if !by_rows {
             self.state.reads.insert(start, end);

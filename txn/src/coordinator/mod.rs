@@ -13,7 +13,8 @@
 //!    wait at the leaseholder (`locks`, `wait`), and plain reads pass idle writers (`passing`).
 //!    `scan_stream` has leaseholders compute on long scans.
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
-//!    set (`spans`) is unchanged. `certainty` avoids this for read-only work.
+//!    set (`spans`) is unchanged. `certainty` avoids this for read-only work, and `snapshot` gives a
+//!    READ COMMITTED statement a timestamp of its own.
 //! 4. `delete_span` deletes whole spans, as a transaction's only write. `row_call` sends a change
 //!    of one key with the commit, as a whole transaction.
 //! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
@@ -72,6 +73,7 @@ mod running;
 mod scan_stream;
 pub(crate) mod sender;
 mod session;
+mod snapshot;
 mod spans;
 mod state;
 mod wait;
@@ -86,7 +88,7 @@ use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::version::NodeVersion;
 
-pub use buffer::Savepoint;
+pub use buffer::{Savepoint, WriteView};
 pub use deadline::CommitDeadline;
 pub use error::{BodyError, RetryCause, TxnError};
 pub use flush::Suspended;
@@ -99,6 +101,7 @@ pub use row_lock::RowLock;
 pub use scan_stream::ScanStream;
 pub use session::SessionLocks;
 pub(crate) use session::list_locks;
+pub use snapshot::{SnapshotScope, StatementSnapshot};
 pub(crate) use state::new_id;
 pub use wait::LockWaitObserver;
 pub(crate) use wait::report_wait;
@@ -117,6 +120,7 @@ use locks::HeldLocks;
 use pipeline::InFlightWrites;
 use running::RunningGuard;
 use sender::Sender;
+use snapshot::Snapshots;
 use spans::SpanSet;
 use state::TxnState;
 use wait::WaitOptions;
@@ -158,6 +162,7 @@ pub struct Txn {
     /// Locks are replicated.
     replicates: bool,
     certainty: Certainty,
+    snapshots: Snapshots,
     read_log: Option<Box<ReadLog>>,
     /// The last error failed only the current statement.
     survives: bool,
@@ -212,6 +217,7 @@ impl Txn {
             requests: RequestTimes::default(),
             replicates: false,
             certainty: Certainty::default(),
+            snapshots: Snapshots::default(),
             read_log: None,
             survives: false,
             erased: Vec::new(),
@@ -349,6 +355,7 @@ impl Txn {
         }
         self.ready(&key)?;
         self.set_visible_sequence(self.pinned);
+        self.select_snapshot();
         let read = self.read_key(key, None).await;
         self.settle(read)
     }
@@ -412,6 +419,7 @@ impl Txn {
         let readable = keys.iter().filter(|key| key.len() <= MAX_KEY_BYTES);
         readable.into_iter().try_for_each(|key| self.ready(key))?;
         self.set_visible_sequence(self.pinned);
+        self.select_snapshot();
         let read = self.read_keys(keys, None, look).await;
         self.settle(read).map(|read| read.values)
     }
@@ -491,6 +499,7 @@ impl Txn {
         self.ensure_no_span_deletion()?;
         self.set_visible_sequence(self.pinned);
         let spans = spans.iter().map(|span| bound(span.start.clone())..bound(span.end.clone()));
+        self.select_snapshot();
         let read = self.read_spans(spans.collect(), limit).await;
         self.settle(read)
     }
@@ -521,6 +530,9 @@ impl Txn {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
         self.set_visible_sequence(self.pinned);
+        if lock.is_none() {
+            self.select_snapshot();
+        }
         let read = self.read_span((bound(start), bound(end)), order, limit, lock, look).await;
         self.settle(read)
     }
@@ -720,6 +732,7 @@ impl Txn {
 
     /// Fails the transaction if `result` requires a restart (G4).
     fn settle<T>(&mut self, result: Result<T, TxnError>) -> Result<T, TxnError> {
+        self.deselect_snapshot();
         let survives = std::mem::take(&mut self.survives);
         if let Err(error) = &result
             && error.is_retry()

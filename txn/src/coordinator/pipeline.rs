@@ -141,7 +141,13 @@ impl Txn {
         self.state.forward_writes(write_ts);
         refused.retain(|put| !self.state.is_undone(put.sequence));
         if !refused.is_empty() {
+            // Writes never use a statement's snapshot (N1 of `snapshot`).
+            let was_selected = self.snapshots.is_selected;
+            self.deselect_snapshot();
             Box::pin(self.put_intents(refused)).await?;
+            if was_selected {
+                self.select_snapshot();
+            }
         }
         for put in puts.iter() {
             if !self.state.is_undone(put.sequence) {

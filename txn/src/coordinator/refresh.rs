@@ -67,6 +67,8 @@ impl Txn {
             .locks
             .kept
             .iter()
+            // Locks belong to the transaction's own timestamp (N1 of `snapshot`).
+            .filter(|_| !self.snapshots.is_selected)
             .map(|key| Span { start: key.clone(), end: successor(key) })
             .collect();
         let sent = future::try_join(

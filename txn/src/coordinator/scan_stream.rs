@@ -126,6 +126,7 @@ impl ScanStream {
         if txn.flushed || txn.flight.is_some() || !txn.version().is_active(Gate::ScanPushdown) {
             return Ok(None);
         }
+        txn.select_snapshot();
         let output = self.advance(txn, limit).await;
         txn.settle(output)
     }

@@ -8,6 +8,8 @@
 //!   applies only to that node: each server picks its own entry.
 //! - T4. A historical read has no uncertainty interval: it must not see versions above its chosen
 //!   timestamp.
+//!
+//! T1 to T3 hold separately for each statement snapshot (`snapshot`).
 
 use std::collections::BTreeMap;
 
@@ -29,6 +31,23 @@ pub(crate) struct TxnState {
     /// Other transactions read the same snapshot, so a read must not advance it.
     pub(crate) is_shared: bool,
     observed: BTreeMap<NodeId, Timestamp>,
+    /// Identifies the uncertainty interval: the clock reading at which it began.
+    interval: Timestamp,
+}
+
+/// The parts of [`TxnState`] that a statement snapshot has of its own.
+pub(crate) struct ReadState {
+    read_ts: u64,
+    global_limit: u64,
+    reads: SpanSet,
+    observed: BTreeMap<NodeId, Timestamp>,
+    interval: Timestamp,
+}
+
+impl ReadState {
+    pub(crate) fn read_ts(&self) -> Timestamp {
+        Timestamp::from_raw(self.read_ts)
+    }
 }
 
 /// 16 random bytes.
@@ -62,6 +81,36 @@ impl TxnState {
             is_historical: false,
             is_shared: false,
             observed,
+            interval: now,
+        }
+    }
+
+    /// Copies the read timestamp and its uncertainty, with `reads` as the read set.
+    pub(crate) fn fork(&self, reads: SpanSet) -> ReadState {
+        let TxnMeta { read_ts, global_limit, .. } = self.meta;
+        let (observed, interval) = (self.observed.clone(), self.interval);
+        ReadState { read_ts, global_limit, reads, observed, interval }
+    }
+
+    pub(crate) fn swap(&mut self, other: &mut ReadState) {
+        std::mem::swap(&mut self.meta.read_ts, &mut other.read_ts);
+        std::mem::swap(&mut self.meta.global_limit, &mut other.global_limit);
+        std::mem::swap(&mut self.reads, &mut other.reads);
+        std::mem::swap(&mut self.observed, &mut other.observed);
+        std::mem::swap(&mut self.interval, &mut other.interval);
+    }
+
+    /// Adopts what a snapshot has learned about the same uncertainty interval, so that a restarted
+    /// statement keeps it (V4 of `isolation`).
+    pub(crate) fn learn_from(&mut self, other: &ReadState) {
+        if self.interval != other.interval {
+            return;
+        }
+        if other.global_limit < self.meta.global_limit {
+            self.limit_uncertainty(Timestamp::from_raw(other.global_limit));
+        }
+        for (node, ts) in &other.observed {
+            self.observed.entry(*node).or_insert(*ts);
         }
     }
 
@@ -120,7 +169,7 @@ impl TxnState {
             return;
         }
         self.meta.global_limit = env.clock.uncertainty_limit(now).raw();
-        self.observed = BTreeMap::from([(env.node_id, now)]);
+        (self.observed, self.interval) = (BTreeMap::from([(env.node_id, now)]), now);
     }
 
     /// Ends the uncertainty interval at `horizon` (U1 of `coordinator::certainty`).

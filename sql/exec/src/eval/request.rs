@@ -130,8 +130,9 @@ impl Run<'_> {
         match request {
             ExecutorRequest::Sequence(request) => {
                 // A sequence that this transaction created keeps its state among its writes.
-                let pin = self.txn.lift_pin();
+                let (pin, was_used) = (self.txn.lift_pin(), self.txn.use_snapshot(false));
                 let value = self.ctx.sequences.ask(self.txn, request).await;
+                self.txn.use_snapshot(was_used);
                 self.txn.resume(pin);
                 value
             }

@@ -43,9 +43,10 @@ impl Limit {
         {
             skip = 0;
         }
-        let mut result = None;
+        let (mut result, demand) = (None, run.shared.demand);
         // Stop reading the input once the limit is reached.
         while result.is_none() && (give > 0 || self.last.is_some()) {
+            run.shared.demand = skip.saturating_add(give.clamp(1, demand));
             let Some(batch) = self.op.next(input, run).await? else {
                 break;
             };

@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use sql_plan::node;
-use sql_rows::{Row, of_table, row};
+use sql_rows::{OrSql, Row, of_table, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use txn::rows::Rows;
@@ -20,10 +20,19 @@ use super::Op;
 use super::limit::bound;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
-use crate::read::{self, ReadMode};
+use crate::read::{self, ReadMode, recheck};
 
 /// Maximum number of passes over the input.
 const LOOKS: u32 = 16;
+
+/// Advances the statement's snapshot before another pass. The old one
+/// would offer the same candidates again.
+pub(super) async fn catch_up(run: &mut Run<'_>) -> SqlResult<()> {
+    if !run.txn.is_snapshot_behind() || run.shared.is_paused {
+        return Ok(());
+    }
+    run.txn.advance_snapshot().await.or_sql()
+}
 
 /// Locks rows.
 pub(crate) struct LockRows {
@@ -83,6 +92,7 @@ impl LockRows {
                     None if node.first.is_some_and(|first| self.seen >= first)
                         && self.looks < LOOKS =>
                     {
+                        catch_up(run).await?;
                         (self.input, self.seen) = (Op::open(&node.input), 0);
                         self.looks += 1;
                     }
@@ -91,10 +101,11 @@ impl LockRows {
                 continue;
             }
             if self.rows.is_empty() {
-                let most = usize::try_from(left).unwrap_or(usize::MAX).min(MAX_ROWS);
+                let most = left.min(run.shared.demand).min(MAX_ROWS as u64) as usize;
                 let keys: Vec<Bytes> = self.found.drain(..most.min(self.found.len())).collect();
                 let rows = read::points(keys, ReadMode::Locked(node.lock), run).await;
-                self.rows = rows.map_err(|error| of_table(error, &node.table.name))?;
+                let rows = rows.map_err(|error| of_table(error, &node.table.name))?;
+                self.rows = recheck::without_own_changes(rows, run).await?;
             }
             let batch = read::batch(
                 &mut self.rows,

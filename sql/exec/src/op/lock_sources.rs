@@ -1,17 +1,22 @@
 //! Locks the stored rows behind the rows of a join, in order and only as far as they are wanted.
 //!
-//! Without SKIP LOCKED, the input's reads are in the read set. Locking a row that has changed then
-//! fails the refresh, and the statement restarts with the locks that it has.
+//! At READ COMMITTED, a row that has changed is tested again (`op::recheck`). At other levels the
+//! input's reads are in the transaction's read set, except with SKIP LOCKED. Locking a row that has
+//! changed then fails the refresh, and the transaction restarts.
 
+use bytes::Bytes;
+use sql_catalog::descriptor::ColumnId;
+use sql_plan::WaitPolicy;
 use sql_plan::node::{self, LockSource};
 use sql_rows::{OrSql, Row, of_table, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::Timestamp;
 
-use super::Op;
 use super::limit::bound;
-use crate::batch::Batch;
+use super::recheck::{self, Locked};
+use super::{Op, lock_rows};
+use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::{read, store};
 
@@ -28,15 +33,37 @@ pub(crate) struct LockSources {
     seen: u64,
     /// Further passes allowed. None after a row has been yielded, because it would come again.
     passes_left: u32,
+    /// How often a recheck has run the input again.
+    reruns: u32,
 }
 
 impl LockSources {
     pub(super) fn open(node: &node::LockSources) -> Self {
         let input = Op::open(&node.input);
-        LockSources { input, pending: None, progress: None, seen: 0, passes_left: MAX_PASSES }
+        LockSources {
+            input,
+            pending: None,
+            progress: None,
+            seen: 0,
+            passes_left: MAX_PASSES,
+            reruns: 0,
+        }
     }
 
     pub(super) async fn next(
+        &mut self,
+        node: &node::LockSources,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
+        let needs_recheck = node.sources.iter().any(|source| source.needs_recheck);
+        let scans_lock = needs_recheck.then(|| !run.txn.has_snapshot());
+        let outer = std::mem::replace(&mut run.shared.scans_lock, scans_lock);
+        let batch = self.next_locked(node, run).await;
+        run.shared.scans_lock = outer;
+        batch
+    }
+
+    async fn next_locked(
         &mut self,
         node: &node::LockSources,
         run: &mut Run<'_>,
@@ -52,20 +79,48 @@ impl LockSources {
         if left == 0 {
             return Ok(None);
         }
-        while let Some(batch) = self.candidates(node, left, run).await? {
-            let rows = (0..batch.len()).map(|at| batch.row(at)).collect::<SqlResult<Vec<_>>>()?;
-            let mut keep = vec![true; rows.len()];
+        let wanted = left.min(run.shared.demand);
+        while let Some(batch) = self.candidates(node, wanted, run).await? {
+            let mut rows: Vec<_> = batch.rows()?.into_iter().map(Some).collect();
+            let mut parts = Vec::new();
             for source in &node.sources {
-                if !(source.scan_may_lock && read::locks_in_scan(source.lock, run)) {
-                    lock(source, &rows, &mut keep, began, run).await?;
+                let may_scan_lock = source.scan_may_lock || source.needs_recheck;
+                if !(may_scan_lock && read::locks_in_scan(source.lock, run)) {
+                    parts.push(lock(source, &mut rows, began, run).await?);
                 }
             }
-            if let Some(locked) = batch.filter(&keep.into())? {
+            let locked = match parts.iter().flatten().all(|part| part.changed.is_empty()) {
+                true => batch.retain(|at| rows[at].is_some())?,
+                false => Box::pin(self.recheck(node, rows, &parts, run)).await?,
+            };
+            if let Some(locked) = locked {
                 (self.progress, self.passes_left) = (Some((began, left - locked.len() as u64)), 0);
                 return Ok(Some(locked));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the rows that still qualify. `parts` has each source's part of each row.
+    async fn recheck(
+        &mut self,
+        node: &node::LockSources,
+        rows: Vec<Option<Row>>,
+        parts: &[Vec<Locked>],
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
+        let mut builder = BatchBuilder::new(&node.types(), &run.shared.pool);
+        for (at, row) in rows.into_iter().enumerate() {
+            let Some(row) = row else { continue };
+            let locked: Vec<Locked> = parts.iter().map(|parts| parts[at].clone()).collect();
+            let row = match locked.iter().all(|part| part.changed.is_empty()) {
+                true => Some(row),
+                false if !run.txn.has_snapshot() => None,
+                false => recheck::row(node, row, &locked, &mut self.reruns, run).await?,
+            };
+            row.iter().try_for_each(|row| builder.push(row))?;
+        }
+        Ok(builder.finish())
     }
 
     /// The next rows of the input, at most `wanted`.
@@ -87,6 +142,7 @@ impl LockSources {
                 if self.passes_left == 0 || node.first.is_none_or(|first| self.seen < first) {
                     return Ok(None);
                 }
+                lock_rows::catch_up(run).await?;
                 (self.input, self.seen) = (Op::open(&node.input), 0);
                 self.passes_left -= 1;
             }
@@ -94,23 +150,84 @@ impl LockSources {
     }
 }
 
-/// Locks one table's part of the rows that are still kept, and clears `keep` where that fails.
+/// Locks one table's part of each row, and removes the rows where that fails.
 async fn lock(
     source: &LockSource,
-    rows: &[Row],
-    keep: &mut [bool],
+    rows: &mut [Option<Row>],
     began: Timestamp,
     run: &mut Run<'_>,
-) -> SqlResult<()> {
+) -> SqlResult<Vec<Locked>> {
+    let table = &source.table;
+    let (places, keys) = keys_of(source, rows, run).await?;
+    let locked = run.txn.get_many_locked(&keys, store::txn_lock(source.lock)).await;
+    let mut locked = locked.or_sql().map_err(|error| of_table(error, &table.name))?;
+    if run.shared.is_paused {
+        let written = run.txn.written_since_pin(&keys).await.or_sql()?;
+        let own = keys.iter().zip(&mut locked).filter(|(key, _)| written.contains(*key));
+        own.for_each(|(_, stored)| *stored = None);
+    }
+    let skips = source.lock.policy == WaitPolicy::Skip;
+    let mut seen = Vec::new();
+    if !skips && run.txn.is_snapshot_behind() {
+        seen = read::recheck::seen(&keys, run).await?;
+    }
+    // Without a snapshot, a row can differ from what the input saw only after a refresh.
+    let compares = skips && (run.txn.has_snapshot() || run.txn.read_ts() != began);
+    let mut parts = vec![Locked::default(); rows.len()];
+    for (number, (at, stored)) in places.into_iter().zip(locked).enumerate() {
+        let (Some(row), Some(stored)) = (&rows[at], stored) else {
+            // To MERGE, the source row now has no match.
+            if !skips && !source.scan_may_lock && !source.needs_recheck {
+                recheck::restart(run).await?;
+            }
+            rows[at] = None;
+            continue;
+        };
+        let mut old: Vec<(ColumnId, Datum)> = Vec::new();
+        if compares {
+            for (id, value) in &source.unchanged {
+                old.push((*id, run.eval(value, row).await?));
+            }
+        } else if let Some(Some(seen)) = seen.get(number)
+            && *seen != stored
+        {
+            let ids = table.columns.iter().map(|column| column.id);
+            old.extend(ids.zip(row::decode_row(table, seen)?));
+        }
+        if !old.is_empty() {
+            let ids: Vec<_> = old.iter().map(|(id, _)| *id).collect();
+            let both = old.into_iter().zip(row::decode_wanted(table, &ids, &stored)?);
+            let changed = both.filter(|((_, old), new)| !is_same(old, new));
+            parts[at].changed = changed.map(|(old, _)| old).collect();
+        }
+        parts[at].stored = Some(stored);
+    }
+    Ok(parts)
+}
+
+/// Unlike `==`, tells apart the two zeros, and equates NaN with itself.
+fn is_same(old: &Datum, new: &Datum) -> bool {
+    match (old, new) {
+        (Datum::Float4(old), Datum::Float4(new)) => old.to_bits() == new.to_bits(),
+        (Datum::Float8(old), Datum::Float8(new)) => old.to_bits() == new.to_bits(),
+        _ => old == new,
+    }
+}
+
+/// Returns the positions of the rows that have a part of the source's table, and the parts' keys.
+async fn keys_of(
+    source: &LockSource,
+    rows: &[Option<Row>],
+    run: &mut Run<'_>,
+) -> SqlResult<(Vec<usize>, Vec<Bytes>)> {
     let table = &source.table;
     let index = table.primary().ok_or_else(|| SqlError::internal("a table without a key"))?;
     let (mut places, mut keys) = (Vec::new(), Vec::new());
     for (at, row) in rows.iter().enumerate() {
-        let is_of_table = match &source.table_oid {
-            Some(oid) => run.eval(oid, row).await? == Datum::Oid(table.id.0),
-            None => true,
-        };
-        if !keep[at] || !is_of_table {
+        let Some(row) = row else { continue };
+        if let Some(oid) = &source.table_oid
+            && run.eval(oid, row).await? != Datum::Oid(table.id.0)
+        {
             continue;
         }
         let key = run.eval_all(&source.key, row).await?;
@@ -119,18 +236,5 @@ async fn lock(
             keys.push(row::point_key(table, index, &key)?);
         }
     }
-    let locked = run.txn.get_many_locked(&keys, store::txn_lock(source.lock)).await;
-    let locked = locked.or_sql().map_err(|error| of_table(error, &table.name))?;
-    let columns: Vec<_> = source.unchanged.iter().map(|(column, _)| *column).collect();
-    for (at, stored) in places.into_iter().zip(locked) {
-        keep[at] = stored.is_some();
-        // A row can differ from what the input saw only if the read timestamp has advanced.
-        let Some(stored) = stored.filter(|_| run.txn.read_ts() != began) else { continue };
-        let current = row::decode_wanted(table, &columns, &stored)?;
-        for ((_, seen), current) in source.unchanged.iter().zip(current) {
-            let is_same = run.eval(seen, &rows[at]).await? == current;
-            keep[at] &= is_same;
-        }
-    }
-    Ok(())
+    Ok((places, keys))
 }

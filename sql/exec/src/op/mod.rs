@@ -34,6 +34,7 @@ mod parts;
 mod prefetch;
 mod project;
 mod pushed_joins;
+mod recheck;
 mod recursive_union;
 mod sample;
 mod scan;
@@ -132,6 +133,21 @@ operators! {
 pub(crate) struct Op {
     operator: Operator,
     is_started: bool,
+}
+
+/// True if the node reads no more rows than it needs for those that its consumer wants.
+fn passes_demand(node: &Node) -> bool {
+    matches!(
+        node,
+        Node::Scan(_)
+            | Node::CteScan(_)
+            | Node::Filter(_)
+            | Node::Project(_)
+            | Node::Append(_)
+            | Node::Limit(_)
+            | Node::LockRows(_)
+            | Node::LockSources(_)
+    )
 }
 
 /// Begins to run a subquery's plan.
@@ -237,7 +253,12 @@ impl Op {
             // Release temporaries afterwards. The returned batch has its own reservation.
             let scratch = run.shared.pool.scratch();
             let measurement = run.begin_measuring();
+            let demand = run.shared.demand;
+            if !passes_demand(node) {
+                run.shared.demand = u64::MAX;
+            }
             let batch = self.operator.next_here(node, run).await;
+            run.shared.demand = demand;
             if measurement.is_some() {
                 let is_first = !std::mem::replace(&mut self.is_started, true);
                 let rows = batch.iter().flatten().map(Batch::len).sum();

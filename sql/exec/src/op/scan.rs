@@ -26,11 +26,12 @@ use txn::mvcc::Order;
 use txn::rows::Rows;
 
 use self::merge::Merge;
-use crate::batch::{Batch, MAX_ROWS};
+use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
 use crate::pushdown::{JoinFilter, PushedScan, Reduction, Step};
 use crate::read::{
     self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, ReadMode, next_count,
+    recheck,
 };
 use crate::store;
 
@@ -55,6 +56,8 @@ pub(crate) struct Scan {
     found: Option<Box<FoundRows>>,
     /// The memory of a search's candidates.
     _held: Option<Reservation>,
+    /// It has yielded the row that replaces its table during a recheck.
+    is_replaced: bool,
 }
 
 struct ScanState {
@@ -112,6 +115,17 @@ impl Scan {
         node: &node::Scan,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
+        if self.is_replaced {
+            return Ok(None);
+        }
+        if !run.shared.replaced.is_empty()
+            && let Some(row) = Box::pin(recheck::replaced(node, run)).await?
+        {
+            self.is_replaced = true;
+            let mut builder = BatchBuilder::new(&node.types(), &run.shared.pool);
+            row.iter().try_for_each(|row| builder.push(row))?;
+            return Ok(builder.finish());
+        }
         self.next_of(node, run).await.map_err(|error| of_table(error, &node.table.name))
     }
 
@@ -194,7 +208,11 @@ impl Scan {
         };
         while started.left > 0 {
             let exact = filter.is_none();
-            let matcher = Matcher::of(node, run);
+            // A scan without a filter may turn to a matcher, but not within a page.
+            let matcher = match started.candidates {
+                Some(_) => Matcher::resumed(node, run),
+                None => Matcher::of(node, run).filter(|_| started.read.is_empty()),
+            };
             let is_counted = matcher.is_some();
             let filter = filter.as_ref().filter(|_| matcher.is_none());
             if let Some(matcher) = matcher
@@ -240,8 +258,7 @@ impl Scan {
                 if run.shared.pace.evaluates_singly(filter) {
                     started.fetch = 1;
                 }
-                let entries = started.read.take(started.fetch);
-                started.rows = started.decoder.fetch(node, entries, how, run).await?;
+                started.rows = started.fetch_rows(node, how, run).await?;
                 started.fetch = next_count(started.fetch, &started.rows, MAX_ROWS);
             }
             let batch = started.decoder.batch(node, &mut started.rows, run)?;
@@ -312,7 +329,10 @@ impl ScanState {
         // Use smaller pages when locking, because unneeded locks block other transactions.
         let most = if matches!(how, ReadMode::Locked(_)) { MAX_ROWS } else { LAST_PAGE };
         let wanted = if exact { usize::try_from(self.left).unwrap_or(usize::MAX) } else { most };
-        let page = self.page.min(wanted).min(most);
+        let mut page = self.page.min(wanted).min(most);
+        if exact && matches!(how, ReadMode::Locked(_)) {
+            page = page.min(run.shared.demand.try_into().unwrap_or(usize::MAX));
+        }
         if let Some(queue) = &mut self.queue {
             run.step().await?;
             let read = Box::pin(queue.next(page.max(4 * FIRST_PAGE), run)).await?;
@@ -348,6 +368,24 @@ impl ScanState {
         Ok(Some(rows))
     }
 
+    /// Fetches the rows of the next entries that have been read.
+    async fn fetch_rows(
+        &mut self,
+        node: &node::Scan,
+        how: ReadMode,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Rows> {
+        if !matches!(how, ReadMode::Locked(_)) {
+            let entries = self.read.take(self.fetch);
+            return self.decoder.fetch(node, entries, how, run).await;
+        }
+        let demand = run.shared.demand.try_into().unwrap_or(usize::MAX);
+        let entries = self.read.take(self.fetch.min(demand));
+        let rows = self.decoder.fetch(node, entries, how, run).await?;
+        let rows = Box::pin(recheck::page(node, rows, run)).await?;
+        Box::pin(recheck::without_own_changes(rows, run)).await
+    }
+
     /// Fills `rows` with the matching rows of the next page. False at the end.
     async fn lock_matching(
         &mut self,
@@ -358,13 +396,19 @@ impl ScanState {
     ) -> SqlResult<bool> {
         let (table, page) = (&node.table, self.page.min(MAX_ROWS));
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
-        let candidates = match self.candidates.take() {
+        let mut candidates = match self.candidates.take() {
             Some(candidates) => candidates,
             None if !table.holds_rows(index) => match self.page(ReadMode::Plain, false, run).await?
             {
                 Some(entries) => Candidates::Points(read::row_keys(table, index, &entries)?),
                 None => return Ok(false),
             },
+            None if index.buckets > 0 => {
+                match self.page(ReadMode::Looking(matcher.lock), false, run).await? {
+                    Some(rows) => Candidates::Points(recheck::keys_of(&rows)),
+                    None => return Ok(false),
+                }
+            }
             None if matches!(self.keys.last(), Some(Keys::Point(_))) => {
                 Candidates::Points(self.pop_points(page))
             }
@@ -374,9 +418,24 @@ impl ScanState {
                 None => return Ok(false),
             },
         };
-        let matched = matcher.lock(candidates, page, self.left, run).await?;
+        let later = match &mut candidates {
+            Candidates::Points(keys) if keys.len() > page => keys.split_off(page),
+            _ => Vec::new(),
+        };
+        let wanted = self.left.min(run.shared.demand);
+        let mut matched = matcher.lock(candidates, page, wanted, run).await?;
+        if !later.is_empty()
+            && let Candidates::Points(keys) =
+                matched.rest.get_or_insert(Candidates::Points(Vec::new()))
+        {
+            keys.extend(later);
+        }
         run.ctx.changes.count_reads(node, 0, matched.page.len());
-        self.page = next_count(page, &matched.page, MAX_ROWS);
+        // The rest of a page is read again, so a cursor that wants few rows keeps its pages small.
+        self.page = match matched.rows.len() as u64 == wanted {
+            true => page.min(FIRST_PAGE.max(matched.rows.len())),
+            false => next_count(page, &matched.page, MAX_ROWS),
+        };
         (self.rows, self.candidates) = (matched.rows, matched.rest);
         Ok(true)
     }

@@ -45,6 +45,8 @@ impl Write {
             let most = if singly { 1 } else { batch_rows(node) };
             loop {
                 let more = self.write_batch(node, most, &mut written, run).await?;
+                // These read at the transaction's timestamp, and cannot hide their deletions.
+                may_erase &= !run.txn.is_snapshot_behind() && !run.txn.has_write_views();
                 if may_erase && written.affected >= run.txn.erases_from() as u64 {
                     if try_delete_range(run, node, &mut written).await? {
                         break;

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_plan::{Expr, RowLock, WaitPolicy, node};
+use sql_plan::{RowLock, WaitPolicy, node};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::db::{Isolation, Txn};
 use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
-use super::{ReadMode, points};
+use super::{ReadMode, points, recheck};
 use crate::context::Run;
 use crate::store;
 
@@ -85,8 +85,7 @@ pub(crate) struct Matched {
 /// Locks the matching rows of one page.
 pub(crate) struct Matcher<'n> {
     scan: &'n node::Scan,
-    filter: &'n Expr,
-    lock: RowLock,
+    pub(crate) lock: RowLock,
     /// The last tested value of each key, with the result. A volatile filter runs once per version.
     tested: BTreeMap<Bytes, (Bytes, bool)>,
 }
@@ -97,14 +96,25 @@ impl<'n> Matcher<'n> {
     /// A SERIALIZABLE statement that the server cannot retry does the latter. Its commit depends on
     /// the rows that do not match too, so waiting for their writers is what saves it from 40001.
     pub(crate) fn of(scan: &'n node::Scan, run: &Run<'_>) -> Option<Self> {
-        let (ReadMode::Locked(lock), Some(filter)) = (ReadMode::of(scan, run), &scan.filter) else {
+        // Without a filter, only rows inserted after the snapshot would be locked needlessly.
+        let may_be_behind =
+            run.txn.is_snapshot_behind() || run.shared.is_paused && run.txn.has_snapshot();
+        if scan.filter.is_none() && (!may_be_behind || run.shared.is_single_read) {
             return None;
-        };
+        }
+        Self::resumed(scan, run)
+    }
+
+    /// Like [`Matcher::of`], for a scan that has candidates left from an earlier matcher.
+    pub(crate) fn resumed(scan: &'n node::Scan, run: &Run<'_>) -> Option<Self> {
+        let ReadMode::Locked(lock) = ReadMode::of(scan, run) else { return None };
         let locks_all = lock.policy == WaitPolicy::Block && super::cannot_retry(run);
         let index = scan.table.index(scan.index)?;
-        let merges_buckets = index.buckets > 0 && scan.table.holds_rows(index);
+        // Merged buckets are examined as single keys, which only READ COMMITTED need not track.
+        let merges_buckets =
+            index.buckets > 0 && scan.table.holds_rows(index) && !run.txn.has_snapshot();
         let tested = BTreeMap::new();
-        (!locks_all && !merges_buckets).then_some(Matcher { scan, filter, lock, tested })
+        (!locks_all && !merges_buckets).then_some(Matcher { scan, lock, tested })
     }
 
     /// Reads up to `page_size` rows of a span, or all points, and locks at most `wanted`.
@@ -143,8 +153,11 @@ impl<'n> Matcher<'n> {
             candidates.track(run.txn);
         }
         let mut rows = RowsBuilder::default();
-        for row in locked.to_vec() {
-            if self.matches(&row, run).await? {
+        for row in recheck::without_own_changes(locked, run).await?.to_vec() {
+            let old = self.tested.get(&row.key).map_or(&row.value, |(old, _)| old).clone();
+            if self.matches(&row, run).await?
+                && recheck::follows(self.scan, (&old, &row.value), run).await?
+            {
                 rows.push(&row.key, &row.value);
             }
         }
@@ -156,8 +169,14 @@ impl<'n> Matcher<'n> {
             return Ok(*matches);
         }
         run.step().await?;
-        let values = row::decode_wanted(&self.scan.table, &self.scan.columns, &row.value)?;
-        let matches = run.holds(self.filter, &values).await?;
+        let node::Scan { table, columns, filter, .. } = self.scan;
+        let matches = match filter {
+            Some(filter) => {
+                let values = row::decode_wanted(table, columns, &row.value)?;
+                run.holds(filter, &values).await?
+            }
+            None => true,
+        };
         self.tested.insert(row.key.clone(), (row.value.clone(), matches));
         Ok(matches)
     }

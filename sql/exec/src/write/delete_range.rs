@@ -38,7 +38,11 @@ pub(crate) async fn try_delete_range(
         return Ok(false);
     }
     let Some((rows, others)) = whole_spans(run, node).await? else { return Ok(false) };
-    let Some(count) = count_rows(run, rows.clone()).await? else { return Ok(false) };
+    // The commit does not validate the reads of a statement's snapshot (E2).
+    let was_used = run.txn.use_snapshot(false);
+    let count = count_rows(run, rows.clone()).await;
+    run.txn.use_snapshot(was_used);
+    let Some(count) = count? else { return Ok(false) };
     run.shared.pending.drop_entries();
     run.txn.delete_spans(std::iter::once(rows).chain(others)).or_sql()?;
     if let Node::Delete(Delete { table, .. }) = node {

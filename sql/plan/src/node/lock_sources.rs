@@ -10,8 +10,9 @@ use super::Node;
 use crate::display::ExprFormatter;
 use crate::{Expr, RowLock};
 
-/// Yields the rows of its input, each after locking the stored rows that it comes from. With SKIP
-/// LOCKED, a row is left out if one of those is locked or has changed since the input read it.
+/// Yields the rows of its input, each after locking the stored rows that it comes from. A row is
+/// tested again if one of those has changed since the input read it. SKIP LOCKED leaves it out if
+/// one is locked.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LockSources {
     /// Reads the tables without locks ([`super::Scan::looks`]).
@@ -35,6 +36,9 @@ pub struct LockSource {
     pub lock: RowLock,
     /// The executor may have the scan take the lock instead, on all rows that it reads.
     pub scan_may_lock: bool,
+    /// A query that does not skip locked rows takes the lock. Unless it can test a changed row
+    /// again, as at READ COMMITTED, its scan must take the lock instead.
+    pub needs_recheck: bool,
     /// The primary key. It is NULL where an outer join found no row.
     pub key: Vec<Expr>,
     /// For a partition or child table: the oid of the table that the row comes from.

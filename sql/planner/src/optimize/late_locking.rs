@@ -12,11 +12,9 @@
 //! never gets, which other queue consumers would then skip. This rule finds rows without locks and
 //! locks them in order up to the limit, rereading and rechecking each.
 //!
-//! - A primary index scan that reads only the requested rows is left unchanged.
-//! - Plain FOR UPDATE and NOWAIT lock in the scan. A row read earlier could change before the lock
-//!   is acquired, failing a transaction that would otherwise only wait.
+//! A primary index scan that reads only the requested rows is left unchanged.
 //!
-//! `lock_sources` handles joins, and tables with partitions or children.
+//! `lock_sources` handles joins, tables with partitions or children, and locks that wait.
 
 use sql_plan::{Expr, Node, SortKey, WaitPolicy, node};
 use sql_values::stack::grow_stack;

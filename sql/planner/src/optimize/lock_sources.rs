@@ -9,17 +9,19 @@
 //!                                           Scan queue
 //! ```
 //!
-//! The rule applies to SKIP LOCKED, and to the target of UPDATE, DELETE and MERGE. A query that
-//! waits for locks keeps them in its scans: a row that changes during the wait restarts the
-//! statement, which is impossible once rows have been sent. A scan also keeps its lock if a view or
-//! subquery hides its columns.
+//! The rule applies to queries with a locking clause, and to the target of UPDATE, DELETE and
+//! MERGE. A query's rows are thus locked in the order of its ORDER BY. A scan keeps its lock if a
+//! view or subquery hides its key.
 
 use sql_plan::node::{self, LockSource};
 use sql_plan::{Expr, JoinKind, Node, WaitPolicy};
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 
+use super::facts::Facts;
+use super::few_rows::few;
 use super::late_locking::{below_projections, bound_sort};
+use super::limit::needs_reversal;
 use super::{over_inputs, take};
 
 /// The consumer of the locked rows.
@@ -33,40 +35,65 @@ enum Consumer {
     Merge,
 }
 
+impl Consumer {
+    fn writes(self) -> bool {
+        matches!(self, Consumer::Write | Consumer::Merge)
+    }
+}
+
 /// Applies the rule, from the top down.
-pub(crate) fn lift(mut node: Node) -> Node {
+pub(crate) fn lift(mut node: Node, facts: &Facts<'_>) -> Node {
     match &mut node {
-        Node::Limit(limit) => lift_to_limit(limit),
+        Node::Limit(limit) => lift_to_limit(limit, facts),
         Node::Update(node::Update { input, .. }) | Node::Delete(node::Delete { input, .. }) => {
-            lift_above(input, Consumer::Write)
+            lift_above(input, Consumer::Write, facts)
         }
-        Node::Merge(node::Merge { input, .. }) => lift_above(input, Consumer::Merge),
-        Node::Join(_) | Node::Apply(_) | Node::Filter(_) => lift_above(&mut node, Consumer::Query),
+        Node::Merge(node::Merge { input, .. }) => lift_above(input, Consumer::Merge, facts),
+        Node::Sort(_) => lift_above_sort(&mut node, facts),
+        Node::Join(_) | Node::Apply(_) | Node::Filter(_) => {
+            lift_above(&mut node, Consumer::Query, facts)
+        }
         _ => {}
     }
-    over_inputs(node, &mut lift)
+    over_inputs(node, &mut |input| lift(input, facts))
 }
 
-fn lift_above(node: &mut Node, consumer: Consumer) {
-    let sources = take_locks(node, consumer);
+fn unlimited(input: Node, sources: Vec<LockSource>) -> Node {
+    let (input, limit, offset, first) = (Box::new(input), None, None, None);
+    Node::LockSources(node::LockSources { input, sources, limit, offset, first })
+}
+
+fn lift_above(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) {
+    let sources = take_locks(node, consumer, facts);
     if !sources.is_empty() {
-        let input = Box::new(take(node));
-        let (limit, offset, first) = (None, None, None);
-        *node = Node::LockSources(node::LockSources { input, sources, limit, offset, first });
+        *node = unlimited(take(node), sources);
     }
 }
 
-fn lift_to_limit(limit: &mut node::Limit) {
-    if !limit.ties.is_empty() || trace(&mut limit.input, WaitPolicy::Skip).is_empty() {
+fn lift_above_sort(node: &mut Node, facts: &Facts<'_>) {
+    if trace(node, Consumer::Query).is_empty() {
+        return;
+    }
+    let Some((mut found, exprs)) = below_projections(node, &Node::clone) else { return };
+    let sources = take_locks(&mut found, Consumer::Query, facts);
+    if !sources.is_empty() {
+        *node = Node::Project(node::Project { input: Box::new(unlimited(found, sources)), exprs });
+    }
+}
+
+fn lift_to_limit(limit: &mut node::Limit, facts: &Facts<'_>) {
+    if !limit.ties.is_empty() || trace(&mut limit.input, Consumer::Limit).is_empty() {
         return;
     }
     let Some((mut found, exprs)) = below_projections(&limit.input, &Node::clone) else { return };
-    let sources = take_locks(&mut found, Consumer::Limit);
+    let sources = take_locks(&mut found, Consumer::Limit, facts);
     if sources.is_empty() {
         return;
     }
+    // A query that waits would find the same candidates again, so its sort must keep them all.
+    let skips = sources.iter().all(|source| source.lock.policy == WaitPolicy::Skip);
     let locked = Node::LockSources(node::LockSources {
-        first: bound_sort(&mut found, limit),
+        first: if skips { bound_sort(&mut found, limit) } else { None },
         input: Box::new(found),
         sources,
         limit: limit.limit.clone(),
@@ -98,30 +125,33 @@ impl Traced<'_> {
 
 /// Removes the locks from the scans that would lock unwanted rows, and describes them over the
 /// node's slots.
-fn take_locks(node: &mut Node, consumer: Consumer) -> Vec<LockSource> {
-    let policy = match consumer {
-        Consumer::Query | Consumer::Limit => WaitPolicy::Skip,
-        Consumer::Write | Consumer::Merge => WaitPolicy::Block,
-    };
-    if trace(node, policy).is_empty() {
+fn take_locks(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) -> Vec<LockSource> {
+    if trace(node, consumer).is_empty() {
         return Vec::new();
     }
     let types = node.types();
     let is_sorted = matches!(node, Node::Sort(_));
+    let is_reordered = matches!(&*node, Node::Sort(sort) if !consumer.writes()
+        && few(&sort.input) != Some(1)
+        && needs_reversal(&sort.input, &sort.keys, facts).is_none());
     let take_lock = |Traced { scan, slots, oid_slot, is_appended, is_filtered }: Traced<'_>| {
         // `late_locking` handles single tables, except those with a volatile filter.
         let is_volatile = is_sorted && scan.filter.iter().any(Expr::is_volatile);
-        if !(is_filtered || consumer == Consumer::Limit && (is_appended || is_volatile)) {
+        let is_limited = consumer == Consumer::Limit && (is_appended || is_volatile);
+        if !(is_filtered || is_reordered || is_limited) {
             return None;
         }
+        let lock = scan.lock?;
+        let skips = lock.policy == WaitPolicy::Skip;
         let slot = |slot: Option<usize>| slot.map(|slot| Expr::Slot(slot, types[slot]));
         let column = |id| slot(slots[scan.columns.iter().position(|known| *known == id)?]);
         let key = scan.table.primary()?.key.iter().map(|(id, _)| column(*id));
-        let compared = scan.columns.iter().filter(|_| policy == WaitPolicy::Skip);
+        let compared = scan.columns.iter().filter(|_| skips);
         let source = LockSource {
             table: scan.table.clone(),
-            lock: scan.lock?,
+            lock,
             scan_may_lock: consumer == Consumer::Write,
+            needs_recheck: !skips && !consumer.writes(),
             key: key.collect::<Option<_>>()?,
             table_oid: if is_appended { Some(slot(oid_slot)?) } else { None },
             unchanged: compared.map(|id| Some((*id, column(*id)?))).collect::<Option<_>>()?,
@@ -129,47 +159,49 @@ fn take_locks(node: &mut Node, consumer: Consumer) -> Vec<LockSource> {
         scan.looks = scan.lock.take().filter(|_| consumer != Consumer::Merge);
         Some(source)
     };
-    trace(node, policy).into_iter().filter_map(take_lock).collect()
+    trace(node, consumer).into_iter().filter_map(take_lock).collect()
 }
 
-/// The scans with this lock policy whose rows become part of the node's rows.
-fn trace(node: &mut Node, policy: WaitPolicy) -> Vec<Traced<'_>> {
-    grow_stack(move || trace_here(node, policy))
+/// The locking scans whose rows become part of the node's rows.
+fn trace(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
+    grow_stack(move || trace_here(node, consumer))
 }
 
-fn trace_here(node: &mut Node, policy: WaitPolicy) -> Vec<Traced<'_>> {
-    // Lock point lookups in the scan, so that a wait needs no restart.
-    let waits = policy == WaitPolicy::Block;
-    if waits && matches!(node, Node::Scan(_)) && super::few_rows::few(node).is_some() {
+fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
+    // A write locks point lookups in the scan, which saves a read.
+    let writes = consumer.writes();
+    if writes && matches!(node, Node::Scan(_)) && few(node).is_some() {
         return Vec::new();
     }
     match node {
-        Node::Scan(scan) if scan.lock.is_some_and(|lock| lock.policy == policy) => {
+        Node::Scan(scan)
+            if scan.lock.is_some_and(|lock| !writes || lock.policy == WaitPolicy::Block) =>
+        {
             let slots = (0..scan.columns.len()).map(Some).collect();
             vec![Traced { scan, slots, oid_slot: None, is_appended: false, is_filtered: false }]
         }
-        Node::Sort(node::Sort { input, limit: None, .. }) => trace(input, policy),
-        Node::Project(project) => trace_project(project, policy),
+        Node::Sort(node::Sort { input, limit: None, .. }) => trace(input, consumer),
+        Node::Project(project) => trace_project(project, consumer),
         Node::Append(append) => {
-            let all = append.inputs.iter_mut().flat_map(|input| trace(input, policy));
+            let all = append.inputs.iter_mut().flat_map(|input| trace(input, consumer));
             all.map(|traced| Traced { is_appended: true, ..traced }).collect()
         }
-        Node::Filter(filter) => trace_joined(&mut filter.input, None, policy),
+        Node::Filter(filter) => trace_joined(&mut filter.input, None, consumer),
         Node::Join(node::Join { kind, left, right, .. }) => {
-            let has_right = *kind == JoinKind::Inner || waits && *kind == JoinKind::Left;
-            trace_joined(left, has_right.then_some(&mut **right), policy)
+            let has_right = *kind == JoinKind::Inner || writes && *kind == JoinKind::Left;
+            trace_joined(left, has_right.then_some(&mut **right), consumer)
         }
         Node::Apply(node::Apply { kind, input, inner, .. }) => {
-            let has_inner = *kind == JoinKind::Inner && !waits;
-            trace_joined(input, has_inner.then_some(&mut **inner), policy)
+            let has_inner = *kind == JoinKind::Inner && !writes;
+            trace_joined(input, has_inner.then_some(&mut **inner), consumer)
         }
         _ => Vec::new(),
     }
 }
 
-fn trace_project(project: &mut node::Project, policy: WaitPolicy) -> Vec<Traced<'_>> {
+fn trace_project(project: &mut node::Project, consumer: Consumer) -> Vec<Traced<'_>> {
     let node::Project { input, exprs } = project;
-    let mut all = trace(input, policy);
+    let mut all = trace(input, consumer);
     for traced in &mut all {
         traced.move_slots(|below| {
             exprs.iter().position(|expr| matches!(expr, Expr::Slot(slot, _) if *slot == below))
@@ -186,13 +218,13 @@ fn trace_project(project: &mut node::Project, policy: WaitPolicy) -> Vec<Traced<
 fn trace_joined<'n>(
     left: &'n mut Node,
     right: Option<&'n mut Node>,
-    policy: WaitPolicy,
+    consumer: Consumer,
 ) -> Vec<Traced<'n>> {
-    let mut of_right = right.map(|right| trace(right, policy)).unwrap_or_default();
+    let mut of_right = right.map(|right| trace(right, consumer)).unwrap_or_default();
     if !of_right.is_empty() {
         let width = left.types().len();
         of_right.iter_mut().for_each(|traced| traced.move_slots(|slot| Some(slot + width)));
     }
-    let all = trace(left, policy).into_iter().chain(of_right);
+    let all = trace(left, consumer).into_iter().chain(of_right);
     all.map(|traced| Traced { is_filtered: true, ..traced }).collect()
 }

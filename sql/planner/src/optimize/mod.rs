@@ -119,7 +119,8 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = late_locking::locks(node, facts);
     let mut node = physical::choose(node, facts);
     computed::restore_calls(&mut node, facts);
-    let node = lock_sources::lift(if has_barriers { barrier::remove_all(node) } else { node });
+    let node = if has_barriers { barrier::remove_all(node) } else { node };
+    let node = lock_sources::lift(node, facts);
     let mut node = limit::bound(postpone_effects::last(node), facts);
     if node.contains(&|node| matches!(node, Node::Join(_))) {
         merge_join::choose(&mut node, facts);

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 
 use sql_parse::{FetchDirection, Statement};
+use sql_statement::context::paused;
 use sql_statement::context::transaction::State;
-use sql_statement::cursors::CursorRows;
+use sql_statement::cursors::{CursorRows, PausedQuery};
 use sql_statement::sinks::send_row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -15,15 +16,23 @@ use crate::session::portal::{Portal, Prepared};
 use crate::session::row_buffer::Scroll;
 use crate::session::{ResultSink, Session};
 
-/// Lets the running statement's functions use the client's cursors whose rows are all buffered.
-pub(crate) fn lend_cursors(session: &Session) {
+/// Lets the running statement's functions use the client's cursors that are buffered or paused.
+pub(crate) fn lend_cursors(session: &mut Session) {
     if session.portals.keys().all(String::is_empty) {
         return;
     }
     let State::Open(open) = &session.state else { return };
+    for portal in session.portals.values_mut().filter(|portal| portal.end.is_none()) {
+        if let Some((plan, execution)) = portal.run.take_if(|(_, run)| run.view().is_some()) {
+            let query = PausedQuery { plan, execution, params: portal.params.clone() };
+            portal.rest = Some(open.call_state.lock().cursors.pause(query, &session.engine.memory));
+        }
+    }
     let cursors = session.portals.iter().filter_map(|(name, portal)| {
         let is_query = matches!(portal.prepared.statement(), Some(Statement::Query(_)));
-        let end = portal.end.as_ref().filter(|_| is_query && !name.is_empty())?;
+        if !is_query || name.is_empty() || portal.end.is_none() && portal.rest.is_none() {
+            return None;
+        }
         // As in a client's WHERE CURRENT OF, a cursor of an earlier transaction finds no row.
         let table = portal.table.as_ref().filter(|_| !portal.held);
         let rows = CursorRows {
@@ -32,7 +41,8 @@ pub(crate) fn lend_cursors(session: &Session) {
             rows: portal.kept.shared(),
             discarded: portal.kept.before(),
             saved_key: portal.key.clone(),
-            error: end.clone().err(),
+            rest: portal.rest.clone(),
+            error: portal.end.clone().and_then(Result::err),
             scrolls: portal.scroll != Scroll::Never,
             ..CursorRows::default()
         };
@@ -41,11 +51,32 @@ pub(crate) fn lend_cursors(session: &Session) {
     open.call_state.lock().cursors.lend(cursors);
 }
 
+impl Portal {
+    /// Takes back a paused query that was lent, with the rows that it has computed meanwhile.
+    /// Returns false if it was not lent.
+    pub(in crate::session) fn reclaim(&mut self) -> bool {
+        let Some(rest) = self.rest.take() else { return false };
+        let mut state = rest.lock();
+        state.rows.drain(..).for_each(|row| self.kept.push(row));
+        self.run = state.query.take().map(|query| (query.plan, query.execution));
+        // Without the query or its end, a fetch was cancelled.
+        let is_lost = self.run.is_none();
+        self.end = state.end.clone().or_else(|| {
+            let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+            is_lost.then(|| Err(SqlError::new(state, "portal cannot be run")))
+        });
+        true
+    }
+}
+
 /// Applies the FETCH, MOVE and CLOSE statements of functions to the client's cursors. As in
 /// PostgreSQL, an error does not undo them.
 pub(crate) fn take_back_cursors(session: &mut Session) {
     if session.portals.keys().all(String::is_empty) {
         return;
+    }
+    for portal in session.portals.values_mut() {
+        portal.reclaim();
     }
     let State::Open(open) = &session.state else { return };
     let changed = open.call_state.lock().cursors.take_back();
@@ -106,14 +137,21 @@ pub(super) async fn fetch_procedural(
     sink: &mut dyn ResultSink,
 ) -> SqlResult<Option<usize>> {
     let State::Open(open) = &mut session.state else { return Ok(None) };
+    let needed = open.call_state.lock().cursors.open.get(name).and_then(|it| it.needs(direction));
+    if let Some((rest, rows)) = needed {
+        // The query's functions may write.
+        session.read_ahead().await?;
+        paused::read(&mut session.statement_context()?, &rest, rows).await?;
+    }
+    let State::Open(open) = &mut session.state else { return Ok(None) };
     let (fetched, result) = match open.call_state.lock().cursors.open.get_mut(name) {
         Some(cursor) => (cursor.fetch(direction)?, cursor.result.clone()),
         None => return Ok(None),
     };
     if !only_move {
         sink.columns(&result.columns)?;
-        for at in &fetched {
-            send_row(sink, &result.columns, &result.rows[*at])?;
+        for row in fetched.iter().filter_map(|at| result.row(*at)) {
+            send_row(sink, &result.columns, &row)?;
             sink.ready().await?;
         }
     }

@@ -632,6 +632,8 @@ impl StatementContext<'_> {
             for key in keys {
                 if !self.look(&one, &types, key).await?.is_empty()
                     || !self.has(&link.referring, &types, key, false).await?
+                    // The statement's snapshot may be newer than the first look was.
+                    || self.open.is_read_committed() && !self.look(&one, &types, key).await?.is_empty()
                 {
                     continue;
                 }

@@ -20,12 +20,14 @@ use sql_schema::store::Missing;
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::Txn;
+use txn::db::{StatementSnapshot, Txn};
 
+use super::exemption::Exemption;
 use super::plan_writes::{inserted, needing_children, verb, writes_itself, written_tables};
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
 use super::session_view::SessionView;
+use super::snapshots::{self, SnapshotSource};
 use super::{
     RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted,
     system_tables,
@@ -63,7 +65,7 @@ impl StatementContext<'_> {
     /// Fails with 40001 if the schema leases cannot cover the read timestamp
     /// (C4 of `sql_schema::store`).
     pub(super) async fn check_leases(&mut self) -> SqlResult<()> {
-        let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.read_ts());
+        let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.newest_read_ts());
         match catalog.covers(read_ts) {
             true => Ok(()),
             false => Box::pin(catalog.cover(read_ts)).await,
@@ -94,12 +96,23 @@ impl StatementContext<'_> {
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;
         }
+        if plan.writes && !matches!(mode, RunMode::Dry(_)) {
+            self.prepare_after_triggers(plan);
+        }
         if self.session.temporary.is_none()
             && let RunMode::Run(sink) = &mut mode
             && let Some(read) = exec::PointRead::of(authorized, params)
         {
             let key = read.access_key();
-            let row = read.row(&mut self.open.txn, self.session.interrupt).await?;
+            // A client's statement that reads one row needs no timestamp of its own.
+            let mut own = Some(None);
+            if self.calls.snapshot != SnapshotSource::Transaction {
+                let source = self.snapshot_source();
+                own = Box::pin(snapshots::choose(self.open, source, plan)).await?;
+            }
+            let scope = self.open.txn.enter_snapshot(own.as_mut());
+            let row = read.row(scope.txn, self.session.interrupt).await?;
+            drop(scope);
             let (engine, pid) = (self.session.engine, self.session.connection_id);
             let access = Access { scans: 1, rows_read: row.is_some().into(), ..Access::default() };
             engine.monitor.count_access(pid, engine.database, key, access);
@@ -110,6 +123,13 @@ impl StatementContext<'_> {
         self.run_operators(params, plan, authorized, bound, mode).await
     }
 
+    fn snapshot_source(&self) -> SnapshotSource {
+        match self.exemption {
+            Exemption::NamedTables => SnapshotSource::Omitted,
+            Exemption::None | Exemption::Target(_) => self.calls.snapshot,
+        }
+    }
+
     /// Runs any plan other than a point read, which needs none of this context.
     async fn run_operators(
         &mut self,
@@ -117,8 +137,9 @@ impl StatementContext<'_> {
         plan: &Plan,
         authorized: Authorized<'_>,
         bound: Option<Arc<Authority>>,
-        mode: RunMode<'_>,
+        mut mode: RunMode<'_>,
     ) -> SqlResult<RunResult> {
+        let source = self.snapshot_source();
         let (session, open) = (&self.session, &mut *self.open);
         let (engine, pid) = (session.engine, session.connection_id);
         let present = session.settings.present();
@@ -132,6 +153,13 @@ impl StatementContext<'_> {
             open.catalog.rely_on(&mut open.txn, &plan.tables, &written_tables(plan)).await?;
             open.record_on_commit(plan.tables.iter().map(|(id, _)| *id));
         }
+        let snapshot = match &mut mode {
+            RunMode::Fetch(execution, _) if execution.snapshot.is_some() => {
+                Some(execution.snapshot.take())
+            }
+            _ if !open.is_read_committed() => Some(None),
+            _ => Box::pin(snapshots::choose(open, source, plan)).await?,
+        };
         let locks = open.advisory(session, open.lock_timeout(present.lock_timeout));
         // The client cannot resend COPY rows.
         let may_repeat = open.alone && open.restarts == 0 && !is_copy;
@@ -193,7 +221,7 @@ impl StatementContext<'_> {
             changes: &changes,
             may_repeat,
         };
-        let done = run_as(mode, authorized, txn, &context, &view).await;
+        let done = run_as(mode, authorized, (txn, snapshot), &context, &view).await;
         sequences.return_unused().await;
         let inner = routines.end(txn);
         open.copy_clock = open.copy_clock.max(last_time.load(Ordering::Relaxed));
@@ -314,10 +342,12 @@ impl StatementContext<'_> {
 async fn run_as(
     mode: RunMode<'_>,
     plan: Authorized<'_>,
-    txn: &mut Txn,
+    (txn, mut snapshot): (&mut Txn, Option<Option<StatementSnapshot>>),
     context: &ExecContext<'_>,
     view: &StatementCatalog<'_>,
 ) -> SqlResult<RunResult> {
+    let scope = txn.enter_snapshot(snapshot.as_mut());
+    let txn = &mut *scope.txn;
     match mode {
         RunMode::Dry(missing) => {
             let is_complete = Box::pin(descriptors::dry_run(plan, txn, context)).await?;
@@ -336,7 +366,16 @@ async fn run_as(
                 .map(RunResult::Count)
         }
         RunMode::Fetch(execution, max) => {
-            let mut rows = execution.next_chunk(plan, txn, context, max).await?;
+            let pin = txn.lift_pin();
+            txn.resume(execution.view().map_or(pin, Into::into));
+            let is_paused = execution.view().is_some();
+            let rows = execution.next_chunk(plan, txn, context, max).await;
+            if is_paused {
+                txn.resume(pin);
+            }
+            drop(scope);
+            execution.snapshot = snapshot.flatten().filter(|_| !execution.is_done());
+            let mut rows = rows?;
             for row in &mut rows {
                 append_current_names(row, &plan.columns, context)?;
             }

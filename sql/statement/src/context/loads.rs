@@ -42,7 +42,10 @@ use crate::engine::SqlEngine;
 /// Returns the number of rows from which bulk work is ingested, or `None` if it never is.
 pub fn threshold(cx: &StatementContext<'_>) -> Option<usize> {
     let rows = cx.session.settings.present().ingest_threshold;
-    (rows > 0 && cx.open.txn.version().is_active(Gate::Ingestion)).then_some(rows)
+    // Ingested rows could not be hidden from a paused cursor.
+    let is_possible =
+        cx.open.txn.version().is_active(Gate::Ingestion) && !cx.open.txn.has_write_views();
+    (rows > 0 && is_possible).then_some(rows)
 }
 
 /// Returns whether the table looks empty, without waiting or adding to the read set.

@@ -12,7 +12,7 @@ use sql_catalog::function::SettingChange;
 use sql_exec::Execution;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Control, Ddl, Expression, Parsed, Query, Reset, SetValue, Show, Statement};
-use sql_plan::{Node, Plan, node};
+use sql_plan::{Effects, Node, Plan, node};
 use sql_planner::bind;
 use sql_rows::{OrSql, Row};
 use sql_system::settings::Settings;
@@ -22,12 +22,16 @@ use sql_values::types::{Datum, SqlType};
 
 use super::plan_writes::verb;
 use super::prepared::{self, CallArguments};
-use super::{StatementContext, explain, restricted, schema_change, set_config};
+use super::snapshots::SnapshotSource;
+use super::{StatementContext, explain, paused, restricted, schema_change, set_config};
+use crate::cursors::Rest;
 use crate::plan_cache::Shape;
 use crate::sinks::send_row;
 
 /// Rows that are fetched at a time.
 const BATCH_ROWS: usize = 1_000;
+/// After this many restarts of the client's statement, its functions read without uncertainty.
+const MAX_UNCERTAIN_ATTEMPTS: u32 = 3;
 
 /// The rows of a statement that the function needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,6 +41,8 @@ pub(crate) enum Wanted {
     /// At most this many. A query stops there.
     First(usize),
     All,
+    /// As they are fetched. A query whose rows have side effects returns [`Outcome::rest`].
+    Fetched,
 }
 
 /// The result of a statement.
@@ -49,6 +55,19 @@ pub(crate) struct Outcome {
     /// Rows written or returned.
     pub(crate) count: u64,
     pub(crate) held: Reservation,
+    /// Replaces `rows` if the query is paused.
+    pub(crate) rest: Option<Arc<Rest>>,
+}
+
+impl Outcome {
+    /// Creates the outcome of a statement without a plan.
+    pub(crate) fn of_utility(
+        columns: Vec<(String, SqlType)>,
+        rows: Vec<Row>,
+        held: Reservation,
+    ) -> Self {
+        Outcome { plan: None, columns, count: rows.len() as u64, rows, held, rest: None }
+    }
 }
 
 /// The 0A000 for a statement that functions cannot run.
@@ -204,23 +223,31 @@ pub(crate) async fn run_plan(
     let mut cx = set_config::using(cx, settings);
     let needs_snapshot = cx.open.is_read_committed()
         && !cx.calls.is_read_only
-        && (!cx.calls.keeps_snapshot || cx.open.call_state.lock().has_locked_rows)
         && cx.calls.pin.is_none()
         && !plan.tables.is_empty();
+    let mut outer_reads = None;
     if needs_snapshot {
-        cx.open.call_state.lock().has_locked_rows = false;
+        let is_contended = cx.open.txn.failed_attempts() >= MAX_UNCERTAIN_ATTEMPTS;
+        cx.calls.snapshot =
+            if is_contended { SnapshotSource::Certain } else { SnapshotSource::Latest };
+        // The catalog and large objects are read at the transaction's timestamp.
+        if cx.open.txn.is_cheap_to_refresh() {
+            outer_reads = Some(cx.open.txn.begin_nested_statement().await.or_sql()?);
+        }
     }
-    let outer_reads = match needs_snapshot {
-        true => Some(cx.open.txn.begin_nested_statement().await.or_sql()?),
-        false => None,
-    };
     if timeout != outer_timeout {
         cx.open.txn.set_lock_timeout(cx.open.lock_timeout(timeout));
     }
-    let outcome = collect(&mut cx, plan, params, wanted).await;
-    // The next statement must see what the lock's previous holder has committed.
-    if bind::first_lock(query).is_some() {
-        cx.open.call_state.lock().has_locked_rows = true;
+    let mut outcome = collect(&mut cx, plan.clone(), params, wanted).await;
+    // A query that met an uncertain row can run again without restarting its callers.
+    if needs_snapshot
+        && outcome.as_ref().is_err_and(SqlError::is_retryable)
+        && cx.open.txn.can_repeat_statement()
+        && !plan.writes
+        && !has(|node| node.effects() > Effects::None)
+    {
+        cx.calls.snapshot = SnapshotSource::Certain;
+        outcome = Box::pin(collect(&mut cx, plan, params, wanted)).await;
     }
     if timeout != outer_timeout {
         cx.open.txn.set_lock_timeout(cx.open.lock_timeout(outer_timeout));
@@ -238,6 +265,11 @@ pub(super) async fn collect(
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
     prepared::show(cx, &plan);
+    if wanted == Wanted::Fetched && paused::applies(cx, &plan) {
+        let rest = Some(Box::pin(paused::start(cx, plan.clone(), params)).await?);
+        let empty = Outcome::of_utility(columns_of(&plan), Vec::new(), cx.memory().reserve());
+        return Ok(Outcome { plan: Some(plan), rest, ..empty });
+    }
     let mut execution = Execution::new(&plan, &cx.memory());
     // Only EXECUTE hides writes from a statement that may write itself.
     if cx.calls.pin.is_some() && !cx.calls.is_read_only {
@@ -260,8 +292,12 @@ pub(super) async fn collect(
             rows.extend(fetched);
         }
     }
-    let columns = plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
-    Ok(Outcome { plan: Some(plan), columns, rows, count: execution.affected(), held })
+    let (columns, count) = (columns_of(&plan), execution.affected());
+    Ok(Outcome { plan: Some(plan), columns, rows, count, held, rest: None })
+}
+
+fn columns_of(plan: &Plan) -> Vec<(String, SqlType)> {
+    plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect()
 }
 
 /// For WHERE CURRENT OF, returns the parameters followed by the key of the cursor's row.
@@ -286,7 +322,15 @@ fn with_position(
         _ => positioned.cursor.clone(),
     };
     let mut state = cx.open.call_state.lock();
-    Ok(Some([params, state.cursors.get(&name)?.key(&name, table)?].concat()))
+    Ok(Some([params, &state.cursors.get(&name)?.key(&name, table)?].concat()))
+}
+
+/// True for the statements that may change or drop a table.
+fn is_schema_change(statement: &Statement) -> bool {
+    match statement {
+        Statement::Ddl(change) => !matches!(change, Ddl::DoBlock(_)),
+        statement => matches!(statement, Statement::Control(Control::Discard(_))),
+    }
 }
 
 /// Runs DO, DDL or a statement on whole tables.
@@ -296,6 +340,9 @@ async fn run_change(
     parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<Outcome> {
     check_volatile(cx, &command_name(statement))?;
+    if is_schema_change(&statement.statement) {
+        paused::complete_all(cx).await?;
+    }
     let count = match &statement.statement {
         Statement::Ddl(Ddl::DoBlock(block)) => {
             let mut cx = cx.as_role(None);
@@ -324,13 +371,7 @@ async fn run_change(
         }
         _ => schema_change::run(cx, statement, parameters).await?,
     };
-    Ok(Outcome {
-        plan: None,
-        columns: Vec::new(),
-        rows: Vec::new(),
-        count,
-        held: cx.memory().reserve(),
-    })
+    Ok(Outcome { count, ..Outcome::of_utility(Vec::new(), Vec::new(), cx.memory().reserve()) })
 }
 
 /// Erases the type of the recursive future.
@@ -377,7 +418,7 @@ async fn run_explain(
     let (column, mut held) = (crate::explain::column(options), cx.memory().reserve());
     rows.iter().try_for_each(|row| held.grow_row(row))?;
     let columns = vec![(column.name, column.ty)];
-    Ok(Outcome { plan: None, columns, count: rows.len() as u64, rows, held })
+    Ok(Outcome::of_utility(columns, rows, held))
 }
 
 async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlResult<Outcome> {
@@ -453,5 +494,5 @@ async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlRe
         }
         _ => return Err(refusal(statement)),
     }
-    Ok(Outcome { plan: None, columns, count: rows.len() as u64, rows, held: cx.memory().reserve() })
+    Ok(Outcome::of_utility(columns, rows, cx.memory().reserve()))
 }

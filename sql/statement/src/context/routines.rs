@@ -36,6 +36,7 @@ use super::authority::Definer;
 use super::nested::{self, Wanted};
 use super::sequences::StatementSequences;
 use super::set_config::{self, Clauses};
+use super::snapshots::SnapshotSource;
 use super::transaction::{OpenTxn, Outer};
 use super::{SessionContext, StatementContext, schema_change};
 use crate::call_state::Location;
@@ -43,10 +44,6 @@ use crate::plan_cache::Shape;
 
 /// Maximum call depth.
 const MAX_CALLS: usize = 100;
-/// At READ COMMITTED, this many calls of one statement take new snapshots. Each new snapshot
-/// revalidates the statement's reads, which would be quadratic for one call per row. Later calls
-/// take one only after a lock.
-const MAX_CALLS_WITH_SNAPSHOTS: usize = 100;
 
 /// The statements of a function.
 pub fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
@@ -88,19 +85,14 @@ pub(crate) struct Depth {
     pub(crate) is_read_only: bool,
     /// For such a function, the transaction's writes that the calling statement sees.
     pub(crate) pin: Option<Suspended>,
-    /// See [`MAX_CALLS_WITH_SNAPSHOTS`].
-    pub(crate) keeps_snapshot: bool,
+    /// Where the next statement gets its snapshot at READ COMMITTED.
+    pub(crate) snapshot: SnapshotSource,
 }
 
 impl Depth {
     /// True within a function or trigger.
     pub(crate) fn is_nested(&self) -> bool {
         self.all > 0
-    }
-
-    /// Records that this is call number `number` of its statement.
-    pub(crate) fn count_call(&mut self, number: usize) {
-        self.keeps_snapshot |= number > MAX_CALLS_WITH_SNAPSHOTS;
     }
 
     /// Adds a call level, or fails with 54001 at the limit.
@@ -111,7 +103,7 @@ impl Depth {
                 triggers: self.triggers + i32::from(is_trigger),
                 is_read_only: false,
                 pin: None,
-                keeps_snapshot: self.keeps_snapshot,
+                snapshot: SnapshotSource::Transaction,
             });
         }
         let text = "stack depth limit exceeded";
@@ -140,7 +132,6 @@ pub(crate) struct Progress {
     open: Option<Box<OpenTxn>>,
     /// Taken before the first call. It preserves the row versions that the statement still reads.
     savepoint: Option<Savepoint>,
-    calls: usize,
 }
 
 /// The target of a call.
@@ -157,13 +148,14 @@ struct BorrowedTxn<'t> {
     txn: &'t mut Txn,
     open: &'t mut OpenTxn,
     suspended: Suspended,
+    used_snapshot: bool,
 }
 
 impl<'t> BorrowedTxn<'t> {
     fn new(txn: &'t mut Txn, open: &'t mut OpenTxn) -> Self {
-        let suspended = txn.suspend();
+        let (suspended, used_snapshot) = (txn.suspend(), txn.use_snapshot(false));
         std::mem::swap(txn, &mut open.txn);
-        BorrowedTxn { txn, open, suspended }
+        BorrowedTxn { txn, open, suspended, used_snapshot }
     }
 }
 
@@ -171,6 +163,7 @@ impl Drop for BorrowedTxn<'_> {
     fn drop(&mut self) {
         std::mem::swap(self.txn, &mut self.open.txn);
         self.txn.resume(self.suspended);
+        self.txn.use_snapshot(self.used_snapshot);
     }
 }
 
@@ -202,8 +195,6 @@ impl StatementRoutines<'_> {
             if progress.savepoint.is_none() {
                 progress.savepoint = Some(txn.savepoint().or_sql()?);
             }
-            progress.calls += 1;
-            calls.count_call(progress.calls);
             progress.open.take().unwrap_or_else(|| {
                 let mut open = OpenTxn::within(self.session.engine, self.outer);
                 open.active_tables.extend(schema_change::tables_of(self.plan));
@@ -218,7 +209,7 @@ impl StatementRoutines<'_> {
         let latest_setting = self.outer.assignments.latest();
         let values = {
             let lent = BorrowedTxn::new(txn, &mut inner);
-            calls.pin = Some(lent.suspended);
+            (calls.pin, calls.snapshot) = (Some(lent.suspended), SnapshotSource::Caller);
             let mut cx = StatementContext {
                 calls,
                 ..StatementContext::new(*self.session, lent.open, &mut schema_locks)
@@ -346,12 +337,12 @@ impl StatementContext<'_> {
             let text = format!("function {} does not exist any more", call.function.name);
             SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
         })?;
-        let pin = self.calls.pin;
+        let (pin, snapshot) = (self.calls.pin, self.calls.snapshot);
         let definer = self.enter_routine(group, routine).await?;
         // The function may have become VOLATILE since this statement or cursor was planned.
         if call.function.volatility != Volatility::Volatile || routine.writes && !written.writes {
             self.calls.is_read_only = true;
-            self.calls.pin = pin;
+            (self.calls.pin, self.calls.snapshot) = (pin, snapshot);
         }
         let mut cx = self.as_role(definer.as_ref());
         cx.arguments = Some(arguments_of(&call.function.name, routine));
@@ -366,7 +357,9 @@ impl StatementContext<'_> {
         routine: &RoutineDescriptor,
     ) -> SqlResult<Option<Definer>> {
         self.calls.is_read_only = routine.volatility != Volatility::Volatile;
-        self.calls.pin = self.calls.pin.filter(|_| self.calls.is_read_only);
+        if !self.calls.is_read_only {
+            (self.calls.pin, self.calls.snapshot) = (None, SnapshotSource::Transaction);
+        }
         match routine.options.iter().any(|option| option == "SECURITY DEFINER") {
             true => self.definer(group.rights.of_routine(routine.oid).owner).await.map(Some),
             false => Ok(None),

@@ -420,6 +420,7 @@ impl OpenTxn {
         // A multi-statement transaction needs locks that survive a leaseholder change.
         self.txn.replicate_locks(true);
         self.call_state.lock().large_objects.begin_statement();
+        self.call_state.lock().cursors.is_unrepeatable = false;
         self.mark =
             Some((self.txn.savepoint().or_sql()?, self.notes.len(), self.catalog.role_changes()));
         Ok(())
@@ -443,7 +444,9 @@ impl OpenTxn {
 
     /// True iff the statement that has failed can run again within the transaction.
     pub fn can_repeat_statement(&self) -> bool {
-        self.mark.is_some() && self.txn.can_repeat_statement()
+        self.mark.is_some()
+            && self.txn.can_repeat_statement()
+            && !self.call_state.lock().cursors.is_unrepeatable
     }
 
     /// Rolls back to the statement's start, keeping its locks.

@@ -9,6 +9,8 @@
 //! - T2. A statement trigger fires once per table and event, however many internal statements ran.
 //!   It fires after all rows and sees them all.
 //! - T3. A trigger dropped in the meantime does not fire.
+//! - T4. A STABLE or IMMUTABLE trigger function does not see the statement's writes, unless it is
+//!   deferred.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,12 +18,15 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::function::Volatility;
 use sql_exec::changes::{QueuedTrigger, TransitionTables, TriggerCall, TriggerQueue};
+use sql_plan::Plan;
 use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Reservation, row_bytes};
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, SqlType};
+use txn::db::{Suspended, WriteView};
 
 use super::restricted::Restriction;
 use super::set_config::Clauses;
@@ -52,8 +57,8 @@ pub(crate) struct PendingTriggers {
     shown: BTreeMap<(TableId, Event), Arc<TransitionTables>>,
     begun: BTreeSet<(TableId, Event)>,
     held: Vec<Arc<Reservation>>,
-    /// Triggers fired since the queue was last empty.
-    calls: usize,
+    /// The writes before the statement, if one of its AFTER triggers may be STABLE (T4).
+    view: Option<WriteView>,
 }
 
 impl PendingTriggers {
@@ -84,9 +89,8 @@ impl PendingTriggers {
     /// Pops the next trigger, or resets the statement's state if none remains.
     pub(crate) fn next(&mut self) -> Option<Pending> {
         let next = self.now.pop_front();
-        self.calls += 1;
         if next.is_none() {
-            self.calls = 0;
+            self.view = None;
             self.shown.clear();
             self.begun.clear();
             self.restricted_owners.clear();
@@ -134,6 +138,21 @@ impl PendingTriggers {
 }
 
 impl StatementContext<'_> {
+    /// Preserves the writes that precede a statement, if its AFTER triggers may need them (T4).
+    pub(super) fn prepare_after_triggers(&mut self, plan: &Plan) {
+        let catalog = &self.open.catalog;
+        let tables = plan.tables.iter().filter_map(|(id, _)| catalog.known_by_id(*id)?.relation());
+        let may_be_stable = tables.flat_map(|table| &table.triggers).any(|trigger| {
+            let group = catalog.known_by_id(TableId(trigger.function.group));
+            let routine = group.and_then(|group| group.routine(trigger.function.oid));
+            trigger.timing == Timing::After
+                && routine.is_none_or(|routine| routine.volatility != Volatility::Volatile)
+        });
+        if may_be_stable && self.open.constraints.triggers.view.is_none() {
+            self.open.constraints.triggers.view = Some(self.open.txn.view_writes());
+        }
+    }
+
     /// Fires or defers a queued trigger.
     pub(crate) fn fire_queued(&mut self, pending: Pending) -> BoxFuture<'_, SqlResult<()>> {
         Box::pin(GrowStack::new(async move {
@@ -215,9 +234,11 @@ impl StatementContext<'_> {
         let outside = std::mem::replace(&mut self.open.constraints, own);
         let arguments = self.arguments.take();
         self.calls = within;
-        self.calls.count_call(outside.triggers.calls);
+        self.calls.pin = outside.triggers.view.as_ref().map(Suspended::from);
+        let pin = self.open.txn.lift_pin();
         self.open.active_tables.push(firing.table.id);
         let done = self.run_trigger(firing).await;
+        self.open.txn.resume(pin);
         self.open.active_tables.pop();
         self.calls = around;
         self.arguments = arguments;

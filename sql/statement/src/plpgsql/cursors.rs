@@ -14,6 +14,7 @@ use super::procedure::{CursorLoop, Position};
 use super::values::{Variable, unknown_variable};
 use super::{Flow, Interpreter};
 use crate::context::nested::{Outcome, Wanted};
+use crate::context::paused;
 use crate::cursors::CursorRows;
 use crate::plan_cache::Shape;
 
@@ -77,6 +78,7 @@ impl Interpreter<'_, '_> {
         &mut self,
         variable: &str,
         arguments: &[Argument],
+        wanted: Wanted,
     ) -> SqlResult<(String, Outcome)> {
         let at = self.place_of(variable)?.variable;
         let cursor = self.variables[at].cursor.clone().ok_or_else(not_bound)?;
@@ -90,7 +92,7 @@ impl Interpreter<'_, '_> {
         self.label.clone_from(&self.variables[at].name);
         let later = self.variables.split_off(at);
         self.declare_all(parameters);
-        let outcome = self.query(&cursor.query, Shape::WithKeys, Wanted::All).await;
+        let outcome = self.query(&cursor.query, Shape::WithKeys, wanted).await;
         self.variables.splice(at.., later);
         self.rename();
         Ok((cursor.query, outcome?))
@@ -105,7 +107,8 @@ impl Interpreter<'_, '_> {
         let (name, place) = (self.cursor_name(variable)?, self.place_of(variable)?);
         let bound = self.variables[place.variable].cursor.as_ref();
         let scrolls = scrolls && bound.is_none_or(|cursor| cursor.scrolls);
-        let (text, Outcome { plan, rows, held, .. }) = self.rows_of(rows, Shape::WithKeys).await?;
+        let (text, Outcome { plan, rows, held, rest, .. }) =
+            self.rows_of(rows, Shape::WithKeys, Wanted::Fetched).await?;
         let plan = plan.filter(|plan| !plan.columns.is_empty()).ok_or_else(|| {
             let text = "cannot open a statement without result rows as cursor";
             SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, text)
@@ -115,6 +118,7 @@ impl Interpreter<'_, '_> {
             columns: plan.columns.clone(),
             source: CursorRows::source_of(&plan),
             rows: Arc::new(rows.into()),
+            rest,
             scrolls,
             held: Some(held),
             ..CursorRows::default()
@@ -162,6 +166,7 @@ impl Interpreter<'_, '_> {
         targets: &[String],
     ) -> SqlResult<usize> {
         let name = self.open_cursor_name(variable)?;
+        self.prepare_fetch(&name, direction).await?;
         let (fetched, result) = {
             let mut state = self.cx.open.call_state.lock();
             let cursor = state.cursors.get(&name)?;
@@ -169,8 +174,17 @@ impl Interpreter<'_, '_> {
         };
         let columns: Vec<_> =
             result.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
-        self.put(targets, &columns, fetched.first().map(|at| result.rows[*at].clone())).await?;
+        self.put(targets, &columns, fetched.first().and_then(|at| result.row(*at))).await?;
         Ok(fetched.len())
+    }
+
+    /// Computes the rows that a fetch from a paused query needs.
+    async fn prepare_fetch(&mut self, name: &str, direction: FetchDirection) -> SqlResult<()> {
+        let needed = self.cx.open.call_state.lock().cursors.get(name)?.needs(direction);
+        match needed {
+            Some((rest, rows)) => paused::read(self.cx, &rest, rows).await,
+            None => Ok(()),
+        }
     }
 
     pub(super) fn close(&mut self, variable: &str) -> SqlResult<()> {
@@ -226,6 +240,8 @@ impl Interpreter<'_, '_> {
         self.forget(before);
         if let Flow::Suspend(checkpoint) = &mut ended {
             let (value, name) = (name.clone(), self.open_cursor_name(variable)?);
+            // The query ends with its transaction.
+            self.prepare_fetch(&name, FetchDirection::All).await?;
             let cursor = self.cx.open.call_state.lock().cursors.get(&name)?.clone();
             checkpoint.path.push(Position::Cursor(CursorLoop {
                 variable: at,

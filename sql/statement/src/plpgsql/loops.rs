@@ -3,13 +3,20 @@
 use std::sync::Arc;
 
 use sql_parse::procedural::{Action, Rows, Step};
+use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Array, Datum, SqlType};
 
 use super::procedure::Position;
 use super::values::Variable;
 use super::{Flow, Interpreter};
+use crate::context::nested::{Outcome, Wanted};
+use crate::context::paused;
 use crate::plan_cache::Shape;
+
+/// As in PostgreSQL, a loop over a query fetches this many rows at first, and then each time.
+const FIRST_ROWS: usize = 10;
+const LATER_ROWS: usize = 50;
 
 /// Whether a loop continues after an iteration.
 pub(super) enum LoopControl {
@@ -168,25 +175,43 @@ impl Interpreter<'_, '_> {
         }
         let (outcome, first) = match self.resuming.pop() {
             Some(Position::Row(outcome, index)) => (outcome, index),
-            _ => (Arc::new(self.rows_of(rows, Shape::Plain).await?.1), 0),
+            _ => (Arc::new(self.rows_of(rows, Shape::Plain, Wanted::Fetched).await?.1), 0),
         };
-        let (columns, rows) = (&outcome.columns, &outcome.rows);
-        let was_run = !rows.is_empty();
-        let mut ended = Flow::Next;
-        if !was_run {
-            self.put(targets, columns, None).await?;
-        }
-        for (index, row) in rows.iter().enumerate().skip(first) {
+        let (mut index, mut was_run, mut ended) = (first, false, Flow::Next);
+        while let Some(row) = self.row_of_loop(&outcome, index).await? {
+            was_run = true;
             if self.resuming.is_empty() {
-                self.put(targets, columns, Some(row.clone())).await?;
+                self.put(targets, &outcome.columns, Some(row)).await?;
             }
             if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label) {
+                // The query ends with its transaction.
+                if let (Flow::Suspend(_), Some(rest)) = (&flow, &outcome.rest) {
+                    paused::read(self.cx, rest, usize::MAX).await?;
+                }
                 ended = flow.at(|| Position::Row(outcome.clone(), index));
                 break;
             }
+            index += 1;
+        }
+        if !was_run {
+            self.put(targets, &outcome.columns, None).await?;
         }
         self.set_found(was_run)?;
         Ok(ended)
+    }
+
+    /// Returns a row of a loop's query, which a paused query computes first.
+    async fn row_of_loop(&mut self, outcome: &Outcome, index: usize) -> SqlResult<Option<Row>> {
+        let Some(rest) = &outcome.rest else { return Ok(outcome.rows.get(index).cloned()) };
+        let wanted = match self.procedure {
+            // Code that may commit does not fetch ahead.
+            Some(_) => index + 1,
+            None => {
+                FIRST_ROWS + (index + 1).saturating_sub(FIRST_ROWS).next_multiple_of(LATER_ROWS)
+            }
+        };
+        paused::read(self.cx, rest, wanted).await?;
+        Ok(rest.lock().rows.get(index).cloned())
     }
 
     /// FOREACH.

@@ -10,6 +10,7 @@ use sql_values::memory::{datum_bytes, row_bytes};
 use sql_values::types::{Datum, Names, Record, SqlType};
 
 use super::{Flow, Interpreter, pace};
+use crate::context::nested::Wanted;
 use crate::context::routines::{has_types, is_row};
 use crate::plan_cache::Shape;
 
@@ -133,7 +134,7 @@ impl Interpreter<'_, '_> {
 
     /// RETURN QUERY.
     pub(super) async fn return_query(&mut self, rows: &Rows) -> SqlResult<()> {
-        let outcome = self.rows_of(rows, Shape::Plain).await?.1;
+        let outcome = self.rows_of(rows, Shape::Plain, Wanted::All).await?.1;
         let (columns, rows, mut held) = (outcome.columns, outcome.rows, outcome.held);
         let from: Vec<SqlType> = columns.iter().map(|(_, ty)| *ty).collect();
         let wanted = self.columns.clone().unwrap_or_else(|| vec![self.result]);

@@ -48,7 +48,8 @@ impl Interpreter<'_, '_> {
     fn with_first_time(&self, mut parsed: Arc<Parsed>) -> Arc<Parsed> {
         let Some((group, oid)) = self.function else { return parsed };
         // An expression that is only a literal is text, which each execution converts.
-        let is_bare = parsed.text.strip_prefix("SELECT ").is_some_and(clock_literals::is_bare_literal);
+        let is_bare =
+            parsed.text.strip_prefix("SELECT ").is_some_and(clock_literals::is_bare_literal);
         if !is_bare && clock_literals::may_be_in(&parsed.text) {
             let open = &*self.cx.open;
             let version = open.catalog.known_by_id(TableId(group)).map(|group| group.version);
@@ -239,10 +240,12 @@ impl Interpreter<'_, '_> {
         let names = vec![String::new(); params.len()];
         cx.arguments = Some(Arc::new(Arguments { names, tables, ..Arguments::default() }));
         let held = cx.memory().reserve();
-        let mut last =
-            Outcome { plan: None, columns: Vec::new(), rows: Vec::new(), count: 0, held };
-        for statement in statements {
+        let mut last = Outcome::of_utility(Vec::new(), Vec::new(), held);
+        let mut statements = statements.peekable();
+        while let Some(statement) = statements.next() {
             let statement = statement?;
+            // Nothing fetches the rows of an earlier statement.
+            let wanted = if statements.peek().is_some() { Wanted::Count } else { wanted };
             pace(cx.session.interrupt).await?;
             let done = nested::run(&mut cx, &statement, shape.clone(), (&types, &params), wanted);
             last = Box::pin(done).await.map_err(|error| frame.locate(error))?;
@@ -255,11 +258,14 @@ impl Interpreter<'_, '_> {
         &mut self,
         rows: &Rows,
         shape: Shape,
+        wanted: Wanted,
     ) -> SqlResult<(String, Outcome)> {
         match rows {
-            Rows::Query(text) => Ok((text.clone(), self.query(text, shape, Wanted::All).await?)),
-            Rows::Execute(text, using) => self.dynamic(text, using, shape, Wanted::All).await,
-            Rows::Cursor(name, arguments) => Box::pin(self.bound_rows(name, arguments)).await,
+            Rows::Query(text) => Ok((text.clone(), self.query(text, shape, wanted).await?)),
+            Rows::Execute(text, using) => self.dynamic(text, using, shape, wanted).await,
+            Rows::Cursor(name, arguments) => {
+                Box::pin(self.bound_rows(name, arguments, wanted)).await
+            }
         }
     }
 }

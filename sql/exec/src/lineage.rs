@@ -1,0 +1,207 @@
+//! Traces the columns of locked tables through a plan. When a locked row turns out to have changed,
+//! this tells whether the new version can simply take the place of the old one.
+
+use sql_catalog::descriptor::ColumnId;
+use sql_plan::{Expr, JoinKind, KeyValues, Node, node};
+use sql_values::stack::grow_stack;
+
+/// Returns the address that identifies a scan within its statement.
+pub(crate) fn address(scan: &node::Scan) -> usize {
+    std::ptr::from_ref(scan).addr()
+}
+
+/// The columns of a scan by which the nodes above it select rows.
+pub(crate) struct Selection {
+    /// See [`address`].
+    pub(crate) scan: usize,
+    pub(crate) columns: Vec<ColumnId>,
+    /// Those among them that an inner join equates with a value of the other side.
+    pub(crate) equated: Vec<ColumnId>,
+    /// The scan reads the rows of an Apply below the traced node.
+    pub(crate) is_correlated: bool,
+}
+
+/// Slots of a node by which the nodes above it select rows.
+#[derive(Clone, Default)]
+struct Used {
+    slots: Vec<usize>,
+    equated: Vec<usize>,
+    is_correlated: bool,
+}
+
+impl Used {
+    /// Keeps the slots for which `to` gives a new number.
+    fn mapped(&self, to: &dyn Fn(usize) -> Option<usize>) -> Used {
+        let map = |slots: &[usize]| slots.iter().filter_map(|slot| to(*slot)).collect();
+        let is_correlated = self.is_correlated;
+        Used { slots: map(&self.slots), equated: map(&self.equated), is_correlated }
+    }
+
+    /// Adds the slots of a join's condition, and divides all between its inputs.
+    fn split(mut self, condition: Option<&Expr>, left: &Node) -> (Used, Used) {
+        self.slots.extend(condition.into_iter().flat_map(Expr::slots));
+        let width = left.types().len();
+        let left = self.mapped(&|slot| (slot < width).then_some(slot));
+        (left, self.mapped(&|slot| slot.checked_sub(width)))
+    }
+
+    fn add_key(&mut self, key: &Expr, kind: JoinKind) {
+        self.slots.extend(key.slots());
+        if let (Expr::Slot(slot, _), JoinKind::Inner | JoinKind::Semi) = (key, kind) {
+            self.equated.push(*slot);
+        }
+    }
+}
+
+/// Returns the selections of the scans that `is_wanted` accepts. The consumer of `node` selects rows
+/// by its slots `used`.
+pub(crate) fn selections(
+    node: &Node,
+    used: Vec<usize>,
+    is_wanted: &dyn Fn(&node::Scan) -> bool,
+) -> Vec<Selection> {
+    let mut found = Vec::new();
+    select(node, Used { slots: used, ..Used::default() }, is_wanted, &mut found);
+    found
+}
+
+fn select(
+    node: &Node,
+    mut used: Used,
+    is_wanted: &dyn Fn(&node::Scan) -> bool,
+    found: &mut Vec<Selection>,
+) {
+    let mut below = |input: &Node, used: Used| grow_stack(|| select(input, used, is_wanted, found));
+    for plan in node.subplans() {
+        below(plan, Used::default());
+    }
+    match node {
+        Node::Scan(scan) if is_wanted(scan) => {
+            let columns = |slots: &[usize]| {
+                slots.iter().filter_map(|slot| scan.columns.get(*slot).copied()).collect()
+            };
+            found.push(Selection {
+                scan: address(scan),
+                columns: columns(&used.slots),
+                equated: columns(&used.equated),
+                is_correlated: used.is_correlated,
+            });
+        }
+        Node::Filter(filter) => {
+            used.slots.extend(filter.predicate.slots());
+            below(&filter.input, used);
+        }
+        Node::Project(node::Project { input, exprs }) => {
+            let copied = used.mapped(&|slot| copied_slot(exprs.get(slot)?));
+            let slots = used.slots.iter().filter_map(|slot| exprs.get(*slot)).flat_map(Expr::slots);
+            below(input, Used { slots: slots.collect(), ..copied });
+        }
+        Node::Join(join) => {
+            let (mut left, mut right) = used.split(join.condition.as_ref(), &join.left);
+            for (of_left, of_right) in &join.equal {
+                left.add_key(of_left, join.kind);
+                right.add_key(of_right, join.kind);
+            }
+            below(&join.left, left);
+            below(&join.right, right);
+        }
+        Node::Apply(apply) => {
+            let (mut left, right) = used.split(apply.condition.as_ref(), &apply.input);
+            add_outer_slots(&apply.inner, 0, &mut left.slots);
+            if matches!(apply.kind, JoinKind::Inner | JoinKind::Semi) {
+                left.equated.extend(lookup_slots(&apply.inner));
+            }
+            below(&apply.input, left);
+            below(&apply.inner, Used { is_correlated: true, ..right });
+        }
+        Node::Sort(_)
+        | Node::Append(_)
+        | Node::Materialize(_)
+        | Node::Sample(_)
+        | Node::LockSources(_) => node.inputs(&mut |input, _| below(input, used.clone())),
+        // Any other node lies above the query that has the locking clause, and takes its rows as
+        // they are.
+        _ => node.inputs(&mut |input, _| below(input, Used::default())),
+    }
+}
+
+fn copied_slot(expr: &Expr) -> Option<usize> {
+    match expr {
+        Expr::Slot(slot, _) => Some(*slot),
+        _ => None,
+    }
+}
+
+/// Adds the slots of the outer row that a plan reads at this correlation level.
+fn add_outer_slots(node: &Node, at: usize, slots: &mut Vec<usize>) {
+    node.exprs(&mut |expr| {
+        expr.look(&mut |part, depth| {
+            if let Expr::Outer { level, slot, .. } = part
+                && *level == at + depth
+            {
+                slots.push(*slot);
+            }
+        });
+    });
+    node.inputs(&mut |input, further| grow_stack(|| add_outer_slots(input, at + further, slots)));
+}
+
+/// Returns the slots of the outer row that an index lookup equates with its key.
+fn lookup_slots(mut inner: &Node) -> Vec<usize> {
+    while let Node::Project(project) = inner {
+        inner = &project.input;
+    }
+    let Node::Scan(scan) = inner else { return Vec::new() };
+    let [span] = scan.spans.as_slice() else { return Vec::new() };
+    let slot = |values: &KeyValues| match values {
+        KeyValues::One(Expr::Outer { level: 0, slot, .. }) => Some(*slot),
+        _ => None,
+    };
+    span.prefix.iter().filter_map(slot).collect()
+}
+
+/// A column from which a slot gets its value.
+pub(crate) struct Origin<'n> {
+    pub(crate) scan: &'n node::Scan,
+    pub(crate) column: ColumnId,
+    /// The slot has the column's own value, not one that is computed from it.
+    pub(crate) is_copy: bool,
+}
+
+/// Returns the columns behind one slot of a node, as far as its own query level reads them.
+pub(crate) fn origins(node: &Node, slot: usize) -> Vec<Origin<'_>> {
+    grow_stack(|| match node {
+        Node::Scan(scan) => {
+            let column = scan.columns.get(slot);
+            column.map(|id| Origin { scan, column: *id, is_copy: true }).into_iter().collect()
+        }
+        Node::Project(node::Project { input, exprs }) => {
+            let Some(expr) = exprs.get(slot) else { return Vec::new() };
+            let is_copy = copied_slot(expr).is_some();
+            let all = expr.slots().into_iter().flat_map(|slot| origins(input, slot));
+            all.map(|origin| Origin { is_copy: is_copy && origin.is_copy, ..origin }).collect()
+        }
+        Node::Filter(node::Filter { input, .. }) | Node::Sort(node::Sort { input, .. }) => {
+            origins(input, slot)
+        }
+        Node::Append(append) => {
+            append.inputs.iter().flat_map(|input| origins(input, slot)).collect()
+        }
+        Node::Join(node::Join { left, right, .. })
+        | Node::Apply(node::Apply { input: left, inner: right, .. }) => {
+            match slot.checked_sub(left.types().len()) {
+                None => origins(left, slot),
+                Some(slot) => origins(right, slot),
+            }
+        }
+        _ => Vec::new(),
+    })
+}
+
+/// True if the node takes row locks itself.
+pub(crate) fn locks_rows(node: &Node) -> bool {
+    match node {
+        Node::Scan(scan) => scan.lock.is_some(),
+        node => matches!(node, Node::LockRows(_) | Node::LockSources(_)),
+    }
+}

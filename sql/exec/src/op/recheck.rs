@@ -1,0 +1,146 @@
+//! Tests a row of a join again after one of the stored rows behind it has changed
+//! (C1 of `read::recheck`).
+//!
+//! The new version is paired with the same rows of the other tables. Usually no column has changed
+//! that the join uses, and the new values replace the old ones. Otherwise the join runs again, with
+//! the locked rows in place of their tables.
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor};
+use sql_plan::{Effects, Expr, JoinKind, Node, node};
+use sql_rows::{OrSql, Row, row};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::Datum;
+
+use super::Input;
+use crate::context::Run;
+use crate::keys::compare;
+use crate::lineage::{self, Origin};
+use crate::read::recheck;
+
+/// After this many runs of its join, a write restarts instead, which runs the join only once more.
+const MAX_RERUNS: u32 = 8;
+
+/// One table's part of a row, after it was locked.
+#[derive(Clone, Default)]
+pub(super) struct Locked {
+    /// `None` if the row has no part of this table.
+    pub(super) stored: Option<Bytes>,
+    /// The columns that differ from what the join saw, with their old values.
+    pub(super) changed: Vec<(ColumnId, Datum)>,
+}
+
+/// Returns the row as it is with the locked versions, one for each source, or `None` if they no
+/// longer qualify. `reruns` counts the runs of the join.
+pub(super) async fn row(
+    node: &node::LockSources,
+    mut row: Row,
+    locked: &[Locked],
+    reruns: &mut u32,
+    run: &mut Run<'_>,
+) -> SqlResult<Option<Row>> {
+    let mut input = &*node.input;
+    while let Node::Sort(sort) = input {
+        input = &sort.input;
+    }
+    let origins: Vec<_> = (0..row.len()).map(|slot| lineage::origins(input, slot)).collect();
+    let scans: Option<Vec<_>> = node.sources.iter().map(|it| scan_of(it, &origins)).collect();
+    let Some(scans) = scans else { return restart(run).await };
+    let is_source = |scan: &node::Scan| scans.iter().any(|known| std::ptr::eq(*known, scan));
+    // A value that is computed from a column needs the join to run again, as a condition does.
+    let computed = (0..row.len()).filter(|slot| origins[*slot].iter().any(|it| !it.is_copy));
+    let selections = lineage::selections(input, computed.collect(), &is_source);
+    let is_merge = scans.iter().any(|scan| scan.looks.is_none());
+    let changed_tables = locked.iter().filter(|it| !it.changed.is_empty()).count();
+    let (mut needs_rerun, mut replacements) = (false, Vec::new());
+    for (scan, Locked { stored, changed }) in scans.iter().copied().zip(locked) {
+        let Some(stored) = stored.as_ref().filter(|_| !changed.is_empty()) else { continue };
+        let selection = selections.iter().find(|it| it.scan == lineage::address(scan));
+        let selection = selection.ok_or_else(|| SqlError::internal("a lock without a scan"))?;
+        let new = row::decode_row(&scan.table, stored)?;
+        let mut qualifies =
+            selection.is_correlated || recheck::scanned(scan, stored, run).await?.is_some();
+        for (id, old) in changed {
+            let Some(at) = scan.table.position(*id) else { continue };
+            needs_rerun |=
+                selection.columns.contains(id) || selection.is_correlated && is_tested(scan, *id);
+            // The other side still has the old value, unless it has changed too.
+            if selection.equated.contains(id) && changed_tables == 1 {
+                let ty = scan.table.columns[at].ty;
+                qualifies &= !new[at].is_null() && compare(ty, old, &new[at]).is_eq();
+            }
+            let is_column = |it: &Origin<'_>| std::ptr::eq(it.scan, scan) && it.column == *id;
+            let slots = (0..row.len()).filter(|slot| origins[*slot].iter().any(is_column));
+            replacements.extend(slots.map(|slot| (slot, new[at].clone())));
+        }
+        if !qualifies {
+            // To MERGE, a row that no longer matches is one more source row without a match.
+            return if is_merge { restart(run).await } else { Ok(None) };
+        }
+    }
+    if !needs_rerun {
+        replacements.into_iter().for_each(|(slot, value)| row[slot] = value);
+        return Ok(Some(row));
+    }
+    *reruns += 1;
+    let is_write = node.sources.iter().any(|source| source.scan_may_lock);
+    let has_effects = input.effects() > Effects::None || input.contains(&lineage::locks_rows);
+    if is_merge || has_effects || is_write && *reruns > MAX_RERUNS {
+        return restart(run).await;
+    }
+    let is_fixed = |slot: &usize| !origins[*slot].iter().any(|it| is_source(it.scan));
+    let fixed: Vec<usize> = (0..row.len()).filter(is_fixed).collect();
+    let replaced = scans.iter().zip(locked);
+    let replaced = replaced.map(|(scan, it)| (lineage::address(scan), it.stored.clone())).collect();
+    let outer = std::mem::replace(&mut run.shared.replaced, replaced);
+    let found = rerun(input, &row, &fixed, run).await;
+    run.shared.replaced = outer;
+    found
+}
+
+/// True if a scan's spans or filter may read the column.
+fn is_tested(scan: &node::Scan, id: ColumnId) -> bool {
+    let mut filtered = scan.filter.iter().flat_map(Expr::slots);
+    // The bucket of a partial index depends on any column of its predicate.
+    let is_key = |index: &IndexDescriptor| {
+        index.predicate_buckets || index.key.iter().any(|(key, _)| *key == id)
+    };
+    filtered.any(|slot| scan.columns.get(slot) == Some(&id))
+        || scan.table.index(scan.index).is_none_or(is_key)
+}
+
+/// Returns the scan that yields a source's key.
+fn scan_of<'n>(source: &node::LockSource, origins: &[Vec<Origin<'n>>]) -> Option<&'n node::Scan> {
+    let Some(Expr::Slot(slot, _)) = source.key.first() else { return None };
+    let mut scans = origins.get(*slot)?.iter().filter(|it| it.scan.table.id == source.table.id);
+    let first = scans.next()?;
+    scans.next().is_none().then_some(first.scan)
+}
+
+/// Runs the join, and returns its row that agrees with `old` in the `fixed` slots.
+async fn rerun(
+    join: &Node,
+    old: &Row,
+    fixed: &[usize],
+    run: &mut Run<'_>,
+) -> SqlResult<Option<Row>> {
+    let (mut input, mut first) = (Input::new(join), None);
+    while let Some(row) = input.next(join, run).await? {
+        if fixed.iter().all(|slot| row[*slot] == old[*slot]) {
+            return Ok(Some(row));
+        }
+        first.get_or_insert(row);
+    }
+    // An outer join or a subquery gives the row another partner instead of dropping it.
+    let is_outer = |node: &Node| {
+        matches!(node, Node::Join(node::Join { kind, .. }) | Node::Apply(node::Apply { kind, .. })
+            if *kind == JoinKind::Left)
+    };
+    Ok(first.filter(|_| join.contains(&is_outer)))
+}
+
+/// Makes the statement restart with a new snapshot, since it has read a row that has changed. The
+/// read set lacks the candidates of SKIP LOCKED, whose row is left out instead.
+pub(super) async fn restart(run: &mut Run<'_>) -> SqlResult<Option<Row>> {
+    run.txn.advance_snapshot().await.or_sql().map(|()| None)
+}

@@ -1,0 +1,81 @@
+//! Chooses the snapshot at which a READ COMMITTED statement reads its tables
+//! (`coordinator::snapshot` of `txn`).
+
+use sql_exec::Execution;
+use sql_plan::Plan;
+use sql_rows::OrSql;
+use sql_values::error::SqlResult;
+use txn::Timestamp;
+use txn::db::{StatementSnapshot, Txn};
+
+use super::transaction::OpenTxn;
+
+/// Where a statement's snapshot comes from.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum SnapshotSource {
+    /// The transaction's read timestamp, which a client's statement has just advanced.
+    #[default]
+    Transaction,
+    /// The statement that calls a STABLE or IMMUTABLE function.
+    Caller,
+    /// The present, for a statement of a volatile function.
+    Latest,
+    /// The present without uncertainty, for such a statement after a failed attempt.
+    Certain,
+    /// None. A constraint check reads at the transaction's timestamp.
+    Omitted,
+}
+
+/// Returns the argument for [`Txn::enter_snapshot`].
+pub(super) async fn choose(
+    open: &mut OpenTxn,
+    source: SnapshotSource,
+    plan: &Plan,
+) -> SqlResult<Option<Option<StatementSnapshot>>> {
+    let txn = &mut open.txn;
+    let snapshot = match source {
+        SnapshotSource::Omitted => None,
+        SnapshotSource::Transaction => txn.take_snapshot(),
+        SnapshotSource::Latest => txn.take_latest_snapshot().await.or_sql()?,
+        SnapshotSource::Certain => {
+            let mut snapshot = txn.take_latest_snapshot().await.or_sql()?;
+            let scope = txn.enter_snapshot(Some(&mut snapshot));
+            scope.txn.resolve_snapshot().await.or_sql()?;
+            drop(scope);
+            snapshot
+        }
+        SnapshotSource::Caller => match txn.snapshot_ts() {
+            None => txn.take_snapshot(),
+            Some(ts) if ts == txn.read_ts() => return Ok(None),
+            Some(ts) => return Box::pin(check_tables(open, plan, ts)).await.map(|()| None),
+        },
+    };
+    Ok(Some(snapshot))
+}
+
+/// Advances the caller's snapshot, or restarts the caller, if a table has changed between that
+/// snapshot and the planning of the function's statement.
+async fn check_tables(open: &mut OpenTxn, plan: &Plan, ts: Timestamp) -> SqlResult<()> {
+    for (id, _) in &plan.tables {
+        if open.catalog.is_known_at(*id, ts) || open.call_state.lock().is_checked(*id, ts) {
+            continue;
+        }
+        if open.catalog.describes_rows_at(*id, ts).await? {
+            open.call_state.lock().note_checked(*id, ts);
+            continue;
+        }
+        if ts > open.txn.read_ts() {
+            return Err(sql_schema::store::concurrent_change());
+        }
+        let scope = open.txn.enter_snapshot(None);
+        return scope.txn.advance_snapshot().await.or_sql();
+    }
+    Ok(())
+}
+
+/// Ensures that the remaining fetches of a restartable statement need no retry.
+#[txn::boxed]
+pub async fn resolve_uncertainty(txn: &mut Txn, execution: &mut Execution) -> SqlResult<()> {
+    let scope = txn.enter_snapshot(Some(&mut execution.snapshot));
+    scope.txn.resolve_uncertainty().await.or_sql()
+}

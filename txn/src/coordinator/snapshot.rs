@@ -1,0 +1,189 @@
+//! The snapshot of one READ COMMITTED statement.
+//!
+//! The transaction's own read timestamp serves locking reads, constraint checks and the catalog,
+//! and advances whenever one of them meets a newer version. A statement reads its tables at a
+//! timestamp of its own, with its own uncertainty interval and read set. A lock wait, a function's
+//! statements or the statements that run while a cursor is paused therefore do not change its rows.
+//!
+//! - N1. The commit depends on no read of a statement snapshot. A read that is firm or waits for
+//!   writers uses the transaction's timestamp, and so does every lock and write.
+//! - N2. A snapshot advances only by a refresh of its own reads. These include the transaction's
+//!   reads that are not firm, such as unleased descriptors, by which it decodes rows.
+//! - N3. While [`Txn::is_snapshot_behind`], a locking read may return a version that the snapshot
+//!   does not see. The caller must test that row again, or call [`Txn::advance_snapshot`].
+//! - N4. A snapshot is swapped into `TxnState` only for one read. `Txn::settle`, which every
+//!   operation calls first and last, swaps it out, even after a read was dropped.
+
+use kv::clock::Timestamp;
+
+use super::error::TxnError;
+use super::spans::SpanSet;
+use super::state::ReadState;
+use super::{Isolation, Txn};
+
+/// With more spans in the read set, a refresh for each of a function's statements costs too much.
+const CHEAP_REFRESH_SPANS: usize = 32;
+
+/// What one READ COMMITTED statement sees of other transactions.
+pub struct StatementSnapshot(Box<ReadState>);
+
+/// A transaction's use of statement snapshots.
+#[derive(Default)]
+pub(super) struct Snapshots {
+    /// The snapshot of the innermost running statement.
+    current: Option<StatementSnapshot>,
+    /// See [`Txn::use_snapshot`].
+    pub(super) is_used: bool,
+    /// The snapshot and the transaction's own read state have changed places (N4).
+    pub(super) is_selected: bool,
+    /// The reads that are neither firm nor those of a running plan, since the statement began.
+    pub(super) unprotected: SpanSet,
+    /// The highest timestamp that a snapshot has had.
+    newest: Timestamp,
+}
+
+/// Makes a transaction's plain reads use a snapshot, until it is dropped.
+pub struct SnapshotScope<'t> {
+    /// The transaction.
+    pub txn: &'t mut Txn,
+    /// The statement's place for its snapshot, which meanwhile holds that of its caller.
+    own: Option<&'t mut Option<StatementSnapshot>>,
+    was_used: bool,
+}
+
+impl Drop for SnapshotScope<'_> {
+    fn drop(&mut self) {
+        self.txn.deselect_snapshot();
+        if let Some(own) = &mut self.own {
+            std::mem::swap(*own, &mut self.txn.snapshots.current);
+        }
+        self.txn.snapshots.is_used = self.was_used;
+    }
+}
+
+impl Txn {
+    /// Returns a snapshot at the transaction's read timestamp. Returns `None` if the transaction
+    /// has one snapshot for all its statements, or validates their reads (N1).
+    pub fn take_snapshot(&mut self) -> Option<StatementSnapshot> {
+        self.deselect_snapshot();
+        self.allows_snapshots().then(|| {
+            StatementSnapshot(Box::new(self.state.fork(self.snapshots.unprotected.clone())))
+        })
+    }
+
+    /// Like [`Txn::take_snapshot`], but includes all commits acknowledged so far. It refreshes no
+    /// firm read, so its cost does not grow with the locks of the enclosing statements.
+    #[kv::boxed]
+    pub async fn take_latest_snapshot(&mut self) -> Result<Option<StatementSnapshot>, TxnError> {
+        self.ensure_open()?;
+        let mut snapshot = self.take_snapshot();
+        if snapshot.is_some() {
+            let scope = self.enter_snapshot(Some(&mut snapshot));
+            let txn = &mut *scope.txn;
+            let (now, deadline) = (txn.sender.env.clock.now(), txn.op_deadline());
+            txn.select_snapshot();
+            match txn.refresh_reads(now, deadline).await {
+                Ok(()) => txn.state.renew_uncertainty(&txn.sender.env, now),
+                // A descriptor has changed, so the snapshot stays where it is valid (N2).
+                Err(error) if error.is_retry() && txn.survives => txn.survives = false,
+                Err(error) => return txn.settle(Err(error)),
+            }
+        }
+        Ok(snapshot)
+    }
+
+    /// Makes plain reads use `own`, or without it the snapshot of the calling statement.
+    pub fn enter_snapshot<'t>(
+        &'t mut self,
+        mut own: Option<&'t mut Option<StatementSnapshot>>,
+    ) -> SnapshotScope<'t> {
+        self.deselect_snapshot();
+        if let Some(own) = &mut own {
+            std::mem::swap(*own, &mut self.snapshots.current);
+        }
+        let was_used = self.use_snapshot(true);
+        SnapshotScope { txn: self, own, was_used }
+    }
+
+    /// Sets whether plain reads use the entered snapshot, and returns the previous setting.
+    pub fn use_snapshot(&mut self, is_used: bool) -> bool {
+        self.deselect_snapshot();
+        std::mem::replace(&mut self.snapshots.is_used, is_used)
+    }
+
+    /// True if the next plain read uses a statement snapshot.
+    pub fn has_snapshot(&self) -> bool {
+        self.snapshots.is_used && self.snapshots.current.is_some() && self.allows_snapshots()
+    }
+
+    /// Returns the timestamp of the entered snapshot, even while reads do not use it.
+    pub fn snapshot_ts(&self) -> Option<Timestamp> {
+        let snapshot = self.snapshots.current.as_ref().filter(|_| self.allows_snapshots())?;
+        Some(snapshot.0.read_ts())
+    }
+
+    /// Returns the highest timestamp at which the transaction or one of its statements has read.
+    pub fn newest_read_ts(&self) -> Timestamp {
+        self.read_ts().max(self.snapshots.newest)
+    }
+
+    /// True if a locking read may have returned a version that plain reads do not see (N3).
+    pub fn is_snapshot_behind(&self) -> bool {
+        self.has_snapshot() && self.snapshot_ts().is_some_and(|ts| ts < self.read_ts())
+    }
+
+    /// Advances the snapshot to the transaction's read timestamp. If its reads have changed, fails
+    /// with a retry error after which the statement can restart.
+    #[kv::boxed]
+    pub async fn advance_snapshot(&mut self) -> Result<(), TxnError> {
+        self.ensure_open()?;
+        let (to, deadline) = (self.read_ts(), self.op_deadline());
+        self.select_snapshot();
+        let moved = self.refresh_reads(to, deadline).await;
+        self.settle(moved)
+    }
+
+    /// Ensures that no read of the snapshot can ask for a retry. This too fails if its earlier
+    /// reads have changed.
+    #[kv::boxed]
+    pub async fn resolve_snapshot(&mut self) -> Result<(), TxnError> {
+        self.ensure_open()?;
+        self.select_snapshot();
+        let mut moved = Ok(());
+        if self.snapshots.is_selected && self.state.is_uncertain() {
+            moved = self.end_uncertainty().await;
+        }
+        self.settle(moved)
+    }
+
+    /// True if the read set is small enough to be refreshed for each statement of a function.
+    pub fn is_cheap_to_refresh(&self) -> bool {
+        self.state.reads.len() <= CHEAP_REFRESH_SPANS
+    }
+
+    pub(super) fn allows_snapshots(&self) -> bool {
+        self.isolation == Isolation::ReadCommitted && !self.relies && !self.awaits_writers
+    }
+
+    /// Prepares for a plain read.
+    pub(super) fn select_snapshot(&mut self) {
+        if !self.snapshots.is_selected
+            && self.has_snapshot()
+            && let Some(snapshot) = &mut self.snapshots.current
+        {
+            self.state.swap(&mut snapshot.0);
+            self.snapshots.is_selected = true;
+        }
+    }
+
+    /// Restores the transaction's own read state (N4).
+    pub(super) fn deselect_snapshot(&mut self) {
+        if std::mem::take(&mut self.snapshots.is_selected)
+            && let Some(snapshot) = &mut self.snapshots.current
+        {
+            self.state.swap(&mut snapshot.0);
+            self.state.learn_from(&snapshot.0);
+            self.snapshots.newest = self.snapshots.newest.max(snapshot.0.read_ts());
+        }
+    }
+}
