@@ -1,14 +1,25 @@
 //! The console's API: logins, privileges and outages. `cargo xtask console` tests its pages.
 
-use serde_json::json;
+use std::process::Stdio;
 
-use crate::harness::{Node, eventually, free, wait_until};
+use serde_json::{Value, json};
+
+use crate::harness::{Node, eventually, free, meridian, text, wait_until};
 use crate::http::{Reply, send};
 use crate::secure::{SecureCluster, path, sql_at};
 
 const HEADER: &str = "X-Meridian-Console: 1";
 const OWN_PAGES: [&str; 3] = ["statements", "sessions", "jobs"];
-const CLUSTER_PAGES: [&str; 5] = ["overview", "series?seconds=60", "ranges", "settings", "events"];
+const CLUSTER_PAGES: [&str; 8] = [
+    "overview",
+    "series?seconds=60",
+    "latency",
+    "databases",
+    "table?id=0",
+    "ranges",
+    "settings",
+    "events",
+];
 
 fn request(cluster: &SecureCluster, line: &str, headers: &[&str], body: &str) -> Reply {
     send(cluster.http_address(0), Some(&cluster.ca()), line, headers, body).unwrap()
@@ -66,7 +77,7 @@ fn a_role_sees_only_its_own_work_and_only_while_it_could_log_in() {
     wait_until("granted", || get(&cluster, &app, "statements").body.contains("payroll"));
     assert_eq!(
         CLUSTER_PAGES.map(|page| get(&cluster, &app, page).status),
-        [200, 200, 403, 403, 403]
+        [200, 200, 200, 200, 200, 403, 403, 403]
     );
 
     cluster.sql(0, "ALTER ROLE app PASSWORD 'two'");
@@ -85,6 +96,56 @@ fn a_role_sees_only_its_own_work_and_only_while_it_could_log_in() {
     });
 }
 
+fn signal(cluster: &SecureCluster, headers: &[&str], session: &Value, terminate: bool) -> Reply {
+    let form = json!({ "pid": session["pid"], "key": session["key"], "terminate": terminate });
+    request(cluster, "POST /api/signal", headers, &form.to_string())
+}
+
+#[test]
+fn signals_need_the_header_and_current_privileges_and_are_audited() {
+    let cluster = SecureCluster::temporary(1);
+    cluster.sql(0, "CREATE USER app PASSWORD 'one'; CREATE USER op PASSWORD 'two'");
+    cluster.sql(0, "GRANT pg_monitor TO op");
+    let op = log_in(&cluster, "op", "two").unwrap();
+    let sleep = |url: String, name: &str| {
+        let query = format!("SELECT pg_sleep(600) AS {name}");
+        let mut command = meridian(&["sql", "--url", &url, "-e", &query]);
+        let client = command.stderr(Stdio::piped()).spawn().unwrap();
+        let session = eventually("the session sleeps", || {
+            let page = get(&cluster, &op, "sessions").json();
+            let mut all = page["sessions"].as_array()?.iter();
+            all.find(|it| it["query"] == query.as_str() && it["state"] == "active").cloned()
+        });
+        (client, session)
+    };
+    let (client, of_app) = sleep(cluster.url_as(0, "app", "one"), "by_app");
+    let (superuser, of_root) = sleep(cluster.url(0), "by_root");
+    let as_op = |session: &Value| signal(&cluster, &[HEADER, &op], session, false).status;
+
+    assert_eq!(as_op(&of_app), 403);
+    cluster.await_audit(0, &["console_signal", "\"op\"", "failure"]);
+    // Each change counts at once, although pages use a copy of the roles.
+    cluster.sql(0, "GRANT pg_signal_backend TO op");
+    assert_eq!(as_op(&json!({ "pid": of_app["pid"], "key": "1" })), 404);
+    assert_eq!(as_op(&json!({ "pid": "x" })), 400);
+    assert_eq!(as_op(&of_root), 403);
+    assert_eq!(signal(&cluster, &[&op], &of_app, false).status, 403);
+    assert_eq!(signal(&cluster, &[HEADER], &of_app, false).status, 401);
+    cluster.sql(0, "REVOKE pg_signal_backend FROM op");
+    assert_eq!(as_op(&of_app), 403);
+    cluster.sql(0, "GRANT pg_signal_backend TO op");
+    assert_eq!(as_op(&of_app), 204);
+    assert!(text(&client.wait_with_output().unwrap().stderr).contains("canceling statement"));
+    cluster.await_audit(0, &["console_signal", "cancel", "\"app\"", "success"]);
+    cluster.sql(0, "ALTER ROLE op NOLOGIN");
+    assert_eq!(as_op(&of_app), 401);
+
+    let root = log_in(&cluster, "root", &cluster.password()).unwrap();
+    assert_eq!(signal(&cluster, &[HEADER, &root], &of_root, true).status, 204);
+    assert!(!superuser.wait_with_output().unwrap().status.success());
+    cluster.await_audit(0, &["console_signal", "terminate", "success"]);
+}
+
 #[test]
 fn logins_and_pages_work_without_a_majority() {
     let mut cluster = SecureCluster::temporary(3);
@@ -99,9 +160,27 @@ fn logins_and_pages_work_without_a_majority() {
         });
     };
     await_health(&cluster, "healthy");
+    let trips = get(&cluster, &root, "latency?node=2").json();
+    assert!(trips["probes"][0]["to"]["3"].is_f64(), "{trips}");
+    assert_eq!(get(&cluster, &root, "latency?node=9").status, 404);
+    cluster.sql(0, "CREATE TABLE t (id int PRIMARY KEY); ALTER TABLE t SPLIT AT VALUES (1), (2)");
+    eventually("the table's ranges are counted", || {
+        let id = get(&cluster, &root, "databases").json()["tables"][0]["id"].as_str()?.to_owned();
+        let table = get(&cluster, &root, &format!("table?id={id}")).json()["table"].take();
+        (table["ranges"] == 3 && table["nodes"][2]["replicas"] == 3).then_some(())
+    });
+    // A node's own console has its points, and the others copy them every few seconds.
+    let points = |cluster: &SecureCluster| {
+        let page = get(cluster, &root, "series?seconds=300&node=3").json();
+        page["nodes"][0]["points"].as_array().map_or(0, Vec::len)
+    };
+    wait_until("the node has a history", || points(&cluster) >= 6);
     cluster.kill(1);
     cluster.kill(2);
     await_health(&cluster, "unavailable");
+    assert!(points(&cluster) > 0);
+    let session = json!({ "pid": 1, "key": "1" });
+    assert_eq!(signal(&cluster, &[HEADER, &root], &session, false).status, 503);
     // After a restart, only the local replica has the roles.
     cluster.restart(0);
     let again = log_in(&cluster, "root", &cluster.password()).unwrap();
@@ -122,4 +201,8 @@ fn an_insecure_console_needs_no_login_but_a_local_host_name() {
     eventually("started", || status("Host: localhost").filter(|status| *status == 200));
     let hosts = ["Host: 127.0.0.1:80", "Host: [::1]:80", "Host: db.example"];
     assert_eq!(hosts.map(status), [200, 200, 403].map(Some));
+    let form = json!({ "pid": 1, "key": "1", "terminate": true }).to_string();
+    let signal =
+        |host| Some(send(&addresses[2], None, "POST /api/signal", &[HEADER, host], &form)?.status);
+    assert_eq!(hosts.map(signal), [404, 404, 403].map(Some));
 }

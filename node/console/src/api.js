@@ -45,7 +45,7 @@ export async function get(path, query = '') {
   return data;
 }
 
-/** @param {'login' | 'logout'} path */
+/** @param {'login' | 'logout' | 'signal'} path */
 export const post = (path, body = {}) =>
   request(path, { method: 'POST', body: JSON.stringify(body) });
 

@@ -2,13 +2,19 @@
 
 import { get, now } from './api.js';
 import { el, patch, svg } from './dom.js';
-import { bytes, compact, latency, percent, timeOfDay } from './format.js';
-import { card, nodeColor, nodeLabel } from './widgets.js';
+import { bytes, compact, latency, nodeName, percent, timeOfDay } from './format.js';
+import { linesOf, merge, stepOf } from './series.js';
+import { card, nodeColor } from './widgets.js';
+
+/** @typedef {import('./series.js').Line} Line */
 
 const HEIGHT = 170;
 const MARGIN = { left: 68, right: 20, top: 8, bottom: 24 };
-/** The server divides a period into this many points, but samples only every two seconds. */
-const POINTS = 150;
+const PERIODS = { 'Last 5 minutes': 300, 'Last 15 minutes': 900, 'Last hour': 3600 };
+/** The seconds that an update repeats, in case a node missed the previous one. */
+const OVERLAP = 10;
+/** After a longer pause, in seconds, the whole period is loaded again. */
+const MAX_UPDATE = 60;
 /** Candidates for the seconds between labels. */
 const TIME_STEPS = [15, 30, 60, 120, 300, 600, 1200, 1800];
 
@@ -42,36 +48,46 @@ function ticks(max, isBinary) {
 }
 
 /**
- * Splits a line where a value or a point is missing.
- * @param {Point[]} points
- * @param {Measure} measure
+ * Splits a line where a point is missing.
+ * @param {Line['values']} values
  * @param {number} gap
  */
-function segments(points, measure, gap) {
-  /** @type {{time: number, value: number}[][]} */
+function segments(values, gap) {
+  /** @type {Line['values'][]} */
   const all = [];
   let previous = -Infinity;
-  for (const { time, [measure]: value } of points) {
-    if (value == null) continue;
-    if (time - previous > gap) all.push([]);
-    all[all.length - 1].push({ time, value });
-    previous = time;
+  for (const point of values) {
+    if (point.time - previous > gap) all.push([]);
+    all[all.length - 1].push(point);
+    previous = point.time;
   }
   return all;
 }
 
 /**
- * The points last shown, so that a dead node's lines outlive a change of page.
- * @type {Map<number, Point[]>}
+ * Returns a line's colour class. Where only some nodes have lines, their own colours could repeat.
+ * @param {Line[]} lines
+ * @param {number} index
  */
-let received = new Map();
+function colorOf(lines, index) {
+  const { id } = lines[index];
+  if (id === null) return 'median';
+  return nodeColor(lines.at(-1)?.id === null ? index + 1 : id);
+}
 
 /** A grid of charts that share their period and cursor. */
 export class Charts {
   /** The period in seconds. */
-  seconds = 300;
-  /** @type {Map<number, Point[]>} */
-  #nodes = received;
+  #seconds = 300;
+  /** @type {import('./series.js').Series} */
+  #series = new Map();
+  /**
+   * When the series were last refreshed, unless the period has changed since.
+   * @type {number | null}
+   */
+  #loaded = null;
+  /** @type {Map<Measure, Line[]>} */
+  #lines = new Map();
   /**
    * The pointer's position as a fraction of the time axis.
    * @type {number | null}
@@ -79,8 +95,11 @@ export class Charts {
   #cursor = null;
   #end = now();
   #charts;
+  #node;
 
-  constructor(measures = /** @type {Measure[]} */ (Object.keys(MEASURES))) {
+  /** @param {{measures?: Measure[], node?: number}} options By default, all of both. */
+  constructor({ measures = /** @type {Measure[]} */ (Object.keys(MEASURES)), node } = {}) {
+    this.#node = node;
     this.#charts = measures.map((measure) => {
       const [title] = MEASURES[measure];
       const plot = svg('svg', { class: 'plot', height: HEIGHT, role: 'img', 'aria-label': title });
@@ -105,22 +124,30 @@ export class Charts {
     new ResizeObserver(() => requestAnimationFrame(() => this.#draw())).observe(this.element);
   }
 
+  /** Returns a heading with a menu that selects the period. */
+  header() {
+    const options = Object.entries(PERIODS).map(([label, value]) => el('option', { value }, label));
+    const period = el('select', { 'aria-label': 'Period' }, options);
+    period.addEventListener('change', () => {
+      [this.#seconds, this.#loaded] = [Number(period.value), null];
+      // The next poll reports a failure.
+      this.refresh().catch(() => {});
+    });
+    return el('header', '', el('h2', '', 'Measurements'), period);
+  }
+
   async refresh() {
-    const { nodes } = await get('series', `?seconds=${this.seconds}`);
-    // A node's history is lost when it stops, so the page keeps what it has already received.
-    this.#end = now();
-    this.#nodes = new Map(
-      nodes.map(({ id, points }) => {
-        const earlier = (this.#nodes.get(id) ?? []).filter(
-          ({ time }) => time < (points?.[0]?.time ?? Infinity),
-        );
-        return [
-          id,
-          [...earlier, ...(points ?? [])].filter(({ time }) => time >= this.#end - this.seconds),
-        ];
-      }),
-    );
-    received = this.#nodes;
+    const [seconds, began] = [this.#seconds, now()];
+    // The whole period of 100 nodes has megabytes, so later requests ask only for what is new.
+    const missing = Math.ceil(began - (this.#loaded ?? 0)) + OVERLAP;
+    const wanted = missing < MAX_UPDATE ? missing : seconds;
+    const only = this.#node !== undefined ? `&node=${this.#node}` : '';
+    const { nodes } = await get('series', `?seconds=${wanted}${only}`);
+    if (seconds !== this.#seconds) return;
+    [this.#loaded, this.#end] = [began, now()];
+    this.#series = merge(this.#series, nodes, seconds, this.#end);
+    for (const { measure } of this.#charts)
+      this.#lines.set(measure, linesOf(this.#series, measure));
     this.#draw();
   }
 
@@ -131,12 +158,11 @@ export class Charts {
   }
 
   #draw() {
-    const nodes = [...this.#nodes];
-    const all = nodes.flatMap(([, points]) => points);
+    const firsts = [...this.#series.values()].map((points) => points[0]?.time ?? Infinity);
     // A young cluster's short history fills the chart.
-    const start = all.reduce((first, { time }) => Math.min(first, time), this.#end - 60);
+    const start = Math.min(this.#end - 60, ...firsts);
     const period = this.#end - start;
-    const gap = 2.5 * Math.max(2, this.seconds / POINTS);
+    const gap = 2.5 * stepOf(this.#seconds);
     const selected = start + period * (this.#cursor ?? 1);
     const width = this.#charts[0].plot.clientWidth - MARGIN.left - MARGIN.right;
     if (width <= 0) return;
@@ -149,8 +175,9 @@ export class Charts {
 
     for (const { measure, plot, legend, time } of this.#charts) {
       const [, format, smallestAxis] = MEASURES[measure];
+      const shown = this.#lines.get(measure) ?? [];
       const levels = ticks(
-        all.reduce((max, one) => Math.max(max, one[measure] ?? 0), smallestAxis),
+        Math.max(smallestAxis, ...shown.flatMap(({ values }) => values.map(({ value }) => value))),
         format === bytes,
       );
       const scale = (HEIGHT - MARGIN.top - MARGIN.bottom) / levels[levels.length - 1];
@@ -171,15 +198,15 @@ export class Charts {
           timeOfDay(at).slice(0, step < 60 ? 8 : 5),
         ),
       );
-      const lines = nodes.map(([id, points]) =>
-        segments(points, measure, gap).map((segment) => {
+      const lines = shown.map(({ values }, index) =>
+        segments(values, gap).map((segment) => {
           const path = `M${segment.map((one) => `${x(one.time)} ${y(one.value)}`).join('L')}h0`;
           return [
             svg('path', {
-              class: `area ${nodeColor(id)}`,
+              class: `area ${colorOf(shown, index)}`,
               d: `${path}V${y(0)}H${x(segment[0].time)}z`,
             }),
-            svg('path', { class: `line ${nodeColor(id)}`, d: path }),
+            svg('path', { class: `line ${colorOf(shown, index)}`, d: path }),
           ];
         }),
       );
@@ -194,11 +221,13 @@ export class Charts {
       patch(time, hasCursor && timeOfDay(selected));
       patch(
         legend,
-        nodes.map(([id, points]) => {
-          const point = points.findLast(
+        shown.map(({ id, values }, index) => {
+          const point = values.findLast(
             (one) => one.time <= selected + gap / 5 && one.time > selected - gap,
           );
-          return el('span', '', nodeLabel(id), format(point?.[measure]));
+          const name = id === null ? 'Median' : nodeName(id);
+          const label = el('span', `node ${colorOf(shown, index)}`, name);
+          return el('span', '', label, format(point?.value));
         }),
       );
     }

@@ -1,5 +1,6 @@
 // Judges the cluster's state. The thresholds match cli/packaging/monitoring/alerts.yml.
 
+import { imbalances } from './balance.js';
 import { bytes, duration, latency, list, nodeName, percent, plural } from './format.js';
 
 export const DISK_WARNING = 0.85;
@@ -173,6 +174,16 @@ function isolation(overview) {
 }
 
 /**
+ * Names the busiest node. That is no fault while it has capacity to spare.
+ * @param {Overview} overview
+ * @returns {[title: string, page: string, Result][]}
+ */
+const balance = (overview) =>
+  imbalances(overview)
+    .slice(0, 1)
+    .map(({ title }) => ['Load', 'nodes', ['neutral', 'Uneven', title]]);
+
+/**
  * @param {Overview} overview
  * @returns {Check[]}
  */
@@ -185,6 +196,7 @@ export function checks(overview) {
     ['Disk space', 'nodes', capacity(overview)],
     ['Certificates', 'nodes', certificates(overview)],
     ['Backups', 'jobs', backup(overview)],
+    ...balance(overview),
     ...isolation(overview),
   ];
   return all.map(([title, page, [tone, value, detail]]) => ({ title, page, tone, value, detail }));

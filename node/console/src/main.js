@@ -5,31 +5,45 @@ import { verdict } from './checks.js';
 import { el, patch } from './dom.js';
 import { nodeName } from './format.js';
 import { logIn } from './login.js';
+import { databases } from './pages/databases.js';
 import { events } from './pages/events.js';
 import { jobs } from './pages/jobs.js';
 import { roundTrips } from './pages/latency.js';
+import { node } from './pages/node.js';
 import { nodes } from './pages/nodes.js';
 import { overview } from './pages/overview.js';
 import { ranges } from './pages/ranges.js';
 import { sessions } from './pages/sessions.js';
 import { settings } from './pages/settings.js';
 import { statements } from './pages/statements.js';
+import { table } from './pages/table.js';
 import { badge, brand, icon, notice } from './widgets.js';
 
 const OVERVIEW_INTERVAL = 1000;
 /** While a node has stopped reporting but does not yet count as unreachable. */
 const SUSPECT_INTERVAL = 250;
+/** Each overview asks every node, so the pauses grow with the cluster beyond this size. */
+const SMALL_CLUSTER = 25;
 const RETRY_INTERVAL = 2000;
 
+/** A page's `item` opens the page of one of its rows, whose address is `#page/ID`. */
 const PAGES = [
   { title: 'Overview', open: overview, needs: 'monitor', about: 'Health and load of the cluster' },
   {
     title: 'Nodes',
     open: nodes,
+    item: node,
     needs: 'monitor',
-    about: 'Status and live measurements of each node',
+    about: 'Status, load and live measurements',
   },
   { title: 'Latency', open: roundTrips, needs: 'monitor', about: 'Round trips between nodes' },
+  {
+    title: 'Databases',
+    open: databases,
+    item: table,
+    needs: 'monitor',
+    about: 'Sizes, requests and placement',
+  },
   {
     title: 'Ranges',
     open: ranges,
@@ -113,11 +127,13 @@ function report(error) {
 }
 
 function showPage() {
-  const page = pages.find(({ id }) => location.hash === `#${id}`) ?? pages[0];
+  const [name, row] = location.hash.slice(1).split('/');
+  const page = pages.find(({ id }) => id === name) ?? pages[0];
   current?.polling.abort();
-  current = { view: page.open(), polling: new AbortController() };
-  document.title = `${page.title} · Meridian`;
-  patch(heading, el('h1', '', page.title), el('p', 'muted', page.about));
+  const view = row && page.item ? page.item(row, viewer) : page.open();
+  current = { view, polling: new AbortController() };
+  document.title = `${view.title ?? page.title} · Meridian`;
+  patch(heading, el('h1', '', view.title ?? page.title), el('p', 'muted', page.about));
   patch(
     navigation,
     pages.map(({ id, title }) =>
@@ -163,9 +179,10 @@ addEventListener('hashchange', showPage);
 showPage();
 if (viewer.monitor) {
   const interval = () =>
-    latest?.nodes.some((node) => node.reachable && !node.summary)
+    Math.max(1, (latest?.nodes.length ?? 0) / SMALL_CLUSTER) *
+    (latest?.nodes.some(({ reachable, summary }) => reachable && !summary)
       ? SUSPECT_INTERVAL
-      : OVERVIEW_INTERVAL;
+      : OVERVIEW_INTERVAL);
   poll(refreshOverview, interval, new AbortController().signal, (error) => {
     if (error) patch(health, badge('neutral', 'Status unknown'));
   });

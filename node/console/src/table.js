@@ -12,7 +12,9 @@ const PAGE_ROWS = 50;
  */
 function compare(a, b) {
   if (a == null || b == null) return Number(b == null) - Number(a == null);
-  return typeof a === 'number' ? a - Number(b) : String(a).localeCompare(String(b));
+  return typeof a === 'number'
+    ? a - Number(b)
+    : String(a).localeCompare(String(b), 'en', { numeric: true });
 }
 
 /** @template Row */
@@ -34,10 +36,11 @@ export class Table {
     this.#filter.addEventListener('input', () => this.#draw());
     this.#body.addEventListener('click', ({ target }) => {
       if (!(target instanceof Element)) return;
-      // A click anywhere in a row opens its details, unless it ends a text selection.
+      // A click anywhere in a row opens its details or its page, unless it ends a text selection.
       const row = getSelection()?.toString() ? null : target.closest('tbody tr');
       const button = target.closest('button') ?? row?.querySelector('button');
       if (button) this.#press(button.name, Number(button.value));
+      else if (!target.closest('a')) row?.querySelector('a')?.click();
     });
     this.#draw();
   }
@@ -128,13 +131,13 @@ export class Table {
    * @param {number} index
    */
   #row(row, index) {
-    const cells = this.#options.columns.map(({ title, kind, value, cell = value }) => {
-      const content = cell(row) ?? '–';
-      const button =
-        kind === 'main' &&
-        this.#options.details &&
-        el('button', { name: 'details', value: index }, content);
-      return el('td', { class: kind ?? '', 'data-label': title }, button || content);
+    const { columns, details, link } = this.#options;
+    const cells = columns.map(({ title, kind, value, cell = value }) => {
+      let content = cell(row) ?? '–';
+      if (kind === 'main' && link) content = el('a', { href: link(row) }, content);
+      if (kind === 'main' && details)
+        content = el('button', { name: 'details', value: index }, content);
+      return el('td', { class: kind ?? '', 'data-label': title }, content);
     });
     return el('tr', '', cells);
   }

@@ -5,8 +5,14 @@
 interface Api {
   viewer: { user: string; superuser: boolean; monitor: boolean; secure: boolean; node: number };
   overview: Overview;
-  series: { nodes: { id: number; points: Point[] | null }[] };
-  latency: { nodes: { id: number; to: Record<number, number | null> | null }[] };
+  series: { nodes: { id: number; points: Point[] }[] };
+  latency: {
+    nodes: { id: number; locality: string }[];
+    /** The nodes that were asked, with their round trips to each node. */
+    probes: { id: number; to: Record<number, number | null> | null }[];
+  };
+  databases: Gathered & Catalog & { databases: DatabaseRow[]; tables: TableRow[] };
+  table: Catalog & { missing: number[]; table: TableDetails | null };
   ranges: Gathered & { ranges: RangeRow[]; heat: Heat; problem: string | null };
   statements: Gathered & { statements: Statement[] };
   sessions: Gathered & { sessions: Session[] };
@@ -20,6 +26,12 @@ interface Gathered {
   total: number;
   /** The nodes that did not answer. */
   missing: number[];
+}
+
+interface Catalog {
+  /** False until the node has read the catalog once. */
+  loaded: boolean;
+  problem: string | null;
 }
 
 interface Overview {
@@ -59,6 +71,47 @@ interface Summary {
   /** The roles whose clients have received 40001. An earlier build omits it. */
   conflicts?: { role: string; last: number; remedy: string }[];
   latest: Point | null;
+  /** The rates of the last 30 seconds. An earlier build omits it. */
+  load?: Point | null;
+  /** The range with the most requests, and its share of the node's. */
+  hottest?: { range: number; share: number } | null;
+}
+
+interface Imbalance {
+  node: number;
+  /** The node's load over the mean. */
+  ratio: number;
+  title: string;
+  causes: string[];
+}
+
+interface DatabaseRow {
+  name: string;
+  tables: number;
+  bytes: number;
+  rate: number;
+}
+
+interface TableRow {
+  id: string;
+  database: string;
+  schema: string;
+  name: string;
+  sequence: boolean;
+  rows: number | null;
+  bytes: number | null;
+  ranges: number;
+  /** Whether one of its ranges also holds another table. */
+  shared: boolean;
+  rate: number;
+  /** The node that serves the most of its requests. */
+  busiest: { node: number; share: number } | null;
+}
+
+interface TableDetails extends TableRow {
+  columns: { name: string; type: string; required: boolean }[];
+  indexes: { name: string; key: string[]; primary: boolean; unique: boolean; buckets: number }[];
+  nodes: { id: number; leases: number; replicas: number; rate: number }[];
 }
 
 type Measure =
@@ -110,6 +163,8 @@ interface Statement {
 
 interface Session {
   pid: number;
+  /** Tells the session from a later one with its PID. */
+  key: string;
   node: number;
   user: string;
   database: string;
@@ -160,6 +215,8 @@ type Content = Node | string | number | null | undefined | false | Content[];
 
 /** A page while it is shown. */
 interface View {
+  /** Replaces the title of the page in the navigation. */
+  title?: string;
   content: Content;
   refresh(): Promise<void>;
   /** Milliseconds between refreshes. */
@@ -183,6 +240,8 @@ interface TableOptions<Row> {
   filter?: boolean;
   /** Makes the main column a button that opens a dialog with this content. */
   details?(row: Row): Content;
+  /** Makes the main column a link to this address. */
+  link?(row: Row): string;
 }
 
 interface Check {

@@ -11,6 +11,7 @@ const ICONS = {
   overview: 'M3 3h6v8H3zM12 3h5v4h-5zM12 10h5v7h-5zM3 14h6v3H3z',
   nodes: 'M3 3h14v6H3zM3 11h14v6H3zM6 6h.5M6 14h.5',
   latency: 'M3 7h14l-3-3M17 13H3l3 3',
+  databases: 'M3 5c0-3.3 14-3.3 14 0S3 8.3 3 5v10c0 3.3 14 3.3 14 0V5M3 10c0 3.3 14 3.3 14 0',
   ranges: 'M10 2l8 4-8 4-8-4zM2 10l8 4 8-4M2 14l8 4 8-4',
   statements: 'M3 5l5 5-5 5M10 15h7',
   sessions: 'M10 3a3.2 3.2 0 1 0 .01 0M3.5 17c1-6 12-6 13 0',

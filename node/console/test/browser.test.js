@@ -2,6 +2,7 @@
 //
 // MERIDIAN     the binary under test
 // CHROMIUM     the browser; by default `chromium` on the PATH
+// FIRST_PORT   the first of nine ports for the nodes; by default the system picks them
 // SCREENSHOTS  a directory that receives a picture of each page
 // FROM_DISK    if set, the browser gets the files in src/ instead of the embedded ones
 
@@ -12,6 +13,7 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { chromium } from 'playwright-core';
 import { Cluster } from './cluster.js';
+import { clusterOf, point } from './fixtures.js';
 
 const DESKTOP = { width: 1400, height: 860 };
 const PHONE = { width: 390, height: 844 };
@@ -20,6 +22,8 @@ const PHONE = { width: 390, height: 844 };
 const EXPECTED = {
   Overview: ['.check.good', 'Every database has a recent backup'],
   Nodes: ['[aria-label="Statements per second"]:has(.line.color-2)', 'n3'],
+  Latency: ['th', 'From n3'],
+  Databases: ['td', 'defaultdb.<script>'],
   Ranges: ['.heat', 'defaultdb.<script>'],
   Statements: ['td', 'FROM "<script>"'],
   Sessions: ['td[data-label="Blocked by"]', '<img src=x>'],
@@ -89,6 +93,35 @@ async function openPage(browser, url, faults) {
   }
   await page.goto(url);
   return page;
+}
+
+/**
+ * Makes a page show 100 nodes, of which n42 has a hot range and a slow link.
+ * @param {import('playwright-core').Page} page
+ */
+async function showLargeCluster(page) {
+  /** @param {number} id */
+  const requests = (id) => (id === 42 ? 5000 : 900 + 2 * id);
+  const overview = clusterOf(100);
+  for (const { id, summary } of overview.nodes) {
+    const hottest = { range: id, share: id === 42 ? 0.8 : 0.1 };
+    Object.assign(summary ?? {}, { load: point(0, { requests: requests(id) }), hottest });
+  }
+  const { nodes, now } = overview;
+  const times = Array.from({ length: 150 }, (_, index) => 2 * (Math.floor(now / 2) - 149 + index));
+  const to = Object.fromEntries(nodes.map(({ id }) => [id, id === 42 ? 0.05 : 0.001]));
+  const responses = {
+    overview,
+    series: {
+      nodes: nodes.map(({ id }) => ({
+        id,
+        points: times.map((time) => point(time, { requests: requests(id) })),
+      })),
+    },
+    latency: { nodes, probes: nodes.slice(0, 8).map(({ id }) => ({ id, to })) },
+  };
+  for (const [path, json] of Object.entries(responses))
+    await page.route(`**/api/${path}*`, (route) => route.fulfill({ json: { ...json, now } }));
 }
 
 test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
@@ -180,6 +213,44 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     await press('Close');
   });
 
+  await t.test('has pages for a table and for a node', async () => {
+    await visit('Databases');
+    await page.getByRole('link', { name: 'defaultdb.<script>' }).click();
+    await see('td', '<script>_pkey (id)');
+    await capture('table');
+    await page.getByRole('link', { name: 'n2' }).click();
+    await see('h1', 'Node n2');
+    await see('.facts', 'zone=b');
+    await see('[aria-label="Round trips"] td', 'n3');
+    await capture('node');
+    assert.equal(await page.locator('main script, main img, .stale').count(), 0);
+  });
+
+  await t.test('ends a session that blocks another', async () => {
+    await visit('Sessions');
+    await press('UPDATE "<script>"');
+    await press('End session');
+    await capture('end-session');
+    await press('End it');
+    await see('[role=status]', 'told to end');
+    await press('Close');
+    await see('.empty', 'No session is waiting');
+  });
+
+  await t.test('explains an imbalance among 100 nodes', async () => {
+    await showLargeCluster(page);
+    await visit('Nodes');
+    await see('.notice', 'Range r42 takes 80% of its requests');
+    await see('[aria-label="Requests served per second"] .legend', 'Median');
+    assert.equal(await page.locator('.plot').first().locator('.line').count(), 6);
+    await capture('large-nodes');
+    await visit('Latency');
+    await see('.badge.warning', '50 ms');
+    await capture('large-latency');
+    for (const path of ['overview', 'series', 'latency']) await page.unroute(`**/api/${path}*`);
+    await page.reload();
+  });
+
   await t.test('offers an ordinary role only its own work', async () => {
     await press('Log out');
     await logIn('app', 'secret');
@@ -204,6 +275,14 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     t.diagnostic(`shown after ${Date.now() - killed} ms`);
     await see('.check.warning', 'under-replicated');
     await capture('node-down');
+  });
+
+  await t.test("shows a dead node's charts in a new tab", async () => {
+    await page.goto(`https://${cluster.nodes[0].http}/#nodes/3`);
+    await page.reload();
+    await see('.badge.critical', 'unreachable');
+    await page.locator('.line.color-2').first().waitFor({ state: 'attached' });
+    await capture('dead-node');
   });
 
   await t.test('logs in and shows every page without a majority', async () => {

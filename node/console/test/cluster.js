@@ -17,7 +17,10 @@ const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 const BINARY =
   process.env.MERIDIAN ?? resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target', 'debug/meridian');
 
+let nextPort = Number(process.env.FIRST_PORT ?? 0);
+
 async function freeAddress() {
+  if (nextPort) return `127.0.0.1:${nextPort++}`;
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());

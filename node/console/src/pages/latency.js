@@ -1,31 +1,86 @@
 import { get } from '../api.js';
+import { el, patch } from '../dom.js';
 import { latency, nodeName } from '../format.js';
-import { Table, numeric } from '../table.js';
+import { median } from '../series.js';
+import { Table } from '../table.js';
+import { badge, nodeLabel, notice, omissions } from '../widgets.js';
 
-/** @type {TableOptions<{from: number, to: number, seconds?: number | null}>} */
-const TRIPS = {
-  title: 'Round trips',
-  empty: 'The cluster has one node.',
-  filter: true,
-  columns: [
-    { title: 'From', value: (row) => nodeName(row.from) },
-    { title: 'To', kind: 'main', value: (row) => nodeName(row.to) },
-    numeric('Round trip', (row) => row.seconds, latency),
-  ],
+/** A round trip is slow above both this multiple of the usual one and this many seconds more. */
+const SLOW = { factor: 3, seconds: 0.005 };
+
+/** @typedef {Api['latency']['nodes'][number]} Target */
+
+/**
+ * Returns a column for each node that has measured. A round trip is judged against the median
+ * between the same two localities.
+ * @param {Api['latency']} data
+ * @returns {Column<Target>[]}
+ */
+function columnsOf({ nodes, probes }) {
+  const localities = new Map(nodes.map(({ id, locality }) => [id, locality]));
+  /** @type {(from: number, to: number) => string} */
+  const route = (from, to) => JSON.stringify([localities.get(from), localities.get(to)].sort());
+  /** @type {Map<string, number[]>} */
+  const routes = new Map();
+  for (const { id: from, to } of probes) {
+    for (const { id } of nodes) {
+      const [key, seconds] = [route(from, id), to?.[id]];
+      if (id !== from && seconds != null && !routes.get(key)?.push(seconds))
+        routes.set(key, [seconds]);
+    }
+  }
+  const usual = new Map([...routes].map(([key, all]) => [key, median(all)]));
+  return probes.flatMap(({ id: from, to }) => {
+    if (!to) return [];
+    return {
+      title: `From ${nodeName(from)}`,
+      kind: 'number',
+      value: ({ id }) => (id === from ? null : to[id]),
+      cell({ id }) {
+        const [seconds, normal] = [to[id], usual.get(route(from, id)) ?? 0];
+        if (id === from) return null;
+        if (seconds == null) return badge('critical', 'no answer');
+        const isSlow = seconds > Math.max(normal * SLOW.factor, normal + SLOW.seconds);
+        return isSlow ? badge('warning', latency(seconds)) : latency(seconds);
+      },
+    };
+  });
+}
+
+/** @type {Column<Target>} */
+const TARGET = {
+  title: 'To',
+  kind: 'main',
+  value: ({ id, locality }) => `${nodeName(id)} ${locality}`,
+  cell: ({ id, locality }) => [nodeLabel(id), el('span', 'muted', locality)],
 };
 
 /** @returns {View} */
 export function roundTrips() {
-  const table = new Table(TRIPS);
+  /** @type {TableOptions<Target>} */
+  const options = {
+    title: 'Round trips',
+    empty: 'The cluster has one node.',
+    filter: true,
+    link: ({ id }) => `#nodes/${id}`,
+    columns: [TARGET],
+  };
+  const [notices, table] = [el('div', 'stack'), new Table(options)];
   return {
-    content: table.element,
+    content: [notices, table.element],
     interval: 10_000,
     async refresh() {
-      const { nodes } = await get('latency');
-      const pairs = nodes.flatMap((from) =>
-        nodes.map(({ id }) => ({ from: from.id, to: id, seconds: from.to?.[id] })),
+      const data = await get('latency');
+      const { nodes, probes } = data;
+      const missing = probes.filter(({ to }) => !to).map(({ id }) => id);
+      const part = `${probes.length} of ${nodes.length} nodes measure here. Each node's page has its own round trips.`;
+      patch(
+        notices,
+        omissions({ missing, total: 0 }, 0),
+        probes.length < nodes.length && notice('info', part),
       );
-      table.update(pairs.filter(({ from, to }) => from !== to));
+      options.columns = [TARGET, ...columnsOf(data)];
+      table.update(nodes.length > 1 ? nodes : []);
     },
   };
 }

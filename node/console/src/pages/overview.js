@@ -16,7 +16,7 @@ function tile({ title, tone, value, detail, page }) {
 export function overview() {
   const [tiles, charts, table] = [
     el('div', 'checks'),
-    new Charts(['statements', 'p99']),
+    new Charts({ measures: ['statements', 'p99'] }),
     new Table(NODES),
   ];
   return {

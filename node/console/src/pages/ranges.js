@@ -6,7 +6,7 @@ import { Table, numeric } from '../table.js';
 import { nodeLabel, notice, omissions, status } from '../widgets.js';
 
 /** @type {TableOptions<RangeRow>} */
-const RANGES = {
+export const RANGES = {
   title: 'Ranges',
   empty: 'No node has reported its ranges.',
   filter: true,

@@ -1,8 +1,8 @@
-import { get, now } from '../api.js';
+import { explain, get, now, post } from '../api.js';
 import { el, patch } from '../dom.js';
 import { dateTime, duration, nodeName } from '../format.js';
 import { Table, numeric } from '../table.js';
-import { codeBlock, facts, nodeLabel, omissions, status } from '../widgets.js';
+import { codeBlock, facts, nodeLabel, notice, omissions, status } from '../widgets.js';
 
 /** @param {Session} session */
 const stateOf = (session) => (session.blockers.length ? 'blocked' : session.state);
@@ -12,6 +12,39 @@ const brief = ({ query, pid, user, node, state }) => [
   el('code', '', query),
   el('small', '', `${pid} · ${user} on ${nodeName(node)} · ${state}`),
 ];
+
+/**
+ * Returns the buttons that cancel a session's statement and end the session. Ending it loses its
+ * open transaction, so that needs a second press.
+ * @param {Session} session
+ */
+function actions({ pid, key }) {
+  const cancel = el('button', 'button', 'Cancel statement');
+  const end = el('button', 'button', 'End session');
+  const confirm = el('button', 'button critical', 'End it and roll back its transaction');
+  const result = el('div', { role: 'status' });
+  /**
+   * @param {boolean} terminate
+   * @param {string} done
+   */
+  const send = (terminate, done) =>
+    post('signal', { pid, key, terminate }).then(
+      () => patch(result, notice('good', done)),
+      (error) => patch(result, notice('critical', explain(error))),
+    );
+  cancel.addEventListener('click', () =>
+    send(false, 'The running statement, if any, was cancelled.'),
+  );
+  end.addEventListener('click', () => {
+    end.replaceWith(confirm);
+    confirm.focus();
+  });
+  confirm.addEventListener('click', ({ detail }) => {
+    // The second half of a double click is no confirmation.
+    if (detail < 2) send(true, 'The session was told to end.');
+  });
+  return [el('div', 'actions', cancel, end), result];
+}
 
 /** @param {Session} session */
 const details = (session) => [
@@ -27,8 +60,7 @@ const details = (session) => [
     'Transaction began': dateTime(session.transaction),
   }),
   codeBlock('Latest statement', session.query),
-  codeBlock('To cancel its statement', `SELECT pg_cancel_backend(${session.pid});`),
-  codeBlock('To end the session', `SELECT pg_terminate_backend(${session.pid});`),
+  actions(session),
 ];
 
 /** @type {TableOptions<{waiter: Session, pid: number, blocker?: Session}>} */

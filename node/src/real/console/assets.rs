@@ -8,6 +8,7 @@ macro_rules! embed {
 
 const FILES: &[(&str, &str)] = embed![
     "api.js",
+    "balance.js",
     "chart.js",
     "checks.js",
     "console.css",
@@ -18,15 +19,19 @@ const FILES: &[(&str, &str)] = embed![
     "index.html",
     "login.js",
     "main.js",
+    "pages/databases.js",
     "pages/events.js",
     "pages/jobs.js",
     "pages/latency.js",
+    "pages/node.js",
     "pages/nodes.js",
     "pages/overview.js",
     "pages/ranges.js",
     "pages/sessions.js",
     "pages/settings.js",
     "pages/statements.js",
+    "pages/table.js",
+    "series.js",
     "table.js",
     "widgets.js",
 ];

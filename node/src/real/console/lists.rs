@@ -49,6 +49,8 @@ pub(super) async fn sessions(console: &Console, viewer: &Viewer) -> Value {
     let rows = all.items.iter().take(MAX_ROWS).map(|item| {
         json!({
             "pid": item.pid,
+            // Tells the session from a later one with its process ID.
+            "key": item.connected.to_string(),
             "node": item.node,
             "user": item.user,
             "database": item.database,

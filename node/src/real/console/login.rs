@@ -1,8 +1,8 @@
 //! Logs roles in with their SQL passwords or JSON Web Tokens, and checks each later request again.
 //!
 //! While the roles cannot be read, both use the last copy that this node read, or else its
-//! local replica. That lets an operator in during an outage, and is acceptable only because the
-//! console changes nothing.
+//! local replica. That lets an operator in during an outage, and is acceptable only for reading:
+//! a request that changes something needs the current roles.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -98,9 +98,7 @@ impl Logins {
 
     async fn check(&self, user: &str, password: &str, client: IpAddr) -> Result<Grant, Refusal> {
         let began = Instant::now();
-        if let Ok(Ok(roles)) = tokio::time::timeout(ROLES_WAIT, self.read_roles()).await {
-            self.roles.put(began, Arc::new(roles));
-        }
+        self.current_roles().await;
         if self.roles.last().is_none() {
             let engine = self.engine.clone();
             if let Ok(Some(roles)) =
@@ -133,10 +131,20 @@ impl Logins {
 
     /// Returns a token's role. Ends the session if the same login would now be refused.
     pub(super) async fn viewer(&self, token: &str, client: IpAddr) -> Option<Viewer> {
+        self.tokens().get(token, Instant::now())?;
+        self.viewer_among(&*self.recent_roles().await?, token, client)
+    }
+
+    /// Like [`Logins::viewer`], under the given roles.
+    pub(super) fn viewer_among(
+        &self,
+        roles: &Roles,
+        token: &str,
+        client: IpAddr,
+    ) -> Option<Viewer> {
         let grant = self.tokens().get(token, Instant::now())?;
-        let roles = self.recent_roles().await?;
         let current =
-            self.authenticator.console_credential(&roles, &connection(&grant.user, client));
+            self.authenticator.console_credential(roles, &connection(&grant.user, client));
         let is_valid = current.is_ok_and(|required| match required {
             Some(password) => password.is_usable() && password.verifier.encode() == grant.proof,
             None => self.authenticator.verify_jwt(&grant.user, &grant.proof).is_ok(),
@@ -145,7 +153,15 @@ impl Logins {
             self.log_out(token);
             return None;
         }
-        Viewer::new(&roles, &grant.user)
+        Viewer::new(roles, &grant.user)
+    }
+
+    /// Reads the roles, or returns `None` if they are unavailable.
+    pub(super) async fn current_roles(&self) -> Option<Arc<Roles>> {
+        let began = Instant::now();
+        let roles = Arc::new(tokio::time::timeout(ROLES_WAIT, self.read_roles()).await.ok()?.ok()?);
+        self.roles.put(began, roles.clone());
+        Some(roles)
     }
 
     /// Refreshes the copy of the roles if possible, and returns it.

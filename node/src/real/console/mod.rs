@@ -1,14 +1,16 @@
-//! The web console: static files, and a read-only JSON API below `/api/`.
+//! The web console: static files, and a JSON API below `/api/`.
 //!
 //! The API is private to the embedded pages. `node/console/src/types.d.ts` describes its responses.
 //! Every API request needs [`REQUEST_HEADER`], which a page of another origin cannot send, because
-//! this server grants no CORS preflight. That also protects the login from request forgery.
+//! this server grants no CORS preflight. That also protects logins and signals from request forgery.
 
 mod assets;
 mod cluster;
 mod heat_map;
 mod lists;
 mod login;
+mod signal;
+mod tables;
 mod tokens;
 
 use std::net::IpAddr;
@@ -20,12 +22,14 @@ use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use kv::ids::NodeId;
 use serde_json::{Value, json};
 use sql::catalog::descriptor::roles::{BOOTSTRAP_NAME, MONITOR, Roles};
-use sql::session::overview::{KeyNames, ScheduleInfo};
+use sql::session::overview::{KeyNames, ScheduleInfo, TableList};
 use tokio::sync::Semaphore;
 
 use self::login::{Logins, Viewer};
+use self::signal::Signal;
 use super::monitor::Monitor;
 use super::monitor::cached::Cached;
 
@@ -44,6 +48,7 @@ const RESPONSE_HEADERS: [(&str, &str); 5] = [
 ];
 const MAX_LOGIN_BYTES: usize = crate::auth::MAX_TOKEN_BYTES + (1 << 10);
 const MAX_USER_BYTES: usize = 128;
+const MAX_SIGNAL_BYTES: usize = 256;
 const CONCURRENT_LOGINS: usize = 2;
 const CONCURRENT_READS: usize = 8;
 /// Includes receiving the body and waiting for a turn.
@@ -59,6 +64,7 @@ pub(super) const NOT_RUNNING: Refused = (
     "the node is starting, stopping or waiting to join a cluster",
 );
 const NOT_FOUND: Refused = (StatusCode::NOT_FOUND, "");
+const NO_LOGIN: Refused = (StatusCode::UNAUTHORIZED, "log in first");
 
 /// The console of a running node.
 pub(super) struct Console {
@@ -66,6 +72,7 @@ pub(super) struct Console {
     /// `None` on an insecure node, where every visitor is root.
     logins: Option<Arc<Logins>>,
     names: Cached<KeyNames>,
+    tables: Cached<TableList>,
     schedules: Cached<Vec<ScheduleInfo>>,
     login_permits: Arc<Semaphore>,
     read_permits: Arc<Semaphore>,
@@ -78,6 +85,7 @@ impl Console {
             monitor: monitor.clone(),
             logins: monitor.tls.is_some().then(|| Arc::new(Logins::new(monitor))),
             names: Cached::default(),
+            tables: Cached::default(),
             schedules: Cached::default(),
             login_permits: Arc::new(Semaphore::new(CONCURRENT_LOGINS)),
             read_permits: Arc::new(Semaphore::new(CONCURRENT_READS)),
@@ -150,6 +158,7 @@ async fn api(console: Arc<Console>, client: IpAddr, request: Request) -> Result<
         return Err((StatusCode::FORBIDDEN, "the request lacks the X-Meridian-Console header"));
     }
     let token = console.token(&head.headers);
+    let is_signal = head.method == Method::POST && head.uri.path() == "/api/signal";
     let viewer = match (head.method.as_str(), head.uri.path(), &console.logins) {
         ("POST", "/api/login", Some(logins)) => {
             return log_in(&console, logins.clone(), client, body).await;
@@ -158,17 +167,25 @@ async fn api(console: Arc<Console>, client: IpAddr, request: Request) -> Result<
             logins.log_out(&token);
             return Ok(console.set_cookie(None));
         }
-        ("GET", _, Some(logins)) => logins.viewer(&token, client).await,
-        ("GET", _, None) if has_local_host(&head.headers) => {
+        _ if head.method != Method::GET && !is_signal => return Err(NOT_FOUND),
+        (.., Some(logins)) => logins.viewer(&token, client).await,
+        (.., None) if has_local_host(&head.headers) => {
             Viewer::new(&Roles::default(), BOOTSTRAP_NAME)
         }
-        ("GET", _, None) => {
+        (.., None) => {
             let why = "open an insecure node's console by IP address, or by a name without dots";
             return Err((StatusCode::FORBIDDEN, why));
         }
-        _ => return Err(NOT_FOUND),
     };
-    let viewer = viewer.ok_or((StatusCode::UNAUTHORIZED, "log in first"))?;
+    let viewer = viewer.ok_or(NO_LOGIN)?;
+    if is_signal {
+        let body = to_bytes(body, MAX_SIGNAL_BYTES).await.unwrap_or_default();
+        let malformed = (StatusCode::BAD_REQUEST, "expected a pid, a key and terminate");
+        let wanted = Signal::parse(&body).ok_or(malformed)?;
+        // A task of its own audits the attempt even if the client disconnects.
+        let work = Box::pin(send_signal(console.clone(), viewer, token, client, wanted));
+        return console.monitor.run(&console.read_permits, work).await.ok_or(NOT_RUNNING)?;
+    }
     let work = Box::pin(read(console.clone(), viewer, head.uri));
     let json = console.monitor.run(&console.read_permits, work).await.ok_or(NOT_RUNNING)??;
     Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
@@ -208,6 +225,39 @@ async fn log_in(
     })
 }
 
+async fn send_signal(
+    console: Arc<Console>,
+    viewer: Viewer,
+    token: String,
+    client: IpAddr,
+    signal: Signal,
+) -> Result<Response, Refused> {
+    let (viewer, roles) = match &console.logins {
+        None => (viewer, Arc::default()),
+        // The copy of the roles may still have a privilege or a login that was revoked.
+        Some(logins) => {
+            let why = "the roles are unavailable, so this node cannot check your privileges";
+            let roles =
+                logins.current_roles().await.ok_or((StatusCode::SERVICE_UNAVAILABLE, why))?;
+            (logins.viewer_among(&roles, &token, client).ok_or(NO_LOGIN)?, roles)
+        }
+    };
+    let sent = signal.send(&console.monitor, &viewer, &roles, client).await;
+    Ok(sent.map(|()| StatusCode::NO_CONTENT).into_response())
+}
+
+fn parameter<'u>(uri: &'u Uri, name: &str) -> Option<&'u str> {
+    uri.query()?.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Returns the node to which `?node=ID` restricts a page.
+fn chosen_node(console: &Console, uri: &Uri) -> Result<Option<NodeId>, Refused> {
+    let Some(id) = parameter(uri, "node") else { return Ok(None) };
+    let known = console.monitor.node.db().reports().nodes();
+    let node = id.parse().ok().map(NodeId).filter(|node| known.contains(node));
+    node.map(Some).ok_or((StatusCode::NOT_FOUND, "the cluster has no such node"))
+}
+
 async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String, Refused> {
     let env = console.monitor.node.env();
     let mut data = match uri.path() {
@@ -225,18 +275,22 @@ async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String,
             return Err((StatusCode::FORBIDDEN, "permission denied for this page"));
         }
         "/api/overview" => cluster::overview(&console).await,
-        "/api/latency" => cluster::latency(&console).await,
+        "/api/latency" => Box::pin(cluster::latency(&console, chosen_node(&console, &uri)?)).await,
+        "/api/databases" => Box::pin(tables::tables(&console, None)).await,
+        "/api/table" => {
+            let id = parameter(&uri, "id").ok_or((StatusCode::BAD_REQUEST, "expected ?id=ID"))?;
+            Box::pin(tables::tables(&console, Some(id))).await
+        }
         "/api/series" => {
-            let seconds =
-                uri.query().and_then(|query| query.strip_prefix("seconds=")?.parse().ok());
+            let seconds = parameter(&uri, "seconds").and_then(|seconds| seconds.parse().ok());
             let seconds = seconds.ok_or((StatusCode::BAD_REQUEST, "expected ?seconds=NUMBER"))?;
-            cluster::series(&console, seconds).await
+            Box::pin(cluster::series(&console, seconds, chosen_node(&console, &uri)?)).await
         }
         // Keys and events contain user data.
         _ if !viewer.authority.is_superuser => {
             return Err((StatusCode::FORBIDDEN, "only superusers may see this page"));
         }
-        "/api/ranges" => cluster::ranges(&console).await,
+        "/api/ranges" => cluster::ranges(&console, chosen_node(&console, &uri)?).await,
         "/api/settings" => lists::settings(&console),
         "/api/events" => Box::pin(lists::events(&console)).await,
         _ => return Err(NOT_FOUND),

@@ -14,9 +14,11 @@ use super::usage;
 /// Seconds between samples.
 pub(super) const SAMPLE_SECONDS: u64 = 2;
 /// Seconds for which samples are kept.
-const KEPT_SECONDS: u64 = 3_600;
+pub(super) const KEPT_SECONDS: u64 = 3_600;
 /// The most points in a series.
 const POINTS: u64 = 150;
+/// Seconds over which a node's load is averaged, so that a short burst does not count as imbalance.
+const LOAD_SECONDS: u64 = 30;
 /// Seconds in a column of the heat map.
 pub(in crate::real) const HEAT_SECONDS: u64 = 10;
 /// Columns in the heat map.
@@ -32,7 +34,7 @@ pub(super) struct Sample {
     retries: u64,
     errors: u64,
     sessions: u64,
-    /// Requests that the local replicas have served. Falls when a replica leaves.
+    /// Requests that the node has served as leaseholder. [`History::record`] sets it.
     requests: u64,
     store: stats::Totals,
     cpu_seconds: Option<f64>,
@@ -55,7 +57,7 @@ impl Sample {
             retries: sum(&sql.retries) + sum(&sql.conflicts),
             errors: sum(&sql.errors),
             sessions: sum(&sql.sessions),
-            requests: stats::requests(store).iter().map(|(_, count)| count).sum(),
+            requests: 0,
             store: stats::totals(store),
             cpu_seconds: usage::cpu_seconds(),
             memory: usage::resident_bytes(),
@@ -127,10 +129,33 @@ pub(super) struct History {
     pub(super) heat: VecDeque<HeatColumn>,
     /// Each replica's requests in total, and during the latest column.
     requests: BTreeMap<RangeId, (u64, u64)>,
+    /// Each replica's requests at the latest sample, by range.
+    counted: Vec<(RangeId, u64)>,
+}
+
+/// Returns the seconds between the points of a series that covers `seconds`.
+pub(super) fn step_of(seconds: u64) -> u64 {
+    seconds.clamp(SAMPLE_SECONDS, KEPT_SECONDS).div_ceil(POINTS).next_multiple_of(SAMPLE_SECONDS)
+}
+
+/// Returns the requests between two readings of the replicas' counters. A plain sum of the counters
+/// would fall whenever a replica leaves.
+fn served_between(before: &[(RangeId, u64)], after: &[(RangeId, u64)]) -> u64 {
+    let growth = |(range, total): &(RangeId, u64)| {
+        let earlier = before.binary_search_by_key(range, |(id, _)| *id).map(|at| before[at].1);
+        // A replica that was removed and added again counts from zero.
+        total.checked_sub(earlier.unwrap_or(0)).unwrap_or(*total)
+    };
+    after.iter().map(growth).sum()
 }
 
 impl History {
-    pub(super) fn record(&mut self, sample: Sample, store: &StoreHandle) {
+    pub(super) fn record(&mut self, mut sample: Sample, store: &StoreHandle) {
+        let mut counted = stats::requests(store);
+        counted.sort_unstable();
+        let earlier = self.samples.back().map_or(0, |last| last.requests);
+        sample.requests = earlier + served_between(&self.counted, &counted);
+        self.counted = counted;
         let time = sample.time - sample.time % HEAT_SECONDS;
         if self.samples.len() as u64 > KEPT_SECONDS / SAMPLE_SECONDS {
             self.samples.pop_front();
@@ -144,7 +169,7 @@ impl History {
         }
         let (requests, keys) = stats::take_key_sample(store);
         self.heat.push_back(HeatColumn { time, requests, keys });
-        let updated = stats::requests(store).into_iter().map(|(range, total)| {
+        let updated = self.counted.iter().map(|&(range, total)| {
             let before = self.requests.get(&range).map_or(0, |(total, _)| *total);
             (range, (total, total.saturating_sub(before)))
         });
@@ -156,10 +181,25 @@ impl History {
         self.requests.get(&range).map_or(0, |(_, recent)| *recent)
     }
 
+    /// Returns the range with the most requests during the latest column, and its share of them.
+    pub(super) fn hottest(&self) -> Option<(RangeId, f64)> {
+        let (range, (_, most)) = self.requests.iter().max_by_key(|(_, (_, recent))| *recent)?;
+        let all: u64 = self.requests.values().map(|(_, recent)| recent).sum();
+        (all > 0).then(|| (*range, *most as f64 / all as f64))
+    }
+
+    /// Returns one point whose rates cover the last [`LOAD_SECONDS`].
+    pub(super) fn load(&self) -> Option<Value> {
+        let mut recent =
+            self.samples.iter().rev().take(1 + (LOAD_SECONDS / SAMPLE_SECONDS) as usize);
+        let last = recent.next()?;
+        recent.next_back().map(|first| last.since(first))
+    }
+
     /// Returns the points of the last `seconds`, oldest first.
     pub(super) fn series(&self, seconds: u64) -> Vec<Value> {
         let seconds = seconds.clamp(SAMPLE_SECONDS, KEPT_SECONDS);
-        let step = seconds.div_ceil(POINTS).next_multiple_of(SAMPLE_SECONDS);
+        let step = step_of(seconds);
         let start = self.samples.back().map_or(0, |last| last.time.saturating_sub(seconds));
         let is_shown = |sample: &&Sample| sample.time >= start && sample.time.is_multiple_of(step);
         let shown: Vec<&Sample> = self.samples.iter().filter(is_shown).collect();
@@ -170,6 +210,13 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requests_are_counted_while_replicas_come_and_go() {
+        let before = [(RangeId(1), 900), (RangeId(2), 10), (RangeId(3), 50)];
+        let after = [(RangeId(2), 14), (RangeId(3), 20), (RangeId(4), 300)];
+        assert_eq!(served_between(&before, &after), 4 + 20 + 300);
+    }
 
     #[test]
     fn quantiles_interpolate_and_stop_at_the_last_bound() {

@@ -7,7 +7,9 @@ pub(super) mod cached;
 mod exposition;
 pub(super) mod history;
 mod metrics;
+mod peer_history;
 pub(super) mod reports;
+pub(super) mod table_usage;
 mod usage;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,9 +25,14 @@ use tokio::sync::{Semaphore, oneshot};
 
 use self::cached::{Cached, Reading};
 use self::history::{History, SAMPLE_SECONDS, Sample};
+use self::peer_history::PeerHistory;
 use super::node::RealNode;
 use super::pki::{Expiry, NodeTls};
 use crate::node::Node;
+
+/// A dead node's charts end up to this long before it died.
+const COPY_PERIOD: Duration = Duration::from_secs(4);
+const COPY_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Storage = (EngineStats, Option<DiskSpace>);
 
@@ -39,6 +46,7 @@ pub struct Monitor {
     /// Unix seconds.
     started: u64,
     history: Mutex<History>,
+    peers: Mutex<PeerHistory>,
     storage: Cached<Storage>,
     jobs: Cached<Vec<JobInfo>>,
     /// Scrapes need no login, so only one runs at a time.
@@ -69,12 +77,14 @@ impl Monitor {
             health: HealthMonitor::start(node.env(), node.store()),
             started: node.env().clock.now_us() / 1_000_000,
             history: Mutex::default(),
+            peers: Mutex::default(),
             storage: Cached::default(),
             jobs: Cached::default(),
             scrapes: Arc::new(Semaphore::new(1)),
         });
         reports::register(&monitor);
         node.env().tasks.spawn("monitor", Box::pin(monitor.clone().sample()));
+        node.env().tasks.spawn("monitor.peers", Box::pin(monitor.clone().copy_peers()));
         monitor
     }
 
@@ -90,6 +100,24 @@ impl Monitor {
             let sample = Sample::take(due / 1_000_000, store, &self.engine);
             self.history().record(sample, store);
             has_quorum = self.record_quorum(has_quorum);
+        }
+    }
+
+    /// Keeps the [`peer_history`] current.
+    async fn copy_peers(self: Arc<Self>) {
+        let (env, client) = (self.node.env(), self.node.db().reports());
+        loop {
+            env.clock.pace(COPY_PERIOD).await;
+            let now = self.unix_now();
+            for node in peer_history::watched(&client.nodes(), env.node_id) {
+                let seconds = self.peers().missing(node, now).to_string();
+                let answer = client.ask(node, reports::SERIES, seconds.into(), COPY_TIMEOUT).await;
+                let points = answer.ok().and_then(|json| serde_json::from_slice(&json).ok());
+                if let Some(serde_json::Value::Array(points)) = points {
+                    self.peers().add(node, &points);
+                }
+            }
+            self.peers().expire(now);
         }
     }
 
@@ -168,6 +196,15 @@ impl Monitor {
             counts.led += u64::from(range.leader == Some(self.node.env().node_id));
         }
         counts
+    }
+
+    /// Returns the time in Unix seconds.
+    pub(super) fn unix_now(&self) -> u64 {
+        self.node.env().clock.now_us() / 1_000_000
+    }
+
+    fn peers(&self) -> MutexGuard<'_, PeerHistory> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn history(&self) -> MutexGuard<'_, History> {

@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv::range::descriptor::RangeDescriptor;
+use kv::report::ReportError;
 use kv::store::stats::{self, RangeHealth, RangeStats};
 use prost::Message;
 use serde_json::{Value, json};
 
 use super::history::{HeatColumn, SAMPLE_SECONDS};
-use super::{Monitor, metrics};
+use super::{Monitor, metrics, table_usage};
 
 /// Prometheus's text format.
 const METRICS: &str = "metrics";
@@ -25,13 +26,19 @@ pub(in crate::real) const SERIES: &str = "console.series";
 pub(in crate::real) const RANGES: &str = "console.ranges";
 /// A JSON array of the node's replicas, without their keys.
 const REPLICAS: &str = "replicas";
-
+/// A JSON object with the points that the node has copied from others, by node. The argument has
+/// the `seconds` and `starts` of [`super::peer_history::PeerHistory::earlier`].
+pub(in crate::real) const PEER_SERIES: &str = "console.peer_series";
+/// A [`table_usage::TablesReport`].
+pub(in crate::real) const TABLES: &str = "console.tables";
 /// A JSON object with the seconds of a round trip to each node, or null.
 pub(in crate::real) const LATENCY: &str = "console.latency";
 /// An empty answer, for [`LATENCY`].
 const PING: &str = "console.ping";
-/// Shorter than the console's wait for [`LATENCY`].
-const PING_TIMEOUT: Duration = Duration::from_millis(600);
+/// [`LATENCY`] takes up to twice this long.
+pub(in crate::real) const PING_TIMEOUT: Duration = Duration::from_secs(1);
+/// The columns of the heat map from which the tables' rates are estimated.
+const RATE_COLUMNS: usize = 3;
 
 /// The most ranges that the console lists.
 pub(in crate::real) const MAX_RANGES: usize = 1_000;
@@ -75,7 +82,7 @@ pub(in crate::real) fn keep_notable(ranges: &mut Vec<RangeRow>) {
 }
 
 pub(super) fn register(monitor: &Arc<Monitor>) {
-    for name in [METRICS, SUMMARY, SERIES, RANGES, REPLICAS, LATENCY, PING] {
+    for name in [METRICS, SUMMARY, SERIES, PEER_SERIES, RANGES, TABLES, REPLICAS, LATENCY, PING] {
         let weak = Arc::downgrade(monitor);
         monitor.node.db().reports().register(name, move |argument| {
             let monitor = weak.upgrade();
@@ -93,6 +100,17 @@ async fn answer(monitor: &Monitor, name: &str, argument: &[u8]) -> Result<Bytes,
     let json: Value = match name {
         METRICS => return metrics::scrape(monitor).await.map(Bytes::from),
         RANGES => return Ok(ranges(monitor).encode_to_vec().into()),
+        TABLES => {
+            let ranges = stats::ranges(monitor.node.store());
+            let heat: Vec<HeatColumn> =
+                monitor.history().heat.iter().rev().take(RATE_COLUMNS).cloned().collect();
+            return Ok(table_usage::report(&ranges, &heat).encode_to_vec().into());
+        }
+        PEER_SERIES => {
+            let wanted: Value = serde_json::from_slice(argument).unwrap_or_default();
+            let seconds = wanted["seconds"].as_u64().ok_or("invalid period")?;
+            monitor.peers().earlier(seconds, &wanted["starts"], monitor.unix_now())
+        }
         PING => return Ok(Bytes::new()),
         LATENCY => round_trips(monitor).await,
         SUMMARY => summary(monitor).await,
@@ -109,9 +127,19 @@ async fn round_trips(monitor: &Monitor) -> Value {
     let (reports, mut pings) = (monitor.node.db().reports(), Vec::new());
     for node in reports.nodes() {
         pings.push(async move {
-            let start = Instant::now();
-            let answer = reports.ask(node, PING, Bytes::new(), PING_TIMEOUT).await;
-            (node.0.to_string(), answer.ok().map(|_| start.elapsed().as_secs_f64()))
+            let mut shortest: Option<f64> = None;
+            // The first call may have to open a link.
+            for _ in 0..2 {
+                let start = Instant::now();
+                match reports.ask(node, PING, Bytes::new(), PING_TIMEOUT).await {
+                    // The refusal of an earlier build also makes the round trip.
+                    Ok(_) | Err(ReportError::Failed(_)) => {}
+                    Err(_) => break,
+                }
+                let seconds = start.elapsed().as_secs_f64();
+                shortest = Some(shortest.map_or(seconds, |other| other.min(seconds)));
+            }
+            (node.0.to_string(), shortest)
         });
     }
     futures::future::join_all(pings).await.into_iter().collect()
@@ -128,6 +156,8 @@ async fn summary(monitor: &Monitor) -> Value {
     let conflicts =
         conflicts.map(|one| json!({ "role": one.role, "last": one.last, "remedy": one.remedy() }));
     let latest = monitor.history().series(3 * SAMPLE_SECONDS).pop();
+    let load = monitor.history().load();
+    let hottest = monitor.history().hottest();
     let clock = &monitor.node.env().clock;
     json!({
         "started": monitor.started,
@@ -146,6 +176,8 @@ async fn summary(monitor: &Monitor) -> Value {
         "certificates": Value::from_iter(certificates),
         "conflicts": Value::from_iter(conflicts),
         "latest": latest,
+        "load": load,
+        "hottest": hottest.map(|(range, share)| json!({ "range": range.0, "share": share })),
     })
 }
 

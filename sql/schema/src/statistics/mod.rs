@@ -28,4 +28,5 @@ pub(crate) use record::with_type_oids;
 pub use record::{Record, Summary};
 pub use sample::{DEFAULT_TARGET, Sampler, has_rows};
 pub use service::Statistics;
+pub use storage::summaries;
 pub use transaction::TxnStatistics;

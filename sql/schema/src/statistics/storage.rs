@@ -21,10 +21,8 @@ fn decode_summary(stored: Option<Bytes>) -> Summary {
 
 /// Reads summaries without adding them to the read set. Skips those that another transaction is
 /// writing, which may be a long load after a TRUNCATE.
-pub(super) async fn summaries(
-    txn: &mut Txn,
-    tables: &[QualifiedTableId],
-) -> SqlResult<Vec<Summary>> {
+#[txn::boxed]
+pub async fn summaries(txn: &mut Txn, tables: &[QualifiedTableId]) -> SqlResult<Vec<Summary>> {
     let keys: Vec<Bytes> = tables.iter().copied().map(keys::table_statistics).collect();
     let skip_locked = RowLock { strength: LockStrength::KeyShare, policy: WaitPolicy::Skip };
     let stored = txn.look_at_many(&keys, skip_locked).await.or_sql()?;

@@ -8,7 +8,8 @@ use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_rows::row;
 use sql_schema::jobs::{self, Job};
 use sql_schema::store::descriptors_of;
-use sql_schema::{databases, schedules};
+use sql_schema::{databases, schedules, statistics};
+pub use sql_statement::context::monitoring::{check_may_signal, signal_request};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use txn::db::{Db, TxnOptions};
@@ -18,6 +19,8 @@ use super::ranges::within;
 
 /// The most schedules that are described. Each needs further reads.
 const MAX_SCHEDULES: usize = 200;
+/// The most tables whose statistics one request reads.
+const SUMMARIES_PER_READ: usize = 1_000;
 
 /// A job's record with its display names.
 pub struct JobInfo {
@@ -132,6 +135,49 @@ impl KeyNames {
         let inside = self.0.range(first..).take_while(|(prefix, _)| prefix.as_slice() < end);
         inside.take(limit).map(|(_, entry)| qualified(entry)).collect()
     }
+}
+
+/// A permanent table or sequence, with the estimates of its statistics.
+pub struct TableInfo {
+    /// The prefix of its keys.
+    pub prefix: Vec<u8>,
+    /// The name of its database.
+    pub database: String,
+    /// The descriptor.
+    pub table: Arc<TableDescriptor>,
+    /// The number of rows.
+    pub rows: u64,
+    /// The size of those rows, if the table was analyzed.
+    pub bytes: Option<u64>,
+}
+
+/// The cluster's databases and tables.
+#[derive(Default)]
+pub struct TableList {
+    /// The names of all databases, including those without tables.
+    pub databases: Vec<String>,
+    /// The tables, in key order.
+    pub tables: Vec<TableInfo>,
+}
+
+/// Reads the descriptors and statistics of all databases.
+#[txn::boxed]
+pub async fn list_tables(db: &Db) -> SqlResult<TableList> {
+    let mut all = KeyNames::load(db).await?.0;
+    all.retain(|_, (_, table)| !table.is_temporary());
+    let mut txn = db.begin(TxnOptions::default());
+    let databases = databases::all(&mut txn).await?.into_iter().map(|it| it.name).collect();
+    let places: Vec<_> = all.values().map(|(_, table)| table.place()).collect();
+    let mut summaries = Vec::with_capacity(places.len());
+    for part in places.chunks(SUMMARIES_PER_READ) {
+        summaries.extend(statistics::summaries(&mut txn, part).await?);
+    }
+    let tables = all.into_iter().zip(summaries).map(|((prefix, (database, table)), summary)| {
+        let row_bytes = summary.analyzed_rows.and_then(|rows| summary.bytes.checked_div(rows));
+        let bytes = row_bytes.map(|bytes| bytes.saturating_mul(summary.rows()));
+        TableInfo { prefix, database, table, rows: summary.rows(), bytes }
+    });
+    Ok(TableList { databases, tables: tables.collect() })
 }
 
 fn qualified((database, table): &(String, Arc<TableDescriptor>)) -> String {

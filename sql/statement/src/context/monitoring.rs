@@ -52,13 +52,14 @@ pub(super) async fn gather(session: &SessionContext<'_>, request: Request) -> Ar
     Arc::new(snapshot)
 }
 
-fn signal_request(target: &SessionInfo, terminates: bool) -> Request {
+/// Returns the request that cancels a session's statement or terminates the session.
+pub fn signal_request(target: &SessionInfo, terminates: bool) -> Request {
     let command = Some(Command::Signal(Signal { connected: target.connected, terminates }));
     Request { pid: Some(target.pid), command, ..Request::default() }
 }
 
 /// Fails with 42501 unless `own`, which is not a superuser, may signal the sessions of `role`.
-fn check_may_signal(
+pub fn check_may_signal(
     own: &Authority,
     roles: Option<&Roles>,
     role: u32,
