@@ -505,6 +505,8 @@ mutants! {
     RestoreResumesSchedules "restore-resumes-schedules" Backup 10;
     /// A backup starts a chain without closing the previous one.
     BackupLeavesGap "backup-leaves-gap" Backup 10;
+    /// A coordinator drops the results of its helpers (breaks W1 of `sql_schema::division`).
+    DivisionDropsResults "division-drops-results" Backup 10;
     /// A backup fails if it cannot delete its marker.
     BackupNeedsDeletion "backup-needs-deletion" Backup 10;
     /// A chunk is cached although it has newer writes (breaks C1 of `server::column_cache`).

@@ -63,5 +63,6 @@ mod testing;
 /// Re-exports of the node's clock and environment, for crates that use nothing else from kv.
 pub use kv::clock::{Clock, Timestamp};
 pub use kv::env::Env;
+pub use kv::ids::NodeId;
 pub use kv::mutant::Mutant;
 pub use kv::{boxed, report, version};

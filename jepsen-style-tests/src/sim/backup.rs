@@ -44,7 +44,8 @@ const PAST: &str = "s3://bucket/past";
 /// Enough rows for schema changes to run as jobs.
 const ITEMS: u64 = 130;
 
-const CHANGES: [&str; 7] = [
+const CHANGES: [&str; 8] = [
+    "ALTER TABLE item SPLIT AT VALUES (40), (90)",
     "CREATE INDEX IF NOT EXISTS item_extra ON item ((weight % 7)) WHERE weight > 9",
     "DROP INDEX IF EXISTS item_extra",
     "ALTER TABLE item ALTER weight TYPE INT USING weight + 0",

@@ -10,11 +10,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use prost::Message;
 use sql_rows::{OrSql, row};
-use sql_schema::division::{self, Division, Helper, Round, Step};
+use sql_schema::codec;
+use sql_schema::division::{Cut, Helper, Part, Team, Work, Worker};
 use sql_values::error::{SqlResult, SqlState};
-use txn::db::{Txn, TxnOptions};
+use txn::db::Txn;
 use txn::feed::{FeedOptions, History};
 use txn::version::Gate;
 use txn::{Mutant, Timestamp, garbage};
@@ -24,14 +26,12 @@ use crate::encryption::Cipher;
 use crate::manifest::{File, FileList, Header, Manifest, checksum, manifest_path, pending_path};
 use crate::repository::{JOB_RETRIES, Repository, STATEMENT_RETRIES, tuning};
 use crate::source::Source;
-use crate::state::{JobState, chain_key};
+use crate::state::{CHECKPOINT_FILES, JobState, chain_key};
 use crate::task::{self, Task};
 use crate::{maintenance, secrets, sequences, spans};
 
 /// Files that are compressed and uploaded while the next one is filled.
 const UPLOADS: usize = 3;
-/// Keeps a checkpoint's list of files below the size limit of a value.
-const CHECKPOINT_FILES: usize = 200;
 
 /// Turns versions into files.
 struct Output {
@@ -127,78 +127,60 @@ pub(crate) async fn transfer(state: &mut JobState<'_>) -> SqlResult<()> {
     state.commit_checkpoint(txn, 0, Some(Bytes::new())).await
 }
 
-/// Cuts spans at the bounds of ranges. Returns nothing if no other node can help.
-async fn divide(db: &txn::db::Db, spans: &[spans::Span]) -> SqlResult<Vec<division::Span>> {
-    let mut parts: Vec<division::Span> = Vec::new();
-    if !db.version().is_active(Gate::DividedWork)
-        || db.begin(TxnOptions::default()).is_on_single_node()
-    {
-        return Ok(parts);
-    }
-    for span in spans {
-        for range in db.ranges(span.range()).await.or_sql()? {
-            let end = range.end.min(span.end.clone());
-            match parts.last_mut() {
-                Some(last) if range.start < last.end => last.end = end,
-                _ => parts.push(division::Span {
-                    start: range.start.max(span.start.clone()),
-                    end,
-                    node: range.lease_holder,
-                }),
-            }
-        }
-    }
-    Ok(parts)
-}
-
 /// Identifies the backup that a job writes, which can change while one runner has the job.
 fn fingerprint(state: &JobState<'_>) -> Bytes {
     Bytes::copy_from_slice(&checksum(&state.plan.encode_to_vec()))
 }
 
 async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
-    let (engine, mut output) = (state.engine, new_output(state)?);
-    let spans = spans::resumed(&output.header.spans, state.job.progress.next.as_ref());
-    let parts = divide(&engine.db, &spans).await?;
-    if parts.len() < 2 {
-        Box::pin(copy(engine, &mut output, spans, Some(&mut *state))).await?;
-        return Box::pin(output.checkpoint(state, None)).await;
-    }
-    for parts in parts.chunks(division::MAX_SPANS) {
-        let round = Round {
-            table: 0,
-            job: state.job.id,
-            runner: state.job.runner,
-            arguments: fingerprint(state),
-            node: engine.env.node_id.0,
-            spans: parts.to_vec(),
+    let (engine, mut output) = (state.engine, new_output(state, JOB_RETRIES)?);
+    let team = Team::new(&engine.db, &engine.env);
+    loop {
+        let spans = spans::resumed(&output.header.spans, state.job.progress.next.as_ref());
+        let ranges: Vec<_> = spans.iter().map(spans::Span::range).collect();
+        let cut = match &team {
+            Some(team) => Some(team.cut(&ranges).await?).filter(|cut| team.can_share(&cut.parts)),
+            None => None,
         };
-        let mut division = Division::<FileList>::post(&engine.db, &engine.env, round).await?;
-        while let Some(step) = division.step().await? {
-            match step {
-                Step::Work(at, span) => {
-                    division.finish(at, Box::pin(export_span(state, span)).await?)
-                }
-                Step::Done(span, list) => {
-                    output.done.files.extend(list.files);
-                    output.end_page(Some(&mut *state), Some(span.end)).await?;
-                }
-            }
+        let Some((team, Cut { parts, next })) = team.as_ref().zip(cut) else {
+            Box::pin(copy(engine, &mut output, spans, Some(&mut *state))).await?;
+            return Box::pin(output.checkpoint(state, None)).await;
+        };
+        let round = state.round(Work::Backup, fingerprint(state), parts);
+        for result in team.run(&round, &mut Exporter { state, retry_for: JOB_RETRIES }).await? {
+            output.done.files.extend(codec::decode::<FileList>(&result)?.files);
+        }
+        output.done.files.sort_by(|a, b| a.first_key.cmp(&b.first_key));
+        Box::pin(output.checkpoint(state, next)).await?;
+        if state.job.progress.is_through {
+            return Ok(());
         }
     }
-    Box::pin(output.checkpoint(state, None)).await
 }
 
-async fn export_span(state: &JobState<'_>, span: division::Span) -> SqlResult<FileList> {
-    let mut output = new_output(state)?;
-    let spans = spans::within(&output.header.spans, &(span.start..span.end));
-    Box::pin(copy(state.engine, &mut output, spans, None)).await?;
-    output.end_file();
-    output.wait_for_uploads(0).await?;
-    Ok(output.done)
+/// Writes the files of parts. Those of a repeated or late part are in no list, and so unused.
+struct Exporter<'a> {
+    state: &'a JobState<'a>,
+    retry_for: Duration,
 }
 
-/// Writes spans for another node's runner, if this node sees the backup's marker.
+impl Worker for Exporter<'_> {
+    fn work<'a>(&'a mut self, part: &'a Part) -> BoxFuture<'a, SqlResult<Bytes>> {
+        Box::pin(async move {
+            let mut output = new_output(self.state, self.retry_for)?;
+            for span in &part.spans {
+                let spans = spans::merged(vec![span.range()]);
+                Box::pin(copy(self.state.engine, &mut output, spans, None)).await?;
+                // The keys that follow belong to another part, and files must not overlap.
+                output.end_file();
+            }
+            output.wait_for_uploads(0).await?;
+            Ok(codec::encode(&output.done))
+        })
+    }
+}
+
+/// Writes parts for another node's runner, if this node sees the backup's marker.
 pub(crate) async fn help(state: &JobState<'_>, helper: &Helper) -> SqlResult<()> {
     let marker = pending_path(&state.header()?.id);
     if helper.round.arguments != fingerprint(state)
@@ -206,14 +188,15 @@ pub(crate) async fn help(state: &JobState<'_>, helper: &Helper) -> SqlResult<()>
     {
         return Ok(());
     }
-    helper.run::<FileList>(move |span| Box::pin(export_span(state, span))).await
+    // The runner must not wait long for a node that has lost access to the store.
+    helper.run(&mut Exporter { state, retry_for: STATEMENT_RETRIES }).await
 }
 
-fn new_output(state: &JobState<'_>) -> SqlResult<Output> {
+fn new_output(state: &JobState<'_>, retry_for: Duration) -> SqlResult<Output> {
     let (header, tuning) = (state.header()?.clone(), tuning(state.engine));
     let is_full = header.ancestors.is_empty();
     Ok(Output {
-        repository: state.repository(JOB_RETRIES)?,
+        repository: state.repository(retry_for)?,
         cipher: state.access.cipher(),
         header,
         // A restore holds one file of every increment in memory.

@@ -1,5 +1,7 @@
 //! The interface to a job's runner, which retries failed steps and records the outcome.
 
+use sql_rows::OrSql;
+use sql_schema::division::Helper;
 use sql_schema::jobs::{self, Job, JobKey, Status, Task};
 use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;
@@ -9,7 +11,7 @@ use crate::errors::refused;
 use crate::manifest::{manifest_path, pending_path};
 use crate::repository::STATEMENT_RETRIES;
 use crate::state::JobState;
-use crate::{backup, restore};
+use crate::{backup, restore, restore_rows};
 
 /// Returns false if another node must run the job, because this one lacks its directory or keys.
 #[txn::boxed]
@@ -43,7 +45,7 @@ pub async fn transfer(engine: &SqlEngine, job: Job) -> SqlResult<()> {
     let Some(plan) = state.plan.restore.clone() else {
         return Box::pin(backup::transfer(&mut state)).await.map_err(final_if_too_old);
     };
-    let result = Box::pin(restore::transfer(&mut state, &plan)).await;
+    let result = Box::pin(restore_rows::transfer(&mut state, &plan, None)).await;
     if plan.copy.is_some() { result.map_err(final_if_too_old) } else { result }
 }
 
@@ -80,19 +82,20 @@ pub async fn finish(cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<(
     state.delete(&mut cx.open.txn)
 }
 
-/// Works on spans of a backup that another node runs, with the job's own location and key.
+/// Works on parts of a job that another node runs, with the job's own location and key.
 #[txn::boxed]
-pub async fn help(engine: &SqlEngine) -> SqlResult<()> {
-    let Some(helper) = sql_schema::division::join(&engine.db, &engine.env).await? else {
-        return Ok(());
+pub async fn help(engine: &SqlEngine, job: Job, helper: &Helper) -> SqlResult<()> {
+    let mut state = JobState::load(engine, job).await?;
+    let Some(plan) = state.plan.restore.clone() else {
+        return Box::pin(backup::help(&state, helper)).await;
     };
-    let key = JobKey {
-        table: sql_catalog::descriptor::TableId(helper.round.table),
-        id: helper.round.job,
-    };
-    let job = jobs::read(&engine.db, key).await.map_err(sql_rows::from_txn)?;
-    let is_current =
-        |job: &Job| job.runner == helper.round.runner && job.status() == Status::Running;
-    let Some(job) = job.filter(is_current) else { return Ok(()) };
-    Box::pin(backup::help(&JobState::load(engine, job).await?, &helper)).await
+    let result = Box::pin(restore_rows::transfer(&mut state, &plan, Some(helper))).await;
+    // A helper learns late of a cancellation, and may have ingested rows after their deletion.
+    let job = jobs::read(&engine.db, state.job.key()).await.or_sql()?;
+    let is_undone =
+        |job: Job| matches!(job.status(), Status::Reverting | Status::Failed | Status::Canceled);
+    if job.is_some_and(is_undone) {
+        Box::pin(restore::revert(&state, &plan)).await?;
+    }
+    result
 }

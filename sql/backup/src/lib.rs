@@ -40,6 +40,7 @@ mod schedules;
 mod placement;
 
 mod maintenance;
+mod restore_rows;
 
 mod backup;
 mod restore;

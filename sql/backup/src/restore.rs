@@ -1,27 +1,24 @@
 //! The steps of a job that restores a backup or copies a database.
 
-use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::Roles;
 
 use sql_exec::large_object;
 use sql_rows::{OrSql, row};
+use sql_schema::image;
 use sql_schema::store::roles_now;
-use sql_schema::{image, jobs};
 use sql_statement::context::StatementContext;
-use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::Timestamp;
+use sql_values::error::{SqlError, SqlResult};
 use txn::db::TxnOptions;
-use txn::ingest::{Existing, IngestError, IngestOptions, Ingester};
 
 use crate::errors::{listed, notice, refused};
 use crate::placement::{Placement, read_image};
-use crate::rekey::Rekeyer;
-use crate::repository::{JOB_RETRIES, tuning};
+use crate::repository::JOB_RETRIES;
+use crate::restore_rows::source;
 use crate::source::Source;
 use crate::state::{JobState, RestorePlan};
-use crate::{large_objects, sequences, spans};
+use crate::{large_objects, sequences};
 
 /// What a restore will do, for its client.
 pub(crate) struct Preview {
@@ -72,85 +69,13 @@ pub(crate) async fn prepare(
     Ok(preview)
 }
 
-async fn source<'e>(state: &JobState<'e>, plan: &RestorePlan) -> SqlResult<Source<'e>> {
-    let (engine, at) = (state.engine, Timestamp::from_raw(plan.at));
-    let Some(header) = &state.plan.header else { return Ok(Source::cluster(engine, at).await) };
-    let repository = state.repository(JOB_RETRIES)?;
-    Source::backup(engine, repository, state.access.cipher(), &header.id, at).await
-}
-
-fn ingest_error(error: IngestError) -> SqlError {
-    match error {
-        IngestError::Txn(error) => sql_rows::from_txn(error),
-        IngestError::Duplicate { .. } => {
-            SqlError::new(SqlState::DATA_CORRUPTED, "two restored rows have the same key")
-        }
-    }
-}
-
-/// Ingests the remaining rows.
-pub(crate) async fn transfer(state: &mut JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
-    let (engine, source) = (state.engine, source(state, plan).await?);
-    let image = read_image(&source, plan).await?;
-    let roles = roles_now(&engine.db).await?.unwrap_or_default();
-    // A replaced runner's late writes must not undo changes made after the publication. The job is
-    // unpublished at this transaction's timestamp, which it protects until the function returns.
-    let mut txn = engine.db.begin(TxnOptions::default());
-    state.check_runner(jobs::read_in(&mut txn, state.job.key()).await.or_sql()?.as_ref())?;
-    let mut ingester = engine.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
-    ingester.fence_at(txn.read_ts());
-    let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
-    let mut ranges = Vec::new();
-    for (table, _) in placement.tables() {
-        // One scan of a database is faster than a scan of each small table.
-        ranges.push(match plan.tables.is_empty() {
-            true => row::prefix_span(&row::database_prefix(table.database)),
-            false => row::table_span(table.place()),
-        });
-    }
-    for database in plan.databases.iter().filter(|it| !it.large_object_roles.is_empty()) {
-        ranges.push(row::prefix_span(&row::database_prefix(DatabaseId(database.source))));
-    }
-    let remaining = spans::resumed(&spans::merged(ranges), state.job.progress.next.as_ref());
-    let mut scan = source.scan(remaining).await?;
-    let mut rekeyer = Rekeyer::new(&engine.env, &placement.rewriter, plan, placement.tables());
-    let mut rows = 0;
-    while let Some(page) = scan.next_page().await? {
-        rekeyer.convert(&page, |key, value| {
-            rows += 1;
-            ingester.push(key, value).map_err(ingest_error)
-        })?;
-        let next = page.last_key().map(row::after);
-        if next.is_some() && state.since_checkpoint() >= tuning(engine).checkpoint_interval {
-            Box::pin(checkpoint(state, &mut ingester, std::mem::take(&mut rows), next)).await?;
-        } else if ingester.is_full() {
-            ingester.send().await.map_err(ingest_error)?;
-        }
-        engine.env.pace().await;
-    }
-    Box::pin(checkpoint(state, &mut ingester, rows, None)).await
-}
-
-async fn checkpoint(
-    state: &mut JobState<'_>,
-    ingester: &mut Ingester,
-    rows: u64,
-    next: Option<Bytes>,
-) -> SqlResult<()> {
-    let ingested = ingester.flush().await.map_err(ingest_error)?;
-    let mut txn = state.begin_checkpoint().await?;
-    // The publication overwrites the job's record, so it commits above every ingested row.
-    txn.commit_after(ingested.max_ts);
-    state.commit_checkpoint(txn, rows, next).await
-}
-
 /// Publishes the objects in the context's transaction.
 pub(crate) async fn complete(
     state: &JobState<'_>,
     plan: &RestorePlan,
     cx: &mut StatementContext<'_>,
 ) -> SqlResult<()> {
-    let source = source(state, plan).await?;
+    let source = source(state, plan, JOB_RETRIES).await?;
     let mut image = read_image(&source, plan).await?;
     Box::pin(sequences::advance(&source, &mut image, plan)).await?;
     cx.open.txn.catch_up().await.or_sql()?;

@@ -85,6 +85,14 @@ impl<'e> Source<'e> {
         self.chain.is_none()
     }
 
+    /// Returns the files with keys in `spans` of the backup that has the most such bytes.
+    pub(crate) fn largest_layer(&self, spans: &[Span]) -> Vec<File> {
+        let Some(chain) = &self.chain else { return Vec::new() };
+        let layers = chain.backups.iter().map(|backup| chain.layer(backup, spans).files);
+        let bytes = |files: &VecDeque<File>| files.iter().map(|file| file.bytes).sum::<u64>();
+        layers.max_by_key(bytes).unwrap_or_default().into()
+    }
+
     /// Visits the values in `spans` that a chain knows from after the source's time, each key's in
     /// the order of their writes. These are the rest of the last increment, and then the positions
     /// of sequences in its manifest.

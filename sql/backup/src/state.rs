@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 use sql_rows::OrSql;
 use sql_rows::row::prefix_span;
+use sql_schema::division::{Part, Round, Work};
 use sql_schema::jobs::{self, Job};
 use sql_schema::{codec, keys};
 use sql_statement::engine::SqlEngine;
@@ -27,6 +28,9 @@ const PROTECTION: Duration = Duration::from_secs(24 * 3_600);
 /// adopt a running job only if they can open the job's location, and they cannot parse this one.
 /// They can still pause, cancel and revert the job, which an unknown kind of task would prevent.
 const UPGRADED_ONLY: &str = "upgraded:";
+
+/// Keeps a record's list of files below the size limit of a value.
+pub(crate) const CHECKPOINT_FILES: usize = 200;
 
 const PLAN: u8 = b'p';
 const ACCESS: u8 = b's';
@@ -288,8 +292,23 @@ impl<'e> JobState<'e> {
 
     /// Records the files that were written since the last checkpoint.
     pub(crate) fn put_files(&self, txn: &mut Txn, list: &FileList) -> SqlResult<()> {
-        let at = [&key(FILES, self.job.id)[..], &self.job.progress.rows.to_be_bytes()].concat();
-        txn.put(at.into(), codec::encode(list)).or_sql()
+        let mut rows = self.job.progress.rows;
+        for files in list.files.chunks(CHECKPOINT_FILES) {
+            let at = [&key(FILES, self.job.id)[..], &rows.to_be_bytes()].concat();
+            let chunk = FileList { files: files.to_vec(), ..FileList::default() };
+            txn.put(at.into(), codec::encode(&chunk)).or_sql()?;
+            rows += files.iter().map(|file| file.entries).sum::<u64>();
+        }
+        Ok(())
+    }
+
+    /// Describes work that this runner offers to other nodes.
+    pub(crate) fn round(&self, work: Work, arguments: Bytes, parts: Vec<Part>) -> Round {
+        Round::new(work, arguments, parts).of_job(
+            self.job.key().table,
+            self.job.id,
+            self.job.runner,
+        )
     }
 
     /// Deletes the records of files, and returns the files in key order.

@@ -59,14 +59,13 @@ pub(crate) async fn stage(
 /// NOT NULL constraints need. `first` is the number of the first row.
 pub(crate) fn add_page(
     writer: &mut BulkWriter,
-    staging: &Staging,
+    (table, staged): (&TableDescriptor, &[IndexId]),
     page: &Rows,
     first: u64,
 ) -> SqlResult<()> {
-    let table = &*staging.table;
     let not_null = table.layout.transition.as_ref().map_or(&[][..], |next| &next.not_null);
     let mut needed = not_null.to_vec();
-    for index in table.maintained().filter(|index| staging.staged.contains(&index.id)) {
+    for index in table.maintained().filter(|index| staged.contains(&index.id)) {
         for part in table.primary_for(index).into_iter().chain([index]) {
             needed.extend(part.key.iter().map(|(id, _)| *id));
         }
@@ -132,7 +131,7 @@ pub(crate) async fn try_backfill(
     let (staging, mut writer) = stage(cx, &old, vec![index.id]).await?;
     let (mut pages, mut count) = (Pages::new(row::index_span(old.place(), old.primary_id())), 0);
     while let Some(page) = pages.next(&mut cx.open.txn).await? {
-        add_page(&mut writer, &staging, &page, count)?;
+        add_page(&mut writer, (&staging.table, &staging.staged), &page, count)?;
         count += page.len() as u64;
         writer.make_room(cx.session.interrupt).await?;
         cx.session.interrupt.give_way().await?;

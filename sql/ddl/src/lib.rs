@@ -59,6 +59,7 @@ mod nested;
 pub use access::login::set_initial_root_password;
 pub use dispatch::{changes_schemas, run, runs_alone};
 pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
+pub use jobs::divided_scan::help_build;
 pub use jobs::expire::expire_batch;
 pub use jobs::rebuild::Rebuild;
 pub use lookup::{all_databases, type_named};

@@ -50,6 +50,7 @@ impl Kind {
     pub(crate) const SCHEMA_LEASE: Kind = Kind::new("schema lease", 10, 5);
     pub(crate) const SCHEMA_LOCK: Kind = Kind::new("schema lock", 10, 2);
     pub(crate) const JOB_RUNNER: Kind = Kind::new("job", 10, 2);
+    pub(crate) const DIVISION: Kind = Kind::new("divided work", 10, 2);
     pub(crate) const STAGING: Kind = Kind::new("staging", 60, 10);
     pub(crate) const TEMPORARY_SCHEMA: Kind = Kind::new("temporary schema", 60, 20);
     pub(crate) const PRESENCE: Kind = Kind::new("presence", 10, 3);

@@ -1,179 +1,164 @@
-//! Divides a job's work into spans that any node claims (`claim`).
+//! Divides big work into parts that any node claims (`claim`).
 //!
-//! The job's runner is the *coordinator*. It posts a round of spans and works on them itself, while
-//! *helpers* on other nodes claim some. Work on a span must be harmless if it is repeated or late.
+//! A job's runner or a statement is the *coordinator*. It posts a round of parts, invites other
+//! nodes by a direct call, and works on parts itself. An invited node becomes a *helper*. Nobody
+//! polls for rounds, so an idle cluster pays nothing.
 //!
-//! - W1. The coordinator receives one result for each span, in key order.
-//! - W2. A helper stores a result only while the span's slot names it.
-//! - W3. The coordinator takes every free or expired span, so it needs no helper. A helper reports
-//!   no error: it lets its claim expire, and the coordinator does the work.
+//! - W1. A round succeeds only with exactly one result for each part.
+//! - W2. A helper stores a result only while the part's slot names it.
+//! - W3. The coordinator takes every free or expired part, so it needs no helper. A helper reports
+//!   no error: it frees its part and leaves, and the coordinator meets any lasting error itself.
+//! - W4. Work on a part may be repeated, and may go on after its round has ended. The worker must
+//!   make both harmless.
 
-use std::collections::BTreeMap;
+mod round;
+
+mod parts;
+
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, Either, select};
-use prost::Message;
+use futures::future::{BoxFuture, Either, join_all, select};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::Env;
 use txn::db::{Db, TxnError, TxnOptions};
+use txn::version::Gate;
+use txn::{Env, Mutant, NodeId};
 
-use crate::claim::{Claim, Claims, Heartbeat, Kind, Record};
+pub use self::parts::Cut;
+pub use self::round::{IndexArguments, Part, Round, Span, Totals, Work};
+use crate::claim::{self, Claim, Claims, Heartbeat, Kind, Record};
 use crate::codec;
 use crate::keys::division as key;
 
-/// The most spans in a round. With the longest keys, they still fit into one value.
-pub const MAX_SPANS: usize = 100;
-const POLL: Duration = Duration::from_millis(100);
+/// The report (`txn::report`) that invites a node. Its argument goes to [`Helper::join`].
+pub const INVITATION: &str = "divided work";
+const INVITATION_TIMEOUT: Duration = Duration::from_secs(2);
+/// The ranges in a round of a job. A job saves its progress between rounds.
+const RANGES_PER_NODE: usize = 16;
+const MAX_RANGES: usize = 1_024;
+/// How long a node leaves parts to their preferred nodes, which need that time to join.
+const GRACE: Duration = Duration::from_millis(250);
+/// The first and the longest pause of a node that finds nothing to claim.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LAST_PAUSE: Duration = Duration::from_millis(100);
+/// The most rounds of dead coordinators that a new round discards.
+const MAX_SWEPT: usize = 100;
+
 const HEARTBEAT: u8 = 1;
 const ROUND: u8 = 2;
 const SLOT: u8 = 3;
 const RESULT: u8 = 4;
-/// The slot of a span that has a result, or that the coordinator has taken. It never expires.
+/// The slot of a part that has a result, or that the coordinator has taken. It never expires.
 const SETTLED: Heartbeat = Heartbeat { owner: 0, until: u64::MAX };
 
-/// A half-open span of keys.
-#[derive(Clone, PartialEq, Message)]
-pub struct Span {
-    /// The first key.
-    #[prost(bytes = "bytes", tag = "470")]
-    pub start: Bytes,
-    /// The end key.
-    #[prost(bytes = "bytes", tag = "471")]
-    pub end: Bytes,
-    /// The node that can read the span most cheaply.
-    #[prost(uint64, tag = "472")]
-    pub node: u64,
-}
-
-/// The work on offer. It holds no credentials: helpers take their authority from the job.
-#[derive(Clone, PartialEq, Message)]
-pub struct Round {
-    /// The job's table, or zero.
-    #[prost(uint32, tag = "470")]
-    pub table: u32,
-    /// The job's ID.
-    #[prost(uint32, tag = "471")]
-    pub job: u32,
-    /// The job's runner.
-    #[prost(fixed64, optional, tag = "472")]
-    pub runner: Option<u64>,
-    /// Its meaning depends on the job's task.
-    #[prost(bytes = "bytes", tag = "473")]
-    pub arguments: Bytes,
-    /// The coordinator's node.
-    #[prost(uint64, tag = "474")]
-    pub node: u64,
-    /// At most [`MAX_SPANS`] disjoint spans, in ascending order.
-    #[prost(message, repeated, tag = "475")]
-    pub spans: Vec<Span>,
+/// Does the work of one kind of round (W4).
+pub trait Worker: Send {
+    /// Processes a part, and returns a message that [`codec::encode`] has encoded.
+    fn work<'a>(&'a mut self, part: &'a Part) -> BoxFuture<'a, SqlResult<Bytes>>;
 }
 
 fn lost() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "the claim on divided work was lost")
 }
 
-/// Returns the first free span after those before `from`, and prefers the spans of this node.
-async fn free_span(
-    claims: &Claims,
-    (id, round): (u64, &Round),
-    from: usize,
-) -> SqlResult<Option<usize>> {
-    let keys: Vec<Bytes> =
-        (from..round.spans.len()).map(|at| key(SLOT, &[id, at as u64])).collect();
-    let (mut txn, mut free) = (claims.db.begin(TxnOptions::default()), Vec::new());
-    for (at, slot) in (from..).zip(txn.get_many(&keys).await.or_sql()?) {
-        let slot = slot.map(|bytes| codec::decode::<Heartbeat>(&bytes)).transpose()?;
-        if slot.is_none_or(|slot| slot.has_expired(txn.read_ts())) {
-            free.push(at);
-        }
+/// What a node can do next in a round.
+enum Next {
+    Claim(usize),
+    /// The free parts belong to other nodes, which may still come.
+    Yield,
+    /// Every part has an owner, and some have no result yet.
+    Wait,
+    End,
+}
+
+/// One node's access to a posted round.
+struct Board {
+    claims: Arc<Claims>,
+    id: u64,
+    /// The monotonic time from which this node takes the parts of others.
+    steals_from: Duration,
+}
+
+impl Board {
+    fn new(claims: Arc<Claims>, id: u64) -> Board {
+        Board { steals_from: claims.env.clock.monotonic() + GRACE, claims, id }
     }
-    Ok(free.into_iter().min_by_key(|at| round.spans[*at].node != claims.env.node_id.0))
-}
 
-/// Claims a span. Returns `None` if another node was faster. Fails if the round has ended.
-async fn take(
-    claims: &Arc<Claims>,
-    (id, at): (u64, usize),
-    settles: bool,
-) -> SqlResult<Option<Arc<Claim>>> {
-    let owner = claims.env.rng.next_u64() | 1;
-    let claim = claims.claim(Kind::JOB_RUNNER, key(SLOT, &[id, at as u64]), owner);
-    let written = claim.write(TxnOptions::default(), move |txn, term| {
-        Box::pin(async move {
-            // This read keeps a slot from outliving its round.
-            txn.get(key(HEARTBEAT, &[id])).await?.ok_or(TxnError::DeadlineExceeded)?;
-            let slot = codec::get::<Heartbeat>(txn, term.key.clone()).await?;
-            if slot.is_some_and(|slot| !slot.has_expired(txn.read_ts())) {
-                return Ok(None);
+    async fn next(&self, parts: &[Part]) -> SqlResult<Next> {
+        let env = &self.claims.env;
+        let keys: Vec<Bytes> = (0..parts.len()).map(|at| self.key(SLOT, at)).collect();
+        let mut txn = self.claims.db.begin(TxnOptions::default());
+        let (mut free, mut is_settled) = (Vec::new(), true);
+        for (at, slot) in txn.get_many(&keys).await.or_sql()?.into_iter().enumerate() {
+            let slot = slot.map(|bytes| codec::decode::<Heartbeat>(&bytes)).transpose()?;
+            is_settled &= slot == Some(SETTLED);
+            if slot.is_none_or(|slot| slot.has_expired(txn.read_ts())) {
+                free.push(at);
             }
-            if settles { term.put(txn, &SETTLED) } else { term.put_heartbeat(txn) }.map(Some)
+        }
+        if free.is_empty() {
+            return Ok(if is_settled { Next::End } else { Next::Wait });
+        }
+        if let Some(own) = free.iter().find(|at| parts[**at].node == env.node_id.0) {
+            return Ok(Next::Claim(*own));
+        }
+        if env.clock.monotonic() < self.steals_from {
+            free.retain(|at| parts[*at].node == 0);
+        }
+        // A random choice keeps nodes from competing for one part.
+        Ok(match free.len() {
+            0 => Next::Yield,
+            count => Next::Claim(free[env.rng.below(count as u64) as usize]),
         })
-    });
-    let (written, _) = written.await.map_err(|_| lost())?;
-    Ok(written.map(|()| claim))
+    }
+
+    fn key(&self, kind: u8, at: usize) -> Bytes {
+        key(kind, &[self.id, at as u64])
+    }
+
+    /// Claims a part, for good if it `settles`. Returns `None` if another node was faster, and
+    /// fails if the round has ended.
+    async fn take(&self, at: usize, settles: bool) -> SqlResult<Option<Arc<Claim>>> {
+        let (id, owner) = (self.id, self.claims.env.rng.next_u64() | 1);
+        let claim = self.claims.claim(Kind::DIVISION, self.key(SLOT, at), owner);
+        let written = claim.write(TxnOptions::default(), move |txn, term| {
+            Box::pin(async move {
+                // This read keeps a slot from outliving its round.
+                let round = codec::get::<Heartbeat>(txn, key(HEARTBEAT, &[id])).await?;
+                if round.is_none_or(|round| round.has_expired(txn.read_ts())) {
+                    return Err(TxnError::DeadlineExceeded);
+                }
+                let slot = codec::get::<Heartbeat>(txn, term.key.clone()).await?;
+                if slot.is_some_and(|slot| !slot.has_expired(txn.read_ts())) {
+                    return Ok(None);
+                }
+                if settles { term.put(txn, &SETTLED) } else { term.put_heartbeat(txn) }.map(Some)
+            })
+        });
+        // After an unknown outcome, a settled slot may lack a worker, so the round must end (W1).
+        let (written, _) = written.await.map_err(|_| lost())?;
+        Ok(written.map(|()| claim))
+    }
+
+    async fn pause(&self, length: &mut Duration) {
+        self.claims.env.clock.sleep(*length).await;
+        *length = LAST_PAUSE.min(*length * 2);
+    }
 }
 
-/// What a coordinator does next.
-pub enum Step<R> {
-    /// Work on this span, and call [`Division::finish`] with its number.
-    Work(usize, Span),
-    /// Use the result of the next span (W1).
-    Done(Span, R),
-}
-
-/// A coordinator's round. It is unusable after an error. Dropping it stops the helpers.
-pub struct Division<R> {
+/// A coordinator's claim on its round. Dropping it stops the helpers at their next heartbeat.
+struct Posted {
     claims: Arc<Claims>,
     claim: Arc<Claim>,
-    round: Round,
-    delivered: usize,
-    own: BTreeMap<usize, R>,
 }
 
-impl<R: Message + Default> Division<R> {
-    /// Offers a round to other nodes. The caller checks `Gate::DividedWork`.
-    pub async fn post(db: &Db, env: &Env, round: Round) -> SqlResult<Self> {
-        let (claims, id) = (Claims::new(db.clone(), env.clone()), env.rng.next_u64());
-        let claim = claims.claim(Kind::JOB_RUNNER, key(HEARTBEAT, &[id]), id);
-        claim.create(key(ROUND, &[id]), codec::encode(&round)).await.map_err(|_| lost())?;
-        Ok(Division { claims, claim, round, delivered: 0, own: BTreeMap::new() })
-    }
-
-    /// Waits for the next step. Returns `None` at the end.
-    pub async fn step(&mut self) -> SqlResult<Option<Step<R>>> {
-        let (id, next) = (self.claim.owner, self.delivered);
-        while let Some(span) = self.round.spans.get(next).cloned() {
-            let mut txn = self.claims.db.begin(TxnOptions::default());
-            let stored =
-                codec::get::<R>(&mut txn, key(RESULT, &[id, next as u64])).await.or_sql()?;
-            if let Some(result) = self.own.remove(&next).or(stored) {
-                self.delivered += 1;
-                return Ok(Some(Step::Done(span, result)));
-            }
-            let Some(at) = free_span(&self.claims, (id, &self.round), next).await? else {
-                self.claims.env.clock.sleep(POLL).await;
-                continue;
-            };
-            if take(&self.claims, (id, at), true).await?.is_some() {
-                return Ok(Some(Step::Work(at, self.round.spans[at].clone())));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Keeps the result of [`Step::Work`] until its turn.
-    pub fn finish(&mut self, at: usize, result: R) {
-        self.own.insert(at, result);
-    }
-}
-
-impl<R> Drop for Division<R> {
+impl Drop for Posted {
     fn drop(&mut self) {
         let cleanup = discard(self.claims.db.clone(), self.claim.owner);
-        self.claims.clean_up(Kind::JOB_RUNNER, Box::pin(cleanup));
+        self.claims.clean_up(Kind::DIVISION, Box::pin(cleanup));
     }
 }
 
@@ -182,7 +167,7 @@ async fn discard(db: Db, id: u64) -> Result<(), TxnError> {
     db.run(TxnOptions::default(), move |txn| {
         Box::pin(async move {
             let round = codec::get::<Round>(txn, key(ROUND, &[id])).await?.unwrap_or_default();
-            for at in 0..round.spans.len() as u64 {
+            for at in 0..round.parts.len() as u64 {
                 txn.delete(key(SLOT, &[id, at]))?;
                 txn.delete(key(RESULT, &[id, at]))?;
             }
@@ -193,60 +178,211 @@ async fn discard(db: Db, id: u64) -> Result<(), TxnError> {
     .await
 }
 
-/// Joins one of the rounds of other nodes. Discards the rounds of dead coordinators.
-#[txn::boxed]
-pub async fn join(db: &Db, env: &Env) -> SqlResult<Option<Helper>> {
-    let span = row::prefix_span(&key(HEARTBEAT, &[]));
-    let (mut txn, mut live) = (db.begin(TxnOptions::default()), Vec::new());
-    for row in txn.scan(span.start, span.end, 1_000).await.or_sql()? {
-        let heartbeat: Heartbeat = codec::decode(&row.value)?;
-        match heartbeat.has_expired(txn.read_ts()) {
-            true => discard(db.clone(), heartbeat.owner).await.or_sql()?,
-            false => live.push(heartbeat.owner),
+/// Discards the rounds of dead coordinators. Their rows disturb nobody, so each new round does this
+/// in place of a periodic sweep.
+async fn sweep(db: Db) -> Result<(), TxnError> {
+    let (span, mut txn) = (row::prefix_span(&key(HEARTBEAT, &[])), db.begin(TxnOptions::default()));
+    let expired = claim::expired::<Heartbeat>(&mut txn, (span.start, span.end), MAX_SWEPT).await?;
+    for (_, heartbeat) in expired {
+        discard(db.clone(), heartbeat.owner).await?;
+    }
+    Ok(())
+}
+
+/// The nodes among which a coordinator can divide work.
+pub struct Team {
+    claims: Arc<Claims>,
+    /// The known nodes, including this one and any that are down.
+    nodes: Vec<u64>,
+}
+
+impl Team {
+    /// Returns `None` if this node must work alone. Sends nothing.
+    pub fn new(db: &Db, env: &Env) -> Option<Team> {
+        if !db.version().is_active(Gate::DividedWork)
+            || db.begin(TxnOptions::default()).is_on_single_node()
+        {
+            return None;
         }
+        let nodes = db.reports().nodes().into_iter().map(|node| node.0).collect();
+        Some(Team { claims: Claims::new(db.clone(), env.clone()), nodes })
     }
-    if live.is_empty() {
-        return Ok(None);
+
+    /// Returns the number of nodes.
+    pub fn size(&self) -> usize {
+        self.nodes.len()
     }
-    let id = live[env.rng.below(live.len() as u64) as usize];
-    let round = codec::get::<Round>(&mut txn, key(ROUND, &[id])).await.or_sql()?;
-    let claims = Claims::new(db.clone(), env.clone());
-    Ok(round.filter(|round| round.node != env.node_id.0).map(|round| Helper { claims, id, round }))
+
+    /// Returns the weight of a part, if all parts together have the weight `total`.
+    pub fn part_weight(&self, total: u64) -> u64 {
+        parts::part_weight(total, self.size())
+    }
+
+    /// Returns the least size in bytes for which ingested data gets a range of its own.
+    pub fn bytes_worth_a_range(&self) -> u64 {
+        (self.claims.db.default_zone_config().range_bytes_max / 64).max(1 << 16)
+    }
+
+    /// Returns the parts of a job's next round, from the start of ascending, disjoint spans.
+    #[txn::boxed]
+    pub async fn cut(&self, spans: &[Range<Bytes>]) -> SqlResult<Cut> {
+        let limit = MAX_RANGES.min(self.size() * RANGES_PER_NODE);
+        parts::by_range(&self.claims.db, spans, (self.size(), limit)).await
+    }
+
+    /// Returns the parts of a whole span, for work that saves no progress.
+    pub(crate) async fn cut_all(&self, span: Range<Bytes>) -> SqlResult<Vec<Part>> {
+        Ok(parts::by_range(&self.claims.db, &[span], (self.size(), usize::MAX)).await?.parts)
+    }
+
+    /// Returns whether there are several parts, and other nodes that could take some.
+    pub fn can_share(&self, parts: &[Part]) -> bool {
+        parts.len() > 1 && !self.invitees(parts).is_empty()
+    }
+
+    /// Returns at most one other node for each part, starting with the preferred ones.
+    fn invitees(&self, parts: &[Part]) -> Vec<u64> {
+        let own = self.claims.env.node_id.0;
+        // Different coordinators start with different nodes.
+        let (before, after) = self.nodes.split_at(self.nodes.partition_point(|node| *node < own));
+        let mut nodes = Vec::new();
+        for node in parts.iter().map(|part| &part.node).chain(after).chain(before) {
+            if ![0, own].contains(node) && !nodes.contains(node) && nodes.len() < parts.len() {
+                nodes.push(*node);
+            }
+        }
+        nodes
+    }
+
+    /// Stores a round, and invites helpers in the background.
+    async fn post(&self, round: &Round) -> Result<Posted, TxnError> {
+        let Claims { db, env, .. } = &*self.claims;
+        let id = env.rng.next_u64();
+        let claim = self.claims.claim(Kind::DIVISION, key(HEARTBEAT, &[id]), id);
+        let posted = Posted { claims: self.claims.clone(), claim };
+        posted.claim.create(key(ROUND, &[id]), codec::encode(round)).await?;
+        let (reports, nodes) = (db.reports().clone(), self.invitees(&round.parts));
+        let invite = async move {
+            let mut calls = Vec::new();
+            for node in nodes {
+                let argument = Bytes::copy_from_slice(&id.to_be_bytes());
+                calls.push(reports.ask(NodeId(node), INVITATION, argument, INVITATION_TIMEOUT));
+            }
+            // Others take the parts of a node that does not come (W3).
+            join_all(calls).await;
+        };
+        env.tasks.spawn(Kind::DIVISION.name, Box::pin(invite));
+        self.claims.clean_up(Kind::DIVISION, Box::pin(sweep(db.clone())));
+        Ok(posted)
+    }
+
+    /// Runs a round, and returns the result of each part in their order (W1).
+    #[txn::boxed]
+    pub async fn run(&self, round: &Round, worker: &mut dyn Worker) -> SqlResult<Vec<Bytes>> {
+        let posted = match self.can_share(&round.parts) {
+            // Without a record, such as one that is too large, no node is invited.
+            true => self.post(round).await.ok(),
+            false => None,
+        };
+        let Some(posted) = posted else {
+            let mut results = Vec::new();
+            for part in &round.parts {
+                results.push(worker.work(part).await?);
+            }
+            return Ok(results);
+        };
+        let board = Board::new(self.claims.clone(), posted.claim.owner);
+        let (mut own, mut pause) = (vec![None; round.parts.len()], FIRST_PAUSE);
+        loop {
+            match board.next(&round.parts).await? {
+                Next::Claim(at) => {
+                    if board.take(at, true).await?.is_some() {
+                        own[at] = Some(worker.work(&round.parts[at]).await?);
+                    }
+                }
+                Next::Yield | Next::Wait => board.pause(&mut pause).await,
+                Next::End => break,
+            }
+        }
+        let keys: Vec<Bytes> = (0..own.len()).map(|at| board.key(RESULT, at)).collect();
+        let mut txn = self.claims.db.begin(TxnOptions::default());
+        let mut stored = txn.get_many(&keys).await.or_sql()?;
+        if self.claims.env.mutation(Mutant::DivisionDropsResults) {
+            stored.fill(Some(codec::encode(&())));
+        }
+        own.into_iter().zip(stored).map(|(own, stored)| own.or(stored).ok_or_else(lost)).collect()
+    }
 }
 
 /// A node's part in another node's round.
 pub struct Helper {
-    claims: Arc<Claims>,
-    id: u64,
+    board: Board,
     /// The work on offer.
     pub round: Round,
 }
 
 impl Helper {
-    /// Claims spans and runs `work` on each, until none is free.
-    pub async fn run<'w, R: Message>(
-        &self,
-        mut work: impl FnMut(Span) -> BoxFuture<'w, SqlResult<R>>,
-    ) -> SqlResult<()> {
-        while let Some(at) = free_span(&self.claims, (self.id, &self.round), 0).await? {
-            let Some(claim) = take(&self.claims, (self.id, at), false).await? else { continue };
-            let working = work(self.round.spans[at].clone());
-            let value = match select(working, claim.heartbeats()).await {
-                Either::Left((result, _)) => codec::encode(&result?),
+    /// Reads the round of an invitation. Returns `None` if it has ended.
+    #[txn::boxed]
+    pub async fn join(db: &Db, env: &Env, invitation: &[u8]) -> SqlResult<Option<Helper>> {
+        let Ok(id) = invitation.try_into().map(u64::from_be_bytes) else { return Ok(None) };
+        let mut txn = db.begin(TxnOptions::default());
+        let round = codec::get::<Round>(&mut txn, key(ROUND, &[id])).await.or_sql()?;
+        let board = Board::new(Claims::new(db.clone(), env.clone()), id);
+        Ok(round.map(|round| Helper { board, round }))
+    }
+
+    /// Claims parts and works on them, until none is free or one fails (W3).
+    #[txn::boxed]
+    pub async fn run(&self, worker: &mut dyn Worker) -> SqlResult<()> {
+        let (board, mut pause) = (&self.board, FIRST_PAUSE);
+        loop {
+            let at = match board.next(&self.round.parts).await? {
+                Next::Claim(at) => at,
+                Next::Yield => {
+                    board.pause(&mut pause).await;
+                    continue;
+                }
+                Next::Wait | Next::End => return Ok(()),
+            };
+            let Some(claim) = board.take(at, false).await? else { continue };
+            let done = match select(worker.work(&self.round.parts[at]), claim.heartbeats()).await {
+                Either::Left((result, _)) => result,
                 Either::Right(_) => return Err(lost()),
             };
-            let result = key(RESULT, &[self.id, at as u64]);
-            let stored = claim.write(TxnOptions::default(), move |txn, term| {
-                let (result, value) = (result.clone(), value.clone());
-                Box::pin(async move {
-                    // The span may have another owner by now (W2).
-                    let Some(_) = term.own_heartbeat(txn).await? else { return Ok(None) };
-                    term.put(txn, &SETTLED)?;
-                    txn.put(result, value).map(Some)
-                })
-            });
-            stored.await.or_sql()?;
+            let stored = match done {
+                Ok(result) => store(&claim, board.key(RESULT, at), result).await.or_sql(),
+                Err(error) => Err(error),
+            };
+            if stored.is_err() {
+                free(&claim);
+                return stored;
+            }
         }
-        Ok(())
     }
+}
+
+/// Stores a helper's result and settles its part, unless the part has another owner by now (W2).
+async fn store(claim: &Claim, key: Bytes, result: Bytes) -> Result<(), TxnError> {
+    let stored = claim.write(TxnOptions::default(), move |txn, term| {
+        let (key, result) = (key.clone(), result.clone());
+        Box::pin(async move {
+            let Some(_) = term.own_heartbeat(txn).await? else { return Ok(None) };
+            term.put(txn, &SETTLED)?;
+            txn.put(key, result).map(Some)
+        })
+    });
+    stored.await.map(drop)
+}
+
+/// Lets another node take a part at once.
+fn free(claim: &Claim) {
+    claim.release(TxnOptions::default(), |txn, term| {
+        Box::pin(async move {
+            match term.own_heartbeat(txn).await? {
+                Some(_) => txn.delete(term.key),
+                None => Ok(()),
+            }
+        })
+    });
 }

@@ -52,11 +52,12 @@ pub mod links;
 pub mod salvage;
 pub mod sequence;
 pub mod sequence_queue;
-pub mod statistics;
 
 pub mod claim;
 
 pub mod division;
+
+pub mod statistics;
 
 mod lease_state;
 mod schema_lock_state;

@@ -11,6 +11,7 @@
 //!   the other party lose. Retrying cannot break a cycle through those locks (J5 of
 //!   `sql_schema::jobs`).
 
+mod help;
 pub(super) mod scheduled;
 mod scheduler;
 mod slots;
@@ -48,20 +49,21 @@ const PATROL: Duration = Duration::from_secs(5);
 /// Maximum adopted jobs running on a node, apart from the runs of schedules.
 const MAX_ADOPTED: usize = 4;
 
-/// Adopts orphaned jobs for the engine's lifetime, and starts the scheduler and the upgrade of old
-/// descriptors.
+/// Adopts orphaned jobs for the engine's lifetime, and helps with those of other nodes. Starts the
+/// scheduler and the upgrade of old descriptors.
 pub fn resume_jobs(engine: &Arc<SqlEngine>) {
     upgrade::spawn(engine);
-    spawn_helper(engine);
+    help::register(engine);
     let slots = slots::Slots::default();
     scheduler::spawn(engine, slots.clone());
     let (known, env) = (Arc::downgrade(engine), engine.env.clone());
     let patrol = async move {
         // One reference for each job that is run.
-        let running = Arc::new(());
+        let (running, mut period) = (Arc::new(()), PATROL);
         loop {
-            env.clock.pace(PATROL).await;
+            env.clock.pace(period).await;
             let Some(engine) = known.upgrade() else { return };
+            period = engine.db.reports().patrol_period(PATROL);
             // The next scan retries on failure.
             let _ = jobs::inherit_builds(&engine.leases, engine.now()).await;
             let _ = sql_schema::staging::sweep(&engine.leases).await;
@@ -85,21 +87,6 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
         }
     };
     engine.env.tasks.spawn("jobs", Box::pin(patrol));
-}
-
-/// Looks for other nodes' divided work every second (`sql_schema::division`).
-fn spawn_helper(engine: &Arc<SqlEngine>) {
-    let (known, env) = (Arc::downgrade(engine), engine.env.clone());
-    let task = async move {
-        loop {
-            env.clock.pace(Duration::from_secs(1)).await;
-            let Some(engine) = known.upgrade() else { return };
-            if let Err(error) = sql_backup::job::help(&engine).await {
-                tracing::debug!(%error, "failed to help with a job");
-            }
-        }
-    };
-    engine.env.tasks.spawn("job helper", Box::pin(task));
 }
 
 /// A job to run once its transaction commits.

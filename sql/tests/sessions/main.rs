@@ -21,6 +21,7 @@ mod copy_lines;
 mod cursors;
 mod damage;
 mod denials;
+mod divided;
 mod earlier_syntax;
 mod enums;
 mod explain;

@@ -4,6 +4,7 @@
 //! - B2. A rewritten table equals a twin that gets the same writes and no schema changes.
 //! - B3. Readers see all rows of a load or none. An acknowledged load is there and a failed one is
 //!   not, also when two clients load one table.
+//! - B4. ANALYZE counts each row of a table with several ranges once.
 //!
 //! After the faults, each kind of statement must succeed and must have used ingestion.
 
@@ -34,6 +35,8 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 const ATTEMPTS: u32 = 60;
 /// Enough rows for schema changes to run as jobs.
 const ITEMS: u64 = 130;
+/// More than the smallest sample.
+const ANALYZED_ROWS: i64 = 400;
 const LOAD_ROWS: i64 = 40;
 /// A duplicate key, an unfinished job, a job whose index was dropped, or a missing table.
 const REFUSALS: &[&str] = &["23505", "55006", "55000", "42P01"];
@@ -88,6 +91,14 @@ impl Scenario {
             self.retry_until_ok(&format!("INSERT INTO {table} {rows} ON CONFLICT DO NOTHING"))
                 .await?;
         }
+        let rows = format!("SELECT generate_series(1, {ANALYZED_ROWS})");
+        for text in [
+            "CREATE TABLE IF NOT EXISTS fixed (id INT PRIMARY KEY)",
+            &format!("INSERT INTO fixed {rows} ON CONFLICT DO NOTHING"),
+            "ALTER TABLE fixed SPLIT AT VALUES (100), (250)",
+        ] {
+            self.retry_until_ok(text).await?;
+        }
         let limits = Limits { last_phase: Duration::ZERO, ..Limits::new(FAULTS) };
         let plan = FaultPlan::generate(&self.rng, &NODES, &limits);
         let faults = async {
@@ -96,8 +107,12 @@ impl Scenario {
             anyhow::Ok(())
         };
         let writers = [(); 2].map(|()| spawn_local(self.clone().write()));
-        let done =
-            futures::try_join!(faults, Box::pin(self.change()), Box::pin(self.load_tables()));
+        let done = futures::try_join!(
+            faults,
+            Box::pin(self.change()),
+            Box::pin(self.load_tables()),
+            Box::pin(self.analyze())
+        );
         writers.iter().for_each(|writer| writer.abort());
         done?;
         for (table, outcomes) in self.outcomes.take() {
@@ -183,6 +198,24 @@ impl Scenario {
         }
     }
 
+    /// Analyzes a table that does not change, until the faults end (B4).
+    async fn analyze(&self) -> Result<()> {
+        while !self.is_healed.get() {
+            sleep(Duration::from_secs(5)).await;
+            let counted = self.attempt(async |link| {
+                link.run("SET default_statistics_target = 1", &[]).await?;
+                link.run("ANALYZE fixed", &[]).await?;
+                link.run("SELECT reltuples::int8 FROM pg_class WHERE relname = 'fixed'", &[]).await
+            });
+            // -1 means that ANALYZE has skipped a table whose statistics were locked.
+            if let Ok(reply) = counted.await {
+                let is_right = [ANALYZED_ROWS, -1].iter().any(|rows| reply.rows == [[Some(*rows)]]);
+                ensure!(is_right, "ANALYZE counted {:?} rows", reply.rows);
+            }
+        }
+        Ok(())
+    }
+
     /// Changes the schema until a change on the healed cluster has been checked.
     async fn change(&self) -> Result<()> {
         let differences = "SELECT id::bigint FROM ((TABLE item EXCEPT TABLE twin) \
@@ -191,6 +224,10 @@ impl Scenario {
             let (is_last, change) = (self.is_healed.get(), *self.rng.pick(&CHANGES));
             if change.contains("INDEX") {
                 self.retry_until_ok("DROP INDEX IF EXISTS item_extra").await?;
+                if self.rng.percent(70) {
+                    // Several nodes build the index of a table with several ranges.
+                    let _ = self.query("ALTER TABLE item SPLIT AT VALUES (40), (90)").await;
+                }
             }
             if change.contains("vector") {
                 self.retry_until_ok("CREATE EXTENSION IF NOT EXISTS vector").await?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod backfill;
 mod control;
+pub(crate) mod divided_scan;
 pub(crate) mod expire;
 pub(crate) mod rebuild;
 mod transition;

@@ -7,7 +7,8 @@
 //!             version n + 2   under the schema lock: the last round, then publication
 //! ```
 //!
-//! Writers never touch the staged indexes, and the job locks no rows.
+//! Writers never touch the staged indexes, and the job locks no rows. Other nodes share the scan of
+//! an index build (`divided_scan`).
 //!
 //! - I1. Between steps, the staged indexes hold exactly the entries of the scanned rows at one
 //!   timestamp. A repeated unique key is therefore a true duplicate.
@@ -44,12 +45,15 @@ use txn::version::Gate;
 use txn::{Mutant, Timestamp};
 
 use super::backfill;
+use super::divided_scan::DividedScan;
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
-use crate::{ingestion, level, rows};
+use crate::{definition, ingestion, level, rows};
 
 /// Builds that a runner starts before it falls back to batches.
 const MAX_ATTEMPTS: u32 = 3;
+/// Failed steps of a divided scan after which the build is abandoned.
+const MAX_DIVIDED_FAILURES: u32 = 3;
 /// Pages that are scanned between two progress reports.
 const STEP_PAGES: usize = 32;
 /// The job takes the schema lock after a round with at most this many rows, or after `MAX_ROUNDS`.
@@ -98,6 +102,8 @@ impl Recipe {
 pub struct Rebuild {
     build: Option<Box<Build>>,
     attempts: u32,
+    /// A divided scan has met an error that only a scan on one node can report.
+    stays_undivided: bool,
 }
 
 impl Rebuild {
@@ -111,7 +117,20 @@ impl Rebuild {
         });
         self.build.take_if(|build| table.as_ref().is_none_or(|table| !build.is_valid(job, table)));
         if let Some(build) = &mut self.build {
-            build.step(cx, job).await?;
+            let is_divided = build.divided.is_some();
+            match build.step(cx, job).await {
+                // A unique key in two parts causes an internal error, or wrong totals.
+                Err(error)
+                    if is_divided
+                        && (definition::is_permanent(&error)
+                            || error.state.as_str().starts_with("XX")) =>
+                {
+                    tracing::info!(state = error.state.as_str(), "repeating a build on one node");
+                    (self.build, self.stays_undivided) = (None, true);
+                    self.attempts -= 1;
+                }
+                done => done?,
+            }
             return Ok(true);
         }
         if job.progress.next.is_none() {
@@ -120,7 +139,13 @@ impl Rebuild {
         let Some(table) = table.filter(|_| self.attempts < MAX_ATTEMPTS) else { return Ok(false) };
         let Some(recipe) = Recipe::of(job, &table) else { return Ok(false) };
         self.attempts += 1;
-        self.build = Some(Box::new(Build::begin(cx, job, table, recipe).await?));
+        let mut build = Box::new(Build::begin(cx, job, table, recipe).await?);
+        // A rewrite's values may differ if a part is repeated.
+        if matches!(job.task, Some(Task::Index(_))) && !self.stays_undivided {
+            let rows = (&build.table, build.recipe.computed.as_slice());
+            build.divided = DividedScan::plan(cx, rows, &build.staging, build.written).await?;
+        }
+        self.build = Some(build);
         Ok(true)
     }
 }
@@ -139,6 +164,10 @@ struct Build {
     written: Timestamp,
     /// `None` once the scan is complete.
     scan: Option<(Pages, BulkWriter)>,
+    /// Takes the place of `scan` until that is complete.
+    divided: Option<DividedScan>,
+    /// Its consecutive failed steps.
+    failures: u32,
     rows: u64,
     rounds_left: u32,
     /// I1 holds. False after a step has failed halfway.
@@ -170,6 +199,8 @@ impl Build {
             snapshot: pages::snapshot(&engine.db, ts),
             written: ts,
             scan: Some((pages, writer)),
+            divided: None,
+            failures: 0,
             rows: 0,
             rounds_left: MAX_ROUNDS,
             is_intact: true,
@@ -186,7 +217,9 @@ impl Build {
     }
 
     async fn step(&mut self, cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<()> {
-        let done = if self.scan.is_some() {
+        let done = if self.divided.is_some() {
+            Box::pin(self.scan_divided(cx, job)).await
+        } else if self.scan.is_some() {
             self.scan(cx).await
         } else if self.rounds_left > 0 {
             let now = cx.session.engine.env.clock.now();
@@ -197,6 +230,18 @@ impl Build {
         self.is_intact &= !done.as_ref().is_err_and(|why| why.state == SqlState::SNAPSHOT_TOO_OLD);
         job.progress.rows = self.rows;
         done
+    }
+
+    async fn scan_divided(&mut self, cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
+        let Some(divided) = &mut self.divided else { return Ok(()) };
+        let done = divided.step(cx, job).await;
+        self.rows = divided.totals.rows;
+        self.failures = if done.is_ok() { 0 } else { self.failures + 1 };
+        self.is_intact = self.failures < MAX_DIVIDED_FAILURES;
+        if let Some(written) = done? {
+            (self.scan, self.divided, self.written) = (None, None, written);
+        }
+        Ok(())
     }
 
     async fn scan(&mut self, cx: &mut StatementContext<'_>) -> SqlResult<()> {
@@ -219,7 +264,8 @@ impl Build {
                 return Ok(());
             };
             if is_plain {
-                ingestion::add_page(writer, &self.staging, &page, self.rows)?;
+                let staged = (&*self.staging.table, self.staging.staged.as_slice());
+                ingestion::add_page(writer, staged, &page, self.rows)?;
             } else {
                 let rows: SqlResult<_> = page
                     .iter()

@@ -9,9 +9,10 @@ use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
+use txn::Timestamp;
 use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Db, TxnError};
-use txn::ingest::{Checksum, IngestError, IngestOptions, Ingested, Ingester};
+use txn::ingest::{Checksum, Existing, IngestError, IngestOptions, Ingested, Ingester};
 
 use super::sorter::{EntrySorter, Record};
 
@@ -71,6 +72,11 @@ impl IndexWriter {
             totals: Default::default(),
             duplicate: None,
         }
+    }
+
+    pub(super) fn make_repeatable(&mut self, fence: Timestamp) {
+        self.ingester = self.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
+        self.ingester.fence_at(fence);
     }
 
     pub(super) fn push(

@@ -81,6 +81,23 @@ impl BulkWriter {
         BulkWriter { db: db.clone(), table, indexes, held: pool.reserve(), pool }
     }
 
+    /// Prepares a new writer for some of the rows, whose entries another attempt may also write. A
+    /// late write does not restore an entry that was deleted since `fence`. A unique key that
+    /// another writer has stored for a different row causes an internal error.
+    pub fn make_repeatable(&mut self, fence: Timestamp) {
+        self.indexes.iter_mut().for_each(|(_, writer)| writer.make_repeatable(fence));
+    }
+
+    /// Returns the count and the checksum of the entries that were added to secondary indexes.
+    pub fn secondary_totals(&self) -> (u64, Checksum) {
+        let (mut count, mut checksum) = (0, Checksum::default());
+        for (_, writer) in self.indexes.iter().filter(|(index, _)| !self.table.holds_rows(index)) {
+            count += writer.totals.0;
+            checksum.merge(writer.totals.1);
+        }
+        (count, checksum)
+    }
+
     /// Buffers a row's entries. Row numbers must ascend.
     pub fn add(&mut self, row: &[Datum], number: u64) -> SqlResult<()> {
         self.add_stored(row, None, number)

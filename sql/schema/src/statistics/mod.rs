@@ -13,6 +13,7 @@
 mod cache;
 mod details;
 mod distribution;
+mod divided;
 mod groups;
 mod objects;
 mod record;
@@ -23,6 +24,7 @@ mod storage;
 mod transaction;
 
 pub use details::Details;
+pub use divided::help_sample;
 pub use objects::{CompiledExpression, Compiler};
 pub(crate) use record::with_type_oids;
 pub use record::{Record, Summary};

@@ -95,10 +95,7 @@ impl<'a> Sampler<'a> {
     ) -> SqlResult<Record> {
         let mut sample = self.begin(table);
         sample.read_objects(txn).await?;
-        while sample.read_page(txn).await? {}
-        let mut record = sample.finish().await?;
-        record.summary.manual_ms = Some(txn.read_ts().wall_ms());
-        Ok(record)
+        sample.finish_manual(txn).await
     }
 }
 
@@ -234,6 +231,54 @@ impl Sample<'_> {
         Ok(self.unread.is_some())
     }
 
+    /// Returns the most rows that the sample keeps.
+    pub(super) fn capacity(&self) -> usize {
+        SAMPLE_ROWS_PER_TARGET * self.sampler.target
+    }
+
+    /// Takes the span that is still to be read, for a caller that divides it.
+    pub(super) fn take_unread(&mut self) -> Option<Range<Bytes>> {
+        self.unread.take()
+    }
+
+    /// Reads one of the spans into which the caller has divided the table.
+    pub(super) async fn read_span(&mut self, txn: &mut Txn, span: Range<Bytes>) -> SqlResult<()> {
+        self.unread = Some(span);
+        while self.read_page(txn).await? {}
+        Ok(())
+    }
+
+    /// Adds rows that another node has counted. `keys` includes all of them that may be sampled.
+    pub(super) async fn read_keys(
+        &mut self,
+        txn: &mut Txn,
+        (rows, bytes): (u64, u64),
+        keys: &[Bytes],
+    ) -> SqlResult<()> {
+        self.rows += rows;
+        self.bytes += bytes;
+        let fitting = PAGE_BYTES as u64 * rows / bytes.max(1);
+        for keys in keys.chunks((fitting as usize).clamp(1, MAX_PAGE_ROWS)) {
+            for (key, value) in keys.iter().zip(txn.get_many(keys).await.or_sql()?) {
+                self.sampler.interrupt.spend(1)?;
+                let hash = xxh3_64(key);
+                if let Some(value) = value.filter(|_| hash < self.hash_limit) {
+                    self.keep(hash, &value)?;
+                }
+            }
+            self.sampler.interrupt.give_way().await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the remaining rows, and computes the result of an ANALYZE statement.
+    pub(super) async fn finish_manual(mut self, txn: &mut Txn) -> SqlResult<Record> {
+        while self.read_page(txn).await? {}
+        let mut record = self.finish().await?;
+        record.summary.manual_ms = Some(txn.read_ts().wall_ms());
+        Ok(record)
+    }
+
     fn keep(&mut self, hash: u64, encoded: &[u8]) -> SqlResult<()> {
         let mut values = row::decode_row(self.table, encoded)?;
         for (_, expression) in &self.expressions {
@@ -266,7 +311,7 @@ impl Sample<'_> {
 
     /// A sample shrinks under the memory pressure at which an operator would spill.
     fn is_too_large(&self) -> bool {
-        self.kept.len() > SAMPLE_ROWS_PER_TARGET * self.sampler.target
+        self.kept.len() > self.capacity()
             || self.kept.len() > MIN_SAMPLE_ROWS && self.pool.should_spill(self.held.bytes())
     }
 

@@ -16,7 +16,7 @@ use super::objects::Compiler;
 use super::record::Record;
 use super::refresh::Refresher;
 use super::sample::Sampler;
-use super::storage;
+use super::{divided, storage};
 
 /// The age from which a use of an entry loads it again, and the time limit of a load.
 const RELOAD: Duration = Duration::from_secs(4);
@@ -89,7 +89,11 @@ impl Statistics {
         let mut txn = self.db.begin(TxnOptions::default());
         txn.declare_read_only();
         let Some(descriptor) = storage::descriptor(&mut txn, table).await? else { return Ok(()) };
-        let analyzed = sampler.analyze(&mut txn, &descriptor).await?;
+        let mut sample = sampler.begin(&descriptor);
+        sample.read_objects(&mut txn).await?;
+        let node = (&self.db, &self.env);
+        Box::pin(divided::read(node, &descriptor, txn.read_ts(), &mut sample)).await?;
+        let analyzed = sample.finish_manual(&mut txn).await?;
         let at = txn.read_ts();
         drop(txn);
         let cached = self.cache.lock().record(table.id);

@@ -42,15 +42,16 @@ pub(super) fn spawn(engine: &Arc<SqlEngine>, slots: Slots) {
     let (weak, env) = (Arc::downgrade(engine), engine.env.clone());
     let task = async move {
         let mut deferred = Deferred::new();
-        let mut wait = Duration::MAX;
+        let (mut wait, mut period) = (Duration::MAX, PATROL);
         loop {
             // A paced sleep shares the wakeup of other periodic work, but may be half as long again.
-            if wait > PATROL * 3 / 2 {
-                env.clock.pace(PATROL).await;
+            if wait > period * 3 / 2 {
+                env.clock.pace(period).await;
             } else {
                 env.clock.sleep(wait + Duration::from_millis(1 + env.rng.below(JITTER_MS))).await;
             }
             let Some(engine) = weak.upgrade() else { return };
+            period = engine.db.reports().patrol_period(PATROL);
             wait = start_due(&engine, &slots, &mut deferred).await.unwrap_or(Duration::MAX);
         }
     };

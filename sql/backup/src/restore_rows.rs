@@ -1,0 +1,234 @@
+//! Ingests the rows of a restore or a copy, on one node or on several (`sql_schema::division`).
+//!
+//! A repeated part writes equal rows, which the leaseholders accept. A late one is fenced.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_rows::{OrSql, row};
+use sql_schema::division::{self, Cut, Helper, Part, Team, Totals, Work, Worker};
+use sql_schema::store::roles_now;
+use sql_schema::{codec, jobs};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::Timestamp;
+use txn::db::TxnOptions;
+use txn::ingest::{Existing, IngestError, IngestOptions};
+
+use crate::placement::{Placement, read_image};
+use crate::rekey::Rekeyer;
+use crate::repository::{JOB_RETRIES, STATEMENT_RETRIES, tuning};
+use crate::source::Source;
+use crate::spans::{self, Span};
+use crate::state::{JobState, RestorePlan};
+
+/// The files of a backup that a round covers. The job saves its progress between rounds.
+const FILES_PER_NODE: usize = 128;
+
+pub(crate) async fn source<'e>(
+    state: &JobState<'e>,
+    plan: &RestorePlan,
+    retry_for: Duration,
+) -> SqlResult<Source<'e>> {
+    let (engine, at) = (state.engine, Timestamp::from_raw(plan.at));
+    let Some(header) = &state.plan.header else { return Ok(Source::cluster(engine, at).await) };
+    let repository = state.repository(retry_for)?;
+    Source::backup(engine, repository, state.access.cipher(), &header.id, at).await
+}
+
+fn ingest_error(error: IngestError) -> SqlError {
+    match error {
+        IngestError::Txn(error) => sql_rows::from_txn(error),
+        IngestError::Duplicate { .. } => {
+            SqlError::new(SqlState::DATA_CORRUPTED, "two restored rows have the same key")
+        }
+    }
+}
+
+struct Loader<'a> {
+    source: &'a Source<'a>,
+    placement: &'a Placement,
+    plan: &'a RestorePlan,
+    /// A time at which the job was unpublished.
+    fence: Timestamp,
+    /// The weight from which a part starts a range of its own.
+    large_part: u64,
+}
+
+impl Loader<'_> {
+    /// Returns the spans of the source that hold the rows.
+    fn spans(&self) -> Vec<Span> {
+        let mut ranges = Vec::new();
+        for (table, _) in self.placement.tables() {
+            // One scan of a database is faster than a scan of each small table.
+            ranges.push(match self.plan.tables.is_empty() {
+                true => row::prefix_span(&row::database_prefix(table.database)),
+                false => row::table_span(table.place()),
+            });
+        }
+        for database in self.plan.databases.iter().filter(|it| !it.large_object_roles.is_empty()) {
+            ranges.push(row::prefix_span(&row::database_prefix(DatabaseId(database.source))));
+        }
+        spans::merged(ranges)
+    }
+
+    /// Ingests the rows in `spans`, and returns the totals since the last checkpoint. Saves
+    /// checkpoints only if it is given the job's state.
+    async fn load(
+        &self,
+        spans: Vec<Span>,
+        has_own_range: bool,
+        mut state: Option<&mut JobState<'_>>,
+    ) -> SqlResult<Totals> {
+        let (engine, placement) = (self.source.engine, self.placement);
+        let mut ingester = engine.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
+        ingester.fence_at(self.fence);
+        if has_own_range {
+            ingester.start_own_range();
+        }
+        let mut scan = self.source.scan(spans).await?;
+        let mut rekeyer =
+            Rekeyer::new(&engine.env, &placement.rewriter, self.plan, placement.tables());
+        let mut totals = Totals::default();
+        while let Some(page) = scan.next_page().await? {
+            rekeyer.convert(&page, |key, value| {
+                totals.rows += 1;
+                ingester.push(key, value).map_err(ingest_error)
+            })?;
+            let next = page.last_key().map(row::after);
+            if let Some(state) = state.as_deref_mut()
+                && next.is_some()
+                && state.since_checkpoint() >= tuning(engine).checkpoint_interval
+            {
+                totals.written = ingester.flush().await.map_err(ingest_error)?.max_ts.raw();
+                Box::pin(checkpoint(state, std::mem::take(&mut totals), next)).await?;
+            } else if ingester.is_full() {
+                ingester.send().await.map_err(ingest_error)?;
+            }
+            engine.env.pace().await;
+        }
+        totals.written = ingester.flush().await.map_err(ingest_error)?.max_ts.raw();
+        Ok(totals)
+    }
+
+    /// Returns the parts of the next round: ranges of the template, or files of the backup.
+    async fn cut(&self, team: &Team, spans: &[Span]) -> SqlResult<Cut> {
+        if self.source.is_cluster() {
+            let ranges: Vec<_> = spans.iter().map(Span::range).collect();
+            return team.cut(&ranges).await;
+        }
+        let (Some(first), Some(last)) = (spans.first(), spans.last()) else {
+            return Ok(Cut { parts: Vec::new(), next: None });
+        };
+        let files = self.source.largest_layer(spans);
+        let count = files.len().min(FILES_PER_NODE * team.size());
+        // The versions of one key can fill several files, and a round must make progress.
+        let later = files[count..].iter().find(|file| file.first_key[..] > first.start[..]);
+        let next = later.map(|file| Bytes::copy_from_slice(&file.first_key));
+        let full = team.part_weight(files[..count].iter().map(|file| file.bytes).sum());
+        // Each part with its first key.
+        let mut starts = vec![(first.start.clone(), 1)];
+        for file in &files[..count] {
+            match starts.last_mut() {
+                Some((start, weight))
+                    if *weight + file.bytes / 2 < full || file.first_key[..] <= start[..] =>
+                {
+                    *weight += file.bytes;
+                }
+                _ => starts.push((Bytes::copy_from_slice(&file.first_key), file.bytes + 1)),
+            }
+        }
+        let mut parts = Vec::new();
+        for (at, (start, weight)) in starts.iter().enumerate() {
+            let end = starts.get(at + 1).map(|(end, _)| end).or(next.as_ref()).unwrap_or(&last.end);
+            let inside = spans::within(spans, &(start.clone()..end.clone())).into_iter();
+            let inside = inside.map(|Span { start, end }| division::Span { start, end });
+            parts.push(Part { spans: inside.collect(), node: 0, weight: *weight });
+        }
+        // The first rows go to the range that already covers the new tables.
+        let target = self.placement.tables().first().map(|(_, new)| row::table_span(new.place()));
+        if let (Some(target), Some(part)) = (target, parts.first_mut()) {
+            let span = target.start.clone()..row::after(&target.start);
+            let ranges = self.source.engine.db.ranges(span).await.or_sql()?;
+            part.node = ranges.first().map_or(0, |range| range.lease_holder);
+        }
+        Ok(Cut { parts, next })
+    }
+}
+
+impl Worker for Loader<'_> {
+    fn work<'a>(&'a mut self, part: &'a Part) -> BoxFuture<'a, SqlResult<Bytes>> {
+        Box::pin(async move {
+            let mut totals = Totals::default();
+            // The parts of a template have gaps, which other nodes fill.
+            let ranges: Vec<_> = part.spans.iter().map(division::Span::range).collect();
+            let together = if self.source.is_cluster() { 1 } else { ranges.len().max(1) };
+            let loads = ranges.len().div_ceil(together).max(1) as u64;
+            let is_large = part.weight / loads >= self.large_part;
+            for ranges in ranges.chunks(together) {
+                let spans = spans::merged(ranges.to_vec());
+                totals.add(&Box::pin(self.load(spans, is_large, None)).await?);
+            }
+            Ok(codec::encode(&totals))
+        })
+    }
+}
+
+/// Ingests the remaining rows or, for a helper, some parts of them.
+pub(crate) async fn transfer(
+    state: &mut JobState<'_>,
+    plan: &RestorePlan,
+    helper: Option<&Helper>,
+) -> SqlResult<()> {
+    // The runner must not wait long for a node that has lost access to the store.
+    let retry_for = if helper.is_some() { STATEMENT_RETRIES } else { JOB_RETRIES };
+    let (engine, source) = (state.engine, source(state, plan, retry_for).await?);
+    let image = read_image(&source, plan).await?;
+    let roles = roles_now(&engine.db).await?.unwrap_or_default();
+    // Late writes of a helper or a replaced runner must not undo changes made after the publication.
+    // The job is unpublished at this transaction's timestamp, which it protects until the function
+    // returns.
+    let mut txn = engine.db.begin(TxnOptions::default());
+    state.check_runner(jobs::read_in(&mut txn, state.job.key()).await.or_sql()?.as_ref())?;
+    let fence = txn.read_ts();
+    let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
+    let team = Team::new(&engine.db, &engine.env);
+    let large_part = team.as_ref().map_or(u64::MAX, Team::bytes_worth_a_range);
+    let mut loader = Loader { source: &source, placement: &placement, plan, fence, large_part };
+    if let Some(helper) = helper {
+        return helper.run(&mut loader).await;
+    }
+    let all = loader.spans();
+    while !state.job.progress.is_through {
+        let remaining = spans::resumed(&all, state.job.progress.next.as_ref());
+        let cut = match &team {
+            Some(team) => Some(Box::pin(loader.cut(team, &remaining)).await?),
+            None => None,
+        };
+        let (totals, next) = match team.as_ref().zip(cut) {
+            Some((team, Cut { parts, next })) if team.can_share(&parts) => {
+                let round = state.round(Work::Restore, Bytes::new(), parts);
+                let mut totals = Totals::default();
+                for result in team.run(&round, &mut loader).await? {
+                    totals.add(&codec::decode(&result)?);
+                }
+                (totals, next)
+            }
+            _ => (Box::pin(loader.load(remaining, false, Some(&mut *state))).await?, None),
+        };
+        Box::pin(checkpoint(state, totals, next)).await?;
+    }
+    Ok(())
+}
+
+async fn checkpoint(
+    state: &mut JobState<'_>,
+    totals: Totals,
+    next: Option<Bytes>,
+) -> SqlResult<()> {
+    let mut txn = state.begin_checkpoint().await?;
+    // The publication overwrites the job's record, so it commits above every ingested row.
+    txn.commit_after(Timestamp::from_raw(totals.written));
+    state.commit_checkpoint(txn, totals.rows, next).await
+}

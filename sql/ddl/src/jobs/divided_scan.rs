@@ -1,0 +1,267 @@
+//! Divides the scan of an online index build among nodes (`sql_schema::division`).
+//!
+//! Each part sorts and ingests the entries of its own rows, so the runs of different parts overlap.
+//! Further rounds read the index back.
+//!
+//! - V1. A repeated part writes equal entries, which the leaseholders accept. A late one cannot
+//!   undo a round of changes, because its writes are fenced at the snapshot.
+//! - V2. The scan succeeds only if the index has exactly the entries that the parts produced, by
+//!   count and checksum. A unique key in two parts therefore fails it.
+//!
+//! Which part meets an error depends on timing. The build therefore reports none that the rows
+//! cause, and starts over on one node, which finds the first.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::{ColumnId, Descriptor, IndexId};
+use sql_exec::bulk::{self, BulkWriter};
+use sql_rows::pages::{self, Pages};
+use sql_rows::{Row, row};
+use sql_schema::codec;
+use sql_schema::division::{Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker};
+use sql_schema::jobs::Job;
+use sql_schema::staging::Staging;
+use sql_statement::context::StatementContext;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::Timestamp;
+use txn::ingest::{Checksum, IngestOptions};
+use txn::rows::Rows;
+
+use crate::change::{self, Table};
+use crate::{computed, ingestion, rows, xmin};
+
+/// The most ranges that a staged index gets in advance. Each takes a split and a scatter.
+const MAX_PREPARED_RANGES: usize = 32;
+/// The rows from the start of each part whose entries choose the bounds of those ranges.
+const SAMPLED_ROWS: usize = 64;
+
+/// Works on the parts of a build, on the coordinator or on a helper.
+struct Builder<'a, 'c> {
+    cx: &'a mut StatementContext<'c>,
+    work: Work,
+    at: Timestamp,
+    table: Table,
+    staged_table: Table,
+    staged: Vec<IndexId>,
+    computed: Vec<ColumnId>,
+}
+
+impl<'a, 'c> Builder<'a, 'c> {
+    async fn new(cx: &'a mut StatementContext<'c>, round: &Round) -> SqlResult<Self> {
+        let arguments: IndexArguments = codec::decode(&round.arguments)?;
+        let table = |bytes: &Bytes| -> SqlResult<Table> {
+            change::as_relation(&codec::decode_table(bytes)?).cloned()
+        };
+        let at = Timestamp::from_raw(arguments.at);
+        cx.session.engine.env.clock.reach(at).await;
+        Ok(Builder {
+            cx,
+            work: round.work(),
+            at,
+            table: table(&arguments.table)?,
+            staged_table: table(&arguments.staged_table)?,
+            staged: arguments.staged.iter().map(|id| IndexId(*id)).collect(),
+            computed: arguments.computed.iter().map(|id| ColumnId(*id as u16)).collect(),
+        })
+    }
+
+    /// Decodes stored rows, and gives them the values of the new index's expressions.
+    async fn rows_of(&mut self, page: &Rows) -> SqlResult<Vec<Row>> {
+        let decode = |(_, value)| xmin::decode_row(&self.cx.open.txn, &self.table, value);
+        let rows = page.iter().map(decode).collect::<SqlResult<Vec<Row>>>()?;
+        let computed = computed::computed(self.cx, &self.table, &self.computed, &rows).await?;
+        Ok(computed.unwrap_or(rows))
+    }
+
+    async fn scan(&mut self, part: &Part) -> SqlResult<Totals> {
+        let (engine, interrupt) = (self.cx.session.engine, self.cx.session.interrupt);
+        let table = self.staged_table.clone();
+        let mut writer = BulkWriter::new(&engine.db, table.clone(), &self.staged, self.cx.memory());
+        writer.make_repeatable(self.at);
+        let (mut txn, mut count) = (pages::snapshot(&engine.db, self.at), 0);
+        for span in &part.spans {
+            let mut pages = Pages::new(span.range());
+            while let Some(page) = pages.next(&mut txn).await? {
+                if self.computed.is_empty() {
+                    ingestion::add_page(&mut writer, (&table, &self.staged), &page, count)?;
+                } else {
+                    let rows = self.rows_of(&page).await?;
+                    (count..).zip(&rows).try_for_each(|(number, row)| writer.add(row, number))?;
+                }
+                count += page.len() as u64;
+                writer.make_room(interrupt).await?;
+                engine.env.pace().await;
+            }
+        }
+        let written = writer.finish(&mut txn, interrupt).await?;
+        let written =
+            written.map_err(|first| rows::duplicated(&table, &first.index, &first.row))?;
+        let (entries, checksum) = writer.secondary_totals();
+        Ok(Totals { rows: count, written: written.raw(), entries, checksum: checksum.0 })
+    }
+
+    async fn check(&mut self, part: &Part) -> SqlResult<Totals> {
+        let engine = self.cx.session.engine;
+        let mut txn = pages::snapshot(&engine.db, self.at);
+        let (mut entries, mut checksum) = (0, Checksum::default());
+        for span in &part.spans {
+            let mut pages = Pages::new(span.range());
+            while let Some(page) = pages.next(&mut txn).await? {
+                entries += page.len() as u64;
+                page.iter().for_each(|(key, value)| checksum.add(key, value));
+                engine.env.pace().await;
+            }
+        }
+        Ok(Totals { entries, checksum: checksum.0, ..Totals::default() })
+    }
+
+    /// Splits the staged indexes at the quantiles of a sample. One leaseholder would otherwise
+    /// receive the runs of all parts.
+    async fn prepare_ranges(&mut self, team: &Team, parts: &[Part]) -> SqlResult<()> {
+        let bytes: u64 = parts.iter().map(|part| part.weight).sum();
+        let count = (bytes / team.bytes_worth_a_range()) as usize;
+        let count = count.min(2 * team.size()).min(MAX_PREPARED_RANGES);
+        if count < 2 {
+            return Ok(());
+        }
+        let (engine, table) = (self.cx.session.engine, self.staged_table.clone());
+        let mut txn = pages::snapshot(&engine.db, self.at);
+        let indexes = table.maintained().filter(|index| self.staged.contains(&index.id));
+        let mut samples: Vec<_> = indexes.map(|index| (index, Vec::new())).collect();
+        for part in parts {
+            let Some(span) = part.spans.get(part.spans.len() / 2) else { continue };
+            let mut pages = Pages::with_first(span.range(), SAMPLED_ROWS);
+            let Some(page) = pages.next(&mut txn).await? else { continue };
+            for row in self.rows_of(&page).await? {
+                for (index, keys) in &mut samples {
+                    let entries = bulk::entries(&table, index, &row)?.take(SAMPLED_ROWS);
+                    keys.extend(entries.map(|entry| entry.key));
+                }
+            }
+        }
+        let ingester = engine.db.ingester(IngestOptions::default());
+        for (index, mut keys) in samples {
+            keys.sort_unstable();
+            ingester.prepare_range(row::index_span(table.place(), index.id).start).await;
+            for at in 1..count.min(keys.len()) {
+                ingester.prepare_range(keys[at * keys.len() / count].clone()).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Worker for Builder<'_, '_> {
+    fn work<'a>(&'a mut self, part: &'a Part) -> BoxFuture<'a, SqlResult<Bytes>> {
+        Box::pin(async move {
+            let totals = match self.work {
+                Work::IndexCheck => self.check(part).await?,
+                _ => self.scan(part).await?,
+            };
+            Ok(codec::encode(&totals))
+        })
+    }
+}
+
+/// Works on the parts of another node's index build. The context has the job's role and settings.
+#[txn::boxed]
+pub async fn help_build(cx: &mut StatementContext<'_>, helper: &Helper) -> SqlResult<()> {
+    helper.run(&mut Builder::new(cx, &helper.round).await?).await
+}
+
+/// The coordinator's state.
+pub(super) struct DividedScan {
+    team: Team,
+    arguments: IndexArguments,
+    /// The rows that no round has covered yet.
+    unread: Range<Bytes>,
+    /// The spans of the staged indexes, apart from a primary one.
+    secondary: Vec<Range<Bytes>>,
+    is_prepared: bool,
+    /// The sum of the finished rounds.
+    pub(super) totals: Totals,
+}
+
+impl DividedScan {
+    /// Plans the scan of a table as of `at`. Returns `None` if no other node can help.
+    pub(super) async fn plan(
+        cx: &mut StatementContext<'_>,
+        (table, computed): (&Table, &[ColumnId]),
+        staging: &Staging,
+        at: Timestamp,
+    ) -> SqlResult<Option<DividedScan>> {
+        let engine = cx.session.engine;
+        let Some(team) = Team::new(&engine.db, &engine.env) else { return Ok(None) };
+        let unread = row::index_span(table.place(), table.primary_id());
+        if !team.can_share(&team.cut(std::slice::from_ref(&unread)).await?.parts) {
+            return Ok(None);
+        }
+        let staged = staging.table.maintained().filter(|it| staging.staged.contains(&it.id));
+        let secondary = staged.filter(|index| !staging.table.holds_rows(index));
+        let secondary = secondary.map(|index| row::index_span(table.place(), index.id)).collect();
+        let arguments = IndexArguments {
+            at: at.raw(),
+            table: codec::encode_table(&Descriptor::from(table)),
+            staged_table: codec::encode_table(&Descriptor::from(&staging.table)),
+            staged: staging.staged.iter().map(|id| id.0).collect(),
+            computed: computed.iter().map(|id| id.0.into()).collect(),
+        };
+        let totals = Totals { written: at.raw(), ..Totals::default() };
+        Ok(Some(DividedScan { team, arguments, unread, secondary, is_prepared: false, totals }))
+    }
+
+    /// Scans the next rows, or else checks the index. Returns the timestamp of the entries once they
+    /// are complete. A failed step can be repeated (V1).
+    pub(super) async fn step(
+        &mut self,
+        cx: &mut StatementContext<'_>,
+        job: &Job,
+    ) -> SqlResult<Option<Timestamp>> {
+        if !self.unread.is_empty() {
+            let (at, unread) = (self.arguments.at, self.unread.clone());
+            let (totals, unread) = self.round(cx, job, (Work::IndexScan, at), unread).await?;
+            self.totals.add(&totals);
+            self.unread = unread;
+            return Ok(None);
+        }
+        let (written, mut found) = (self.totals.written, Totals::default());
+        for mut unread in self.secondary.clone() {
+            while !unread.is_empty() {
+                let (totals, rest) =
+                    self.round(cx, job, (Work::IndexCheck, written), unread).await?;
+                found.add(&totals);
+                unread = rest;
+            }
+        }
+        if (found.entries, found.checksum) != (self.totals.entries, self.totals.checksum) {
+            let text = "the ingested entries of an index do not match its rows";
+            return Err(SqlError::new(SqlState::DATA_CORRUPTED, text));
+        }
+        Ok(Some(cx.session.engine.env.clock.reach(Timestamp::from_raw(written)).await))
+    }
+
+    /// Runs a round at the start of `span`. Returns its totals and the rest of the span.
+    async fn round(
+        &mut self,
+        cx: &mut StatementContext<'_>,
+        job: &Job,
+        (work, at): (Work, u64),
+        span: Range<Bytes>,
+    ) -> SqlResult<(Totals, Range<Bytes>)> {
+        let cut = self.team.cut(std::slice::from_ref(&span)).await?;
+        let arguments = codec::encode(&IndexArguments { at, ..self.arguments.clone() });
+        let round =
+            Round::new(work, arguments, cut.parts).of_job(job.place().id, job.id, job.runner);
+        let mut builder = Builder::new(cx, &round).await?;
+        if !std::mem::replace(&mut self.is_prepared, true) {
+            builder.prepare_ranges(&self.team, &round.parts).await?;
+        }
+        let mut totals = Totals::default();
+        for result in self.team.run(&round, &mut builder).await? {
+            totals.add(&codec::decode(&result)?);
+        }
+        Ok((totals, cut.next.unwrap_or_else(|| span.end.clone())..span.end))
+    }
+}
