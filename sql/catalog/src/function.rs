@@ -76,6 +76,8 @@ pub trait SessionState: Sync {
     fn trigger_depth(&self) -> i32 {
         0
     }
+    /// Sends a notice to the client, once for each statement.
+    fn notice(&self, _: SqlError) {}
     /// Returns the aliases under which the session's role receives long `ctid` values.
     fn row_aliases(&self) -> Option<sql_values::types::tid::aliases::RowAliases> {
         None

@@ -7,11 +7,11 @@ pub(crate) mod statements;
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::system::PostgresVersion;
 use sql_exec::Execution;
 use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement};
@@ -67,11 +67,27 @@ pub(super) struct Prepared {
     pub(super) since: i64,
     /// For the unnamed statement, the time that its literals such as `'now'` have yet to be fixed at.
     clock: Option<i64>,
+    /// What was in effect when its literals were last read.
+    read_under: Mutex<LiteralContext>,
     plan: Mutex<Option<OwnPlan>>,
     /// Its memory, if the session keeps it.
     held: Option<Reservation>,
     /// Owns the types of the parameters and columns.
     _types: sql_values::types::Held,
+}
+
+/// As in PostgreSQL, a prepared statement reads its literals again when one of these has changed.
+#[derive(Clone, Default)]
+struct LiteralContext {
+    /// The versions of its tables.
+    tables: Vec<(TableId, u64)>,
+    search_path: Arc<[String]>,
+}
+
+impl LiteralContext {
+    fn of(plan: &Plan, present: &ParsedSettings) -> Self {
+        LiteralContext { tables: plan.tables.clone(), search_path: present.search_path.clone() }
+    }
 }
 
 /// A weak reference to a plan in the node's bounded cache ([`sql_statement::plan_cache`]).
@@ -102,6 +118,7 @@ impl Prepared {
             written: None,
             since: 0,
             clock: None,
+            read_under: Mutex::default(),
             plan,
             held: None,
             _types: owned,
@@ -134,6 +151,10 @@ impl Prepared {
         clock_literals::fix(fixed.parsed.as_mut()?, time);
         fixed.clock = None;
         Some(fixed)
+    }
+
+    fn read_under(&self) -> MutexGuard<'_, LiteralContext> {
+        self.read_under.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Estimates its size, with that of its syntax tree.
@@ -198,7 +219,8 @@ impl Prepared {
             *ty = changed.iter().copied().find(|current| current == ty).unwrap_or(*ty);
         }
         let current = Prepared::new(self.parsed.clone(), types, columns);
-        Prepared { written: self.written.clone(), since: self.since, clock: self.clock, ..current }
+        let (written, read_under) = (self.written.clone(), Mutex::new(self.read_under().clone()));
+        Prepared { written, since: self.since, clock: self.clock, read_under, ..current }
     }
 
     pub(super) fn description(&self) -> Description {
@@ -391,6 +413,9 @@ pub(super) async fn plan_of(
     let shape = if prepared.returns_keys { Shape::WithKeys } else { Shape::Plain };
     let (text, types) = (prepared.text(), &prepared.types);
     let (plan, is_plain) = cx.plan_shaped(query, text, types, shape).await?;
+    if query.source_map.literal_format.is_some() {
+        *prepared.read_under() = LiteralContext::of(&plan, present);
+    }
     prepared.keep(&plan, (is_plain && is_usual).then_some(present));
     Ok(plan)
 }
@@ -426,9 +451,13 @@ impl Session {
             as_of::find_time(self, parsed).await?;
         }
         let text = parsed.as_ref().map_or("", |parsed| parsed.text.as_str());
+        let mut read_under = Mutex::default();
         let (types, columns) = match statement {
             Statement::Query(query) => {
                 let plan = self.plan_ahead(query, text, &types).await?;
+                if query.source_map.literal_format.is_some() {
+                    read_under = Mutex::new(LiteralContext::of(&plan, self.settings.present()));
+                }
                 signature(query, &plan)
             }
             Statement::DeclareCursor(DeclareCursor { query, .. }) => {
@@ -452,7 +481,11 @@ impl Session {
                 (Vec::new(), columns)
             }
         };
-        Ok(Prepared { since: self.running.started, ..Prepared::new(parsed, types, columns) })
+        Ok(Prepared {
+            since: self.running.started,
+            read_under,
+            ..Prepared::new(parsed, types, columns)
+        })
     }
 
     /// Plans a query that does not run yet.

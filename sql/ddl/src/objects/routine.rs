@@ -443,6 +443,9 @@ async fn check_body(
     routine: &mut RoutineDescriptor,
 ) -> SqlResult<()> {
     let is_off = cx.session.settings.get("check_function_bodies").as_deref() == Some("off");
+    if !is_off {
+        sql_statement::context::routines::check_quotes(cx, &routine.text)?;
+    }
     if routine.language == Language::Procedural {
         let (text, mut trees) = (&routine.text, cx.memory().reserve());
         trees.grow(sql_statement::plpgsql::body_bytes(text))?;

@@ -52,7 +52,11 @@ fn polygon(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<Polygo
 /// Fails if a measure of finite shapes has overflowed.
 fn checked(shapes: &[Datum], measure: f64) -> SqlResult<f64> {
     let is_finite = |shape: &Datum| matches!(shape, Datum::Packed(_, bytes) if numbers(bytes).all(f64::is_finite));
-    if measure.is_finite() || !shapes.iter().all(is_finite) { Ok(measure) } else { Err(float_overflow()) }
+    if measure.is_finite() || !shapes.iter().all(is_finite) {
+        Ok(measure)
+    } else {
+        Err(float_overflow())
+    }
 }
 
 fn area(args: &[Datum], at: usize) -> SqlResult<f64> {
@@ -334,8 +338,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(729, "poly_distance", &[POLYGON, POLYGON], FLOAT8, |ctx, args| distance(args, polygon(ctx, args, 0)?.gap(ctx, &polygon(ctx, args, 1)?)?)),
     scalar(785, "dist_polyc", &[POLYGON, CIRCLE], FLOAT8, polygon_distance),
     scalar(975, "area", &[BOX], FLOAT8, |_, args| area(args, 0).map(Datum::Float8)),
-    scalar(976, "width", &[BOX], FLOAT8, |_, args| distance(args, bounds(args, 0)?.size().x)),
-    scalar(977, "height", &[BOX], FLOAT8, |_, args| distance(args, bounds(args, 0)?.size().y)),
+    scalar(976, "width", &[BOX], FLOAT8, |_, args| checked(args, bounds(args, 0)?.size().x).map(Datum::Float8)),
+    scalar(977, "height", &[BOX], FLOAT8, |_, args| checked(args, bounds(args, 0)?.size().y).map(Datum::Float8)),
     scalar(978, "box_distance", &[BOX, BOX], FLOAT8, |_, args| distance(args, bounds(args, 0)?.center().distance(bounds(args, 1)?.center()))),
     scalar(980, "box_intersect", &[BOX, BOX], BOX, intersection),
     scalar(988, "point_ne", &[POINT, POINT], BOOL, |_, args| Ok(Datum::Bool(!point(args, 0)?.is_same(point(args, 1)?)))),

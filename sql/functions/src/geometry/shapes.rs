@@ -114,6 +114,43 @@ impl Point {
     }
 }
 
+/// The line `a·x + b·y + c = 0`, where `b` is -1 unless the line is vertical.
+#[derive(Clone, Copy)]
+struct Line {
+    a: f64,
+    b: f64,
+    c: f64,
+}
+
+impl Line {
+    /// Returns the line through a point that rises by `rise` over `run`.
+    fn through(point: Point, rise: f64, run: f64) -> Line {
+        if run.abs() <= TOLERANCE {
+            return Line { a: -1.0, b: 0.0, c: point.x };
+        }
+        let slope = if rise.abs() <= TOLERANCE { 0.0 } else { rise / run };
+        Line { a: slope, b: -1.0, c: point.y - slope * point.x }
+    }
+
+    /// Returns the intersection, which is not finite for parallel lines.
+    fn meet(self, other: Line) -> Point {
+        let (one, two) = if self.b == 0.0 { (other, self) } else { (self, other) };
+        let x = (one.b * two.c - two.b * one.c) / (one.a * two.b - two.a * one.b);
+        Point { x, y: -(one.a * x + one.c) / one.b }
+    }
+}
+
+/// Like [`Point::distance_to`], but finds the nearest point by intersecting the edge with its
+/// perpendicular, which rounds as PostgreSQL does.
+fn reported_distance(point: Point, (from, to): Edge) -> f64 {
+    let step = from.minus(to);
+    let foot = Line::through(from, step.y, step.x).meet(Line::through(point, step.x, -step.y));
+    if !equal(foot.distance(from) + foot.distance(to), from.distance(to)) {
+        return point.distance(from).min(point.distance(to));
+    }
+    point.distance([from, to].into_iter().find(|end| end.is_same(foot)).unwrap_or(foot))
+}
+
 fn along((from, to): Edge, share: f64) -> Point {
     Point { x: from.x + (to.x - from.x) * share, y: from.y + (to.y - from.y) * share }
 }
@@ -130,7 +167,8 @@ fn gap(a: Edge, b: Edge) -> f64 {
     if crossing(a, b).is_some() {
         return 0.0;
     }
-    a.0.distance_to(b).min(a.1.distance_to(b)).min(b.0.distance_to(a)).min(b.1.distance_to(a))
+    let ends = [(a.0, b), (a.1, b), (b.0, a), (b.1, a)];
+    ends.into_iter().map(|(end, edge)| reported_distance(end, edge)).fold(f64::NAN, f64::min)
 }
 
 /// A box, or the bounding box of another value.
@@ -142,6 +180,15 @@ pub(super) struct Rectangle {
 
 impl Rectangle {
     pub(super) fn around(id: TypeId, bytes: &[u8]) -> Rectangle {
+        // An assignment to a corner may have inverted a box, and operators take it as it is.
+        if id == TypeId::Box {
+            let mut all = numbers(bytes);
+            let [high, low] = std::array::from_fn(|_| Point {
+                x: all.next().unwrap_or(f64::NAN),
+                y: all.next().unwrap_or(f64::NAN),
+            });
+            return Rectangle { high, low };
+        }
         let [x, y] = [0, 1].map(|axis| extent(id, bytes, axis));
         Rectangle { high: Point { x: x.1, y: y.1 }, low: Point { x: x.0, y: y.0 } }
     }
@@ -254,10 +301,10 @@ impl Polygon {
     }
 
     pub(super) fn distance(&self, point: Point) -> f64 {
-        match self.has(point) {
-            true => 0.0,
-            false => self.edges().map(|edge| point.distance_to(edge)).fold(f64::NAN, f64::min),
+        if self.has(point) {
+            return 0.0;
         }
+        self.edges().map(|edge| reported_distance(point, edge)).fold(f64::NAN, f64::min)
     }
 
     /// Returns the distance to another polygon, which is zero if they overlap.

@@ -7,7 +7,8 @@ use std::slice;
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::text_search::{Mappings, SearchObject};
-use sql_values::error::SqlResult;
+use sql_catalog::function::SessionState;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::types::regconfig::SIMPLE_CONFIGURATION;
 use sql_values::types::tsvector::MAX_WORD;
@@ -130,13 +131,16 @@ impl Configuration {
         &self,
         text: &str,
         mut position: u32,
-        interrupt: &Interrupt,
+        (interrupt, session): (&Interrupt, &dyn SessionState),
         visit: &mut dyn FnMut(&str, u32),
     ) -> SqlResult<u32> {
         tokens::for_each(text, interrupt, &mut |kind, token| {
-            if token.len() <= MAX_WORD
-                && let Some(lexeme) = self.lexeme(kind, token)
-            {
+            if token.len() > MAX_WORD {
+                let text = "word is too long to be indexed";
+                let detail = format!("Words longer than {} characters are ignored.", MAX_WORD + 1);
+                session
+                    .notice(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text).detail(detail));
+            } else if let Some(lexeme) = self.lexeme(kind, token) {
                 position += 1;
                 lexeme.iter().for_each(|lexeme| visit(lexeme, position));
             }

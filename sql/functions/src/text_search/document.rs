@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use sql_catalog::function::{NoSession, SessionState};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::types::json::{Event, Reader, text_of};
@@ -23,23 +24,28 @@ const CHAR_ARRAY: ParamType = ParamType::Exact(TypeId::InternalChar.array());
 struct Analyzer<'a> {
     configuration: Configuration,
     interrupt: &'a Interrupt,
+    session: &'a dyn SessionState,
     builder: TsVectorBuilder,
     position: u32,
 }
 
 impl<'a> Analyzer<'a> {
-    fn new(configuration: Configuration, interrupt: &'a Interrupt) -> Self {
-        Analyzer { configuration, interrupt, builder: TsVectorBuilder::default(), position: 0 }
+    fn new(
+        configuration: Configuration,
+        interrupt: &'a Interrupt,
+        session: &'a dyn SessionState,
+    ) -> Self {
+        let builder = TsVectorBuilder::default();
+        Analyzer { configuration, interrupt, session, builder, position: 0 }
     }
 
     /// Adds a text. If it has lexemes, `gap` unused positions follow it.
     fn add(&mut self, text: &str, gap: u32) -> SqlResult<()> {
-        let mut after = 0;
-        let last =
-            self.configuration.analyze(text, self.position, self.interrupt, &mut |word, at| {
-                self.builder.add(word.as_bytes(), [Position::new(at, 0)]);
-                after = gap;
-            })?;
+        let (mut after, caller) = (0, (self.interrupt, self.session));
+        let last = self.configuration.analyze(text, self.position, caller, &mut |word, at| {
+            self.builder.add(word.as_bytes(), [Position::new(at, 0)]);
+            after = gap;
+        })?;
         self.position = last + after;
         self.interrupt.spend(1)
     }
@@ -57,7 +63,8 @@ pub fn document_of(
     texts: &[&str],
     interrupt: &Interrupt,
 ) -> SqlResult<Datum> {
-    let mut analyzer = Analyzer::new(Configuration::of(catalog, configuration)?, interrupt);
+    let mut analyzer =
+        Analyzer::new(Configuration::of(catalog, configuration)?, interrupt, &NoSession);
     texts.iter().try_for_each(|text| analyzer.add(text, 0))?;
     analyzer.finish()
 }
@@ -65,7 +72,7 @@ pub fn document_of(
 pub(super) fn of_text(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (configuration, args) = Configuration::of_call(ctx, args)?;
     ctx.reserve(GROWTH * text(args, 0)?.len())?;
-    let mut analyzer = Analyzer::new(configuration, ctx.interrupt);
+    let mut analyzer = Analyzer::new(configuration, ctx.interrupt, ctx.session);
     analyzer.add(text(args, 0)?, 0)?;
     analyzer.finish()
 }
@@ -110,7 +117,7 @@ fn of_json(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     };
     let source = json_source(ctx, &args[0])?;
     ctx.reserve(GROWTH * source.len())?;
-    let mut analyzer = Analyzer::new(configuration, ctx.interrupt);
+    let mut analyzer = Analyzer::new(configuration, ctx.interrupt, ctx.session);
     let mut reader = Reader::decoding(&source);
     // The gap keeps a phrase from matching across two values.
     while let Some(event) = reader.next()? {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use sql_values::case::is_letter_or_digit;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
 use sql_values::types::tsquery::{Connective, Node, Term, TsQuery, TsQueryBuilder, parse_with};
 use sql_values::types::tsvector::{MAX_POSITION, TsVector, is_space};
@@ -27,7 +27,7 @@ fn normalize(
 ) -> SqlResult<TsQueryBuilder> {
     let mut query: SqlResult<TsQueryBuilder> = Ok(TsQueryBuilder::default());
     let (text, mut previous) = (String::from_utf8_lossy(term.word), None);
-    configuration.analyze(&text, 0, ctx.interrupt, &mut |word, position| {
+    configuration.analyze(&text, 0, (ctx.interrupt, ctx.session), &mut |word, position| {
         let connective = match previous.replace(position) {
             Some(previous) if is_phrase => {
                 Connective::Phrase(MAX_POSITION.min(position - previous) as u16)
@@ -53,14 +53,32 @@ fn plain(text: &str) -> Term<'_> {
     Term { word: text.as_bytes(), ..Term::default() }
 }
 
+/// Tells the client if a query that was made from `text` is empty. `has_terms` says whether the
+/// text had any operand.
+fn reported(ctx: &EvalContext<'_>, text: &str, has_terms: bool, query: Datum) -> Datum {
+    if matches!(&query, Datum::Packed(_, bytes) if TsQuery::of(bytes).terms().next().is_none()) {
+        let message = match has_terms {
+            true => {
+                "text-search query contains only stop words or doesn't contain lexemes, ignored"
+                    .into()
+            }
+            false => format!("text-search query doesn't contain lexemes: \"{text}\""),
+        };
+        ctx.session.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    }
+    query
+}
+
 fn of_operators(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (configuration, text) = source(ctx, args)?;
-    parse_with(text, &|term| normalize(ctx, &configuration, term, true))
+    let query = parse_with(text, &|term| normalize(ctx, &configuration, term, true))?;
+    Ok(reported(ctx, text, !text.chars().all(is_space), query))
 }
 
 fn of_words<const PHRASE: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (configuration, text) = source(ctx, args)?;
-    Ok(normalize(ctx, &configuration, plain(text), PHRASE)?.finish())
+    let query = normalize(ctx, &configuration, plain(text), PHRASE)?.finish();
+    Ok(reported(ctx, text, !text.is_empty(), query))
 }
 
 /// Returns the text after a leading `or`, if that is a word of its own and has a right operand.
@@ -73,7 +91,8 @@ fn after_or(text: &str) -> Option<&str> {
 /// Parses the syntax of search engines: words, quoted phrases, `or` and `-`. Any text is valid.
 fn of_web_search(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let is_separator = |c: char| is_space(c) || "!&|()<".contains(c);
-    let (configuration, mut rest) = source(ctx, args)?;
+    let (configuration, text) = source(ctx, args)?;
+    let mut rest = text;
     let (mut alternatives, mut required) = (TsQueryBuilder::default(), TsQueryBuilder::default());
     while !rest.is_empty() {
         let operand = rest.trim_start_matches(|c| c == '-' || is_separator(c));
@@ -95,7 +114,8 @@ fn of_web_search(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             rest = after;
         }
     }
-    Ok(alternatives.join(Connective::Or, required)?.finish())
+    let query = alternatives.join(Connective::Or, required)?.finish();
+    Ok(reported(ctx, text, !text.chars().all(is_separator), query))
 }
 
 fn copied(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<TsQueryBuilder> {

@@ -1,8 +1,10 @@
 //! Constant folding during binding.
 
-use sql_catalog::function::{Body, EvalContext, NoSession, Volatility};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use sql_catalog::function::{Body, EvalContext, NoSession, SessionState, Volatility};
 use sql_plan::Expr;
-use sql_values::error::{SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
@@ -15,6 +17,32 @@ const MAX_CONSTANT: usize = 1024;
 /// Calls above these work or memory limits are left to the executor, which can cancel them.
 const MAX_WORK: u32 = 2_000;
 const MAX_BYTES: usize = 64 << 10;
+
+/// Records whether a call has a notice for the client, which a cached plan could not repeat.
+#[derive(Default)]
+struct NoticeDetector(AtomicBool);
+
+impl SessionState for NoticeDetector {
+    fn setting(&self, name: &str) -> Option<String> {
+        NoSession.setting(name)
+    }
+
+    fn notify(&self, channel: &str, payload: &str) -> SqlResult<()> {
+        NoSession.notify(channel, payload)
+    }
+
+    fn channels(&self) -> Vec<String> {
+        NoSession.channels()
+    }
+
+    fn queue_usage(&self) -> f64 {
+        NoSession.queue_usage()
+    }
+
+    fn notice(&self, _: SqlError) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
 
 /// Folds an immutable call with constant arguments. A failing call is kept, since it may never
 /// be evaluated.
@@ -95,8 +123,11 @@ pub(crate) fn fold_call(
                 return Ok(Expr::Const(Datum::Null, *ty));
             }
             let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
-            let context = context(functions, catalog, &interrupt, &memory);
+            let session = &NoticeDetector::default();
+            let context =
+                EvalContext { session, ..context(functions, catalog, &interrupt, &memory) };
             match body(&context, &values) {
+                Ok(_) if session.0.load(Ordering::Relaxed) => expr,
                 Ok(value) if is_small(&value) => Expr::Const(value, *ty),
                 // The folding budget ran out; leave the call to the executor.
                 Err(_) if context.interrupt.is_spent() => expr,

@@ -17,7 +17,7 @@ use sql_values::memory::Reservation;
 use sql_values::recode;
 use sql_values::types::{Datum, Form, SqlType, TextFormat, UserType, checked_text};
 
-use super::Prepared;
+use super::{LiteralContext, Prepared};
 use crate::session::{Session, as_of};
 
 /// Parameters smaller than this in total are not counted against the node's memory.
@@ -60,6 +60,10 @@ pub(in crate::session) async fn refreshed(
     name: &str,
     prepared: Arc<Prepared>,
 ) -> SqlResult<Arc<Prepared>> {
+    let prepared = match is_keeping_literals(session, &prepared) {
+        true => Box::pin(with_current_literals(session, name, prepared)).await?,
+        false => prepared,
+    };
     let Some(parsed) = &prepared.parsed else { return Ok(prepared) };
     let mut changed = Vec::new();
     for ty in prepared.user_types() {
@@ -70,6 +74,57 @@ pub(in crate::session) async fn refreshed(
         return Ok(prepared);
     }
     session.statements.keep(name, prepared.with_types(&changed))
+}
+
+/// True if the statement's literals may have other values than they would get now.
+fn is_keeping_literals(session: &Session, prepared: &Prepared) -> bool {
+    let Some(Statement::Query(query)) = prepared.statement() else { return false };
+    let (map, present) = (&query.source_map, session.settings.present());
+    map.literal_time.is_some() || map.earlier_format(&present.time_zone, present.style).is_some()
+}
+
+/// Makes the statement read its literals again if one of its tables or the search path has changed.
+async fn with_current_literals(
+    session: &mut Session,
+    name: &str,
+    prepared: Arc<Prepared>,
+) -> SqlResult<Arc<Prepared>> {
+    let Some(parsed) = &prepared.parsed else { return Ok(prepared) };
+    let then = prepared.read_under().clone();
+    session.check_not_failed(&parsed.statement)?;
+    session.running.started = session.engine.now();
+    as_of::find_time(session, parsed).await?;
+    let read =
+        session.read_catalog_ahead(&then.tables, |cx, tables| Box::pin(versions(cx, tables)));
+    let tables = read.await?;
+    let present = session.settings.present();
+    if tables == then.tables && present.search_path == then.search_path {
+        return Ok(prepared);
+    }
+    let mut current = prepared.with_types(&[]);
+    *current.read_under() = LiteralContext { tables, search_path: present.search_path.clone() };
+    if let Some(Parsed { statement: Statement::Query(query), .. }) = &mut current.parsed {
+        let format = (present.time_zone.clone(), present.style);
+        Arc::make_mut(&mut query.source_map).literal_format = Some(format);
+    }
+    current.fix_clock(&session.state);
+    session.statements.keep(name, current)
+}
+
+/// Returns the current versions of those tables that still exist.
+async fn versions(
+    cx: &mut StatementContext<'_>,
+    tables: &[(TableId, u64)],
+) -> SqlResult<Vec<(TableId, u64)>> {
+    let mut current = Vec::new();
+    for &(id, version) in tables {
+        if id.0 < FIRST_USER_OID {
+            current.push((id, version));
+        } else if let Some(table) = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, id).await? {
+            current.push((id, table.version));
+        }
+    }
+    Ok(current)
 }
 
 /// Finds a user-defined type in the catalog that the statement will see.

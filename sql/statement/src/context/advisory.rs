@@ -150,7 +150,7 @@ impl SessionAdvisory {
         self.state().notices.push(notice)
     }
 
-    /// Queues a warning about the cluster, unless notices have used up the session's memory.
+    /// Queues a warning or notice, unless notices have used up the session's memory.
     pub(crate) fn warn(&self, warning: SqlError) {
         drop(self.raise(warning));
     }

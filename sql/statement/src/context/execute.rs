@@ -193,6 +193,7 @@ impl StatementContext<'_> {
             outer: &outer,
             bound: tables.bound.as_deref(),
             trigger_depth: self.calls.triggers,
+            notices: Mutex::default(),
             locks: known_locks,
             notes: Mutex::new(notes),
         };

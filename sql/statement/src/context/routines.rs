@@ -51,6 +51,16 @@ pub fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
     bind::statements_of(routine).map_err(|error| SqlError { position: None, ..error })
 }
 
+/// Fails with 22P06 if a function body or dynamic SQL has a string that `backslash_quote` forbids.
+pub fn check_quotes(cx: &StatementContext<'_>, text: &str) -> SqlResult<()> {
+    const NAME: &str = "backslash_quote";
+    let setting = || cx.open.assignments.shown(NAME).or_else(|| cx.session.settings.get(NAME));
+    if !text.contains("\\'") || setting().as_deref() != Some("off") {
+        return Ok(());
+    }
+    sql_parse::forbid_backslash_quote(text).map_err(|error| SqlError { position: None, ..error })
+}
+
 /// The query of a statement; 0A000 if it is something else.
 pub fn query_of(statement: &Parsed) -> SqlResult<&sql_parse::Query> {
     match &statement.statement {
@@ -356,6 +366,9 @@ impl StatementContext<'_> {
         group: &Descriptor,
         routine: &RoutineDescriptor,
     ) -> SqlResult<Option<Definer>> {
+        if !routine.is_bound {
+            check_quotes(self, &routine.text)?;
+        }
         self.calls.is_read_only = routine.volatility != Volatility::Volatile;
         if !self.calls.is_read_only {
             (self.calls.pin, self.calls.snapshot) = (None, SnapshotSource::Transaction);

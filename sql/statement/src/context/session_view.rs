@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::function::{Addresses, Generator, MonitorRequest, PendingValue, SessionState};
 use sql_monitoring::Snapshot;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 
 use super::SessionContext;
 use super::monitoring::MonitorCall;
@@ -20,6 +20,8 @@ pub(super) struct SessionView<'a> {
     pub(super) bound: Option<&'a Authority>,
     pub(super) trigger_depth: i32,
     pub(super) notes: Mutex<&'a mut NotifyActions>,
+    /// The messages of the notices that built-in functions have raised.
+    pub(super) notices: Mutex<Vec<String>>,
     /// The cluster's locks, which a statement gathers at most once.
     pub(super) locks: OnceLock<Arc<Snapshot>>,
 }
@@ -61,6 +63,16 @@ impl SessionState for SessionView<'_> {
 
     fn trigger_depth(&self) -> i32 {
         self.trigger_depth
+    }
+
+    fn notice(&self, notice: SqlError) {
+        /// Bounds the notices whose message quotes a value of each row.
+        const MAX_NOTICES: usize = 16;
+        let mut raised = self.notices.lock().unwrap_or_else(PoisonError::into_inner);
+        if raised.len() < MAX_NOTICES && !raised.contains(&notice.message) {
+            raised.push(notice.message.clone());
+            self.session.resources.advisory.warn(notice);
+        }
     }
 
     fn node_started(&self) -> Option<i64> {

@@ -42,7 +42,7 @@ use sql_values::types::{Datum, Derivation, SqlType};
 use crate::call_state::{Frame, Location};
 use crate::context::StatementContext;
 use crate::context::nested::Wanted;
-use crate::context::routines::is_row;
+use crate::context::routines::{check_quotes, is_row};
 use crate::parse_cache::MAX_ENTRY_BYTES;
 use procedure::{Checkpoint, Position};
 use values::Variable;
@@ -250,6 +250,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
     fn for_block(cx: &'m mut StatementContext<'w>, text: &str) -> SqlResult<(Self, Block)> {
         let mut held = cx.memory().reserve();
         held.grow(body_bytes(text))?;
+        check_quotes(cx, text)?;
         let block = validate(text, None)?;
         let mut interpreter =
             Interpreter::of(cx, "inline_code_block".to_owned(), None, SqlType::Void);

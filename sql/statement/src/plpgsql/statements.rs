@@ -16,6 +16,7 @@ use super::{Interpreter, pace, procedure};
 use crate::call_state::Location;
 use crate::clock_literals;
 use crate::context::nested::{self, Outcome, Wanted};
+use crate::context::routines::check_quotes;
 use crate::plan_cache::Shape;
 
 /// Cost of parsing and binding a text, relative to scanning it.
@@ -231,9 +232,7 @@ impl Interpreter<'_, '_> {
             params.push(table.value.clone());
         }
         self.cx.session.interrupt.spend_bytes(text.len().saturating_mul(PARSE_WORK))?;
-        if text.contains("\\'") && self.setting("backslash_quote").as_deref() == Some("off") {
-            sql_parse::forbid_backslash_quote(&text)?;
-        }
+        check_quotes(self.cx, &text)?;
         let statements = Script::read(&text, &self.cx.memory())?;
         let frame = self.cx.open.call_state.push(Location::Statement(text.clone()));
         let mut cx = self.cx.as_role(None);
