@@ -20,6 +20,10 @@ const SECOND_INDEX: IndexId = IndexId(FIRST_INDEX.0 + 1);
 /// Tables in which ranges are split.
 const SPLIT: [&str; 6] = ["register", "account", "pair", "sweep_0", "list", "item"];
 
+/// Keys that separate advisory locks from descriptors, schema locks from their heartbeats, and
+/// leases from names (`sql_schema::keys`).
+const SYSTEM_SPLITS: [&[u8]; 3] = [b"\x02b", b"\x02h", b"\x02m"];
+
 /// Workloads whose tables are split, and changed, whether they run or not.
 const ALWAYS: [Workload; 4] =
     [Workload::Register, Workload::Bank, Workload::Pairs, Workload::ListAppend];
@@ -69,7 +73,12 @@ pub async fn load(
     let id = |value: Option<i64>| u32::try_from(value?).ok().map(TableId);
     let ids: Option<Vec<TableId>> = reply.rows.into_iter().flatten().map(id).collect();
     let ids = ids.as_ref().and_then(|ids| ids.split_first_chunk());
-    ids.map(|(split, others)| split_keys(*split, others)).ok_or_else(|| "a table has no id".into())
+    let (split, others) = ids.ok_or("a table has no id")?;
+    let mut keys = split_keys(*split, others);
+    if cluster.seed.is_multiple_of(3) {
+        keys.extend(SYSTEM_SPLITS.map(Bytes::from_static));
+    }
+    Ok(keys)
 }
 
 /// Returns split keys between tables, between a table and its index, and within each.

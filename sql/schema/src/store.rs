@@ -662,10 +662,13 @@ impl TxnCatalog {
             crate::schedules::delete_ttl(txn, table)?;
         }
         txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
-        match crate::sequence::Place::of(table) {
-            Some(place) => txn.delete(place.key()).or_sql()?,
+        match table.sequence() {
+            Some(sequence) if !sequence.is_with_data => {
+                txn.delete(keys::state(self.database, table.id)).or_sql()?;
+            }
             None if !table.is_relation() => {}
-            None => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
+            // The drop writes only system keys, which a full disk still accepts.
+            _ => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
         }
         self.forget(table.id);
         Ok(())

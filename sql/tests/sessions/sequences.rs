@@ -275,6 +275,7 @@ async fn a_lost_position_must_be_set_again() {
     ok(&mut one, "select setval('s', 7)").await;
     assert_eq!(take(&mut one, "select nextval('s')").await, [9]);
     ok(&mut one, "drop sequence s").await;
+    pause(1_000).await;
     assert_eq!(stored(&node, &[sql::row::DATA_PREFIX]).await.len(), 0);
 }
 

@@ -100,3 +100,32 @@ async fn a_busy_range_splits_unless_commits_would_span_both_halves() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn busy_advisory_locks_split_the_system_range_and_stay_held() {
+    in_the_world(async {
+        let (cluster, [a, b, _]) = (start().await, NODES);
+        let open = async |id| WireClient::open(&cluster, id).await.unwrap();
+        let (mut owner, mut busy) = (open(a).await, open(b).await);
+        rows(&mut owner, "SET CLUSTER SETTING range.requests_max = 60").await;
+        rows(&mut owner, "SELECT pg_advisory_lock(0), pg_advisory_lock(1000)").await;
+        let db = cluster.node(a).unwrap().0.db().clone();
+        let locks = Bytes::from_static(b"\x02a")..Bytes::from_static(b"\x02b");
+        let mut rounds = 0;
+        while db.ranges(locks.clone()).await.unwrap().len() == 1 {
+            rounds += 1;
+            assert!(rounds < 200, "the locks stay in one range");
+            for lock in 1..=8 {
+                rows(&mut busy, &format!("SELECT pg_advisory_xact_lock({lock})")).await;
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        let taken = "SELECT pg_try_advisory_lock(0), pg_try_advisory_lock(1000)";
+        assert_eq!(rows(&mut busy, taken).await, "f f");
+        rows(&mut owner, "SELECT pg_advisory_unlock_all()").await;
+        rows(&mut busy, "CREATE TABLE t (id serial); ALTER TABLE t ADD v int").await;
+        assert_eq!(rows(&mut busy, taken).await, "t t");
+        cluster.stop().await;
+    })
+    .await;
+}
