@@ -25,5 +25,5 @@ pub async fn run_nested(
     loads::apply_all(cx).await?;
     change::enter(cx).await?;
     let done = Box::pin(create_table_as(cx, create, variables, parameters)).await?;
-    Box::pin(type_users::renew_copied_enums(&mut Catalog::of(cx))).await.map(|()| done)
+    Box::pin(type_users::renew_copied_types(&mut Catalog::of(cx))).await.map(|()| done)
 }
