@@ -76,6 +76,7 @@ impl Session {
 
     /// Resets transaction-scoped state. Returns the parameter changes to report.
     pub(super) fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
+        self.retry.end_transaction(committed);
         self.audit.end_transaction(committed);
         self.recorder.end_transaction(committed);
         self.events.end_transaction(&self.engine.events, &self.client, committed);

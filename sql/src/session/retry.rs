@@ -19,6 +19,8 @@
 //! - R2. Non-transactional effects are never repeated: prepared statements, COPY data, movement of
 //!   held cursors and session advisory locks.
 //! - R3. A retry has priority over transactions with fewer retries.
+//! - R4. A statement is retried with the role and settings that it had. A failed commit undoes the
+//!   transaction's SET statements, so only the whole scope can be retried after one.
 
 use std::time::Duration;
 
@@ -60,6 +62,18 @@ pub(super) struct RetryState {
     pub(super) portal_params: Option<Vec<Datum>>,
     /// The last attempt was a row call without effect, and the next must not be one.
     pub(super) is_call_declined: bool,
+    /// The open transaction has run SET.
+    has_set: bool,
+    /// A SET preceded the running statement in its transaction (R4).
+    pub(super) follows_set: bool,
+}
+
+impl RetryState {
+    /// Records the end of a transaction.
+    pub(super) fn end_transaction(&mut self, committed: bool) {
+        self.has_set = false;
+        self.follows_set &= !committed;
+    }
 }
 
 /// A retry scope: the work since the session was last idle.
@@ -189,6 +203,9 @@ impl Session {
     /// Records a statement's non-transactional effects before it runs. Advisory locks are checked
     /// afterwards.
     pub(super) fn record_side_effects(&mut self, statement: &Statement) {
+        self.retry.follows_set = self.retry.has_set;
+        self.retry.has_set |=
+            matches!(statement, Statement::Control(Control::Set(_) | Control::SetTransaction(_)));
         let is_held = |name: &String| self.portals.get(name).is_some_and(|portal| portal.held);
         let has_side_effects = match statement {
             Statement::Control(control) => {
@@ -311,7 +328,7 @@ impl Session {
                 *open = open.restarted(&self.engine, attempt);
                 open.begin_statement().await?;
             }
-            State::Idle if self.retry.was_alone => {
+            State::Idle if self.retry.was_alone && !self.retry.follows_set => {
                 let (modes, time) = match &self.running.procedure {
                     Some(call) => (call.modes, call.started),
                     None => (self.settings.present().modes, self.running.started),

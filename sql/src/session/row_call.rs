@@ -21,7 +21,7 @@ impl Session {
     pub(super) fn may_call_row(&mut self, plan: &Plan, sink: &dyn ResultSink) -> bool {
         let is_declined = std::mem::take(&mut self.retry.is_call_declined);
         let State::Open(open) = &self.state else { return false };
-        if !plan.writes || !open.alone || is_declined {
+        if !plan.writes || !open.alone || is_declined || self.retry.follows_set {
             return false;
         }
         let present = self.settings.present();

@@ -327,3 +327,14 @@ async fn only_a_whole_transaction_in_a_finalized_cluster_is_a_call() {
         assert_eq!(calls(&cluster) > 0, is_finalized && !is_single);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_statement_keeps_its_role_when_its_commit_is_retried() {
+    let cluster = LocalCluster::new();
+    let (mut client, _) = counters(&cluster).await;
+    ok(&mut client, "create role r; grant all on t to r").await;
+    fail(&cluster, "commit", SendFault::Lost);
+    let query = "set role r; update t set v = v + 1 where k = 1 returning v, current_user::text";
+    assert_eq!(ok(&mut client, query).await, ["SET", "1,r", "UPDATE 1"]);
+    assert_eq!((first(&mut client, "select current_user").await, calls(&cluster)), ("r".into(), 0));
+}
