@@ -1,5 +1,6 @@
 //! The inputs of an execution and the state that its operators share.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -114,6 +115,14 @@ impl AdvisoryLocks for Unavailable {
     }
 }
 
+/// A call of a set-returning function whose rows are requested one after the other.
+pub struct OpenSet {
+    /// The call, until it has begun.
+    pub call: Option<UserFunctionCall>,
+    /// What [`Routines::next_of_set`] needs to go on. `None` after a request means the end.
+    pub state: Option<Box<dyn Any + Send + Sync>>,
+}
+
 /// Runs user-defined functions.
 pub trait Routines: Send + Sync {
     /// Calls a function and returns one value, or any number for a set-returning function. Its
@@ -124,6 +133,19 @@ pub trait Routines: Send + Sync {
         call: UserFunctionCall,
         unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>>;
+
+    /// Returns the next value of a set, or all remaining ones if they are computed together.
+    fn next_of_set<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        set: &'f mut OpenSet,
+        unwritten: Option<&'f mut BufferedWrites>,
+    ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
+        match set.call.take() {
+            Some(call) => self.call(txn, call, unwritten),
+            None => Box::pin(async { Ok(Vec::new()) }),
+        }
+    }
 
     /// Validates and applies a call of `set_config`, and returns the new value.
     fn set_config<'f>(
@@ -301,6 +323,8 @@ pub(crate) struct Shared {
     pub(crate) scans_lock: Option<bool>,
     /// At READ COMMITTED, how the statement selects among the rows of its locking scans.
     pub(crate) selections: Vec<Selection>,
+    /// The scans that were searched for moved rows, each with the read timestamp at that time.
+    pub(crate) searched: Vec<(usize, txn::Timestamp)>,
     /// During a recheck: the addresses of scans, each with the only stored row that it reads.
     pub(crate) replaced: Vec<(usize, Option<bytes::Bytes>)>,
     /// Set for EXPLAIN ANALYZE.
@@ -335,6 +359,7 @@ impl Shared {
             is_single_read: false,
             scans_lock: None,
             selections: Vec::new(),
+            searched: Vec::new(),
             replaced: Vec::new(),
             profile: None,
             pending: Pending::new(&pool),

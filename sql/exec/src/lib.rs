@@ -84,7 +84,9 @@ use txn::db::{StatementSnapshot, Txn, WriteView};
 use crate::sink::ResultSink;
 pub use authorized::{Authorized, PrivilegeCheck};
 pub use batch::{Batch, MAX_ROWS};
-pub use context::{AdvisoryLocks, ExecContext, Routines, ScanHints, Sequences, VirtualTables};
+pub use context::{
+    AdvisoryLocks, ExecContext, OpenSet, Routines, ScanHints, Sequences, VirtualTables,
+};
 use context::{Run, Shared};
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;

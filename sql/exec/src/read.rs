@@ -212,7 +212,9 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
     } else {
         let entries = [entry].into_iter().collect();
         let mut rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
-        if is_locked {
+        if is_locked && rows.is_empty() {
+            Box::pin(recheck::after_missing_entry(node, run)).await?;
+        } else if is_locked {
             rows = Box::pin(recheck::page(node, rows, run)).await?;
             rows = Box::pin(recheck::without_own_changes(rows, run)).await?;
         }

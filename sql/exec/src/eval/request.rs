@@ -19,7 +19,8 @@ use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
 use super::{Evaluator, Stop, Value};
-use crate::context::Run;
+use crate::context::{OpenSet, Run};
+use crate::pending::BufferedWrites;
 
 /// Returns the address that identifies a call.
 pub(super) fn address(call: &Expr) -> usize {
@@ -118,6 +119,24 @@ impl Run<'_> {
         }
         let mut unwritten = self.shared.pending.lend(None);
         let values = self.ctx.routines.call(self.txn, call, Some(&mut unwritten)).await;
+        self.reclaim_writes(unwritten, values).await
+    }
+
+    /// Like [`Run::call_function`], for the next values of a set.
+    pub(crate) async fn next_of_set(&mut self, set: &mut OpenSet) -> SqlResult<Vec<Datum>> {
+        if !self.shared.writes {
+            return self.ctx.routines.next_of_set(self.txn, set, None).await;
+        }
+        let mut unwritten = self.shared.pending.lend(None);
+        let values = self.ctx.routines.next_of_set(self.txn, set, Some(&mut unwritten)).await;
+        self.reclaim_writes(unwritten, values).await
+    }
+
+    async fn reclaim_writes(
+        &mut self,
+        unwritten: BufferedWrites,
+        values: SqlResult<Vec<Datum>>,
+    ) -> SqlResult<Vec<Datum>> {
         if unwritten.is_given() {
             self.shared.pending.keep_own();
         }

@@ -86,7 +86,7 @@ impl LockSources {
             for source in &node.sources {
                 let may_scan_lock = source.scan_may_lock || source.needs_recheck;
                 if !(may_scan_lock && read::locks_in_scan(source.lock, run)) {
-                    parts.push(lock(source, &mut rows, began, run).await?);
+                    parts.push(lock(node, source, &mut rows, began, run).await?);
                 }
             }
             let locked = match parts.iter().flatten().all(|part| part.changed.is_empty()) {
@@ -152,6 +152,7 @@ impl LockSources {
 
 /// Locks one table's part of each row, and removes the rows where that fails.
 async fn lock(
+    node: &node::LockSources,
     source: &LockSource,
     rows: &mut [Option<Row>],
     began: Timestamp,
@@ -169,6 +170,9 @@ async fn lock(
     let skips = source.lock.policy == WaitPolicy::Skip;
     let mut seen = Vec::new();
     if !skips && run.txn.is_snapshot_behind() {
+        if locked.iter().any(Option::is_none) {
+            Box::pin(recheck::after_deletion(node, source, run)).await?;
+        }
         seen = read::recheck::seen(&keys, run).await?;
     }
     // Without a snapshot, a row can differ from what the input saw only after a refresh.
@@ -176,10 +180,6 @@ async fn lock(
     let mut parts = vec![Locked::default(); rows.len()];
     for (number, (at, stored)) in places.into_iter().zip(locked).enumerate() {
         let (Some(row), Some(stored)) = (&rows[at], stored) else {
-            // To MERGE, the source row now has no match.
-            if !skips && !source.scan_may_lock && !source.needs_recheck {
-                recheck::restart(run).await?;
-            }
             rows[at] = None;
             continue;
         };

@@ -39,11 +39,7 @@ pub(super) async fn row(
     reruns: &mut u32,
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Row>> {
-    let mut input = &*node.input;
-    while let Node::Sort(sort) = input {
-        input = &sort.input;
-    }
-    let origins: Vec<_> = (0..row.len()).map(|slot| lineage::origins(input, slot)).collect();
+    let (input, origins) = join_of(node);
     let scans: Option<Vec<_>> = node.sources.iter().map(|it| scan_of(it, &origins)).collect();
     let Some(scans) = scans else { return restart(run).await };
     let is_source = |scan: &node::Scan| scans.iter().any(|known| std::ptr::eq(*known, scan));
@@ -98,6 +94,34 @@ pub(super) async fn row(
     found
 }
 
+/// Call when a row of a source that waits for locks was deleted (C3 of `read::recheck`).
+pub(super) async fn after_deletion(
+    node: &node::LockSources,
+    source: &node::LockSource,
+    run: &mut Run<'_>,
+) -> SqlResult<()> {
+    let (input, origins) = join_of(node);
+    let Some(scan) = scan_of(source, &origins) else { return restart(run).await.map(drop) };
+    let selections = lineage::selections(input, Vec::new(), &|it| std::ptr::eq(it, scan));
+    match (source.needs_recheck, source.scan_may_lock) {
+        // The spans of a lookup depend on an outer row that is gone.
+        _ if selections.iter().any(|it| it.is_correlated) => Ok(()),
+        (true, _) => recheck::after_missing_entry(scan, run).await,
+        (_, true) => recheck::after_deletion(scan, run).await,
+        // To MERGE, the source row now has no match.
+        _ => restart(run).await.map(drop),
+    }
+}
+
+/// Returns the input below its sorts, and the origins of each slot.
+fn join_of(node: &node::LockSources) -> (&Node, Vec<Vec<Origin<'_>>>) {
+    let mut input = &*node.input;
+    while let Node::Sort(sort) = input {
+        input = &sort.input;
+    }
+    (input, (0..input.types().len()).map(|slot| lineage::origins(input, slot)).collect())
+}
+
 /// True if a scan's spans or filter may read the column.
 fn is_tested(scan: &node::Scan, id: ColumnId) -> bool {
     let mut filtered = scan.filter.iter().flat_map(Expr::slots);
@@ -141,6 +165,6 @@ async fn rerun(
 
 /// Makes the statement restart with a new snapshot, since it has read a row that has changed. The
 /// read set lacks the candidates of SKIP LOCKED, whose row is left out instead.
-pub(super) async fn restart(run: &mut Run<'_>) -> SqlResult<Option<Row>> {
+async fn restart(run: &mut Run<'_>) -> SqlResult<Option<Row>> {
     run.txn.advance_snapshot().await.or_sql().map(|()| None)
 }

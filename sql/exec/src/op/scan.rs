@@ -381,7 +381,11 @@ impl ScanState {
         }
         let demand = run.shared.demand.try_into().unwrap_or(usize::MAX);
         let entries = self.read.take(self.fetch.min(demand));
+        let count = entries.len();
         let rows = self.decoder.fetch(node, entries, how, run).await?;
+        if rows.len() < count {
+            Box::pin(recheck::after_missing_entry(node, run)).await?;
+        }
         let rows = Box::pin(recheck::page(node, rows, run)).await?;
         Box::pin(recheck::without_own_changes(rows, run)).await
     }

@@ -10,13 +10,15 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, Record, SqlType};
 
 use crate::batch::{Batch, BatchBuilder};
-use crate::context::Run;
+use crate::context::{OpenSet, Run};
 
 /// Produces the rows of set-returning functions on demand.
 #[derive(Default)]
 pub(crate) struct TableFunction {
     /// Each function's iterator. `None` once it is exhausted.
     rows: Vec<Option<SetRows>>,
+    /// The calls that compute one row at a time, each with its position in `rows`.
+    open: Vec<(usize, OpenSet)>,
     /// Rows given so far.
     given: i64,
 }
@@ -34,12 +36,12 @@ impl TableFunction {
         let node::TableFunction { calls, types, ordinality } = node;
         if self.rows.is_empty() {
             let mut before = 0;
-            for SetCall { function, args, slots } in calls {
+            for SetCall { function, args, slots, is_on_demand } in calls {
                 let given: Vec<SqlType> = args.iter().map(Expr::ty).collect();
                 let args = run.eval_all(args, &[]).await?;
                 let result = types[before..before + slots].to_vec();
                 before += slots;
-                self.rows.push(Some(match function.body {
+                let rows = match function.body {
                     Body::UserFunction(_) => {
                         let call = UserFunctionCall {
                             function: function.clone(),
@@ -47,6 +49,12 @@ impl TableFunction {
                             types: given,
                             result,
                         };
+                        if *is_on_demand && !is_null_call(&call) {
+                            let set = OpenSet { call: Some(call), state: None };
+                            self.open.push((self.rows.len(), set));
+                            self.rows.push(None);
+                            continue;
+                        }
                         written(call, run).await?
                     }
                     _ if function.oid == TABLE_RANGES => {
@@ -56,11 +64,17 @@ impl TableFunction {
                         Box::new(start(function, &args, run)?.map(|row| row.map(only_field)))
                     }
                     _ => start(function, &args, run)?,
-                }));
+                };
+                self.rows.push(Some(rows));
             }
         }
+        for (at, set) in &mut self.open {
+            let values = Box::pin(run.next_of_set(set)).await?;
+            self.rows[*at] = Some(Box::new(values.into_iter().map(|value| Ok(vec![value]))));
+        }
+        self.open.retain(|(_, set)| set.state.is_some());
         let mut builder = BatchBuilder::new(types, &run.shared.pool);
-        while !builder.is_full() {
+        while builder.wants_more(!self.open.is_empty()) {
             run.ctx.eval.interrupt.spend(1)?;
             let Some(mut row) = self.row(calls)? else { break };
             self.given += 1;
@@ -116,9 +130,14 @@ fn only_field(row: Row) -> Row {
     }
 }
 
+/// True if a strict function is not called, because an argument is NULL.
+fn is_null_call(call: &UserFunctionCall) -> bool {
+    call.function.strict && call.args.iter().any(Datum::is_null)
+}
+
 /// Calls a user-defined function and returns its rows.
 async fn written(call: UserFunctionCall, run: &mut Run<'_>) -> SqlResult<SetRows> {
-    if call.function.strict && call.args.iter().any(Datum::is_null) {
+    if is_null_call(&call) {
         // A set-returning function yields no rows. Any other yields one NULL.
         let is_set =
             matches!(call.function.body, Body::UserFunction(ref written) if written.is_set);

@@ -142,8 +142,11 @@ impl<'n> Matcher<'n> {
                 }
             }
             // The lock table keeps the keys, which must not keep the whole page alive.
-            let keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
-            let locked = points(keys, ReadMode::Locked(self.lock), run).await?;
+            let copies = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
+            let locked = points(copies, ReadMode::Locked(self.lock), run).await?;
+            if locked.len() < keys.len() {
+                Box::pin(recheck::after_missing_entry(self.scan, run)).await?;
+            }
             if !tracks || run.txn.read_ts() == read_ts {
                 break (page, locked, last.filter(|_| has_more));
             }

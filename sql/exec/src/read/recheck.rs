@@ -5,6 +5,8 @@
 //! - C2. A scan tests its own spans and filter. If a column has changed by which a node above
 //!   selects rows, that node would test only the new version. The snapshot then advances instead,
 //!   or the statement restarts.
+//! - C3. A row whose primary key has changed looks deleted. If it was found through a secondary
+//!   index or a join, and the scan now has a row that the snapshot lacks, the statement restarts.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::ColumnId;
@@ -12,10 +14,12 @@ use sql_plan::{WaitPolicy, node};
 use sql_rows::OrSql;
 use sql_rows::row::{self, Row};
 use sql_values::error::SqlResult;
-use txn::db::RowLock;
+use txn::db::{LockStrength, RowLock};
+use txn::mvcc::Order;
 use txn::rows::{Rows, RowsBuilder};
 
 use super::entries::index_of;
+use super::row_keys;
 use crate::context::Run;
 use crate::spans::{self, Keys};
 use crate::{lineage, store};
@@ -84,6 +88,67 @@ async fn is_in_spans(scan: &node::Scan, row: &Row, run: &mut Run<'_>) -> SqlResu
         Keys::Span(start, end) => *start <= key && key < *end,
         Keys::Buckets(spans, _) => spans.iter().any(|span| span.contains(&key)),
     }))
+}
+
+/// Call when a row that a secondary index has led to could not be locked (C3).
+pub(crate) async fn after_missing_entry(scan: &node::Scan, run: &mut Run<'_>) -> SqlResult<()> {
+    let waits = scan.lock.or(scan.looks).is_some_and(|lock| lock.policy != WaitPolicy::Skip);
+    match waits && !scan.table.holds_rows(index_of(scan)?) {
+        true => after_deletion(scan, run).await,
+        false => Ok(()),
+    }
+}
+
+/// Restarts the statement if a row that has left the scan may be back under another key (C3). The
+/// scan's reads must be in the snapshot's read set.
+pub(crate) async fn after_deletion(scan: &node::Scan, run: &mut Run<'_>) -> SqlResult<()> {
+    const PAGE: usize = 1_000;
+    /// Each search reads the whole scan, so beyond this many a restart is cheaper.
+    const MAX_SEARCHES: usize = 4;
+    // A paused cursor cannot restart.
+    if !run.txn.is_snapshot_behind() || run.shared.is_paused {
+        return Ok(());
+    }
+    // A lookup has other spans for each outer row.
+    if run.outer.is_empty() {
+        let search = (lineage::address(scan), run.txn.read_ts());
+        if run.shared.searched.contains(&search) {
+            return Ok(());
+        }
+        if run.shared.searched.len() == MAX_SEARCHES {
+            return run.txn.advance_snapshot().await.or_sql();
+        }
+        run.shared.searched.push(search);
+    }
+    let (table, index) = (&scan.table, index_of(scan)?);
+    let mut spans = Vec::new();
+    for keys in spans::keys(scan, index, run).await? {
+        match keys {
+            Keys::Point(key) => spans.push(key.clone()..row::after(&key)),
+            Keys::Span(start, end) => spans.push(start..end),
+            Keys::Buckets(buckets, _) => spans.extend(buckets),
+        }
+    }
+    // Rows that others are inserting now are of no interest, and must not be waited for.
+    let skip = RowLock { policy: txn::db::WaitPolicy::Skip, strength: LockStrength::KeyShare };
+    while let Some(span) = spans.pop() {
+        run.step().await?;
+        let was_used = run.txn.use_snapshot(false);
+        let bounds = (span.start, span.end.clone());
+        let entries = run.txn.look_at_rows(bounds, Order::Ascending, PAGE, skip).await;
+        run.txn.use_snapshot(was_used);
+        let entries = entries.or_sql()?;
+        let keys = match table.holds_rows(index) {
+            true => keys_of(&entries),
+            false => row_keys(table, index, &entries)?,
+        };
+        if seen(&keys, run).await?.iter().any(Option::is_none) {
+            return run.txn.advance_snapshot().await.or_sql();
+        }
+        let last = entries.last_key().filter(|_| entries.len() == PAGE);
+        spans.extend(last.map(|last| row::after(last)..span.end));
+    }
+    Ok(())
 }
 
 /// Returns the scan's columns of a stored row, if the scan would yield that row.

@@ -138,8 +138,7 @@ impl Configuration {
             if token.len() > MAX_WORD {
                 let text = "word is too long to be indexed";
                 let detail = format!("Words longer than {} characters are ignored.", MAX_WORD + 1);
-                session
-                    .notice(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text).detail(detail));
+                session.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text).detail(detail));
             } else if let Some(lexeme) = self.lexeme(kind, token) {
                 position += 1;
                 lexeme.iter().for_each(|lexeme| visit(lexeme, position));

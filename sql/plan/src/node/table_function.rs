@@ -26,6 +26,8 @@ pub struct SetCall {
     pub args: Vec<Expr>,
     /// How many slots it gives: one for each of its columns, or a single one with the whole row.
     pub slots: usize,
+    /// The call is in a select list, where a SQL function computes each row only when it is needed.
+    pub is_on_demand: bool,
 }
 
 shape! {

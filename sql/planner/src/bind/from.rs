@@ -503,7 +503,9 @@ impl Binder<'_> {
             let slots = of_function.len();
             columns.append(&mut of_function);
             match function {
-                Some(function) => set_calls.push(SetCall { function, args, slots }),
+                Some(function) => {
+                    set_calls.push(SetCall { function, args, slots, is_on_demand: false })
+                }
                 // A scalar function yields one row.
                 None if is_only => row = args,
                 None => {
@@ -622,7 +624,12 @@ fn one_row(functions: &'static Functions) -> SqlResult<SetCall> {
     let mut series = functions.functions("generate_series").iter();
     let function = series.find(|it| *it.args == [ParamType::Exact(SqlType::Int4); 2]).cloned();
     let function = function.ok_or_else(|| SqlError::internal("generate_series is missing"))?;
-    Ok(SetCall { function, args: vec![Expr::Const(Datum::Int4(1), SqlType::Int4); 2], slots: 1 })
+    Ok(SetCall {
+        function,
+        args: vec![Expr::Const(Datum::Int4(1), SqlType::Int4); 2],
+        slots: 1,
+        is_on_demand: false,
+    })
 }
 
 impl Binder<'_> {

@@ -117,7 +117,10 @@ impl Binder<'_> {
             }
         }
         let function = function(&self.resolver, TABLE + u32::from(arguments.is_stable))?;
-        Ok((SetCall { function, args: arguments.list, slots: columns.len() }, columns))
+        Ok((
+            SetCall { function, args: arguments.list, slots: columns.len(), is_on_demand: false },
+            columns,
+        ))
     }
 
     fn json_path_of(&mut self, written: &ast::Expr) -> SqlResult<Expr> {

@@ -116,7 +116,12 @@ pub(crate) fn expand(mut node: Node, level: &mut Level, wanted: &dyn Fn(usize) -
             }
             set.place = Some(width);
             width += 1;
-            calls.push(SetCall { function: set.function.clone(), args, slots: 1 });
+            calls.push(SetCall {
+                function: set.function.clone(),
+                args,
+                slots: 1,
+                is_on_demand: true,
+            });
             types.push(set.ty);
         }
         if calls.is_empty() {

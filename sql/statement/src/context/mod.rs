@@ -38,6 +38,7 @@ pub mod sequences;
 mod session_view;
 pub mod set_config;
 pub mod snapshots;
+mod sql_result;
 pub mod statistics;
 pub mod system_tables;
 mod table_locks;

@@ -14,7 +14,7 @@ use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use super::{StatementContext, loads, set_config};
+use super::{StatementContext, loads, set_config, snapshots};
 use crate::cursors::{PausedQuery, Rest};
 
 /// Rows that are fetched at a time.
@@ -43,6 +43,14 @@ pub async fn resolve(cx: &mut StatementContext<'_>, execution: &mut Execution) -
     scope.txn.resolve_snapshot().await.or_sql()
 }
 
+/// Like [`resolve`], for a cursor that may outlive the running statement.
+pub(crate) async fn resolve_rest(cx: &mut StatementContext<'_>, rest: &Rest) -> SqlResult<()> {
+    let Some(mut query) = rest.lock().query.take() else { return Ok(()) };
+    resolve(cx, &mut query.execution).await?;
+    rest.lock().query = Some(query);
+    Ok(())
+}
+
 /// True if a function's query should be paused (Q2).
 pub(super) fn applies(cx: &StatementContext<'_>, plan: &Plan) -> bool {
     cx.session.identity.definer.is_none()
@@ -59,8 +67,7 @@ pub(super) async fn start(
 ) -> SqlResult<Arc<Rest>> {
     cx.check_needs(&plan).await?;
     let mut execution = Execution::new(&plan, &cx.memory());
-    execution.snapshot = cx.open.txn.take_latest_snapshot().await.or_sql()?;
-    resolve(cx, &mut execution).await?;
+    execution.snapshot = snapshots::choose(cx.open, cx.calls.snapshot, &plan).await?.flatten();
     pause(cx, &plan, &mut execution).await?;
     let query = PausedQuery { plan, execution, params: params.to_vec() };
     Ok(cx.open.call_state.lock().cursors.pause(query, &cx.session.engine.memory))

@@ -20,7 +20,7 @@ use sql_catalog::function::{
 };
 use sql_catalog::{CatalogPreload, system};
 use sql_exec::changes::TriggerCall;
-use sql_exec::{BufferedWrites, Routines};
+use sql_exec::{BufferedWrites, OpenSet, Routines};
 use sql_parse::{Parsed, Statement};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
@@ -29,7 +29,7 @@ use sql_schema::store::SchemaLocks;
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
-use sql_values::types::{Datum, Names, Record, SqlType};
+use sql_values::types::{Datum, Names, SqlType};
 use txn::db::{Savepoint, Suspended, Txn};
 
 use super::authority::Definer;
@@ -37,6 +37,7 @@ use super::nested::{self, Wanted};
 use super::sequences::StatementSequences;
 use super::set_config::{self, Clauses};
 use super::snapshots::SnapshotSource;
+use super::sql_result::{self, PausedSet, ResultShape};
 use super::transaction::{OpenTxn, Outer};
 use super::{SessionContext, StatementContext, schema_change};
 use crate::call_state::Location;
@@ -147,6 +148,8 @@ pub(crate) struct Progress {
 /// The target of a call.
 enum CallTarget<'c> {
     Written(UserFunctionCall),
+    /// A set-returning function in a select list.
+    Set(&'c mut OpenSet),
     /// A trigger function, which returns a row or nothing.
     Trigger(TriggerCall<'c>),
     Setting(SettingChange),
@@ -225,7 +228,11 @@ impl StatementRoutines<'_> {
                 ..StatementContext::new(*self.session, lent.open, &mut schema_locks)
             };
             match called {
-                CallTarget::Written(call) => cx.run_written(call).await,
+                CallTarget::Written(call) => cx.run_written(call, None).await,
+                CallTarget::Set(set) => match set.call.take() {
+                    Some(call) => Box::pin(cx.run_written(call, Some(set))).await,
+                    None => Box::pin(sql_result::next_value(&mut cx, set)).await,
+                },
                 CallTarget::LargeObject(request) => {
                     Box::pin(super::large_objects::run(&mut cx, request)).await.map(|it| vec![it])
                 }
@@ -266,6 +273,15 @@ impl Routines for StatementRoutines<'_> {
         unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
         Box::pin(GrowStack::new(self.run(txn, CallTarget::Written(call), unwritten)))
+    }
+
+    fn next_of_set<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        set: &'f mut OpenSet,
+        unwritten: Option<&'f mut BufferedWrites>,
+    ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
+        Box::pin(GrowStack::new(self.run(txn, CallTarget::Set(set), unwritten)))
     }
 
     fn set_config<'f>(
@@ -330,8 +346,13 @@ impl Routines for StatementRoutines<'_> {
 }
 
 impl StatementContext<'_> {
-    /// Runs a user-defined function and returns its results.
-    async fn run_written(mut self, call: UserFunctionCall) -> SqlResult<Vec<Datum>> {
+    /// Runs a user-defined function and returns its results. With `set`, it may return only the
+    /// first, and leave its state there.
+    async fn run_written(
+        mut self,
+        call: UserFunctionCall,
+        set: Option<&mut OpenSet>,
+    ) -> SqlResult<Vec<Datum>> {
         let Body::UserFunction(ref written) = call.function.body else {
             return Err(SqlError::internal("a function without statements"));
         };
@@ -357,7 +378,13 @@ impl StatementContext<'_> {
         let mut cx = self.as_role(definer.as_ref());
         cx.arguments = Some(arguments_of(&call.function.name, routine));
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
-        cx.run_routine(routine, &call).await
+        match routine.language {
+            // SET clauses end with this request, so later rows would be computed without them.
+            Language::Sql => {
+                cx.run_statements(routine, &call, set.filter(|_| routine.settings.is_empty())).await
+            }
+            Language::Procedural => Box::pin(cx.run_procedural(routine, &call)).await,
+        }
     }
 
     /// Applies a function's volatility, and returns its owner if it is SECURITY DEFINER.
@@ -379,21 +406,11 @@ impl StatementContext<'_> {
         }
     }
 
-    async fn run_routine(
-        &mut self,
-        routine: &RoutineDescriptor,
-        call: &UserFunctionCall,
-    ) -> SqlResult<Vec<Datum>> {
-        match routine.language {
-            Language::Sql => self.run_statements(routine, call).await,
-            Language::Procedural => Box::pin(self.run_procedural(routine, call)).await,
-        }
-    }
-
     async fn run_statements(
         &mut self,
         routine: &RoutineDescriptor,
         call: &UserFunctionCall,
+        set: Option<&mut OpenSet>,
     ) -> SqlResult<Vec<Datum>> {
         let statements = statements_of(routine)?;
         let gives_nothing = routine.result == ParamType::Exact(SqlType::Void);
@@ -415,8 +432,12 @@ impl StatementContext<'_> {
             frame.move_to(Location::Sql(call.function.clone(), next));
         }
         let Some(last) = last else { return Ok(vec![Datum::Null]) };
-        let wanted = if routine.is_set { Wanted::All } else { Wanted::First(1) };
-        self.run_last(last, call, wanted).await.map_err(|error| frame.locate(error))
+        let wanted = match (routine.is_set, &set) {
+            (true, Some(_)) => Wanted::Fetched,
+            (true, None) => Wanted::All,
+            (false, _) => Wanted::First(1),
+        };
+        self.run_last(last, call, wanted, set).await.map_err(|error| frame.locate(error))
     }
 
     /// Runs the statement whose rows are the result of a SQL function.
@@ -425,6 +446,7 @@ impl StatementContext<'_> {
         last: &Parsed,
         call: &UserFunctionCall,
         wanted: Wanted,
+        set: Option<&mut OpenSet>,
     ) -> SqlResult<Vec<Datum>> {
         nested::check_allowed(self, last)?;
         let settings = set_config::current(self).await?;
@@ -432,28 +454,16 @@ impl StatementContext<'_> {
         let (plan, names) = set_config::using(self, settings).plan_of_result(last, call).await?;
         let outcome =
             nested::run_plan(self, settings, query_of(last)?, plan, &call.args, wanted).await?;
-        // Unwrap a record if the caller expects a single scalar column.
-        let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
-        let mut values = Vec::new();
-        for mut row in outcome.rows {
-            row.truncate(outcome.columns.len());
-            values.push(match &names {
-                Some(names) if !is_wanted_whole => {
-                    let types = outcome.columns.iter().map(|(_, ty)| *ty);
-                    Datum::Record(Arc::new(
-                        Record::named(row, Some(names.clone())).with_types(types),
-                    ))
-                }
-                _ if row.is_empty() => Datum::Null,
-                _ => match row.swap_remove(0) {
-                    Datum::Record(fields) if is_wanted_whole => {
-                        fields.first().cloned().unwrap_or(Datum::Null)
-                    }
-                    value => value,
-                },
-            });
-        }
-        Ok(values)
+        let shape = ResultShape {
+            types: outcome.columns.iter().map(|(_, ty)| *ty).collect(),
+            names,
+            is_scalar: matches!(call.result.as_slice(), [ty] if !is_row(*ty)),
+        };
+        let (Some(rest), Some(set)) = (outcome.rest, set) else {
+            return Ok(outcome.rows.into_iter().map(|row| shape.value(row)).collect());
+        };
+        set.state = Some(Box::new(PausedSet { shape, rest, given: 0 }));
+        Box::pin(sql_result::next_value(self, set)).await
     }
 
     /// Returns the type of a call's result. A table's row type has the table's current columns.

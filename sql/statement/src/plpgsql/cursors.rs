@@ -15,7 +15,7 @@ use super::values::{Variable, unknown_variable};
 use super::{Flow, Interpreter};
 use crate::context::nested::{Outcome, Wanted};
 use crate::context::paused;
-use crate::cursors::CursorRows;
+use crate::cursors::{CursorRows, Rest};
 use crate::plan_cache::Shape;
 
 pub(super) fn not_bound() -> SqlError {
@@ -104,6 +104,19 @@ impl Interpreter<'_, '_> {
         rows: &Rows,
         scrolls: bool,
     ) -> SqlResult<()> {
+        match self.start_cursor(variable, rows, scrolls).await? {
+            Some(rest) => Box::pin(paused::resolve_rest(self.cx, &rest)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Opens a cursor. Returns its query if that is paused.
+    async fn start_cursor(
+        &mut self,
+        variable: &str,
+        rows: &Rows,
+        scrolls: bool,
+    ) -> SqlResult<Option<Arc<Rest>>> {
         let (name, place) = (self.cursor_name(variable)?, self.place_of(variable)?);
         let bound = self.variables[place.variable].cursor.as_ref();
         let scrolls = scrolls && bound.is_none_or(|cursor| cursor.scrolls);
@@ -118,7 +131,7 @@ impl Interpreter<'_, '_> {
             columns: plan.columns.clone(),
             source: CursorRows::source_of(&plan),
             rows: Arc::new(rows.into()),
-            rest,
+            rest: rest.clone(),
             scrolls,
             held: Some(held),
             ..CursorRows::default()
@@ -126,11 +139,10 @@ impl Interpreter<'_, '_> {
         let is_named = name.is_some();
         let memory = &self.cx.session.engine.memory;
         let name = self.cx.open.call_state.lock().cursors.add(name, result, memory)?;
-        if is_named {
-            Ok(())
-        } else {
-            self.store(place, Datum::text(name), SqlType::Refcursor).await
+        if !is_named {
+            self.store(place, Datum::text(name), SqlType::Refcursor).await?;
         }
+        Ok(rest)
     }
 
     async fn distance(&mut self, text: &str) -> SqlResult<i64> {
@@ -216,7 +228,7 @@ impl Interpreter<'_, '_> {
                 {
                     self.variables[at].value = Datum::Null;
                 }
-                self.open(variable, rows, true).await?;
+                self.start_cursor(variable, rows, true).await?;
                 if let [target] = targets {
                     let Some(PathItem::Name(record)) = target_path(target)?.pop() else {
                         return Err(unknown_variable(target));
