@@ -395,6 +395,8 @@ pub trait Ranges: Send + Sync {
     }
     /// Adds the bytes that a scan has read to the range's load, for placement.
     fn note_read(&self, _range: RangeId, _bytes: u64) {}
+    /// Notes that an evaluation continued a request, so that placement counts that request once.
+    fn note_continued(&self, _range: RangeId) {}
     /// Returns true while bulk writers should wait for this node's compactions.
     fn is_congested(&self) -> bool {
         false

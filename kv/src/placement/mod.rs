@@ -185,8 +185,8 @@ pub struct RangeView<'r> {
     pub stats: RangeStats,
     /// Identifies the table in which the range starts.
     pub table: Option<u64>,
-    /// The range is not spread by count, because it is about to merge or is one of the first
-    /// ranges, which a small cluster serves best from one node.
+    /// The range is not spread by count, because it is about to merge or is an initial range of a
+    /// small cluster.
     pub stays_with_neighbours: bool,
 }
 

@@ -19,6 +19,8 @@ pub struct Load {
     foreign: AtomicU64,
     /// Bytes that scans have read since the store was opened.
     read: AtomicU64,
+    /// Evaluations that continued a request, since the store was opened.
+    continued: AtomicU64,
     sample: Mutex<Vec<RequestSpan>>,
     /// The last attempt to split the range by size found no split key.
     pub(crate) is_unsplittable: AtomicBool,
@@ -65,6 +67,16 @@ impl Load {
     /// Returns the bytes that scans have read.
     pub fn read(&self) -> u64 {
         self.read.load(Ordering::Relaxed)
+    }
+
+    /// Counts an evaluation that continued a request. As a request of its own it would look local.
+    pub fn note_continued(&self) {
+        self.continued.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of evaluations that continued a request.
+    pub fn continued(&self) -> u64 {
+        self.continued.load(Ordering::Relaxed)
     }
 
     /// How many requests there were since this was called last, and a sample of them.

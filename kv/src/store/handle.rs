@@ -313,7 +313,7 @@ impl StoreHandle {
             bytes: replica.size.total(),
             is_counted: replica.is_counted,
             usage: Usage {
-                requests: replica.tracker.begun(),
+                requests: replica.tracker.begun().saturating_sub(replica.load.continued()),
                 foreign: replica.load.foreign(),
                 entries: replica.applied_index,
                 read: replica.load.read(),
@@ -886,6 +886,12 @@ impl Ranges for StoreHandle {
     fn note_read(&self, range: RangeId, bytes: u64) {
         if let Some(replica) = self.shared.table().get(range) {
             replica.load.note_read(bytes);
+        }
+    }
+
+    fn note_continued(&self, range: RangeId) {
+        if let Some(replica) = self.shared.table().get(range) {
+            replica.load.note_continued();
         }
     }
 

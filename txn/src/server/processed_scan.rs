@@ -91,6 +91,10 @@ async fn process(
                         server.env.throttle().await;
                     }
                     unassigned.extend(reader.step((&next, end), chunks_left).await?);
+                    // A read of the past may need no evaluation.
+                    if next != scan.span.start && !reader.request.of_past {
+                        server.ranges.note_continued(reader.range);
+                    }
                     // The reader has declined. Return the pieces so far, and leave the rest to an
                     // ordinary scan.
                     is_blocked = unassigned.is_empty();
