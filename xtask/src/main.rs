@@ -7,6 +7,7 @@ mod bench;
 mod external;
 mod lint;
 mod package;
+mod parallel_reads;
 mod suites;
 mod tasks;
 
@@ -29,6 +30,7 @@ fn main() -> ExitCode {
     let outcome = match name {
         "package" => build_packages(task, &args[1..]),
         "applications" => run_applications(task, &args[1..]).map_err(|error| error.to_string()),
+        "parallel-reads" => run_recipes(task).map_err(|error| error.to_string()),
         "bench" => run_benchmarks(task, &args[1..]).map_err(|error| error.to_string()),
         "suites" => {
             suites::run(&args[1..], || Ok(run(task, &[])?)).map_err(|error| error.to_string())
@@ -78,6 +80,14 @@ fn run_applications(task: &Task, args: &[String]) -> external::process::Result<(
         run(task, &[])?;
     }
     applications::run(&options)
+}
+
+/// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs the recipes.
+fn run_recipes(task: &Task) -> external::process::Result<()> {
+    if std::env::var_os("MERIDIAN").is_none() {
+        run(task, &[])?;
+    }
+    parallel_reads::run(&workspace_root())
 }
 
 /// Builds the binary with the task's commands, unless one was given, and runs benchmarks.
