@@ -358,6 +358,9 @@ mutants! {
     ToldTooSoon "told-too-soon" Strict 30;
     /// An INSERT looks for unique keys without locking them (breaks W2 of `sql_exec::write`).
     UniqueKeyUnlocked "unique-key-unlocked" Sql 60;
+    /// A READ COMMITTED join writes the version that it read, although the locked row has changed
+    /// (breaks N3 of `coordinator::snapshot`).
+    RecheckSkipped "recheck-skipped" Sql 200;
     /// Deferred constraints are not checked at commit
     /// (breaks R3 of `sql_statement::context::constraints`).
     DeferredForgotten "deferred-forgotten" Sql 60;

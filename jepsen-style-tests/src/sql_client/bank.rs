@@ -154,7 +154,14 @@ async fn transfer_by_adding(
     amount: i64,
 ) -> Result<Answer, AttemptError> {
     link.begin_at(MinIsolation::ReadCommitted).await?;
-    let take = "UPDATE account SET balance = balance - $2 WHERE id = $1 RETURNING balance";
+    let take = match amount % 2 {
+        0 => "UPDATE account SET balance = balance - $2 WHERE id = $1 RETURNING balance",
+        // A join reads the row before it locks it, and must notice a change in between.
+        _ => {
+            "UPDATE account SET balance = balance - due FROM (SELECT $2::bigint AS due OFFSET 0) d \
+              WHERE id BETWEEN $1 AND $1 RETURNING balance"
+        }
+    };
     let left = link.run(take, &[Param::key(from), Param::Big(amount)]).await?;
     match left.value() {
         None => return Err(AttemptError::Fail("insufficient funds".into())),

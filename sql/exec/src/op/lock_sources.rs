@@ -11,7 +11,7 @@ use sql_plan::node::{self, LockSource};
 use sql_rows::{OrSql, Row, of_table, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
-use txn::Timestamp;
+use txn::{Mutant, Timestamp};
 
 use super::limit::bound;
 use super::recheck::{self, Locked};
@@ -169,7 +169,7 @@ async fn lock(
     }
     let skips = source.lock.policy == WaitPolicy::Skip;
     let mut seen = Vec::new();
-    if !skips && run.txn.is_snapshot_behind() {
+    if !skips && run.txn.is_snapshot_behind() && !run.txn.mutation(Mutant::RecheckSkipped) {
         if locked.iter().any(Option::is_none) {
             Box::pin(recheck::after_deletion(node, source, run)).await?;
         }
