@@ -181,6 +181,8 @@ impl Node {
         if config.members.len() == 1 {
             let reports = db.reports().clone();
             db.detect_single_node(move || reports.nodes().len() == 1);
+        } else {
+            db.detect_single_node(|| false);
         }
         settings::apply_to_store(
             db.settings(),

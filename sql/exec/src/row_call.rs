@@ -1,31 +1,42 @@
-//! Leaves a single-row UPDATE or DELETE to the transaction's commit, which sends it to the row's
-//! leaseholder in one call (`docs/internals/pushdown.md`).
+//! Leaves a single-row INSERT, UPDATE or DELETE to the transaction's commit, which sends it to the
+//! row's leaseholder in one call (`docs/internals/pushdown.md`).
 
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_plan::{Expr, Plan};
+use sql_plan::{Expr, Node, Plan};
+use sql_rows::row::MAX_KEY_LEN;
 use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult};
 use txn::Timestamp;
-use txn::db::{RowCall, Txn};
+use txn::db::{LockStrength, RowCall, Txn};
 
 use crate::access::{Access, AccessKey};
 use crate::authorized::Authorized;
+use crate::changes::ChangeLog;
 use crate::context::{ExecContext, Run, Shared};
 use crate::eval::Evaluator;
 use crate::op::open_subplan;
-use crate::pushdown::{Returning, RowStatement};
+use crate::pushdown::{Returning, RowStatement, insert_program, inserted_table};
 use crate::spans::{self, Keys};
-use crate::{direct, store, write};
+use crate::write::{self, WriteResult};
+use crate::{direct, store};
 
 /// A statement that takes effect, and gets its result, when the transaction commits.
 pub struct DeferredRow {
     call: Arc<RowCall>,
     table: Arc<TableDescriptor>,
-    lookup: AccessKey,
-    is_delete: bool,
-    returning: Option<Returning>,
+    kind: Kind,
+}
+
+enum Kind {
+    /// With its RETURNING row.
+    Insert(Option<Row>),
+    Change {
+        lookup: AccessKey,
+        is_delete: bool,
+        returning: Option<Returning>,
+    },
 }
 
 impl DeferredRow {
@@ -36,7 +47,7 @@ impl DeferredRow {
             && !plan.in_batches
             && direct::is_direct(&plan.root)
             && !plan.columns.iter().any(|column| column.ty.may_show_names())
-            && RowStatement::of(&plan.root).is_some()
+            && (RowStatement::of(&plan.root).is_some() || inserted_table(&plan.root).is_some())
     }
 
     /// Makes the statement the transaction's commit. Returns `None`, without effect, if it must run
@@ -47,32 +58,57 @@ impl DeferredRow {
         txn: &mut Txn,
         ctx: &ExecContext<'_>,
     ) -> SqlResult<Option<DeferredRow>> {
-        let statement = RowStatement::of(&plan.root).filter(|_| Self::may_fit(&plan));
-        let Some(statement) = statement.filter(|_| txn.may_call_row()) else { return Ok(None) };
-        let (scan, xmin) = (statement.scan, write::xmin_of(txn));
+        if !Self::may_fit(&plan) || !txn.is_unused() {
+            return Ok(None);
+        }
+        // The row is counted once it has been written.
+        let changes = ChangeLog::new(ctx.eval.memory);
+        let ctx = &ExecContext { changes: &changes, ..*ctx };
+        let mut shared = Shared::new(ctx.eval.memory.clone(), open_subplan);
+        let mut run = Run { txn, ctx, shared: &mut shared, outer: Vec::new() };
+        // The ordinary path meets any error again, and reports it in its usual order.
+        let deferred = match &plan.root {
+            root @ Node::Insert(_) => Self::insert(root, &mut run).await,
+            root => Self::change(root, &mut run).await,
+        };
+        if let Some(deferred) = &deferred {
+            run.txn.call_row_at_commit(deferred.call.clone()).or_sql()?;
+        }
+        Ok(deferred)
+    }
+
+    /// Runs the ordinary INSERT as if its key were free, and keeps the write for the call.
+    async fn insert(root: &Node, run: &mut Run<'_>) -> Option<DeferredRow> {
+        let table = inserted_table(root)?.clone();
+        let row = direct::chain(write::input_of(root).ok()?, run).await.ok()??;
+        let key = store::entry_key(&table, table.primary()?, &row).ok()?;
+        run.shared.pending.know(&key, None).ok()?;
+        let mut written = WriteResult::new(run);
+        written.write_all(root, vec![row], run).await.ok()?;
+        let program = insert_program(run.shared.pending.known(&key)?.clone()?)?;
+        let call = RowCall::new(key, program, LockStrength::Update, false);
+        let returned = written.returned().next();
+        Some(DeferredRow { call, table, kind: Kind::Insert(returned) })
+    }
+
+    async fn change(root: &Node, run: &mut Run<'_>) -> Option<DeferredRow> {
+        let statement = RowStatement::of(root)?;
+        let (scan, xmin) = (statement.scan, write::xmin_of(run.txn));
         // The ordinary path may evaluate the key again.
         let has_effects = |expr: &Expr| expr.waits() || expr.is_volatile();
         if scan.spans.iter().any(|span| span.exprs().into_iter().any(has_effects)) {
-            return Ok(None);
+            return None;
         }
-        let compiled = statement.compile(&xmin, &Evaluator::new(ctx, &[]));
-        let (Some((program, returning)), Some(primary), Some(lock)) =
-            (compiled, scan.table.primary(), scan.lock)
-        else {
-            return Ok(None);
+        let (program, returning) = statement.compile(&xmin, &Evaluator::new(run.ctx, &[]))?;
+        let key = match spans::keys(scan, scan.table.primary()?, run).await.ok()?.pop()? {
+            Keys::Point(key) if key.len() <= MAX_KEY_LEN => key,
+            _ => return None,
         };
-        let mut shared = Shared::new(ctx.eval.memory.clone(), open_subplan);
-        let mut run = Run { txn: &mut *txn, ctx, shared: &mut shared, outer: Vec::new() };
-        let keys = spans::keys(scan, primary, &mut run).await?;
-        let [Keys::Point(key)] = &keys[..] else { return Ok(None) };
-        if key.len() > sql_rows::row::MAX_KEY_LEN {
-            return Ok(None);
-        }
-        let strength = store::txn_lock(lock).strength;
-        let call = RowCall::new(key.clone(), program, strength, returning.is_some());
-        txn.call_row_at_commit(call.clone()).or_sql()?;
-        let (table, lookup) = (scan.table.clone(), AccessKey::of(scan));
-        Ok(Some(DeferredRow { call, table, lookup, is_delete: statement.is_delete(), returning }))
+        let strength = store::txn_lock(scan.lock?).strength;
+        let call = RowCall::new(key, program, strength, returning.is_some());
+        let (lookup, is_delete) = (AccessKey::of(scan), statement.is_delete());
+        let kind = Kind::Change { lookup, is_delete, returning };
+        Some(DeferredRow { call, table: scan.table.clone(), kind })
     }
 
     /// Returns the statement's table.
@@ -85,24 +121,34 @@ impl DeferredRow {
         self.call.written().map(|written| written.ts)
     }
 
-    /// After the commit, returns the use of the primary index, and then that of the table.
-    pub fn accesses(&self) -> [(AccessKey, Access); 2] {
-        let rows = u64::from(self.call.written().is_some());
-        let (updated, deleted) = if self.is_delete { (0, rows) } else { (rows, 0) };
-        let table = AccessKey { table: self.table.id, index: 0 };
-        [
-            (self.lookup, Access { scans: 1, rows_read: rows, ..Access::default() }),
-            (table, Access { updated, deleted, ..Access::default() }),
-        ]
+    /// After the commit, returns the use of the primary index, unless the statement is an INSERT.
+    pub fn lookup(&self) -> Option<(AccessKey, Access)> {
+        let Kind::Change { lookup, .. } = self.kind else { return None };
+        let rows_read = self.call.written().is_some().into();
+        Some((lookup, Access { scans: 1, rows_read, ..Access::default() }))
+    }
+
+    /// Returns the use of the table, if the row is written.
+    pub fn write(&self) -> (AccessKey, Access) {
+        let access = match self.kind {
+            Kind::Insert(_) => Access { inserted: 1, ..Access::default() },
+            Kind::Change { is_delete: true, .. } => Access { deleted: 1, ..Access::default() },
+            Kind::Change { .. } => Access { updated: 1, ..Access::default() },
+        };
+        (AccessKey { table: self.table.id, index: 0 }, access)
     }
 
     /// After the commit, returns the RETURNING row, if there is one.
-    pub fn returned(&self) -> SqlResult<Option<Row>> {
-        let (Some(returning), Some(written)) = (&self.returning, self.call.written()) else {
-            return Ok(None);
-        };
-        let stored = written.row.as_ref();
-        let stored = stored.ok_or_else(|| SqlError::internal("a row call returned no row"))?;
-        returning.evaluate(&self.table, stored).map(Some)
+    pub fn returned(self) -> SqlResult<Option<Row>> {
+        match (self.kind, self.call.written()) {
+            (_, None) | (Kind::Change { returning: None, .. }, _) => Ok(None),
+            (Kind::Insert(row), _) => Ok(row),
+            (Kind::Change { returning: Some(returning), .. }, Some(written)) => {
+                let stored = written.row.as_ref();
+                let stored =
+                    stored.ok_or_else(|| SqlError::internal("a row call returned no row"))?;
+                returning.evaluate(&self.table, stored).map(Some)
+            }
+        }
     }
 }

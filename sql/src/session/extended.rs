@@ -287,6 +287,7 @@ impl Session {
             _ if kind == Some(QueryKind::Call) => "CALL".into(),
             Some((plan, written)) if plan.writes => sql_exec::tag(plan, written),
             // A row call has committed, which closes the portal.
+            None if kind == Some(QueryKind::Insert) => format!("INSERT 0 {given}"),
             None if kind == Some(QueryKind::Update) => format!("UPDATE {given}"),
             None if kind == Some(QueryKind::Delete) => format!("DELETE {given}"),
             _ => format!("SELECT {given}"),

@@ -1,4 +1,4 @@
-//! Runs a single-row UPDATE or DELETE that is a whole transaction as one call to the row's
+//! Runs a single-row INSERT, UPDATE or DELETE that is a whole transaction as one call to the row's
 //! leaseholder ([`sql_exec::DeferredRow`]).
 //!
 //! - R1. The call is the session's ordinary commit, so cancellation, leases and unknown outcomes
@@ -25,8 +25,8 @@ impl Session {
             return false;
         }
         let present = self.settings.present();
-        DeferredRow::may_fit(plan)
-            && open.txn.may_call_row()
+        open.txn.may_call_row()
+            && DeferredRow::may_fit(plan)
             // A repeated statement takes locks, so that it makes progress.
             && open.txn.failed_attempts() == 0
             && sink.can_discard()

@@ -62,8 +62,10 @@ async fn each_form_of_a_statement_is_one_request_at_each_level() {
     ok(&mut client, "prepare p (int) as update t set v = v + $1 where k = 1 returning v").await;
     for (round, level) in [(0, "serializable"), (1, "read committed"), (2, "repeatable read")] {
         ok(&mut client, &format!("set default_transaction_isolation = '{level}'")).await;
-        ok(&mut client, "insert into t values (4, 7), (5, 8)").await;
+        ok(&mut client, "insert into t values (4, 7), (6, 0) on conflict do nothing").await;
         let before = cluster.sent().len();
+        let insert = "insert into t values ($1, 8) returning k";
+        assert_eq!(prepared(&mut client, insert, &["5"]).await, ["5", "INSERT 0 1"]);
         let updated = |n: i32| [(3 * round + n).to_string(), "UPDATE 1".to_owned()];
         assert_eq!(ok(&mut client, INCREMENT).await, updated(1));
         assert_eq!(ok(&mut client, "execute p (1)").await, updated(2));
@@ -74,7 +76,7 @@ async fn each_form_of_a_statement_is_one_request_at_each_level() {
         assert_eq!(ok(&mut client, delete).await, ["4,7", "DELETE 1"]);
         assert_eq!(prepared(&mut client, "delete from t where k = $1", &["5"]).await, ["DELETE 1"]);
         let sent = cluster.sent().split_off(before);
-        assert!(sent.len() == 6 && sent.iter().all(is_call), "{level}: {sent:?}");
+        assert!(sent.len() == 7 && sent.iter().all(is_call), "{level}: {sent:?}");
     }
 }
 
@@ -123,6 +125,12 @@ const STATEMENTS: &[(&str, usize)] = &[
     ("update small set v = v + 9 where k = 2", 1),
     ("delete from h where k = 4 and v = 2", 1),
     ("delete from h where k = 4 and v = 1 returning v - k, k", 1),
+    ("insert into p values (3, upper('c')) returning note || id", 1),
+    ("insert into p values (3, 'again')", 1),
+    ("insert into p values (null, '')", 0),
+    ("insert into p values (4, left(random()::text, 0))", 0),
+    ("insert into small values (6, 9)", 0),
+    ("insert into w (a, b, n) values ('z', 0, 0)", 0),
     ("set role r", 0),
     ("update p set note = '' where id = 1", 0),
     ("update h set v = 0 where k = 2", 1),
@@ -131,7 +139,7 @@ const STATEMENTS: &[(&str, usize)] = &[
     ("delete from h where k = 2", 1),
     ("reset role", 0),
     ("alter table h add d int not null default 7, alter v type bigint", 0),
-    ("insert into h values (8, 8)", 0),
+    ("insert into h values (8, 8) returning d", 1),
     ("update h set v = v + d + 4000000000 where k = 3 returning *", 1),
     ("set default_transaction_read_only = on", 0),
     ("delete from h where k = 3", 0),
@@ -172,7 +180,7 @@ async fn results_errors_rows_and_xmin_are_those_of_the_ordinary_path() {
         }
         assert!(unexpected.is_empty(), "{mode}: {unexpected:#?}");
         let counts =
-            "select relname, n_tup_upd, n_tup_del from pg_stat_user_tables where relname = 'h'";
+            "select n_tup_ins, n_tup_upd, n_tup_del from pg_stat_user_tables where relname = 'h'";
         histories.push((history, rows(&mut observer, counts).await));
     }
     let [(ordinary, counts), (called, called_counts)] = &histories[..] else { unreachable!() };
@@ -180,7 +188,8 @@ async fn results_errors_rows_and_xmin_are_those_of_the_ordinary_path() {
     assert_eq!(counts, called_counts);
     let errors =
         called.iter().filter_map(|(_, result, _)| Some(code_of(result.as_ref().err()?.state)));
-    let expected = "23514 23502 22001 22012 22012 23505 23503 23503 44000 42501 42501 25006";
+    let expected =
+        "23514 23502 22001 22012 22012 23505 23503 23503 44000 23505 23502 44000 42501 42501 25006";
     assert_eq!(errors.collect::<Vec<_>>().join(" "), expected);
 }
 

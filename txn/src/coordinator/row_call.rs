@@ -63,14 +63,16 @@ fn declined() -> TxnError {
 }
 
 impl Txn {
-    /// Returns whether the commit could be a row call (R1). A single node gains nothing by one.
+    /// Returns whether the commit could be a row call (R1). A single node gains nothing by one, so
+    /// [`crate::db::Db::detect_single_node`] must have ruled that out.
     pub fn may_call_row(&self) -> bool {
         self.is_unused()
             && self.version().is_active(Gate::RowCalls)
             && self.sender.is_single_node.get().is_some_and(|is_single| !is_single())
     }
 
-    fn is_unused(&self) -> bool {
+    /// Returns whether the transaction has no read, write or lock so far.
+    pub fn is_unused(&self) -> bool {
         !self.has_read()
             && self.has_only_read()
             && self.erased.is_empty()

@@ -31,7 +31,7 @@ pub(crate) use entries::EntryReader;
 pub(crate) use join_filter::JoinFilter;
 pub use processor::scan_processor;
 pub(crate) use reduction::Reduction;
-pub(crate) use row_statement::{Returning, RowStatement};
+pub(crate) use row_statement::{Returning, RowStatement, insert_program, inserted_table};
 pub(crate) use scan::{PushedScan, Step};
 pub(crate) use split::SplitAggregate;
 pub(crate) use stages::WireStage;

@@ -1,4 +1,4 @@
-//! The program of a row call: an UPDATE or DELETE of one row, which its leaseholder evaluates.
+//! The program of a row call: an INSERT, UPDATE or DELETE of one row, which its leaseholder evaluates.
 //!
 //! The program does everything that can fail, including the RETURNING expressions, and declines if
 //! anything does (D2 of `pushdown`). Columns that it does not read are copied without decoding, so
@@ -47,6 +47,9 @@ pub(super) struct RowProgram {
     /// The encoded `xmin` of the new row. Without it, the row is deleted.
     #[prost(bytes = "bytes", optional, tag = "507")]
     pub(super) xmin: Option<Bytes>,
+    /// Instead of all the above: a row to insert. The program declines if the key is taken.
+    #[prost(bytes = "bytes", optional, tag = "515")]
+    pub(super) insert: Option<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -82,6 +85,9 @@ pub(super) fn modify(
     functions: &'static Registry,
 ) -> Option<RowChange> {
     let program = RowProgram::decode(program.clone()).ok().filter(|it| it.version == VERSION)?;
+    if let Some(row) = program.insert {
+        return stored.is_none().then_some(RowChange::Put(row));
+    }
     let Some(stored) = stored else { return Some(RowChange::Keep) };
     TaskContext::new(functions).run(|evaluator| program.run(stored, evaluator))
 }

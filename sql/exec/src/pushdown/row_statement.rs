@@ -1,9 +1,11 @@
-//! Decides whether an UPDATE or DELETE can be a row call, and builds its program.
+//! Decides whether a statement can be a row call, and builds its program.
 //!
 //! - R1. The ordinary path would write nothing but the row's primary entry, and would queue no
 //!   constraint check and no trigger.
 //! - R2. The gateway evaluates RETURNING after the commit, so it has only plain columns and
 //!   expressions that the leaseholder has evaluated without an error.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -75,17 +77,7 @@ impl<'p> RowStatement<'p> {
             && scan.limit != Some(0)
             && scan.search.is_none()
             && matches!(&scan.spans[..], [span] if span.is_point(primary.key.len()));
-        let is_plain = table.is_stored()
-            && !table.is_temporary()
-            && table.triggers.is_empty()
-            && table.building.is_empty()
-            && table.layout.transition.is_none()
-            && table.layout.change_logs.is_empty()
-            && table.position(XMIN).is_none()
-            && rules.fires.is_empty()
-            && rules.shows.is_none()
-            && !rules.returns_versions;
-        if !is_point || !is_plain {
+        if !is_point || !is_plain(table, rules) {
             return None;
         }
         let is_one_write = match update {
@@ -150,6 +142,49 @@ impl<'p> RowStatement<'p> {
         let program = Bytes::from(program.encode_to_vec());
         (program.len() <= MAX_PROGRAM_BYTES).then_some((program, returning))
     }
+}
+
+/// Returns the table of a single-row INSERT that satisfies R1. The gateway evaluates all of it, and
+/// again if the call is declined, so it must have no volatile expression such as `nextval`.
+pub(crate) fn inserted_table(root: &Node) -> Option<&Arc<TableDescriptor>> {
+    let Node::Insert(node::Insert { table, input, rules, leaves: None, on_conflict: None, .. }) =
+        root
+    else {
+        return None;
+    };
+    let [primary] = &table.indexes[..] else { return None };
+    let is_given = |id: ColumnId| {
+        table.position(id).is_some_and(|at| rules.generated.iter().all(|(other, _)| *other != at))
+    };
+    let is_one_write = matches!(&**input, Node::Values(values) if values.rows.len() == 1)
+        && is_plain(table, rules)
+        && table.foreign_keys.is_empty()
+        && primary.key.iter().all(|(id, _)| is_given(*id));
+    let mut is_pure = is_one_write;
+    for node in [root, &**input] {
+        node.exprs(&mut |expr| is_pure = is_pure && !expr.waits() && !expr.is_volatile());
+    }
+    is_pure.then_some(table)
+}
+
+/// Returns the program that inserts an encoded row, unless it is too large.
+pub(crate) fn insert_program(row: Bytes) -> Option<Bytes> {
+    let program = RowProgram { version: VERSION, insert: Some(row), ..RowProgram::default() };
+    (program.encoded_len() <= MAX_PROGRAM_BYTES).then(|| program.encode_to_vec().into())
+}
+
+/// False if a write to the table does more than maintain its indexes and foreign keys.
+fn is_plain(table: &TableDescriptor, rules: &WriteRules) -> bool {
+    table.is_stored()
+        && !table.is_temporary()
+        && table.triggers.is_empty()
+        && table.building.is_empty()
+        && table.layout.transition.is_none()
+        && table.layout.change_logs.is_empty()
+        && table.position(XMIN).is_none()
+        && rules.fires.is_empty()
+        && rules.shows.is_none()
+        && !rules.returns_versions
 }
 
 /// Returns the positions of the assigned columns, and of the generated ones that depend on them.

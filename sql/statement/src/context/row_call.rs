@@ -42,13 +42,14 @@ impl StatementContext<'_> {
 impl DeferredStatement {
     /// Call after a successful commit. Returns the number of rows written, and the RETURNING row.
     pub fn finish(mut self, engine: &SqlEngine, pid: i32) -> SqlResult<(u64, Option<Row>)> {
-        let accesses = self.row.accesses();
-        for (key, access) in accesses {
+        if let Some((key, access)) = self.row.lookup() {
             engine.monitor.count_access(pid, engine.database, key, access);
         }
         let Some(ts) = self.row.written_at() else { return Ok((0, None)) };
-        let [_, (_, of_table)] = accesses;
-        let changes = RowChanges { growth: -(of_table.deleted as i64), modified: 1 };
+        let (key, access) = self.row.write();
+        engine.monitor.count_access(pid, engine.database, key, access);
+        let growth = access.inserted as i64 - access.deleted as i64;
+        let changes = RowChanges { growth, modified: 1 };
         self.statistics.count([(self.row.table(), changes)].into());
         self.statistics.committed(ts);
         Ok((1, self.row.returned()?))
