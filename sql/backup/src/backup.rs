@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use prost::Message;
 use sql_rows::{OrSql, row};
 use sql_schema::codec;
-use sql_schema::division::{Cut, Helper, Part, Team, Work, Worker};
+use sql_schema::division::{self, Cut, Helper, Part, Team, Work, Worker};
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::Txn;
 use txn::feed::{FeedOptions, History};
@@ -168,10 +168,15 @@ impl Worker for Exporter<'_> {
     fn work<'a>(&'a mut self, part: &'a Part) -> BoxFuture<'a, SqlResult<Bytes>> {
         Box::pin(async move {
             let mut output = new_output(self.state, self.retry_for)?;
-            for span in &part.spans {
-                let spans = spans::merged(vec![span.range()]);
+            let all = &self.state.header()?.spans;
+            // Files must not overlap, so one ends where the keys of another part follow.
+            let adjoin = |left: &division::Span, right: &division::Span| {
+                let next = all.get(all.partition_point(|span| span.end <= left.end));
+                next.is_none_or(|next| next.start >= right.start)
+            };
+            for adjoining in part.spans.chunk_by(adjoin).collect::<Vec<_>>() {
+                let spans = spans::merged(adjoining.iter().map(division::Span::range).collect());
                 Box::pin(copy(self.state.engine, &mut output, spans, None)).await?;
-                // The keys that follow belong to another part, and files must not overlap.
                 output.end_file();
             }
             output.wait_for_uploads(0).await?;
