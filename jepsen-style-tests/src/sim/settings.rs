@@ -259,7 +259,7 @@ pub struct Growth {
     /// How replicas are placed.
     pub policy: Policy,
     /// The nodes are in three zones, and have as many replicas in each as that allows.
-    has_zones: bool,
+    pub(super) has_zones: bool,
     /// The nodes that found the cluster.
     pub founders: &'static [NodeId],
     /// When a node is lost for good, from the beginning on.
