@@ -161,12 +161,20 @@ impl Presences {
 
     /// Renews the row until no session remains, terminating sessions on eviction.
     async fn keep(self: Arc<Self>, presence: Arc<Presence>) {
+        let mut unpolled = Duration::ZERO;
         while !self.wait_for_poll(&presence).await {
             if presence.lost().is_some() {
                 // Repeat for sessions that had no connection yet last time.
                 self.sessions.terminate_in(presence.database.id);
                 continue;
             }
+            // Most nodes of a large cluster poll less often. A renewal also finds an eviction.
+            unpolled += TICK * TICKS;
+            let period = self.leases.db().reports().patrol_period(TICK * TICKS);
+            if unpolled < period && !presence.claim.is_due() {
+                continue;
+            }
+            unpolled = Duration::ZERO;
             // On failure, retry at the next poll.
             if self.poll(&presence, self.leases.claims.with_timeout(POLL_TIMEOUT)).await
                 == Ok(false)
