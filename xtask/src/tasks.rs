@@ -96,6 +96,7 @@ const LONG_TESTS: &[Task] = &[
     task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster]", &[BUILD]),
     task("suites", "Drivers' own test suites, compared with PostgreSQL 15: [NAME...]", &[BUILD]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
+    task("parallel-reads", "The manual's recipes for Spark, DuckDB and ConnectorX (needs Java 17 and pgjdbc)", &[BUILD]),
     task("prometheus", "Scrape three nodes, kill two and check the alerts (needs prometheus)", &[
         "cargo test --locked -p meridian --test processes prometheus_scrapes -- --ignored",
     ]),
