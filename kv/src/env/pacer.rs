@@ -18,6 +18,9 @@
 //! - P3. A waiter that joins a burst wakes the next one, which runs once a thread is free. A task
 //!   that blocks early therefore does not waste the burst. A waiter that finds the burst over keeps
 //!   its place.
+//! - P4. Probes and bursts begin at multiples of their periods on the hybrid clock, so all nodes
+//!   pause together. A client that needs several nodes stalls while any of them is in a burst, and
+//!   its demand is then invisible to the others. Skewed clocks lose this gain, but change no share.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -45,6 +48,9 @@ const CALM_MIN: Duration = Duration::from_millis(8);
 const CALM_MAX: Duration = Duration::from_millis(256);
 /// The controller ends after this many intervals that lack one kind of work.
 const QUIET_INTERVALS: u32 = 8;
+/// Throttling outlasts this many quiet pauses in a row, once as many busy ones have followed the
+/// probe. Clients may have been waiting for another node.
+const QUIET_PAUSES: u32 = 3;
 /// Short requests per second and core from which background work is throttled.
 const BUSY_RATE: usize = 400;
 /// See P2. Far below the timeout of a request.
@@ -254,7 +260,7 @@ impl Controller {
         let pacer = &self.pacer;
         let (mut calm, mut quiet) = (CALM_MIN, 0);
         while quiet < QUIET_INTERVALS && pacer.is_enabled() {
-            self.clock.sleep(calm).await;
+            self.clock.sleep(self.aligned(calm, calm)).await;
             calm = (2 * calm).min(CALM_MAX);
             let has_work = std::mem::take(&mut pacer.state().has_work);
             if pacer.short.swap(0, Relaxed) == 0 || !has_work {
@@ -276,8 +282,15 @@ impl Controller {
         pacer.set_mode(Mode::Throttled);
         // The running slices end, and the requests that they delayed are served.
         self.clock.sleep(PROBE / 2).await;
-        let (mut pause, mut quiet, mut was_busy) = (PROBE, 0, false);
-        while quiet < QUIET_INTERVALS && pacer.is_enabled() && self.is_busy_during(pause).await {
+        let (mut pause, mut quiet, mut was_busy, mut credit) = (PROBE, 0, false, 0);
+        // When the next burst would begin without alignment.
+        let mut due = self.clock.monotonic() + PROBE;
+        while quiet < QUIET_INTERVALS && pacer.is_enabled() {
+            match self.is_busy_during(pause).await {
+                true => credit = (credit + u32::from(was_busy)).min(QUIET_PAUSES),
+                false if credit > 0 => credit -= 1,
+                false => break,
+            }
             was_busy = true;
             let began = self.clock.monotonic();
             pacer.begin_burst(&self.clock);
@@ -290,9 +303,20 @@ impl Controller {
             let took = self.clock.monotonic().saturating_sub(began + TIMER_RESOLUTION);
             let took = took.clamp(BURST, BURST_CHARGED_MAX);
             let share = pacer.share_percent.load(Relaxed);
-            pause = (took * (100 - share) / share).max(PROBE / 2);
+            let cycle = |burst: Duration| burst * 100 / share + TIMER_RESOLUTION;
+            let period = cycle(BURST);
+            // Carrying over the rounding of earlier pauses keeps the share.
+            due = due.clamp(began.saturating_sub(period), began + period) + cycle(took);
+            pause = self.aligned(due.saturating_sub(self.clock.monotonic()), period).max(PROBE / 2);
         }
         was_busy
+    }
+
+    /// Rounds a delay so that it ends at a multiple of `period` on the hybrid clock (P4).
+    fn aligned(&self, delay: Duration, period: Duration) -> Duration {
+        let now = self.clock.now_us();
+        let latest = now + (delay + period / 2).as_micros() as u64;
+        Duration::from_micros((latest - latest % period.as_micros() as u64).saturating_sub(now))
     }
 
     async fn is_busy_during(&self, pause: Duration) -> bool {
