@@ -323,6 +323,8 @@ pub(crate) struct Shared {
     pub(crate) scans_lock: Option<bool>,
     /// At READ COMMITTED, how the statement selects among the rows of its locking scans.
     pub(crate) selections: Vec<Selection>,
+    /// The last unique key that a write found taken, unless the statement had written it itself.
+    pub(crate) found_key: Option<bytes::Bytes>,
     /// The scans that were searched for moved rows, each with the read timestamp at that time.
     pub(crate) searched: Vec<(usize, txn::Timestamp)>,
     /// During a recheck: the addresses of scans, each with the only stored row that it reads.
@@ -359,6 +361,7 @@ impl Shared {
             is_single_read: false,
             scans_lock: None,
             selections: Vec::new(),
+            found_key: None,
             searched: Vec::new(),
             replaced: Vec::new(),
             profile: None,

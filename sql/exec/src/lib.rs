@@ -228,6 +228,23 @@ pub fn has_fetch_effects(plan: &Plan) -> bool {
     !has_modification(plan) && plan.ctes.iter().chain([&plan.root]).any(acts)
 }
 
+/// Restarts a statement whose duplicate key is newer than its snapshot. It may have looked for that
+/// key, as MERGE does, and then finds it.
+async fn restart_for_new_key(plan: &Plan, key: bytes::Bytes, txn: &mut Txn) -> SqlResult<()> {
+    /// Under steady inserts, every attempt could meet another new key.
+    const MAX_ATTEMPTS: u32 = 10;
+    let scans = |node: &Node| node.contains(&|node| matches!(node, Node::Scan(_)));
+    if !txn.is_snapshot_behind()
+        || txn.failed_attempts() >= MAX_ATTEMPTS
+        || !plan.ctes.iter().chain([&plan.root]).any(scans)
+        || txn.peek(key).await.or_sql()?.is_some()
+    {
+        return Ok(());
+    }
+    let text = "could not serialize access due to a concurrent insert";
+    Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text))
+}
+
 /// True if a direct plan has no condition or subquery that could see the statement's snapshot.
 fn is_single_read(plan: &Plan) -> bool {
     let reads_more = |node: &Node| matches!(node, Node::Filter(_)) || !node.subplans().is_empty();
@@ -455,9 +472,10 @@ impl Execution {
             }
             if let Err(error) = &rows {
                 self.shared.pending.abandon(txn);
-                // The statement may have tested for the key, and would find it after a restart.
-                if error.state == SqlState::UNIQUE_VIOLATION && txn.is_snapshot_behind() {
-                    txn.advance_snapshot().await.or_sql()?;
+                if error.state == SqlState::UNIQUE_VIOLATION
+                    && let Some(key) = self.shared.found_key.take()
+                {
+                    Box::pin(restart_for_new_key(plan, key, txn)).await?;
                 }
             }
             rows

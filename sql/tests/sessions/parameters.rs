@@ -139,14 +139,14 @@ async fn binary_rows_declare_their_field_types() {
 
 #[tokio::test(start_paused = true)]
 async fn the_unnamed_statement_keeps_the_time_of_its_parse() {
-    let mut session = super::new_session();
+    let mut session = new_session();
     session.parse("", "select 'now'::timestamptz = now()", &[]).await.unwrap();
     for expected in ["t", "f", "f"] {
-        let mut output = super::Transcript::default();
+        let mut output = Transcript::default();
         session.bind("", "", &[]).await.unwrap();
         session.execute("", 0, false, &mut output).await.unwrap();
         session.sync().await.unwrap();
         assert_eq!(output.lines, [expected, "SELECT 1"]);
-        super::pause(10).await;
+        pause(10).await;
     }
 }

@@ -44,10 +44,14 @@ impl Run<'_> {
 
     /// Locks a key that is about to be written and returns its current value.
     pub(super) async fn locked(&mut self, key: &Bytes) -> SqlResult<Option<Bytes>> {
-        match self.shared.pending.known(key) {
-            Some(value) => Ok(value.clone()),
-            None => Ok(self.lock_newest(std::slice::from_ref(key)).await?.pop().flatten()),
+        let value = match self.shared.pending.known(key) {
+            Some(value) => value.clone(),
+            None => self.lock_newest(std::slice::from_ref(key)).await?.pop().flatten(),
+        };
+        if value.is_some() {
+            self.shared.found_key = (!self.shared.pending.contains(key)).then(|| key.clone());
         }
+        Ok(value)
     }
 
     /// True if one span read proves that none of the keys exists. Applies to dense, sorted keys, as
