@@ -2,6 +2,7 @@
 
 mod entries;
 mod found;
+pub(crate) mod locking;
 mod lookups;
 mod matching;
 mod nearest;
@@ -83,6 +84,10 @@ async fn point(key: Bytes, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Option
         return Ok(value.map(|value| (key, value)));
     }
     let value = match how {
+        ReadMode::Locked(lock) if run.txn.has_snapshot() && !run.shared.is_single_read => {
+            let values = Box::pin(locking::keys(std::slice::from_ref(&key), lock, run)).await;
+            values.map(|mut values| values.pop().flatten())
+        }
         ReadMode::Locked(lock) => run.txn.get_locked(key.clone(), store::txn_lock(lock)).await,
         ReadMode::Plain | ReadMode::Looking(_) => run.txn.get(key.clone()).await,
     };
@@ -97,7 +102,7 @@ pub(crate) async fn points(keys: Vec<Bytes>, how: ReadMode, run: &mut Run<'_>) -
 
 async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
     match how {
-        ReadMode::Locked(lock) => run.txn.get_many_locked(keys, store::txn_lock(lock)).await,
+        ReadMode::Locked(lock) => locking::keys(keys, lock, run).await,
         // A single key can take the local fast path.
         ReadMode::Plain if matches!(keys, [key] if key.len() <= row::MAX_KEY_LEN) => {
             run.txn.get(keys[0].clone()).await.map(|value| vec![value])

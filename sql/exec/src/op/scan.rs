@@ -306,9 +306,7 @@ async fn page_of(
         ReadMode::Looking(lock) => {
             run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await
         }
-        ReadMode::Locked(lock) => {
-            run.txn.scan_rows(keys, order, page, Some(store::txn_lock(lock))).await
-        }
+        ReadMode::Locked(lock) => read::locking::span(keys, (order, page), lock, run).await,
     };
     let rows = rows.or_sql()?;
     let rest = rows.last_key().filter(|_| rows.len() == page).map(|last| match reverse {

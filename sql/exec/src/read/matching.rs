@@ -142,8 +142,10 @@ impl<'n> Matcher<'n> {
                 }
             }
             // The lock table keeps the keys, which must not keep the whole page alive.
-            let copies = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
-            let locked = points(copies, ReadMode::Locked(self.lock), run).await?;
+            let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
+            let values = run.txn.get_many_locked(&keys, store::txn_lock(self.lock)).await;
+            let found = keys.iter().zip(values.or_sql()?);
+            let locked: Rows = found.filter_map(|(key, value)| Some((key, value?))).collect();
             if locked.len() < keys.len() {
                 Box::pin(recheck::after_missing_entry(self.scan, run)).await?;
             }

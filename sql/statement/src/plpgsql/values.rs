@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, target_path};
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -280,10 +281,12 @@ impl Interpreter<'_, '_> {
             let (value, ty) = self.value(value, None).await?;
             return self.put_value(&[target.to_owned()], value, ty).await;
         }
-        // An assignment converts a bare literal when it is parsed. The parentheses keep
-        // `with_first_time` from taking it for text.
-        let enclosed = is_bare_literal(value).then(|| format!("({value})"));
-        let (value, ty) = self.value(enclosed.as_deref().unwrap_or(value), Some(ty)).await?;
+        // An assignment converts a bare literal when it is parsed, as a cast does. Elsewhere such a
+        // literal is text, which each execution converts.
+        let base = ty.underlying().with_typmod(-1);
+        let is_converted = is_bare_literal(value) && base.oid() < FIRST_USER_OID && !base.is_text();
+        let cast = is_converted.then(|| format!("CAST({value} AS {})", base.name()));
+        let (value, ty) = self.value(cast.as_deref().unwrap_or(value), Some(ty)).await?;
         self.store(place, value, ty).await
     }
 
