@@ -250,13 +250,13 @@ impl ServerState {
         range: RangeId,
         request: &Arc<BatchRequest>,
     ) -> Result<BatchResponse, RangeError> {
-        let now = self.env.clock.now().raw();
         if let Some(RequestKind::PushTxn(push)) = sole_kind(request) {
             // Commit the record first, or the pusher would find it staged and keep waiting.
             for deferred in self.deferred.demand(&push.pushee.id).1 {
                 self.run_deferred(deferred).await;
             }
         } else if let Some((number, answered)) = self.defer(range, request) {
+            let now = self.env.clock.now().raw();
             let guard = CancelGuard { server: self, number };
             let answer = self.env.clock.timeout(self.deferred.limit, answered).await;
             self.deferred.take(1, &|it| it.number == number);

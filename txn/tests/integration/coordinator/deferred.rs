@@ -178,6 +178,8 @@ async fn deferred_cleanup_follows_a_split_and_a_lease_change() {
             false => cluster.change_lease(b"z"),
         }
         set(&db, &["x"]).await;
+        // The gateway pauses before it follows a split.
+        sleep(5 * MOMENT).await;
         assert_eq!(cluster.count(Space::Lock), 0);
         assert_eq!(get(&db, "z").await, 1);
     }
