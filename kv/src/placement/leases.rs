@@ -18,7 +18,7 @@
 //! - L3. Balancing leaves a lease with its local clients ([`super::RangeStats::is_at_home`]), because
 //!   follow-the-workload would bring it back.
 //! - L4. Until an upgrade is finalized, an earlier binary may plan next. Leases then have that
-//!   binary's weights, so that neither planner undoes the other's transfers.
+//!   binary's weights, so that both planners work towards the same placement.
 
 use std::cell::OnceCell;
 use std::cmp::Reverse;
@@ -33,6 +33,8 @@ use crate::ids::{NodeId, RangeId};
 /// From this many requests a second, earlier binaries weigh a lease by its requests, and below it
 /// by count (L4).
 const EARLIER_BUSY: u64 = 10;
+/// From this size, earlier binaries spread the leases of idle neighbours (L4).
+const EARLIER_LARGE_BYTES: u64 = 16 << 20;
 /// Leases of each node that are tried for an exchange.
 const EXCHANGE_TRIES: usize = 32;
 /// Maximum chains per round, since each search can visit every lease.
@@ -155,7 +157,9 @@ impl<'r> Round<'r> {
         let (range, rates) = (view.range, view.stats.rates);
         let (load, count, table) = match (restraints.is_upgrading, rates.requests) {
             (false, _) => (rates.lease_load(), UNIT, view.table),
-            (true, 0..EARLIER_BUSY) => (0, UNIT, None),
+            (true, 0..EARLIER_BUSY) => {
+                (0, UNIT, view.table.filter(|_| view.stats.bytes >= EARLIER_LARGE_BYTES))
+            }
             (true, requests) => (requests.min(u32::MAX.into()) * REQUEST_COST, 0, None),
         };
         let is_listed = range.replicas.len() > 1
