@@ -12,7 +12,7 @@
 //! A lease can only go to one of its range's voters. If none of them is light enough, the planner
 //! exchanges two leases, or passes leases along a chain of nodes that ends at a light one.
 //!
-//! - L1. A transfer, exchange or chain as a whole satisfies B1 and B2 of [`super::balance`].
+//! - L1. A transfer, exchange or chain as a whole satisfies B1 and B2 of `placement::balance`.
 //! - L2. A lease that moved for load has a cooldown ([`super::planner`]). Preferences do not depend
 //!   on load, so they do not wait for it.
 //! - L3. Balancing leaves a lease with its local clients ([`super::RangeStats::is_at_home`]), because

@@ -208,11 +208,11 @@ fn any_constant_load_converges_within_the_zone_configuration() {
 /// by requests and idle ones by count, each with a margin.
 fn previous_release_moves_a_lease(world: &World) -> bool {
     let weight = |known: &SimRange| match known.stats.rates.requests {
-        0..10 => (1, 1),
+        0..10 => (1_usize, 1),
         requests => (0, requests),
     };
     let holder = |known: &SimRange| known.stats.holder.unwrap().0 as usize - 1;
-    let mut totals = [[0; 3]; 2];
+    let mut totals = [[0_u64; 3]; 2];
     for known in world.ranges.values() {
         totals[weight(known).0][holder(known)] += weight(known).1;
     }
