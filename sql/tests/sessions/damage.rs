@@ -1,6 +1,5 @@
 //! Tests decoding of corrupted catalog records.
 
-use bytes::Bytes;
 use kv_sim::damage::damaged;
 use sql::catalog::is_readable;
 use txn::db::TxnOptions;
@@ -40,9 +39,10 @@ async fn it_is_refused_or_understood() {
     }
     let mut txn = db(&cluster).begin(TxnOptions::default());
     // Descriptors, names and sequences.
-    for kind in *b"dns" {
-        let [start, end] = [kind, kind + 1].map(|kind| Bytes::from(vec![2, kind]));
-        let rows = txn.scan(start, end, usize::MAX).await.unwrap();
+    for prefix in [&b"\x02d"[..], b"\x02n", b"\x03"] {
+        let span = sql::row::prefix_span(prefix);
+        let mut rows = txn.scan(span.start, span.end, usize::MAX).await.unwrap();
+        rows.retain(|row| row.key[0] == 2 || sql_schema::image::sequence_of(&row.key).is_some());
         assert!(!rows.is_empty());
         for whole in rows.into_iter().map(|row| row.value) {
             assert!(is_readable(&whole));
