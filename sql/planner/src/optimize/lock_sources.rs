@@ -29,6 +29,8 @@ use super::{over_inputs, take};
 enum Consumer {
     Query,
     Limit,
+    /// A join within a write. A scan there that still waits for locks is the target's point lookup.
+    WithinWrite,
     /// UPDATE or DELETE.
     Write,
     /// MERGE often reads a whole table to write a few rows, so its scan never locks.
@@ -39,10 +41,28 @@ impl Consumer {
     fn writes(self) -> bool {
         matches!(self, Consumer::Write | Consumer::Merge)
     }
+
+    fn takes(self, policy: WaitPolicy) -> bool {
+        match self {
+            Consumer::Query | Consumer::Limit => true,
+            Consumer::WithinWrite => policy == WaitPolicy::Skip,
+            Consumer::Write | Consumer::Merge => policy == WaitPolicy::Block,
+        }
+    }
 }
 
 /// Applies the rule, from the top down.
-pub(crate) fn lift(mut node: Node, facts: &Facts<'_>) -> Node {
+pub(crate) fn lift(node: Node, facts: &Facts<'_>) -> Node {
+    lift_for(node, Consumer::Query, facts)
+}
+
+/// `of_joins` is the consumer of the joins and filters at this level.
+fn lift_for(mut node: Node, of_joins: Consumer, facts: &Facts<'_>) -> Node {
+    let below = match &node {
+        Node::Update(_) | Node::Delete(_) | Node::Merge(_) => Consumer::WithinWrite,
+        Node::Limit(_) | Node::Sort(_) => Consumer::Query,
+        _ => of_joins,
+    };
     match &mut node {
         Node::Limit(limit) => lift_to_limit(limit, facts),
         Node::Update(node::Update { input, .. }) | Node::Delete(node::Delete { input, .. }) => {
@@ -50,12 +70,10 @@ pub(crate) fn lift(mut node: Node, facts: &Facts<'_>) -> Node {
         }
         Node::Merge(node::Merge { input, .. }) => lift_above(input, Consumer::Merge, facts),
         Node::Sort(_) => lift_above_sort(&mut node, facts),
-        Node::Join(_) | Node::Apply(_) | Node::Filter(_) => {
-            lift_above(&mut node, Consumer::Query, facts)
-        }
+        Node::Join(_) | Node::Apply(_) | Node::Filter(_) => lift_above(&mut node, of_joins, facts),
         _ => {}
     }
-    over_inputs(node, &mut |input| lift(input, facts))
+    over_inputs(node, &mut |input| lift_for(input, below, facts))
 }
 
 fn unlimited(input: Node, sources: Vec<LockSource>) -> Node {
@@ -174,9 +192,7 @@ fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
         return Vec::new();
     }
     match node {
-        Node::Scan(scan)
-            if scan.lock.is_some_and(|lock| !writes || lock.policy == WaitPolicy::Block) =>
-        {
+        Node::Scan(scan) if scan.lock.is_some_and(|lock| consumer.takes(lock.policy)) => {
             let slots = (0..scan.columns.len()).map(Some).collect();
             vec![Traced { scan, slots, oid_slot: None, is_appended: false, is_filtered: false }]
         }
