@@ -14,10 +14,9 @@
 //!   changes are in the carrier's command.
 //! - D2. It is answered only after that command has committed. After any other outcome it runs
 //!   alone, which is safe because it is idempotent (I3 of `txn::server`).
-//! - D3. No request waits out the delay. A push, or a wait for one of the transaction's keys,
-//!   *demands* its cleanup: deferred requests run at once, and later ones are not deferred. A
-//!   leaseholder that has agreed pushes at once for its first waiter, which takes the demand to the
-//!   record.
+//! - D3. No request waits out the delay. A push *demands* the commit of the record, and a wait for
+//!   a key also demands that key's resolution. Demanded requests run at once. A leaseholder that
+//!   has agreed pushes at once for its first waiter, which takes the demand to the record.
 //! - D4. A deferred request runs within the delay limit, even if its gateway has gone.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -81,8 +80,6 @@ struct Deferred {
     number: u64,
     range: RangeId,
     request: Arc<BatchRequest>,
-    /// The transaction whose keys stay blocked meanwhile. A collection blocks nothing.
-    blocker: Option<Bytes>,
     answer: oneshot::Sender<Vec<Response>>,
 }
 
@@ -123,6 +120,20 @@ impl Carried {
         for (answer, responses) in self.0 {
             // The gateway may have gone.
             let _ = answer.send(responses);
+        }
+    }
+}
+
+impl Deferred {
+    /// Returns whether this request must run before the transaction's record is committed, or
+    /// before `key` is free.
+    fn blocks(&self, id: &Bytes, key: Option<&Bytes>) -> bool {
+        match sole_kind(&self.request) {
+            Some(RequestKind::Recover(it)) => it.txn_id == *id,
+            Some(RequestKind::Resolve(it)) => {
+                it.txn_id == *id && key.is_some_and(|key| it.keys.contains(key))
+            }
+            _ => false,
         }
     }
 }
@@ -189,30 +200,30 @@ impl DeferredCleanup {
         taken
     }
 
-    /// Queues a request, unless the queue is full or its transaction may not be deferred.
+    /// Queues a request, unless the queue is full, or it commits a `record` that is demanded.
     fn add(
         &self,
         range: RangeId,
         request: Arc<BatchRequest>,
-        blocker: Option<Bytes>,
+        record: Option<&Bytes>,
     ) -> Option<(u64, oneshot::Receiver<Vec<Response>>)> {
         let mut state = self.state();
-        let is_agreed = blocker.as_ref().is_none_or(|id| state.agreed.get(id) == Some(&true));
+        let is_agreed = record.is_none_or(|id| state.agreed.get(id) == Some(&true));
         if !is_agreed || state.requests.len() >= MAX_DEFERRED {
             return None;
         }
         state.next_number += 1;
         let (number, (answer, answered)) = (state.next_number, oneshot::channel());
-        state.requests.push(Deferred { number, range, request, blocker, answer });
+        state.requests.push(Deferred { number, range, request, answer });
         self.count.store(state.requests.len(), Ordering::SeqCst);
         Some((number, answered))
     }
 
-    /// Ends the deferral of a transaction's cleanup (D3). Returns whether this node had agreed to
-    /// it, and the requests that waited.
-    fn demand(&self, id: &Bytes) -> (bool, Vec<Deferred>) {
+    /// Ends the deferral of a transaction's record, and of the resolution of `key` (D3). Returns
+    /// whether this node had agreed to the former, and the requests that waited.
+    fn demand(&self, id: &Bytes, key: Option<&Bytes>) -> (bool, Vec<Deferred>) {
         let had_agreed = std::mem::take(self.state().agreement(id, false));
-        (had_agreed, self.take(usize::MAX, &|it| it.blocker.as_ref() == Some(id)))
+        (had_agreed, self.take(usize::MAX, &|it| it.blocks(id, key)))
     }
 
     /// Ends the waits on a range that this node no longer serves.
@@ -252,7 +263,7 @@ impl ServerState {
     ) -> Result<BatchResponse, RangeError> {
         if let Some(RequestKind::PushTxn(push)) = sole_kind(request) {
             // Commit the record first, or the pusher would find it staged and keep waiting.
-            for deferred in self.deferred.demand(&push.pushee.id).1 {
+            for deferred in self.deferred.demand(&push.pushee.id, None).1 {
                 self.run_deferred(deferred).await;
             }
         } else if let Some((number, answered)) = self.defer(range, request) {
@@ -305,16 +316,15 @@ impl ServerState {
         request: &Arc<BatchRequest>,
     ) -> Option<(u64, oneshot::Receiver<Vec<Response>>)> {
         let kind = sole_kind(request)?;
-        let (blocker, keys) = match kind {
+        let (record, keys) = match kind {
             RequestKind::Recover(it) if it.committed => (Some(&it.txn_id), &it.resolve[..]),
-            RequestKind::Resolve(it) if it.commit_ts != 0 => (Some(&it.txn_id), &it.keys[..]),
+            RequestKind::Resolve(it) if it.commit_ts != 0 => (None, &it.keys[..]),
             RequestKind::CollectTxn(_) => (None, &[][..]),
             _ => return None,
         };
         if !self.deferred.is_busy(range, self.env.clock.monotonic())
             || request.encoded_len() > MAX_REQUEST_BYTES
             || command::plan(request).is_err()
-            || keys.iter().any(|key| self.is_awaited(key))
         {
             return None;
         }
@@ -322,13 +332,18 @@ impl ServerState {
             // The record is committed, so plain readers can interpret the intents meanwhile.
             self.finished.learn(&resolve.txn_id, &Finished::of_resolution(resolve));
         }
-        self.deferred.add(range, request.clone(), blocker.cloned())
+        let (number, answered) = self.deferred.add(range, request.clone(), record)?;
+        // A waiter joins its queue before it demands, so look at the queues last (D3).
+        if keys.iter().any(|key| self.is_awaited(key)) {
+            self.deferred.take(1, &|it| it.number == number);
+        }
+        Some((number, answered))
     }
 
-    /// Demands the cleanup of a transaction that blocks a request (D3). Returns whether it may be
+    /// Demands the cleanup of a transaction that blocks `key` (D3). Returns whether it may be
     /// deferred on another node, so that the request must push at once.
-    pub(super) fn demand_cleanup(&self, id: &Bytes) -> bool {
-        let (had_agreed, deferred) = self.deferred.demand(id);
+    pub(super) fn demand_cleanup(&self, id: &Bytes, key: &Bytes) -> bool {
+        let (had_agreed, deferred) = self.deferred.demand(id, Some(key));
         had_agreed && deferred.is_empty()
     }
 
@@ -336,9 +351,10 @@ impl ServerState {
     /// the first, for which it waits. Otherwise it would pay a round of consensus for each in turn.
     pub(super) fn demand_ahead(self: &Arc<Self>, found: &[(Bytes, Intent)], known: &Owners) {
         let mut seen = BTreeSet::new();
-        let writers = found.iter().map(|(_, intent)| intent).filter(|it| seen.insert(&it.txn.id));
-        for intent in writers.skip(1).take(MAX_DEFERRED) {
-            if known.finished.contains_key(&intent.txn.id) || !self.demand_cleanup(&intent.txn.id) {
+        let writers = found.iter().filter(|&(_, intent)| seen.insert(&intent.txn.id));
+        for (key, intent) in writers.skip(1).take(MAX_DEFERRED) {
+            let id = &intent.txn.id;
+            if known.finished.contains_key(id) || !self.demand_cleanup(id, key) {
                 continue;
             }
             let (server, txn, last_active) = (self.clone(), intent.txn.clone(), intent.local_ts());

@@ -250,7 +250,7 @@ impl ServerState {
             // (D3 of `server::deferred`).
             let mut must_push = false;
             for holder in &blocked.holders {
-                must_push |= self.demand_cleanup(&holder.txn.id);
+                must_push |= self.demand_cleanup(&holder.txn.id, blocker.key);
             }
             let (wakeup, reported, pushed) = if must_push {
                 (None, &[][..], &blocked.holders)

@@ -81,6 +81,14 @@ async fn no_request_waits_for_deferred_cleanup() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_waiter_leaves_the_resolution_of_other_ranges_deferred() {
+    let (cluster, db) = deferred(LocalCluster::with_splits(&["m"])).await;
+    assert_eq!(get(&db, "a").await, 1);
+    sleep(MOMENT).await;
+    assert_eq!(cluster.count(Space::Lock), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_scan_waits_one_round_for_all_deferred_records() {
     let anchors = ["a", "c", "e", "g"];
     let cluster = LocalCluster::with_splits(&["c", "e", "g", "m"]);
