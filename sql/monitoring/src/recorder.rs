@@ -212,6 +212,13 @@ impl Recorder {
         self.count_conflict(error.retry_reason(), true);
     }
 
+    /// Notes that the running statement starts again in a new transaction, without a conflict.
+    pub fn restart_statement(&mut self) {
+        if let Some(running) = &mut self.running {
+            running.outcome = None;
+        }
+    }
+
     /// Counts the last failure as a retry, because the client will not see it.
     pub fn retry_scope(&mut self) {
         let Some(failure) = self.failure.take() else { return };

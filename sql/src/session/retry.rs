@@ -143,7 +143,9 @@ impl Attempts {
             && self.failed < self.limit
             && (sink.can_discard() || session.mutation(Mutant::RowsSentAgain))
             && Box::pin(session.restart(self.failed - u32::from(is_declined))).await?;
-        if restarts && !is_declined {
+        if restarts && is_declined {
+            session.recorder.restart_statement();
+        } else if restarts {
             session.recorder.retry_statement(error);
         }
         Ok(restarts)

@@ -26,7 +26,7 @@ fn gateway(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
 /// Returns two sessions, and a leased table `t` whose rows 1 to 3 have the value 0.
 async fn counters(cluster: &Arc<LocalCluster>) -> (Session, Session) {
     let engine = gateway(cluster);
-    let mut client = session(&engine);
+    let mut client = session(&engine).with_connection_id(1);
     ok(&mut client, "create table t (k int primary key, v int)").await;
     ok(&mut client, "insert into t values (1, 0), (2, 0), (3, 0)").await;
     (client, session(&engine))
@@ -266,6 +266,8 @@ async fn a_lost_request_or_response_changes_the_row_once() {
     }
     fail(&cluster, "modify", SendFault::Unanswered);
     assert_eq!(ok(&mut client, "delete from t where k = 2 returning *").await, ["2,0", "DELETE 1"]);
+    let counts = "select sum(xact_commit) > 0, sum(xact_rollback) from pg_stat_database";
+    assert_eq!(first(&mut client, counts).await, "t,0");
     cluster.deliver_twice();
     assert_eq!(ok(&mut client, INCREMENT).await, ["3", "UPDATE 1"]);
     assert_eq!(ok(&mut client, "update t set v = 0 where k = 1 and v = 9").await, ["UPDATE 0"]);
