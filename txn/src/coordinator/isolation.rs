@@ -49,7 +49,6 @@ use kv::mutant::Mutant;
 use super::buffer::Savepoint;
 use super::error::TxnError;
 use super::row_lock::RowLock;
-use super::spans::SpanSet;
 use super::{Phase, Txn};
 use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 
@@ -114,7 +113,7 @@ impl Txn {
         self.ensure_open()?;
         (self.relies, self.repeats) = (false, 0);
         // Keep only the reads of earlier statements that the commit depends on.
-        self.snapshots.unprotected = SpanSet::default();
+        self.snapshots.forget_reads();
         self.state.reads = self.firm.clone();
         self.locks.track_local(&mut self.state.reads);
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
@@ -151,7 +150,7 @@ impl Txn {
         (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
         // Nothing depends on the failed attempt's reads any more.
         self.firm = self.firm_before.clone();
-        self.snapshots.unprotected = SpanSet::default();
+        self.snapshots.forget_reads();
         self.state.reads = self.firm.clone();
         self.locks.track_local(&mut self.state.reads);
         // Keep the uncertainty interval and observed timestamps (V4).

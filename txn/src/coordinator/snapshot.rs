@@ -42,6 +42,13 @@ pub(super) struct Snapshots {
     newest: Timestamp,
 }
 
+impl Snapshots {
+    /// Call when a statement begins or restarts.
+    pub(super) fn forget_reads(&mut self) {
+        self.unprotected = SpanSet::default();
+    }
+}
+
 /// Makes a transaction's plain reads use a snapshot, until it is dropped.
 pub struct SnapshotScope<'t> {
     /// The transaction.
