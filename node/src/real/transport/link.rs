@@ -140,7 +140,7 @@ async fn keep_alive(
         peers_pause = signs.pause.unwrap_or(peers_pause);
         if !peers_pause.is_zero() && (own_pause.is_none() || is_used || awaits_answer) {
             peers_pause = Duration::ZERO;
-            // The peer was entitled to its silence, and is only now asked to end it (K2).
+            // The peer is only now asked to end its silence (K2 of `node::liveness`).
             if signs.at.is_none() {
                 silence = Duration::ZERO;
             }
