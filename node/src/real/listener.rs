@@ -122,9 +122,9 @@ impl<F: SessionFactory> Acceptor<F> {
                 && setting > files.sessions_max as u64
             {
                 tracing::warn!(
-                    "max_connections is {setting}, but this node's memory and limit of open files \
-                     allow {} sessions",
-                    files.sessions_max
+                    setting,
+                    sessions = files.sessions_max,
+                    "this node's memory and open files allow fewer sessions than max_connections"
                 );
             }
             // A setting below the default does not limit superusers, so logins enforce it.

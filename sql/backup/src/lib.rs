@@ -27,8 +27,9 @@ mod rewrite;
 
 mod selection;
 
-mod sequences;
 mod state;
+
+mod sequences;
 
 mod large_objects;
 mod past_copy;

@@ -49,9 +49,10 @@ mod descriptor_cache;
 mod ids;
 pub mod level;
 pub mod links;
-pub mod salvage;
 pub mod sequence;
 pub mod sequence_queue;
+
+pub mod salvage;
 
 pub mod claim;
 

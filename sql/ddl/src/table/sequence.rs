@@ -219,7 +219,7 @@ pub(super) async fn change_sequence(
     }
     let place = Place::new(cx.session.engine.database.place(id), &before);
     // Even an unchanged state must lose its mark (S2 of `sql_schema::sequence`). A lost one stays
-    // lost until it is restarted (S3).
+    // lost until it is restarted (S3 of `sql_schema::sequence`).
     if stored.state.is_some() || next != state {
         sequence::put(&mut cx.open.txn, place, next).or_sql()?;
     }
