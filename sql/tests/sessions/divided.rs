@@ -121,10 +121,13 @@ impl World {
         first(&mut session_in(&self.coordinator, database).await, DIGEST).await
     }
 
-    /// Waits until a helper has claimed a part.
+    /// Waits until a part is claimed, by a helper if there is any.
     async fn await_claim(&self) {
+        // A settled slot is shorter than a helper's, because it names no owner.
+        let shortest = if self.helpers.is_empty() { 0 } else { 16 };
         for _ in 0..2_000 {
-            if !stored(&self.coordinator, b"\x02D\x03").await.is_empty() {
+            let slots = stored(&self.coordinator, b"\x02D\x03").await;
+            if slots.iter().any(|slot| slot.len() >= shortest) {
                 return;
             }
             pause(1).await;
@@ -177,9 +180,11 @@ async fn a_lost_result_shows_in_the_restored_rows() {
     let mutant = Some(Mutant::DivisionDropsResults);
     let mut world = World::with(1, ClusterVersion::NEWEST, mutant, None).await;
     ok(&mut world.client, BACKUP).await;
-    if run(&mut world.client, RESTORE).await.is_ok() {
-        assert_ne!(world.digest_of("copy").await, first(&mut world.client, DIGEST).await);
+    let mut restored = run(&mut world.client, RESTORE).await;
+    if restored.is_ok() {
+        restored = run(&mut session_in(&world.coordinator, "copy").await, DIGEST).await;
     }
+    assert_ne!(restored.ok(), Some(ok(&mut world.client, DIGEST).await));
 }
 
 #[tokio::test(start_paused = true)]
@@ -235,14 +240,15 @@ async fn a_cancelled_restore_stops_its_helpers_and_leaves_no_rows() {
     world.assert_clean().await;
     let data = [sql::row::DATA_PREFIX];
     let before = stored(&world.coordinator, &data).await.len();
-    world.store.state().latency_ms = 100;
+    world.cluster.set_apply_delay(std::time::Duration::from_millis(5));
     let restore = begin(&world.coordinator, RESTORE);
-    for _ in 0..600 {
-        if stored(&world.coordinator, b"\x02D\x04").await.is_empty() {
-            pause(20).await;
-        }
+    world.await_claim().await;
+    while stored(&world.coordinator, &data).await.len() == before {
+        assert!(!restore.is_finished());
+        pause(5).await;
     }
-    assert!(stored(&world.coordinator, &data).await.len() > before);
+    // The remaining work now takes long enough to be cancelled.
+    world.store.state().latency_ms = 20_000;
     let job = youngest(&mut world.client).await.0;
     ok(&mut world.client, &format!("cancel job {job}")).await;
     assert_eq!(restore.await.unwrap().unwrap_err().state.as_str(), "57014");
@@ -308,7 +314,7 @@ async fn a_divided_build_reports_the_first_error_in_key_order() {
             (error.state.as_str(), error.detail.as_deref().unwrap_or("")),
             (expected, detail)
         );
-        assert!(world.helped(&mut 0) > 0);
+        assert!(world.invited() > 0);
         world.assert_clean().await;
     }
 }

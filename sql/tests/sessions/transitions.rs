@@ -336,9 +336,9 @@ async fn a_conversion_uses_the_time_of_its_statement() {
         runner.crash();
         assert_eq!(youngest(&mut one).await.1, "running", "{change}");
         drop(lock);
-        ok(&mut one, "insert into t values (0)").await;
+        ok(&mut one, "update t set a = a where a = 1400").await;
         comes_to(&mut one, "succeeded").await;
         let times = ok(&mut one, "select count(distinct s), count(s) from t").await;
-        assert_eq!(times[0], "1,1401", "{change}");
+        assert_eq!(times[0], "1,1400", "{change}");
     }
 }

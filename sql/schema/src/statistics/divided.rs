@@ -149,18 +149,30 @@ pub(super) async fn read(
     hashes.sort_unstable();
     // No row with a higher hash can be in the sample.
     let highest = hashes.get(capacity - 1).copied().unwrap_or(u64::MAX);
-    let mut txn = nominator.snapshot().await;
-    for (part, Nomination { rows, bytes, mut keys, omitted }) in round.parts.iter().zip(nominations)
-    {
+    // Each span, with its sampled keys and their rows' width unless it must be scanned.
+    let mut reads = Vec::new();
+    for (part, nomination) in round.parts.iter().zip(nominations) {
+        let Nomination { rows, bytes, mut keys, omitted } = nomination;
         keys.retain(|key| xxh3_64(key) <= highest);
+        keys.sort_unstable();
         // A scan is also faster than lookups of most rows.
-        if omitted.is_some_and(|hash| hash <= highest) || keys.len() as u64 > rows / 4 {
-            for span in &part.spans {
-                sample.read_span(&mut txn, span.range()).await?;
-            }
-        } else {
-            keys.sort_unstable();
-            sample.read_keys(&mut txn, (rows, bytes), &keys).await?;
+        let scans = omitted.is_some_and(|hash| hash <= highest) || keys.len() as u64 > rows / 4;
+        if !scans {
+            sample.count(rows, bytes);
+        }
+        for span in &part.spans {
+            let rest = keys.split_off(keys.partition_point(|key| *key < span.end));
+            let inside = std::mem::replace(&mut keys, rest);
+            reads.push((span.range(), (!scans).then_some((bytes / rows.max(1), inside))));
+        }
+    }
+    // The correlation of a column depends on the order of the rows.
+    reads.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
+    let mut txn = nominator.snapshot().await;
+    for (span, lookups) in reads {
+        match lookups {
+            Some((width, keys)) => sample.read_keys(&mut txn, width, &keys).await?,
+            None => sample.read_span(&mut txn, span).await?,
         }
     }
     Ok(())

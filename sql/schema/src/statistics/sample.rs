@@ -76,6 +76,7 @@ impl<'a> Sampler<'a> {
             unread: Some(row::index_span(table.place(), table.primary_id())),
             page_rows: FIRST_PAGE_ROWS,
             rows: 0,
+            decoded: 0,
             bytes: 0,
             kept: BTreeMap::new(),
             hash_limit: u64::MAX,
@@ -100,7 +101,7 @@ impl<'a> Sampler<'a> {
 }
 
 struct SampledRow {
-    /// The number of rows that precede it in the table.
+    /// Orders the sampled rows as they are in the table.
     number: u64,
     /// The columns, then the expressions. NULL replaces wide values other than some arrays.
     values: Row,
@@ -122,6 +123,8 @@ pub(super) struct Sample<'a> {
     page_rows: usize,
     /// The number of rows read so far.
     pub(super) rows: u64,
+    /// How many of them have been in the sample.
+    decoded: u64,
     bytes: u64,
     /// Every row read whose hash is below `hash_limit`.
     kept: BTreeMap<u64, SampledRow>,
@@ -248,16 +251,20 @@ impl Sample<'_> {
         Ok(())
     }
 
-    /// Adds rows that another node has counted. `keys` includes all of them that may be sampled.
+    /// Adds rows that another node has counted.
+    pub(super) fn count(&mut self, rows: u64, bytes: u64) {
+        self.rows += rows;
+        self.bytes += bytes;
+    }
+
+    /// Samples counted rows of about `width` bytes. Like spans, keys must be read in ascending order.
     pub(super) async fn read_keys(
         &mut self,
         txn: &mut Txn,
-        (rows, bytes): (u64, u64),
+        width: u64,
         keys: &[Bytes],
     ) -> SqlResult<()> {
-        self.rows += rows;
-        self.bytes += bytes;
-        let fitting = PAGE_BYTES as u64 * rows / bytes.max(1);
+        let fitting = PAGE_BYTES as u64 / width.max(1);
         for keys in keys.chunks((fitting as usize).clamp(1, MAX_PAGE_ROWS)) {
             for (key, value) in keys.iter().zip(txn.get_many(keys).await.or_sql()?) {
                 self.sampler.interrupt.spend(1)?;
@@ -286,7 +293,8 @@ impl Sample<'_> {
             let value = expression.evaluate(&values);
             values.push(value);
         }
-        let mut row = SampledRow { number: self.rows, values, wide: Vec::new() };
+        self.decoded += 1;
+        let mut row = SampledRow { number: self.decoded, values, wide: Vec::new() };
         for (at, value) in row.values.iter_mut().enumerate() {
             let width = width(value, self.column(at).1);
             if width > MAX_VALUE_BYTES {
