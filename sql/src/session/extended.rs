@@ -29,6 +29,7 @@ impl Session {
     }
 
     async fn try_parse(&mut self, name: &str, text: &str, oids: &[u32]) -> SqlResult<()> {
+        self.running.started = self.engine.now();
         self.statements.check_free(name)?;
         // A shared tree is not charged to the memory budget, so named statements get their own.
         // So does a text that `backslash_quote` may forbid.
@@ -62,6 +63,8 @@ impl Session {
     }
 
     async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
+        // This message may open the transaction, whose `now()` must not be the last statement's.
+        self.running.started = self.engine.now();
         let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
         if let Some(statement) = prepared.statement() {
             self.check_not_failed(statement)?;

@@ -150,3 +150,18 @@ async fn the_unnamed_statement_keeps_the_time_of_its_parse() {
         pause(10).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_a_bind_opens_begins_at_that_time() {
+    let mut session = new_session();
+    session.parse("s", "select clock_timestamp() - now() < '1 s'", &[]).await.unwrap();
+    session.sync().await.unwrap();
+    for _ in 0..2 {
+        pause(2_000).await;
+        let mut output = Transcript::default();
+        session.bind("", "s", &[]).await.unwrap();
+        session.execute("", 0, false, &mut output).await.unwrap();
+        session.sync().await.unwrap();
+        assert_eq!(output.lines, ["t", "SELECT 1"]);
+    }
+}
