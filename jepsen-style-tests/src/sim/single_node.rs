@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kv::env::{Rng, TaskScope};
 use kv::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
-use txn::db::Config;
+use txn::db::{Config, Db, TxnError, TxnOptions};
 
 use crate::client::Workload;
 use crate::generator;
@@ -135,6 +135,19 @@ async fn split_all(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Commits writes on two ranges after a read has pushed one of them. The clients' transactions have
+/// reads, so the leaseholder never chooses their timestamp.
+async fn commit_pushed(db: Db, keys: [Bytes; 2]) -> Result<(), TxnError> {
+    let mut txn = db.begin(TxnOptions::default());
+    for key in &keys {
+        txn.put(key.clone(), Bytes::from_static(b"1"))?;
+    }
+    let mut reader = db.begin(TxnOptions::default());
+    reader.get(keys[0].clone()).await?;
+    txn.commit().await?;
+    Ok(())
+}
+
 /// Runs the scenario on a cluster of [`growth`]. An error describes a violation.
 pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<()> {
     let (seed, start) = (cluster.seed, Instant::now());
@@ -161,6 +174,10 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<()> 
     let mut aimed = 0;
     for (fault, round) in faults(&rng).into_iter().zip(1..) {
         split_all(&cluster).await?;
+        let bounds = kv_client::split_keys();
+        let keys = [(); 2].map(|()| Bytes::from([&rng.pick(&bounds)[..], b"/pushed"].concat()));
+        // The observer checks the timestamps. The commit may legitimately fail.
+        let _ = cluster.run_at(ALONE, PATIENCE, |db, _| Box::pin(commit_pushed(db, keys))).await;
         let tasks = begin(ROUND, round);
         sleep(ROUND / 2).await;
         let evaluated = timeout(ROUND / 2, observer.trap(&[Path::JointEvaluated], &[ALONE])).await;
