@@ -16,7 +16,7 @@ use crate::command::ExitStatus;
 
 /// Simulation is allocation-heavy.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 /// Consistency tests, for Meridian and for any database that speaks PostgreSQL's protocol.
 #[derive(Parser)]

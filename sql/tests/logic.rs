@@ -39,7 +39,7 @@ use txn_testing::LocalCluster;
 
 /// The server's allocator, with which statements run faster.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 /// Collects a query's output.
 #[derive(Default)]

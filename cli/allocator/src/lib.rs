@@ -8,10 +8,48 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 
-use mimalloc::MiMalloc;
+use libmimalloc_sys as mi;
 
 /// From this size on, glibc gives each allocation a mapping of its own.
 const LARGE_BYTES: usize = 32 << 20;
+
+/// The alignment that `malloc` gives to every block of at least this size.
+const MALLOC_ALIGNMENT: usize = 16;
+
+/// mimalloc. The `mimalloc` crate always calls the aligned functions, which take twice as long.
+struct MiMalloc;
+
+#[inline]
+fn malloc_aligns(align: usize, size: usize) -> bool {
+    align <= MALLOC_ALIGNMENT && align <= size
+}
+
+// SAFETY: mimalloc's functions accept any size, and each branch returns a block with the layout's
+// alignment. `mi_free` and the reallocating functions accept a block from any of them.
+unsafe impl GlobalAlloc for MiMalloc {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        match malloc_aligns(layout.align(), layout.size()) {
+            true => unsafe { mi::mi_malloc(layout.size()).cast() },
+            false => unsafe { mi::mi_malloc_aligned(layout.size(), layout.align()).cast() },
+        }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        unsafe { mi::mi_zalloc_aligned(layout.size(), layout.align()).cast() }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, _: Layout) {
+        unsafe { mi::mi_free(block.cast()) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        unsafe { mi::mi_realloc_aligned(block.cast(), size, layout.align()).cast() }
+    }
+}
 
 /// Chooses an allocator by the size of the allocation.
 pub struct Allocator;
@@ -63,6 +101,21 @@ mod tests {
 
     #[global_allocator]
     static ALLOCATOR: Allocator = Allocator;
+
+    #[test]
+    fn every_block_has_its_alignment() {
+        for align in [1, 2, 4, 8, 16, 32, 64, 4096] {
+            for size in (1..300).chain([1000, 5000, 70_000]) {
+                let layout = Layout::from_size_align(size, align).unwrap();
+                // Neighbouring blocks of one size class differ in their low address bits.
+                let blocks = [(); 4].map(|()| unsafe { ALLOCATOR.alloc(layout) });
+                for block in blocks {
+                    assert!(!block.is_null() && block.addr() % align == 0, "{layout:?}");
+                    unsafe { ALLOCATOR.dealloc(block, layout) };
+                }
+            }
+        }
+    }
 
     #[test]
     fn contents_survive_moves_between_the_allocators() {

@@ -11,4 +11,4 @@ mod world;
 
 /// Simulation is allocation-heavy.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;

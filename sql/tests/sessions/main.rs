@@ -82,7 +82,7 @@ use transcript::Transcript;
 
 /// The server's allocator, with which statements run faster.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 #[tokio::test(start_paused = true)]
 async fn a_portal_returns_its_rows_in_batches() {

@@ -20,7 +20,7 @@ use crate::testing::{LocalCluster, START_MS};
 
 /// Each interleaving builds a cluster, which allocates much.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 const KEY: Bytes = Bytes::from_static(b"k");
 /// Enough for each of the deliberate bugs to show.
