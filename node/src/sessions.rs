@@ -187,7 +187,7 @@ impl PgSession for NodeSession {
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, SqlResult<Step>> {
         let span = spans::statement(&self.0, Work::Text(text));
-        traced(span, Box::pin(self.0.simple_query(text, sink)))
+        traced(span, self.0.simple_query(text, sink))
     }
 
     fn parse<'a>(
@@ -196,7 +196,7 @@ impl PgSession for NodeSession {
         text: &'a str,
         types: &'a [u32],
     ) -> BoxFuture<'a, SqlResult<()>> {
-        Box::pin(self.0.parse(name, text, types))
+        self.0.parse(name, text, types)
     }
 
     fn bind<'a>(&'a mut self, bind: &'a Bind) -> BoxFuture<'a, SqlResult<()>> {
@@ -223,7 +223,7 @@ impl PgSession for NodeSession {
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, SqlResult<Step>> {
         let span = spans::statement(&self.0, Work::Portal(portal));
-        traced(span, Box::pin(self.0.execute(portal, max_rows, last, sink)))
+        traced(span, self.0.execute(portal, max_rows, last, sink))
     }
 
     fn close(&mut self, kind: Kind, name: &str) {
@@ -235,7 +235,7 @@ impl PgSession for NodeSession {
 
     fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>> {
         let span = spans::sync(&self.0);
-        traced(span, Box::pin(self.0.sync()))
+        traced(span, self.0.sync())
     }
 
     fn begin_retry_scope(&mut self) -> bool {

@@ -77,7 +77,6 @@ impl Signal {
     }
 
     /// Completes when it is raised.
-    #[kv::boxed]
     pub async fn wait(&self) {
         loop {
             let mut changed = pin!(self.changed.notified());

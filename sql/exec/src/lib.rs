@@ -175,10 +175,9 @@ pub async fn run_profiled(
 
 /// Flushes the sink if it is full. Resolves read uncertainty before the first flush, because the
 /// statement cannot be retried once rows have been sent.
-#[txn::boxed]
 pub async fn flush_if_full(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()> {
     if sink.is_full() && sink.can_discard() {
-        Box::pin(txn.resolve_uncertainty()).await.or_sql()?;
+        txn.resolve_uncertainty().await.or_sql()?;
     }
     sink.ready().await
 }

@@ -769,7 +769,7 @@ impl TxnCatalog {
             Box::pin(self.write_roles(txn)).await?;
             Box::pin(self.validate_searches(txn)).await?;
         }
-        for (id, then) in std::mem::take(&mut self.unleased_writes) {
+        while let Some((id, then)) = self.unleased_writes.pop_first() {
             let key = keys::descriptor(self.database, id);
             let now = decoded(Box::pin(txn.get(key.clone())).await, self.leases.db().version())?;
             if now.is_none_or(|now| !Level::Writes.agrees(&then, &now)) {
@@ -777,10 +777,10 @@ impl TxnCatalog {
             }
             txn.rely_on(&key);
         }
-        for table in std::mem::take(&mut self.entered).into_keys() {
+        while let Some((table, _)) = self.entered.pop_first() {
             schema_lock::release_in(txn, table)?;
         }
-        for table in std::mem::take(&mut self.fenced) {
+        while let Some(table) = self.fenced.pop_first() {
             txn.delete(keys::fence(table)).or_sql()?;
         }
         for used in self.used.values_mut() {
