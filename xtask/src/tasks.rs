@@ -37,12 +37,15 @@ macro_rules! harness {
 
 #[rustfmt::skip]
 const CHECKS: &[Task] = &[
-    task("lint", "rustfmt, shellcheck, lint-scripts, lint-console and clippy", &[
+    task("style", "rustfmt, shellcheck, lint-scripts and lint-console", &[
         "cargo fmt --all --check",
-        "shellcheck -x cli/packaging/debian/p* cli/clients/migrations.sh",
+        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/clients/migrations.sh",
         // This also installs the console's tools.
         "cargo xtask lint-scripts",
         LINT_CONSOLE,
+    ]),
+    task("lint", "style and clippy", &[
+        "cargo xtask style",
         // `--all-targets` would check each library a second time, as a benchmark.
         "cargo clippy --workspace --lib --bins --tests --bench '*' --locked -- -Dwarnings",
     ]),
