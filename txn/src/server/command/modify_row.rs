@@ -12,6 +12,7 @@
 use bytes::Bytes;
 use kv::keys;
 use kv::mutant::Mutant;
+use kv::version::Gate;
 
 use super::{BatchContext, Command};
 use crate::api::{EndTxn, LockStrength, Put, Response, TxnMeta};
@@ -54,10 +55,9 @@ impl ModifyRow {
         evaluation: &mut Evaluation<'_>,
     ) -> Result<Option<Response>, Stop> {
         let server = evaluation.server;
-        let Some(processor) = server.processor.get().filter(|_| evaluation.request.can_forward)
-        else {
-            return Ok(None);
-        };
+        let is_valid = evaluation.request.can_forward
+            && server.env.version.check_readable(Gate::RowCalls).is_ok();
+        let Some(processor) = server.processor.get().filter(|_| is_valid) else { return Ok(None) };
         let Some(old) = self.read_newest(txn, evaluation)? else { return Ok(None) };
         // A version from beyond the deadline may have a format that the program does not know.
         let is_late = self.deadline != 0 && evaluation.read_ts.raw() >= self.deadline;
