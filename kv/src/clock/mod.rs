@@ -250,6 +250,11 @@ impl Clock {
         self.steady().peers.set_members(members);
     }
 
+    /// Sets the other nodes that hold this store's ranges.
+    pub(crate) fn set_neighbours(&self, neighbours: Vec<NodeId>) {
+        self.steady().peers.neighbours = neighbours;
+    }
+
     /// Returns the clock reading to attach to a message for `peer`.
     pub fn reading_for(&self, peer: NodeId) -> ClockReading {
         let mut steady = self.steady();

@@ -13,7 +13,7 @@
 //!   node numbers its clock epochs (`course`), and a peer reports a lead together with its epoch.
 //! - P4. In a large cluster, most observations are seconds old and could outvote newer ones. One
 //!   disagreement therefore makes a node ask all peers again (W2 of `store::large_cluster`). It does
-//!   not serve meanwhile if those that disagree could be a majority of its neighbours.
+//!   not serve meanwhile if most of its neighbours disagree.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,6 +60,8 @@ struct OffsetSample {
 pub(super) struct Peers {
     /// Nodes of the cluster, this one included; zero while unknown.
     members: usize,
+    /// The other nodes that share ranges with this one.
+    pub(super) neighbours: Vec<NodeId>,
     /// The local clock epoch.
     course: u64,
     seen: BTreeMap<NodeId, OffsetSample>,
@@ -124,9 +126,8 @@ impl Peers {
 
     /// Returns true while the node must wait for newer observations before it serves (P4).
     pub(super) fn awaits_survey(&self, now: Duration) -> bool {
-        !self.alone()
-            && self.disagreeing.len() * 2 >= self.members
-            && now < self.disagreeing_since + SURVEY
+        let near = self.disagreeing.iter().filter(|peer| self.neighbours.contains(peer));
+        now < self.disagreeing_since + SURVEY && near.count() * 2 > self.neighbours.len()
     }
 
     /// Returns a lower bound on the peer's lead, and the peer's clock epoch.
@@ -312,11 +313,14 @@ mod tests {
     #[test]
     fn old_samples_do_not_let_a_node_serve_against_its_neighbours() {
         let mut peers = peers(3, &[0, 0, 0, 0, 0, 0, 450, 450]);
+        peers.neighbours = vec![NodeId(8), NodeId(9)];
         peers.review(NodeId(8), NOW, MAX_OFFSET);
         assert!(peers.has_disagreement() && !peers.awaits_survey(NOW));
         peers.review(NodeId(9), NOW, MAX_OFFSET);
         assert!(peers.awaits_survey(NOW) && peers.complaint(NOW, MAX_OFFSET).is_none());
         assert!(!peers.awaits_survey(NOW + SURVEY), "the others still agree");
+        peers.neighbours = vec![NodeId(2), NodeId(9)];
+        assert!(!peers.awaits_survey(NOW), "only one of them is a neighbour");
         peers.review(NodeId(2), NOW + FRESH * 2, MAX_OFFSET);
         assert!(!peers.has_disagreement(), "the two have stopped");
     }

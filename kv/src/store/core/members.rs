@@ -79,6 +79,7 @@ impl Core {
         let mut nodes: BTreeSet<NodeId> = members.map(|member| member.node()).collect();
         self.env.clock.set_members(nodes.len());
         nodes.remove(&self.own.node);
+        self.env.clock.set_neighbours(nodes.iter().copied().collect());
         self.shared.supports().set_neighbours(nodes);
     }
 

@@ -138,7 +138,9 @@ async fn keep_alive(
         let own_pause = shared.slot.get().and_then(|inbound| inbound.keepalive_pause(peer));
         let awaits_answer = awaits_answer();
         peers_pause = signs.pause.unwrap_or(peers_pause);
-        if !peers_pause.is_zero() && (own_pause.is_none() || is_used || awaits_answer) {
+        let ends_pause =
+            !peers_pause.is_zero() && (own_pause.is_none() || is_used || awaits_answer);
+        if ends_pause {
             peers_pause = Duration::ZERO;
             // The peer is only now asked to end its silence (K2 of `node::liveness`).
             if signs.at.is_none() {
@@ -159,6 +161,8 @@ async fn keep_alive(
             };
             (!omits).then_some(Duration::ZERO)
         };
+        // If this task ran late, the peer may have announced its pause after the frames that asked.
+        let announced = if ends_pause { Some(Duration::ZERO) } else { announced };
         // A full queue needs no keepalive.
         if announced.is_some_and(|pause| writer.send(shared.keepalive_frame(peer, pause)).is_ok()) {
             queued += 1;
