@@ -405,7 +405,9 @@ impl CatalogView for StatementCatalog<'_> {
         let found = self.find(schema, &name, |found| installed_by(found).is_some());
         // Few extensions are in `pg_catalog`, so only a failed search pays for that lookup.
         let is_settled = self.missing.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
-        if found.is_none() && is_settled && schema.is_none_or(|schema| schema == "pg_catalog") {
+        // Earlier releases installed them in `public` instead, and programs may name that schema.
+        let may_apply = schema.is_none_or(|schema| matches!(schema, "pg_catalog" | "public"));
+        if found.is_none() && is_settled && may_apply {
             return Ok(self.stored_in("pg_catalog", &name));
         }
         Ok(found)

@@ -25,6 +25,8 @@ use super::{crashable, engine_in, first, ok, outcome, pause, rows, run, session,
 const TABLE: &str = "create table t (a int primary key, b int, c text);
     insert into t select g, g * 37 % 1201, 'row ' || g % 7 from generate_series(1, 1200) g";
 const SPLIT: &str = "alter table t split at values (200), (400), (600), (800), (1000)";
+/// Small tables are ingested, and large for their samples.
+const SETTINGS: &str = "set ingest_threshold = 40; set default_statistics_target = 1";
 const DIGEST: &str = "select count(*), md5(string_agg(t::text, '' order by a)) from t";
 const BACKUP: &str = "backup database defaultdb into 's3://bucket/all'";
 const RESTORE: &str =
@@ -96,7 +98,7 @@ impl World {
         };
         let coordinator = attach(engine_in(&cluster, env), &store);
         let mut client = session(&coordinator);
-        for text in [TABLE, SPLIT, "set ingest_threshold = 40"] {
+        for text in [TABLE, SPLIT, SETTINGS] {
             ok(&mut client, text).await;
         }
         Box::new(World { cluster, store, coordinator, helpers, invitations, version, client })
@@ -208,7 +210,7 @@ async fn the_coordinator_repeats_the_part_of_a_crashed_helper() {
         world.cluster.set_apply_delay(std::time::Duration::from_millis(5));
         let crash = {
             let (world, mut client) = (&*world, session(&world.coordinator));
-            ok(&mut client, "set ingest_threshold = 40").await;
+            ok(&mut client, SETTINGS).await;
             let crash = async {
                 world.await_claim().await;
                 world.helpers[0].1.crash();
@@ -279,7 +281,7 @@ async fn a_divided_build_includes_concurrent_writes() {
         ok(&mut world.client, function).await;
         world.cluster.set_apply_delay(std::time::Duration::from_millis(5));
         let (mut builder, mut writer) = (session(&world.coordinator), session(&world.coordinator));
-        ok(&mut builder, "set ingest_threshold = 40").await;
+        ok(&mut builder, SETTINGS).await;
         let writes = async {
             world.await_claim().await;
             let text = "update t set b = -b where b = 10; delete from t where b = 11;
@@ -326,9 +328,9 @@ async fn a_divided_analysis_equals_an_undivided_one() {
     let mut writer = session(&world.coordinator);
     let statistics = "select s::text, reltuples, relpages from pg_stats s, pg_class
         where tablename = 't' and relname = 't' order by attname";
-    // The last range has more rows than its part nominates, unless the sample has all rows.
+    // The last part nominates too few rows, and for the larger sample all parts are scanned again.
     ok(&mut world.client, more).await;
-    for target in [1, 100] {
+    for target in [1, 3] {
         let analyze = format!("set default_statistics_target = {target}; analyze t");
         let mut alone = session(&world.helpers[0].0);
         ok(&mut alone, &analyze).await;

@@ -18,11 +18,16 @@ use txn::{Env, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::sample::Sample;
+use super::storage;
 use crate::codec;
 use crate::division::{Helper, Part, Round, Team, Work, Worker};
 
 /// A larger sample is read by one node, because its keys would burden the catalog's range.
 const MAX_CAPACITY: usize = 300_000;
+/// The same holds for a table that is small for its sample. It needs this many bytes for each
+/// sampled row beyond [`SMALL_CAPACITY`].
+const TABLE_BYTES_PER_KEY: u64 = 1_000;
+const SMALL_CAPACITY: usize = 1_000;
 /// A part nominates twice its share of the sample, and this many more keys.
 const SPARE_KEYS: u64 = 100;
 /// The most bytes of keys that a part nominates.
@@ -130,13 +135,19 @@ pub(super) async fn read(
         return Ok(());
     };
     let parts = team.cut_all(row::index_span(table.place(), table.primary_id())).await?;
-    if !team.can_share(&parts) {
+    let weight: u64 = parts.iter().map(|part| part.weight).sum();
+    let least_weight = capacity.saturating_sub(SMALL_CAPACITY) as u64 * TABLE_BYTES_PER_KEY;
+    if weight < least_weight || !team.can_share(&parts) {
+        return Ok(());
+    }
+    // The leaseholders' answers have advanced the clock past their commits.
+    let at = at.max(env.clock.now());
+    // A schema change may have rewritten the rows since the descriptor was read.
+    let current = storage::descriptor(&mut snapshot(db, at), table.place()).await?;
+    if current.is_none_or(|current| current.version != table.version) {
         return Ok(());
     }
     sample.take_unread();
-    // The leaseholders' answers have advanced the clock past their commits.
-    let at = at.max(env.clock.now());
-    let weight = parts.iter().map(|part| part.weight).sum();
     let arguments = Arguments { at: at.raw(), capacity: capacity as u64, weight };
     let round = Round::new(Work::Sample, codec::encode(&arguments), parts);
     let mut nominator = Nominator { db, env, arguments };
