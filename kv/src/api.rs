@@ -517,6 +517,11 @@ pub trait Protocol: Send + Sync + 'static {
     fn is_for_any(_request: &Self::Request) -> bool {
         false
     }
+
+    /// Returns true if the router should follow redirects, but fail instead of waiting for a lease.
+    fn fails_fast(_request: &Self::Request) -> bool {
+        false
+    }
 }
 
 /// The transaction server of a node.
@@ -558,7 +563,7 @@ pub enum SendError {
     /// It may have been executed.
     #[error("the outcome of the request is unknown")]
     Unknown,
-    /// Certainly not executed, and the deadline has passed.
+    /// Certainly not executed, and the deadline has passed or the request fails fast.
     #[error("no replica could serve the range in time")]
     Unavailable,
     /// As [`SendError::Unavailable`], naming the range and its unreachable nodes.

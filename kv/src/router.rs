@@ -630,6 +630,9 @@ impl<P: Protocol> Router<P> {
             if next.is_some() && redirects <= REDIRECTS_MAX {
                 continue;
             }
+            if matches!(ask, NodeRequest::Batch(_, request) if P::fails_fast(request)) {
+                return Err(SendError::Unavailable);
+            }
             if redirects >= REDIRECTS_MAX + nodes.len() {
                 redirects = 0;
             }

@@ -60,6 +60,11 @@ impl Protocol for BatchProtocol {
     fn is_for_any(request: &BatchRequest) -> bool {
         request.of_past
     }
+
+    /// See R4 of `coordinator::row_call`.
+    fn fails_fast(request: &BatchRequest) -> bool {
+        matches!(&request.requests[..], [Request { kind: Some(RequestKind::ModifyRow(_)) }])
+    }
 }
 
 /// Direct calls from a gateway to the transaction server on its own node.

@@ -266,6 +266,8 @@ async fn a_lost_request_or_response_changes_the_row_once() {
     }
     fail(&cluster, "modify", SendFault::Unanswered);
     assert_eq!(ok(&mut client, "delete from t where k = 2 returning *").await, ["2,0", "DELETE 1"]);
+    fail(&cluster, "modify", SendFault::Unreachable);
+    assert_eq!(ok(&mut client, "update t set v = v where k = 3").await, ["UPDATE 1"]);
     let counts = "select sum(xact_commit) > 0, sum(xact_rollback) from pg_stat_database";
     assert_eq!(first(&mut client, counts).await, "t,0");
     cluster.deliver_twice();
@@ -273,7 +275,7 @@ async fn a_lost_request_or_response_changes_the_row_once() {
     assert_eq!(ok(&mut client, "update t set v = 0 where k = 1 and v = 9").await, ["UPDATE 0"]);
     assert_eq!(
         (calls(&cluster), first(&mut client, "select sum(v) from t").await),
-        (5, "3".into())
+        (6, "3".into())
     );
 
     let cluster = LocalCluster::with_mutant(Mutant::RowCallSentAgain);

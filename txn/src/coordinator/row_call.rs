@@ -9,8 +9,11 @@
 //! - R2. A request that may have been executed is never sent again, and is reported as failed only
 //!   on proof that it has not committed and cannot.
 //! - R3. A successful commit always has its outcome, even if the response was lost.
+//! - R4. A call that finds no leaseholder at once is declined. The ordinary path then waits, and can
+//!   be cancelled with a known outcome.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv::api::SendError;
@@ -26,6 +29,9 @@ use super::{Phase, Txn};
 use crate::api::{LockStrength, QueryTxn, RequestKind, TxnStatus};
 use crate::processor::ModifyRow;
 use crate::rows::Rows;
+
+/// How long a call waits for the range directory (R4).
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// A change of one key that the transaction's commit makes.
 pub struct RowCall {
@@ -96,6 +102,8 @@ impl Txn {
         if !self.is_unused() {
             return Err(declined());
         }
+        let found = self.sender.lookup(&call.key, self.sender.deadline_in(LOOKUP_TIMEOUT)).await;
+        let range = found.map_err(|_| declined())?;
         self.state.anchor_at(&call.key, &self.sender.env);
         self.follow_last_write();
         self.commit.check_deadline(self.state.write_ts())?;
@@ -109,7 +117,7 @@ impl Txn {
         let batch = self.state.batch(vec![request(RequestKind::ModifyRow(Box::new(modify)))]);
         let earliest = self.state.write_ts();
         self.phase = Phase::Committing;
-        let sent = self.sender.send_to_key(&call.key, Arc::new(batch), false, self.op_deadline());
+        let sent = self.sender.send(range, Arc::new(batch), false, self.op_deadline());
         let answer = match sent.await {
             Ok(answer) => answer,
             Err(SendError::Unknown) if self.mutation(Mutant::RowCallSentAgain) => {
@@ -119,7 +127,8 @@ impl Txn {
                 Some(answer) => answer,
                 None => return self.without_effect(TxnError::retry("the row call was lost")),
             },
-            Err(error) => return self.without_effect(TxnError::from_send(error)),
+            // The request reached no leaseholder (R4).
+            Err(_) => return self.without_effect(declined()),
         };
         // The ordinary path meets any error again, and knows how to report it.
         let Some(response) = answer.response.responses.first().filter(|it| !it.skipped) else {
