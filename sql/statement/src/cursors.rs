@@ -11,6 +11,7 @@ use sql_exec::Execution;
 use sql_parse::{FetchDirection, Script};
 use sql_plan::{Node, OutputColumn, Plan};
 use sql_rows::Row;
+use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Pool, Reservation};
 use sql_values::types::Datum;
@@ -26,6 +27,8 @@ pub struct PausedQuery {
     pub execution: Execution,
     /// Its parameters.
     pub params: Vec<Datum>,
+    /// The settings for a fetch by code that runs as another role.
+    pub settings: Box<Settings>,
 }
 
 /// The part of a result that is computed as it is fetched.

@@ -86,7 +86,10 @@ impl OpenObjects {
     }
 
     /// Returns the parts that were replaced since a descriptor was opened, oldest first.
-    pub(crate) fn replaced_since(&self, from: Descriptor) -> impl DoubleEndedIterator<Item = &Replaced> {
+    pub(crate) fn replaced_since(
+        &self,
+        from: Descriptor,
+    ) -> impl DoubleEndedIterator<Item = &Replaced> {
         let parts = if from.is_writable { &[][..] } else { &self.replaced[from.replaced..] };
         parts.iter().filter(move |part| part.oid == from.oid)
     }

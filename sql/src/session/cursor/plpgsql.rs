@@ -24,7 +24,8 @@ pub(crate) fn lend_cursors(session: &mut Session) {
     let State::Open(open) = &session.state else { return };
     for portal in session.portals.values_mut().filter(|portal| portal.end.is_none()) {
         if let Some((plan, execution)) = portal.run.take_if(|(_, run)| run.view().is_some()) {
-            let query = PausedQuery { plan, execution, params: portal.params.clone() };
+            let settings = Box::new(session.settings.clone());
+            let query = PausedQuery { plan, execution, params: portal.params.clone(), settings };
             portal.rest = Some(open.call_state.lock().cursors.pause(query, &session.engine.memory));
         }
     }

@@ -290,7 +290,8 @@ async fn read(cx: &mut StatementContext<'_>, from: Descriptor, length: u64) -> S
     // The oldest part is applied last, so that it prevails.
     for part in state.large_objects.replaced_since(from).rev() {
         cx.session.interrupt.spend(1)?;
-        let (first, last) = (part.offset.max(start), end.min(part.offset + part.bytes.len() as u64));
+        let (first, last) =
+            (part.offset.max(start), end.min(part.offset + part.bytes.len() as u64));
         if first < last {
             let within = |origin: u64| (first - origin) as usize..(last - origin) as usize;
             data[within(start)].copy_from_slice(&part.bytes[within(part.offset)]);

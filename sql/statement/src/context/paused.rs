@@ -3,7 +3,8 @@
 //!
 //! - Q1. A paused query sees the writes and, at READ COMMITTED, the commits that preceded it.
 //! - Q2. It runs with the session's own role, whichever function fetches from it. A query that a
-//!   function starts under another role therefore does not pause.
+//!   function starts under another role therefore does not pause, and a function that fetches
+//!   under another role cannot choose the query's settings.
 //! - Q3. A schema change first completes all paused queries, whose plans it could invalidate.
 
 use std::sync::Arc;
@@ -69,7 +70,8 @@ pub(super) async fn start(
     let mut execution = Execution::new(&plan, &cx.memory());
     execution.snapshot = snapshots::choose(cx.open, cx.calls.snapshot, &plan).await?.flatten();
     pause(cx, &plan, &mut execution).await?;
-    let query = PausedQuery { plan, execution, params: params.to_vec() };
+    let settings = Box::new(cx.session.settings.clone());
+    let query = PausedQuery { plan, execution, params: params.to_vec(), settings };
     Ok(cx.open.call_state.lock().cursors.pause(query, &cx.session.engine.memory))
 }
 
@@ -102,6 +104,9 @@ async fn fetch(
     query: &mut PausedQuery,
     count: usize,
 ) -> SqlResult<Vec<Row>> {
+    let callers = cx.session.settings;
+    let is_other_role = cx.session.identity.definer.is_some();
+    let substitution = is_other_role.then(|| cx.open.assignments.substitute(&query.settings));
     let cx = &mut cx.as_role(None);
     cx.session.identity.definer = None;
     (cx.calls.is_read_only, cx.calls.pin) = (false, None);
@@ -115,6 +120,9 @@ async fn fetch(
     let rows = cx.fetch_rows(&query.plan, &mut query.execution, &query.params, count).await;
     if timeout != outer_timeout {
         cx.open.txn.set_lock_timeout(cx.open.lock_timeout(outer_timeout));
+    }
+    if let Some(substitution) = substitution {
+        substitution.end(callers)?;
     }
     rows
 }

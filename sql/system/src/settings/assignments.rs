@@ -168,6 +168,52 @@ impl Assignments {
         state.current = None;
         std::mem::replace(&mut state.list, earlier)
     }
+
+    /// Puts `settings` in effect instead of the present ones, until the result is dropped.
+    pub fn substitute(&self, settings: &Settings) -> Substitution {
+        let mut state = self.state();
+        let number = state.as_ref().map_or(0, |state| state.count) + 1;
+        // Counts as a schema change, so that nothing planned under other settings is reused.
+        let own = State {
+            base: settings.clone(),
+            schema_change: Some(number),
+            count: number,
+            ..State::default()
+        };
+        let outer = state.replace(Box::new(own));
+        Substitution { assignments: self.clone(), outer, number }
+    }
+}
+
+/// See [`Assignments::substitute`].
+pub struct Substitution {
+    assignments: Assignments,
+    outer: Option<Box<State>>,
+    number: u64,
+}
+
+impl Substitution {
+    /// Restores the outer settings, with the changes made meanwhile. `settings` are the caller's.
+    pub fn end(self, settings: &Settings) -> SqlResult<()> {
+        let assignments = self.assignments.clone();
+        let list = assignments.so_far();
+        let schema_change = assignments.state().as_ref().and_then(|state| state.schema_change);
+        let has_changed_schema = schema_change != Some(self.number);
+        drop(self);
+        if has_changed_schema {
+            assignments.note_schema_change(settings, |_| ());
+        }
+        list.into_iter().try_for_each(|new| assignments.add(settings, new).map(drop))
+    }
+}
+
+impl Drop for Substitution {
+    fn drop(&mut self) {
+        let mut state = self.assignments.state();
+        let mut outer = self.outer.take().unwrap_or_default();
+        outer.count = state.as_ref().map_or(self.number, |own| own.count);
+        *state = Some(outer);
+    }
 }
 
 impl Settings {

@@ -30,7 +30,7 @@ use newer::NEWER;
 use value::{LEVELS, MAX_AMOUNT};
 use values::{Value, Values};
 
-pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, is_for_superusers};
+pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, Substitution, is_for_superusers};
 pub use keepalive::Keepalive;
 pub use value::{level_name, level_named};
 
