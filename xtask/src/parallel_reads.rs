@@ -1,7 +1,5 @@
 //! `cargo xtask parallel-reads`: runs the manual's recipes for Spark, DuckDB and ConnectorX.
 
-#![expect(clippy::disallowed_methods, reason = "the engines use real files")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 

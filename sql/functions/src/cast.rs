@@ -161,6 +161,11 @@ pub fn input(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Datum>
             };
             array(&[texts], 0)?.map(one).map(Datum::Array)
         }
+        (SqlType::TsQuery, _) if text.trim_ascii().is_empty() => {
+            let message = format!("text-search query doesn't contain lexemes: \"{text}\"");
+            ctx.session.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            Datum::parse_text(ty, text, &ctx.text_format())
+        }
         _ => Datum::parse_text(ty, text, &ctx.text_format()),
     }
 }

@@ -16,7 +16,7 @@ use super::cast::by;
 use super::operators::{infix, prefix};
 use super::signature::*;
 use super::{Cast, EvalContext, Function, Operator, ParamType, ScalarFn};
-use shapes::{Circle, Point, Polygon, Rectangle, at_most, equal, less};
+use shapes::{Circle, Point, Polygon, Rectangle, at_most, equal, less, product, quotient};
 
 const POINT: ParamType = ParamType::Exact(SqlType::Point);
 const BOX: ParamType = ParamType::Exact(SqlType::Box);
@@ -61,8 +61,8 @@ fn checked(shapes: &[Datum], measure: f64) -> SqlResult<f64> {
 
 fn area(args: &[Datum], at: usize) -> SqlResult<f64> {
     let area = match kind(args, at) {
-        TypeId::Circle => circle(args, at)?.area(),
-        _ => bounds(args, at).map(Rectangle::size).map(|size| size.x * size.y)?,
+        TypeId::Circle => circle(args, at)?.area()?,
+        _ => bounds(args, at).map(Rectangle::size).and_then(|size| product(size.x, size.y))?,
     };
     checked(&args[at..=at], area)
 }
@@ -179,7 +179,7 @@ fn polygon_distance(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn center(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(match kind(args, 0) {
-        TypeId::Box => bounds(args, 0)?.center().datum(),
+        TypeId::Box => bounds(args, 0)?.center()?.datum(),
         TypeId::Polygon => polygon(ctx, args, 0)?.circle().center.datum(),
         _ => point(args, 0)?.datum(),
     })
@@ -205,7 +205,7 @@ fn bound_box(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn transformed(
     args: &[Datum],
     apply: fn(Point, Point) -> SqlResult<Point>,
-    radius: fn(f64, Point) -> f64,
+    radius: fn(f64, Point) -> SqlResult<f64>,
 ) -> SqlResult<Datum> {
     let by = point(args, 1)?;
     let moved = |point: Point| apply(point, by)?.checked([point, by]);
@@ -216,22 +216,23 @@ fn transformed(
         }
         TypeId::Circle => {
             let old = circle(args, 0)?;
-            Circle { center: moved(old.center)?, radius: radius(old.radius, by) }.datum()
+            Circle { center: moved(old.center)?, radius: radius(old.radius, by)? }.datum()
         }
         _ => moved(point(args, 0)?)?.datum(),
     })
 }
 
-const ADD: ScalarFn = |_, args| transformed(args, |a, b| Ok(a.plus(b)), |radius, _| radius);
-const SUBTRACT: ScalarFn = |_, args| transformed(args, |a, b| Ok(a.minus(b)), |radius, _| radius);
+const ADD: ScalarFn = |_, args| transformed(args, |a, b| Ok(a.plus(b)), |radius, _| Ok(radius));
+const SUBTRACT: ScalarFn =
+    |_, args| transformed(args, |a, b| Ok(a.minus(b)), |radius, _| Ok(radius));
 const MULTIPLY: ScalarFn =
-    |_, args| transformed(args, |a, b| Ok(a.times(b)), |radius, by| radius * by.length());
+    |_, args| transformed(args, Point::times, |radius, by| product(radius, by.length()));
 const DIVIDE: ScalarFn =
-    |_, args| transformed(args, Point::divided, |radius, by| radius / by.length());
+    |_, args| transformed(args, Point::divided, |radius, by| quotient(radius, by.length()));
 
 fn circle_around_box(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let rectangle = bounds(args, 0)?;
-    let center = rectangle.center();
+    let center = rectangle.center()?;
     Ok(Circle { center, radius: center.distance(rectangle.high) }.datum())
 }
 
@@ -340,7 +341,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(975, "area", &[BOX], FLOAT8, |_, args| area(args, 0).map(Datum::Float8)),
     scalar(976, "width", &[BOX], FLOAT8, |_, args| checked(args, bounds(args, 0)?.size().x).map(Datum::Float8)),
     scalar(977, "height", &[BOX], FLOAT8, |_, args| checked(args, bounds(args, 0)?.size().y).map(Datum::Float8)),
-    scalar(978, "box_distance", &[BOX, BOX], FLOAT8, |_, args| distance(args, bounds(args, 0)?.center().distance(bounds(args, 1)?.center()))),
+    scalar(978, "box_distance", &[BOX, BOX], FLOAT8, |_, args| distance(args, bounds(args, 0)?.center()?.distance(bounds(args, 1)?.center()?))),
     scalar(980, "box_intersect", &[BOX, BOX], BOX, intersection),
     scalar(988, "point_ne", &[POINT, POINT], BOOL, |_, args| Ok(Datum::Bool(!point(args, 0)?.is_same(point(args, 1)?)))),
     scalar(989, "point_vert", &[POINT, POINT], BOOL, is_vertical),

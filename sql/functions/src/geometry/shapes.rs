@@ -7,7 +7,7 @@ use sql_values::types::geometry::{TOLERANCE, extent, numbers, value};
 use sql_values::types::{Datum, TypeId};
 
 use crate::EvalContext;
-use crate::arithmetic::float_overflow;
+use crate::arithmetic::{float_overflow, float_underflow};
 
 /// The number of edges that count as one unit of work.
 const EDGES_PER_UNIT: usize = 16;
@@ -22,6 +22,32 @@ pub(super) fn less(a: f64, b: f64) -> bool {
 
 pub(super) fn at_most(a: f64, b: f64) -> bool {
     a <= b + TOLERANCE
+}
+
+/// Multiplies, and fails as `double precision` does if the result is out of range.
+pub(super) fn product(a: f64, b: f64) -> SqlResult<f64> {
+    let result = a * b;
+    if result.is_infinite() && a.is_finite() && b.is_finite() {
+        Err(float_overflow())
+    } else if result == 0.0 && a != 0.0 && b != 0.0 {
+        Err(float_underflow())
+    } else {
+        Ok(result)
+    }
+}
+
+/// Like [`product`], for a division.
+pub(super) fn quotient(a: f64, b: f64) -> SqlResult<f64> {
+    let result = a / b;
+    if b == 0.0 && !a.is_nan() {
+        Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero"))
+    } else if result.is_infinite() && a.is_finite() {
+        Err(float_overflow())
+    } else if result == 0.0 && a != 0.0 && b.is_finite() {
+        Err(float_underflow())
+    } else {
+        Ok(result)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -69,16 +95,16 @@ impl Point {
     }
 
     /// Multiplies as complex numbers, which rotates and scales.
-    pub(super) fn times(self, by: Point) -> Point {
-        Point { x: self.x * by.x - self.y * by.y, y: self.x * by.y + self.y * by.x }
+    pub(super) fn times(self, by: Point) -> SqlResult<Point> {
+        let x = product(self.x, by.x)? - product(self.y, by.y)?;
+        Ok(Point { x, y: product(self.x, by.y)? + product(self.y, by.x)? })
     }
 
     pub(super) fn divided(self, by: Point) -> SqlResult<Point> {
-        let square = by.dot(by);
-        if square == 0.0 {
-            return Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero"));
-        }
-        Ok(Point { x: self.dot(by) / square, y: by.cross(self) / square })
+        let square = product(by.x, by.x)? + product(by.y, by.y)?;
+        let x = product(self.x, by.x)? + product(self.y, by.y)?;
+        let y = product(self.y, by.x)? - product(self.x, by.y)?;
+        Ok(Point { x: quotient(x, square)?, y: quotient(y, square)? })
     }
 
     /// Fails if finite operands gave this point an infinite coordinate.
@@ -201,9 +227,9 @@ impl Rectangle {
         self.high.minus(self.low)
     }
 
-    pub(super) fn center(self) -> Point {
-        let sum = self.high.plus(self.low);
-        Point { x: sum.x / 2.0, y: sum.y / 2.0 }
+    pub(super) fn center(self) -> SqlResult<Point> {
+        let sum = self.high.plus(self.low).checked([self.high, self.low])?;
+        Ok(Point { x: quotient(sum.x, 2.0)?, y: quotient(sum.y, 2.0)? })
     }
 
     pub(super) fn corners(self) -> [Point; 4] {
@@ -248,8 +274,8 @@ impl Circle {
         value(TypeId::Circle, &[self.center.x, self.center.y, self.radius])
     }
 
-    pub(super) fn area(self) -> f64 {
-        self.radius * self.radius * PI
+    pub(super) fn area(self) -> SqlResult<f64> {
+        product(product(self.radius, self.radius)?, PI)
     }
 }
 

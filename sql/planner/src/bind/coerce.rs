@@ -217,6 +217,16 @@ impl Binder<'_> {
         if ty.holds_names() && !number {
             return later();
         }
+        // The cast sends a notice, which a constant in a cached plan could not repeat.
+        if ty == SqlType::TsQuery
+            && text.trim_ascii().is_empty()
+            && self.origin.source_map.is_written
+            && self.origin.recorder.is_none()
+            && !self.mode.keeps_calls
+            && !self.levels.is_in_stored_clause()
+        {
+            return later();
+        }
         self.check_xml_option(text, ty)?;
         // An interval's fields affect parsing. A string's length is applied afterwards.
         let read_as = if matches!(ty, SqlType::Interval(_)) { ty } else { ty.base() };
