@@ -167,7 +167,7 @@ impl Session {
         let names: Vec<String> = open.map(|(name, _)| name.clone()).collect();
         for name in names {
             let mut portal = self.portals.take(&name)?;
-            let read = Box::pin(self.pause_or_read(&name, &mut portal)).await;
+            let read = Box::pin(self.pause_or_read(&mut portal)).await;
             match read {
                 Ok(()) => {}
                 Err(error) if error.is_retryable() => return Err(error),
@@ -181,15 +181,16 @@ impl Session {
         Ok(())
     }
 
-    async fn pause_or_read(&mut self, name: &str, portal: &mut Portal) -> SqlResult<()> {
+    async fn pause_or_read(&mut self, portal: &mut Portal) -> SqlResult<()> {
         // The start of another portal may already have done it.
         if portal.end.is_some() || portal.rest.is_some() {
             return Ok(());
         }
         self.start_portal(portal).await?;
+        // An unnamed portal alone is not lent, so a function's schema change could not complete it.
+        let is_lent = !self.portals.keys().all(String::is_empty);
         match &mut portal.run {
-            // The unnamed portal is not lent, so a function's schema change could not complete it.
-            Some((plan, execution)) if !name.is_empty() && sql_exec::has_fetch_effects(plan) => {
+            Some((plan, execution)) if is_lent && sql_exec::has_fetch_effects(plan) => {
                 let cx = &mut self.statement_context()?;
                 paused::pause(cx, plan, execution).await?;
                 paused::resolve(cx, execution).await

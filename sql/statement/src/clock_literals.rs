@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sql_catalog::descriptor::TableId;
 use sql_parse::{Parsed, Statement};
 
 /// A session remembers the times of this many statements of functions, and then starts afresh.
@@ -38,20 +39,49 @@ pub fn fix(parsed: &mut Parsed, time: i64) {
     }
 }
 
+struct FirstRun {
+    time: i64,
+    /// The versions of the statement's tables.
+    tables: Vec<(TableId, u64)>,
+}
+
 /// When a session first ran each statement of a function that has such a literal.
 #[derive(Default)]
-pub struct FirstRuns(Mutex<BTreeMap<u64, i64>>);
+pub struct FirstRuns(Mutex<BTreeMap<u64, FirstRun>>);
 
 impl FirstRuns {
-    /// Returns the time of a statement's first run, which is `now` if this is it.
-    pub(crate) fn time_of(&self, statement: impl Hash, now: i64) -> i64 {
+    fn runs(&self) -> MutexGuard<'_, BTreeMap<u64, FirstRun>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the key by which the other methods know a statement.
+    pub(crate) fn key(statement: impl Hash) -> u64 {
         let mut hasher = DefaultHasher::new();
         statement.hash(&mut hasher);
-        let key = hasher.finish();
-        let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if times.len() >= MAX_STATEMENTS && !times.contains_key(&key) {
-            times.clear();
+        hasher.finish()
+    }
+
+    /// Returns the time of a statement's first run, which is `now` if this is it.
+    pub(crate) fn time_of(&self, key: u64, now: i64) -> i64 {
+        let mut runs = self.runs();
+        if runs.len() >= MAX_STATEMENTS && !runs.contains_key(&key) {
+            runs.clear();
         }
-        *times.entry(key).or_insert(now)
+        runs.entry(key).or_insert(FirstRun { time: now, tables: Vec::new() }).time
+    }
+
+    pub(crate) fn note_tables(&self, key: u64, tables: &[(TableId, u64)]) {
+        if let Some(run) = self.runs().get_mut(&key) {
+            run.tables = tables.to_vec();
+        }
+    }
+
+    pub(crate) fn tables_of(&self, key: u64) -> Vec<(TableId, u64)> {
+        self.runs().get(&key).map_or_else(Vec::new, |run| run.tables.clone())
+    }
+
+    /// Makes the statement's next run its first.
+    pub(crate) fn forget(&self, key: u64) {
+        self.runs().remove(&key);
     }
 }

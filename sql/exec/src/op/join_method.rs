@@ -57,8 +57,11 @@ impl Apply {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         if let Apply::Unopened = self {
-            *self = match node.batched_scan().filter(|_| !run.shared.pace.reads_singly(&node.input))
-            {
+            // Only a scan of its own finds the rows that a recheck has put in a table's place.
+            let may_batch = |_: &&node::Scan| {
+                run.shared.replaced.is_empty() && !run.shared.pace.reads_singly(&node.input)
+            };
+            *self = match node.batched_scan().filter(may_batch) {
                 Some(scan) => Apply::Batched(Box::new(LookupJoin::open(node, scan))),
                 None => Apply::RowByRow(Box::new(apply::Apply::open(node))),
             };

@@ -89,7 +89,7 @@ pub(super) async fn row(
     let replaced = scans.iter().zip(locked);
     let replaced = replaced.map(|(scan, it)| (lineage::address(scan), it.stored.clone())).collect();
     let outer = std::mem::replace(&mut run.shared.replaced, replaced);
-    let found = rerun(input, &row, &fixed, run).await;
+    let found = rerun(input, &row, &fixed, &origins, run).await;
     run.shared.replaced = outer;
     found
 }
@@ -146,21 +146,53 @@ async fn rerun(
     join: &Node,
     old: &Row,
     fixed: &[usize],
+    origins: &[Vec<Origin<'_>>],
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Row>> {
-    let (mut input, mut first) = (Input::new(join), None);
-    while let Some(row) = input.next(join, run).await? {
-        if fixed.iter().all(|slot| row[*slot] == old[*slot]) {
-            return Ok(Some(row));
-        }
-        first.get_or_insert(row);
+    let Some((row, differing)) = closest(join, old, fixed, run).await? else { return Ok(None) };
+    if differing.is_empty() {
+        return Ok(Some(row));
     }
-    // An outer join or a subquery gives the row another partner instead of dropping it.
     let is_outer = |node: &Node| {
         matches!(node, Node::Join(node::Join { kind, .. }) | Node::Apply(node::Apply { kind, .. })
             if *kind == JoinKind::Left)
     };
-    Ok(first.filter(|_| join.contains(&is_outer)))
+    if !join.contains(&is_outer) {
+        return Ok(None);
+    }
+    // An outer join gives NULLs instead of another partner. The value of a subquery has no origin,
+    // and may change.
+    let mut partners = Vec::new();
+    for slot in differing {
+        partners.extend(origins[slot].iter().map(|it| lineage::address(it.scan)));
+    }
+    if partners.is_empty() {
+        return Ok(Some(row));
+    }
+    run.shared.replaced.extend(partners.into_iter().map(|scan| (scan, None)));
+    Ok(closest(join, old, fixed, run).await?.map(|(row, _)| row))
+}
+
+/// Returns the row of a join that differs from `old` in the fewest `fixed` slots, and those slots.
+async fn closest(
+    join: &Node,
+    old: &Row,
+    fixed: &[usize],
+    run: &mut Run<'_>,
+) -> SqlResult<Option<(Row, Vec<usize>)>> {
+    let mut input = Input::new(join);
+    let mut best: Option<(Row, Vec<usize>)> = None;
+    while let Some(row) = input.next(join, run).await? {
+        let differing: Vec<usize> =
+            fixed.iter().copied().filter(|slot| row[*slot] != old[*slot]).collect();
+        if differing.is_empty() {
+            return Ok(Some((row, differing)));
+        }
+        if best.as_ref().is_none_or(|(_, known)| differing.len() < known.len()) {
+            best = Some((row, differing));
+        }
+    }
+    Ok(best)
 }
 
 /// Makes the statement restart with a new snapshot, since it has read a row that has changed. The

@@ -82,6 +82,24 @@ pub(super) fn needing_children(plan: &Plan) -> Vec<(TableId, u64)> {
     plan.tables.iter().filter(|(id, _)| !targets.contains(id)).copied().collect()
 }
 
+/// Returns whether a plan may delete or change a key that a foreign key references.
+pub(super) fn may_cascade(node: &Node) -> bool {
+    grow_stack(|| {
+        let mut cascades = match node {
+            Node::Delete(node::Delete { table, .. }) | Node::Merge(node::Merge { table, .. }) => {
+                !table.references.is_empty()
+            }
+            Node::Update(node::Update { table, assignments, .. }) => {
+                let mut assigned = assignments.iter().filter_map(|(at, _)| table.columns.get(*at));
+                assigned.any(|it| table.references.iter().any(|key| key.columns.contains(&it.id)))
+            }
+            _ => false,
+        };
+        node.inputs(&mut |input, _| cascades = cascades || may_cascade(input));
+        cascades
+    })
+}
+
 /// Returns whether a plan writes, ignoring function calls.
 pub(super) fn writes_itself(node: &Node) -> bool {
     grow_stack(|| {

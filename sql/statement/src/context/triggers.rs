@@ -28,6 +28,7 @@ use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, SqlType};
 use txn::db::{Suspended, WriteView};
 
+use super::plan_writes::may_cascade;
 use super::restricted::Restriction;
 use super::set_config::Clauses;
 use super::{StatementContext, search_trigger, unattended};
@@ -148,7 +149,9 @@ impl StatementContext<'_> {
             trigger.timing == Timing::After
                 && routine.is_none_or(|routine| routine.volatility != Volatility::Volatile)
         });
-        if may_be_stable && self.open.constraints.triggers.view.is_none() {
+        // The triggers that a referential action will reach are not known yet.
+        let is_needed = may_be_stable || may_cascade(&plan.root);
+        if is_needed && self.open.constraints.triggers.view.is_none() {
             self.open.constraints.triggers.view = Some(self.open.txn.view_writes());
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_parse::procedural::{Destination, Rows, call_arguments};
 use sql_parse::{Control, Parsed, QueryKind, Script, Statement};
@@ -14,7 +15,7 @@ use sql_values::types::{Datum, SqlType};
 use super::extra_checks::ExtraCheck;
 use super::{Interpreter, pace, procedure};
 use crate::call_state::Location;
-use crate::clock_literals;
+use crate::clock_literals::{self, FirstRuns};
 use crate::context::nested::{self, Outcome, Wanted};
 use crate::context::routines::check_quotes;
 use crate::plan_cache::Shape;
@@ -47,18 +48,50 @@ impl Interpreter<'_, '_> {
 
     /// Makes literals such as `'now'` stand for the time of the statement's first run in the session.
     fn with_first_time(&self, mut parsed: Arc<Parsed>) -> Arc<Parsed> {
-        let Some((group, oid)) = self.function else { return parsed };
         // An expression that is only a literal is text, which each execution converts.
         let is_bare =
             parsed.text.strip_prefix("SELECT ").is_some_and(clock_literals::is_bare_literal);
-        if !is_bare && clock_literals::may_be_in(&parsed.text) {
-            let open = &*self.cx.open;
-            let version = open.catalog.known_by_id(TableId(group)).map(|group| group.version);
-            let first_runs = &self.cx.session.resources.first_runs;
-            let time = first_runs.time_of((oid, version, &parsed.text), open.started);
+        if !is_bare
+            && clock_literals::may_be_in(&parsed.text)
+            && let Some(key) = self.clock_key(&parsed)
+        {
+            let time = self.cx.session.resources.first_runs.time_of(key, self.cx.open.started);
             clock_literals::fix(Arc::make_mut(&mut parsed), time);
         }
         parsed
+    }
+
+    /// Returns the key in [`FirstRuns`] of a statement, unless it belongs to a DO block.
+    fn clock_key(&self, parsed: &Parsed) -> Option<u64> {
+        let (group, oid) = self.function?;
+        let version = self.cx.open.catalog.known_by_id(TableId(group)).map(|group| group.version);
+        Some(FirstRuns::key((oid, version, &parsed.text)))
+    }
+
+    /// Returns the key of a statement whose literals stand for the time of its first run.
+    fn fixed_clock_key(&self, parsed: &Parsed) -> Option<u64> {
+        let Statement::Query(query) = &parsed.statement else { return None };
+        query.source_map.literal_time.and_then(|_| self.clock_key(parsed))
+    }
+
+    /// Like [`Self::parsed`], but reads the literals again if a table of the statement has changed.
+    pub(super) async fn current(&mut self, text: &str) -> SqlResult<Arc<Parsed>> {
+        let parsed = self.parsed(text)?;
+        let Some(key) = self.fixed_clock_key(&parsed) else { return Ok(parsed) };
+        let tables = self.cx.session.resources.first_runs.tables_of(key);
+        for (id, version) in tables {
+            if id.0 < FIRST_USER_OID {
+                continue;
+            }
+            let open = &mut *self.cx.open;
+            let table = Box::pin(open.catalog.descriptor_by_id(&mut open.txn, id)).await?;
+            if table.is_none_or(|table| table.version != version) {
+                self.cx.session.resources.first_runs.forget(key);
+                self.parsed.remove(text);
+                return self.parsed(text);
+            }
+        }
+        Ok(parsed)
     }
 
     /// Runs a static statement, which appears in the context of errors.
@@ -68,7 +101,7 @@ impl Interpreter<'_, '_> {
         shape: Shape,
         wanted: Wanted,
     ) -> SqlResult<Outcome> {
-        let parsed = self.parsed(text)?;
+        let parsed = self.current(text).await?;
         let frame = self.cx.open.call_state.push(Location::Statement(text.to_owned()));
         self.run_parsed(&parsed, shape, wanted).await.map_err(|error| frame.locate(error))
     }
@@ -93,6 +126,11 @@ impl Interpreter<'_, '_> {
         let before = self.cx.arguments.replace(self.names.clone());
         let result = Box::pin(nested::run(self.cx, parsed, shape, (&types, &params), wanted)).await;
         self.cx.arguments = before;
+        if let Ok(Outcome { plan: Some(plan), .. }) = &result
+            && let Some(key) = self.fixed_clock_key(parsed)
+        {
+            self.cx.session.resources.first_runs.note_tables(key, &plan.tables);
+        }
         result
     }
 

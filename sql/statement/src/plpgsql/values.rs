@@ -433,7 +433,7 @@ impl Interpreter<'_, '_> {
         ty: Option<SqlType>,
     ) -> SqlResult<(Datum, SqlType)> {
         let text = format!("SELECT {expression}");
-        let parsed = self.parsed(&text)?;
+        let parsed = self.current(&text).await?;
         let shape = ty.map_or(Shape::Plain, Shape::Value);
         let mut outcome = self.run_parsed(&parsed, shape, Wanted::First(2)).await?;
         let [(_, found)] = outcome.columns.as_slice() else {
