@@ -110,13 +110,17 @@ async fn all_workloads_scale_to_48_nodes() {
 async fn load_is_even_a_minute_after_it_starts_and_after_a_node_joins() {
     in_the_world(async {
         let late = NodeId(6);
-        let layout = Layout { ranges: 30, balances: true, absent: Some(late), ..Layout::even(6) };
+        let layout = Layout { ranges: 60, balances: true, absent: Some(late), ..Layout::even(6) };
         let bench = Bench::start(layout, &[PointRead]).await.unwrap();
-        let period = Duration::from_millis(20);
-        for size in [5, 6] {
-            // With the warm-up, this takes a minute.
-            bench.run(Load { period, ..Load::busy(PointRead, 1, 2_950) }).await.unwrap();
-            let mut report = bench.run(Load::busy(PointRead, SESSIONS, 100)).await.unwrap();
+        // Each node also polls the system range ten times a second. At a much lower rate, that
+        // range is a whole node's share, and requests and lease counts cannot both be even.
+        let load = |seconds: u32| Load {
+            period: Duration::from_millis(10),
+            ..Load::busy(PointRead, 1, seconds * 100)
+        };
+        for (size, seconds) in [(5, 25), (6, 53)] {
+            bench.run(load(seconds)).await.unwrap();
+            let mut report = bench.run(load(5)).await.unwrap();
             report.nodes.truncate(size);
             assert!(report.imbalance(|node| node.requests) <= 1.2, "{report:?}");
             assert!(report.imbalance(|node| node.leases) <= 1.2, "{report:?}");
