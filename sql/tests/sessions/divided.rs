@@ -240,12 +240,11 @@ async fn a_cancelled_restore_stops_its_helpers_and_leaves_no_rows() {
     let mut world = World::new(2).await;
     ok(&mut world.client, BACKUP).await;
     world.assert_clean().await;
-    let data = [sql::row::DATA_PREFIX];
-    let before = stored(&world.coordinator, &data).await.len();
+    let data = [sql::row::DATABASES_PREFIX];
     world.cluster.set_apply_delay(std::time::Duration::from_millis(5));
     let restore = begin(&world.coordinator, RESTORE);
     world.await_claim().await;
-    while stored(&world.coordinator, &data).await.len() == before {
+    while stored(&world.coordinator, &data).await.is_empty() {
         assert!(!restore.is_finished());
         pause(5).await;
     }
@@ -257,7 +256,7 @@ async fn a_cancelled_restore_stops_its_helpers_and_leaves_no_rows() {
     comes_to(&mut world.client, "canceled").await;
     pause(5_000).await;
     world.assert_clean().await;
-    assert_eq!(stored(&world.coordinator, &data).await.len(), before);
+    assert_eq!(stored(&world.coordinator, &data).await.len(), 0);
 }
 
 #[tokio::test(start_paused = true)]
