@@ -397,8 +397,8 @@ async fn a_new_volatility_applies_from_the_next_statement() {
         assert_eq!(outcome(changer, "alter function f stable", LONG).await, "00000");
         assert_eq!(state(user, "savepoint s; select f(3)").await, "0A000", "{level}");
         ok(user, "rollback to s; commit").await;
-        let sum = if has_old_plan { "2" } else { "3" };
-        assert_eq!(ok(changer, "select sum(n) from log").await[0], sum, "{level}");
+        // The cursor writes during its FETCH, which was rolled back.
+        assert_eq!(ok(changer, "select sum(n) from log").await[0], "2", "{level}");
     }
 }
 

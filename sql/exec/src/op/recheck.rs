@@ -103,9 +103,11 @@ pub(super) async fn after_deletion(
     let (input, origins) = join_of(node);
     let Some(scan) = scan_of(source, &origins) else { return restart(run).await.map(drop) };
     let selections = lineage::selections(input, Vec::new(), &|it| std::ptr::eq(it, scan));
+    let is_lookup = selections.iter().any(|it| it.is_correlated);
     match (source.needs_recheck, source.scan_may_lock) {
-        // The spans of a lookup depend on an outer row that is gone.
-        _ if selections.iter().any(|it| it.is_correlated) => Ok(()),
+        // The spans of a lookup depend on an outer row that is gone, so they cannot be searched.
+        (_, true) if is_lookup => restart(run).await.map(drop),
+        _ if is_lookup => Ok(()),
         (true, _) => recheck::after_missing_entry(scan, run).await,
         (_, true) => recheck::after_deletion(scan, run).await,
         // To MERGE, the source row now has no match.

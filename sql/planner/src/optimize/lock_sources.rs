@@ -207,8 +207,10 @@ fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
             let has_right = *kind == JoinKind::Inner || writes && *kind == JoinKind::Left;
             trace_joined(left, has_right.then_some(&mut **right), consumer)
         }
-        Node::Apply(node::Apply { kind, input, inner, .. }) => {
-            let has_inner = *kind == JoinKind::Inner && !writes;
+        Node::Apply(node::Apply { kind, input, inner, condition }) => {
+            // Without a condition, a write wants every row that its lookup finds.
+            let is_selective = consumer == Consumer::Write && condition.is_some();
+            let has_inner = *kind == JoinKind::Inner && (!writes || is_selective);
             trace_joined(input, has_inner.then_some(&mut **inner), consumer)
         }
         _ => Vec::new(),
