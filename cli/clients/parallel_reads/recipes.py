@@ -137,7 +137,7 @@ def load_duckdb_extension() -> None:
 
 def rows_of(url: str, clause: str) -> list[Row]:
     """Reads the table with one query."""
-    with psycopg.connect(url) as db:
+    with psycopg.connect(url, autocommit=True) as db:
         return sorted(db.execute(f"SELECT * FROM orders {clause}").fetchall())
 
 

@@ -245,7 +245,7 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     assert.equal(await page.locator('.plot').first().locator('.line').count(), 6);
     await capture('large-nodes');
     await visit('Latency');
-    await see('.badge.warning', '50 ms');
+    await see('tbody tr:first-child .badge.warning', '50 ms');
     await capture('large-latency');
     for (const path of ['overview', 'series', 'latency']) await page.unroute(`**/api/${path}*`);
     await page.reload();
@@ -283,6 +283,7 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     await see('.badge.critical', 'unreachable');
     await page.locator('.line.color-2').first().waitFor({ state: 'attached' });
     await capture('dead-node');
+    await visit('Overview');
   });
 
   await t.test('logs in and shows every page without a majority', async () => {

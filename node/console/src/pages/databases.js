@@ -65,7 +65,7 @@ export function databases() {
       const data = await get('databases');
       patch(notices, omissions(data, data.tables.length), catalogNotice(data.problem));
       if (!data.loaded && !data.problem) return;
-      all.update(data.databases);
+      all.update(data.databases.sort((a, b) => b.rate - a.rate || b.tables - a.tables));
       tables.update(data.tables);
     },
   };

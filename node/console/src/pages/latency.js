@@ -9,14 +9,15 @@ import { badge, nodeLabel, notice, omissions } from '../widgets.js';
 const SLOW = { factor: 3, seconds: 0.005 };
 
 /** @typedef {Api['latency']['nodes'][number]} Target */
+/** @typedef {Api['latency']['probes'][number]} Probe */
+/** @typedef {(probe: Probe, target: number) => Tone | null} Judge */
 
 /**
- * Returns a column for each node that has measured. A round trip is judged against the median
- * between the same two localities.
+ * Returns a function that compares a round trip with the median between the same two localities.
  * @param {Api['latency']} data
- * @returns {Column<Target>[]}
+ * @returns {Judge}
  */
-function columnsOf({ nodes, probes }) {
+function judgeOf({ nodes, probes }) {
   const localities = new Map(nodes.map(({ id, locality }) => [id, locality]));
   /** @type {(from: number, to: number) => string} */
   const route = (from, to) => JSON.stringify([localities.get(from), localities.get(to)].sort());
@@ -30,21 +31,31 @@ function columnsOf({ nodes, probes }) {
     }
   }
   const usual = new Map([...routes].map(([key, all]) => [key, median(all)]));
-  return probes.flatMap(({ id: from, to }) => {
-    if (!to) return [];
-    return {
-      title: `From ${nodeName(from)}`,
-      kind: 'number',
-      value: ({ id }) => (id === from ? null : to[id]),
-      cell({ id }) {
-        const [seconds, normal] = [to[id], usual.get(route(from, id)) ?? 0];
-        if (id === from) return null;
-        if (seconds == null) return badge('critical', 'no answer');
-        const isSlow = seconds > Math.max(normal * SLOW.factor, normal + SLOW.seconds);
-        return isSlow ? badge('warning', latency(seconds)) : latency(seconds);
-      },
-    };
-  });
+  return ({ id: from, to }, id) => {
+    const [seconds, normal] = [to?.[id], usual.get(route(from, id)) ?? 0];
+    if (id === from || !to) return null;
+    if (seconds == null) return 'critical';
+    return seconds > Math.max(normal * SLOW.factor, normal + SLOW.seconds) ? 'warning' : null;
+  };
+}
+
+/**
+ * @param {Probe} probe
+ * @param {Judge} judge
+ * @returns {Column<Target>}
+ */
+function columnOf(probe, judge) {
+  /** @param {Target} target */
+  const value = ({ id }) => (id === probe.id ? null : probe.to?.[id]);
+  return {
+    title: `From ${nodeName(probe.id)}`,
+    kind: 'number',
+    value,
+    cell(target) {
+      const [tone, text] = [judge(probe, target.id), latency(value(target))];
+      return tone ? badge(tone, tone === 'critical' ? 'no answer' : text) : text;
+    },
+  };
 }
 
 /** @type {Column<Target>} */
@@ -79,8 +90,12 @@ export function roundTrips() {
         omissions({ missing, total: 0 }, 0),
         probes.length < nodes.length && notice('info', part),
       );
-      options.columns = [TARGET, ...columnsOf(data)];
-      table.update(nodes.length > 1 ? nodes : []);
+      const judge = judgeOf(data);
+      const answered = probes.filter(({ to }) => to);
+      options.columns = [TARGET, ...answered.map((probe) => columnOf(probe, judge))];
+      /** @param {Target} target */
+      const marks = ({ id }) => answered.filter((probe) => judge(probe, id)).length;
+      table.update(nodes.length > 1 ? nodes.sort((a, b) => marks(b) - marks(a)) : []);
     },
   };
 }

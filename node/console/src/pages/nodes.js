@@ -53,6 +53,13 @@ export const NODES = {
   ],
 };
 
+/**
+ * Puts the nodes that need attention first, so that they are on a long table's first page.
+ * @param {Overview} overview
+ */
+export const byUrgency = ({ nodes }) =>
+  nodes.toSorted((a, b) => Number(stateOf(a) === 'live') - Number(stateOf(b) === 'live'));
+
 /** @type {[LoadMeasure, title: string, import('../format.js').Format][]} */
 const LOADS = [
   ['requests', 'Requests/s', compact],
@@ -142,7 +149,7 @@ export function nodes() {
     showOverview(overview) {
       section.hidden = overview.nodes.length < 2;
       patch(load, balance(overview));
-      table.update(overview.nodes);
+      table.update(byUrgency(overview));
     },
   };
 }

@@ -3,7 +3,7 @@ import { checks } from '../checks.js';
 import { el, patch } from '../dom.js';
 import { Table } from '../table.js';
 import { icon } from '../widgets.js';
-import { NODES } from './nodes.js';
+import { NODES, byUrgency } from './nodes.js';
 
 /** @param {Check} check */
 function tile({ title, tone, value, detail, page }) {
@@ -25,7 +25,7 @@ export function overview() {
     refresh: () => charts.refresh(),
     showOverview(data) {
       patch(tiles, checks(data).map(tile));
-      table.update(data.nodes);
+      table.update(byUrgency(data));
     },
   };
 }

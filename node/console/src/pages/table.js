@@ -87,7 +87,7 @@ export function table(id) {
         Ranges: count(found.ranges),
         'Requests/s': compact(found.rate),
       });
-      patch(summary, el('h2', '', code(tableName(found))), el('div', 'card summary', totals));
+      patch(summary, el('h2', 'name', tableName(found)), el('div', 'card summary', totals));
       const placed = found.nodes.map((node) => ({ ...node, share: node.rate / found.rate }));
       nodes.update(placed.sort((a, b) => b.rate - a.rate));
       columns.update(found.columns);

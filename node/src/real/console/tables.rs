@@ -94,7 +94,7 @@ fn row(info: &TableInfo, usage: &Usage) -> Value {
         "schema": info.table.schema,
         "name": info.table.name,
         "sequence": is_sequence,
-        "rows": (!is_sequence).then_some(info.rows),
+        "rows": info.rows,
         "bytes": usage.bytes(info),
         "ranges": usage.ranges,
         "shared": usage.is_shared,

@@ -145,9 +145,9 @@ pub struct TableInfo {
     pub database: String,
     /// The descriptor.
     pub table: Arc<TableDescriptor>,
-    /// The number of rows.
-    pub rows: u64,
-    /// The size of those rows, if the table was analyzed.
+    /// The number of rows, if the table was analyzed.
+    pub rows: Option<u64>,
+    /// The size of those rows.
     pub bytes: Option<u64>,
 }
 
@@ -175,7 +175,8 @@ pub async fn list_tables(db: &Db) -> SqlResult<TableList> {
     let tables = all.into_iter().zip(summaries).map(|((prefix, (database, table)), summary)| {
         let row_bytes = summary.analyzed_rows.and_then(|rows| summary.bytes.checked_div(rows));
         let bytes = row_bytes.map(|bytes| bytes.saturating_mul(summary.rows()));
-        TableInfo { prefix, database, table, rows: summary.rows(), bytes }
+        let rows = summary.analyzed_rows.map(|_| summary.rows());
+        TableInfo { prefix, database, table, rows, bytes }
     });
     Ok(TableList { databases, tables: tables.collect() })
 }
