@@ -61,9 +61,11 @@ async fn a_remote_row_takes_one_call() {
 
 /// Checks the busiest node's messages per transaction, and the share of the system ranges.
 async fn assert_scales(operation: Operation, sizes: [u64; 2]) {
+    // The load must outlast its cleanup, during which only the system ranges get requests.
     let each = match operation {
         PointRead => 75,
-        Update | SerialInsert => 30,
+        Update => 60,
+        SerialInsert => 30,
         Tpcb => 8,
     };
     let mut costs = Vec::new();
