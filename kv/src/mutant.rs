@@ -542,8 +542,8 @@ mutants! {
     /// I1 of `command::modify_row`). `sql/tests/sessions/row_calls.rs` covers this.
     RowCallReadsSnapshot "row-call-reads-snapshot" Nowhere 0;
     /// A row call that changes nothing skips the timestamp cache (breaks
-    /// I2 of `command::modify_row`). `sql/tests/sessions/row_calls.rs` covers this.
-    RowCallReadForgotten "row-call-read-forgotten" Nowhere 0;
+    /// I2 of `command::modify_row`).
+    RowCallReadForgotten "row-call-read-forgotten" Sql 30;
     /// A statement runs again after its row call's response was lost (breaks
     /// R2 of `coordinator::row_call`). `sql/tests/sessions/row_calls.rs` covers this.
     RowCallSentAgain "row-call-sent-again" Nowhere 0;
