@@ -238,7 +238,8 @@ mutants! {
     /// A carried request's changes are left out of the command (breaks D1 of `server::deferred`).
     CarriedChangesDropped "carried-changes-dropped" Keys 10;
     /// A carried request is answered before its carrier commits (breaks D2 of `server::deferred`).
-    CarriedAnsweredEarly "carried-answered-early" Keys 60;
+    /// Seeds seldom refuse a carrier, so a test in `coordinator::deferred` covers this.
+    CarriedAnsweredEarly "carried-answered-early" Nowhere 0;
     /// A push treats a committed transaction as aborted (breaks I1 of `command::push_txn`).
     CommittedTakenForAborted "committed-taken-for-aborted" Keys 10;
     /// A heartbeat creates a record after that is forbidden (breaks I1 of `server::records`).

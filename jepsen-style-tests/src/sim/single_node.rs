@@ -33,6 +33,9 @@ const WORKLOADS: [Workload; 2] = [Workload::Bank, Workload::ListAppend];
 const ROUND: Duration = Duration::from_millis(1_500);
 /// The load while the other nodes join.
 const JOINING: Duration = Duration::from_secs(5);
+/// After a step back, a single node's timestamps continue from its stored bound. They are beyond the
+/// maximum offset of a joining node until the clock has caught up.
+const CATCH_UP: Duration = Duration::from_secs(15);
 /// Time limit for the node's recovery, and for the clients of a round to finish.
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -77,6 +80,7 @@ fn faults(rng: &SeedRng) -> Vec<Fault> {
 async fn strike(cluster: &Rc<Cluster>, fault: Fault, rng: &SeedRng) {
     if let Fault::ClockStep { step_ms } = fault {
         // The nemesis would start the other nodes too.
+        cluster.observer.borrow().iter().for_each(|observer| observer.set_calm(false));
         cluster.crash(ALONE).await;
         cluster.clock_steps_ms.set(cluster.clock_steps_ms.get() + step_ms);
         for time in ALL.map(|node| cluster.time(node)) {
@@ -84,7 +88,7 @@ async fn strike(cluster: &Rc<Cluster>, fault: Fault, rng: &SeedRng) {
         }
         cluster.restart(ALONE);
         cluster.injected.borrow_mut().push(FaultKind::ClockStep);
-        return sleep(Duration::from_millis(step_ms.unsigned_abs())).await;
+        return sleep(CATCH_UP).await;
     }
     let lasts = rng.duration_between(Duration::from_millis(1), Duration::from_secs(3));
     let steps = vec![

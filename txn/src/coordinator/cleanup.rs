@@ -44,6 +44,8 @@ const SPANS_AT_ONCE: usize = 32;
 pub(crate) enum Outcome {
     /// The record is committed.
     Committed(Timestamp),
+    /// The record is committed, by a parallel commit that needed a second phase.
+    Pushed(Timestamp),
     /// Implicitly committed by a staging record and its writes. The record must be committed first.
     Staged {
         ts: Timestamp,
@@ -100,7 +102,7 @@ impl Unresolved {
         let limit = sender.config.cleanup_timeout;
         let deadline = sender.deadline_in(limit);
         let (commit_ts, is_recorded) = match self.outcome {
-            Outcome::Committed(ts) => (Some(ts), true),
+            Outcome::Committed(ts) | Outcome::Pushed(ts) => (Some(ts), true),
             Outcome::Staged { ts, may_defer } => {
                 let skips_record = sender.env.mutation(Mutant::ResolveBeforeRecord);
                 if !skips_record && !self.confirm(sender, (ts, may_defer), deadline).await {
@@ -153,7 +155,7 @@ impl Unresolved {
     /// Returns whether resolutions and the record's collection may be deferred. Spans are resolved
     /// after the keys, so their waiters could not end the delay.
     fn may_defer(&self, sender: &Sender) -> bool {
-        matches!(self.outcome, Outcome::Staged { .. })
+        matches!(self.outcome, Outcome::Staged { .. } | Outcome::Pushed(_))
             && self.spans.is_empty()
             && sender.env.version.is_active(Gate::DeferredCleanup)
     }

@@ -369,6 +369,7 @@ impl Txn {
         let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
         let outcome = match staged {
             Some(ts) => Outcome::Staged { ts, may_defer: self.commit.may_defer },
+            None if self.commit.staged.is_some() => Outcome::Pushed(ts),
             None => Outcome::Committed(ts),
         };
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };

@@ -89,6 +89,24 @@ async fn a_waiter_leaves_the_resolution_of_other_ranges_deferred() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pushed_commit_defers_its_resolutions() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let db = db(&cluster);
+    warm_up(&db).await;
+    let mut txn = db.begin(TxnOptions::default());
+    for key in ["a", "z"] {
+        txn.put(key.into(), bytes(1)).expect("small");
+    }
+    let first_ts = txn.read_ts();
+    assert_eq!(get(&db, "z").await, 0);
+    assert!(txn.commit().await.expect("committed") > first_ts);
+    sleep(MOMENT).await;
+    assert_eq!(cluster.count(Space::Lock), 1);
+    sleep(Duration::from_millis(250)).await;
+    assert_eq!((leftovers(&cluster), get(&db, "z").await), (0, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_scan_waits_one_round_for_all_deferred_records() {
     let anchors = ["a", "c", "e", "g"];
     let cluster = LocalCluster::with_splits(&["c", "e", "g", "m"]);
