@@ -51,7 +51,7 @@ pub(super) struct Scale {
     pub seconds: u32,
     /// Use two loopback ports for each node, from this one on. [default: free ports]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..=65_000))]
-    pub first_port: Option<u16>,
+    pub ports_from: Option<u16>,
     /// Print the report as JSON.
     #[arg(long)]
     pub json: bool,

@@ -107,7 +107,7 @@ async fn load(db: &mut Connection, data: Data, ranges: u64) -> anyhow::Result<()
 }
 
 async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
-    let nodes = Processes::start(size, options.first_port).await?;
+    let nodes = Processes::start(size, options.ports_from).await?;
     let target = Target {
         workload: Kind::Oltp,
         url: Some(nodes.urls[0].clone()),

@@ -8,7 +8,7 @@ use jepsen_style_tests::sim::cluster::{Cluster, MAX_OFFSET};
 use jepsen_style_tests::sim::scale::{Bench, Layout};
 use kv::ids::NodeId;
 use kv::mutant::Mutant;
-use kv::range::bootstrap::FIRST_DATA_RANGE;
+use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
 use kv::range::members::ReplicaTarget;
 use kv::store::stats;
 use tokio::time::{Instant, sleep};
@@ -127,6 +127,23 @@ async fn an_idle_node_costs_no_more_in_a_larger_cluster() {
             bench.cluster.stop().await;
         }
         assert!(mean[1] <= 1.3 * mean[0], "{mean:?}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_stops_watching_the_members_of_a_range_that_it_has_left() {
+    in_the_world(async {
+        let cluster = start(5, 2, None).await.cluster;
+        let (former, _) = cluster.node(NodeId(5)).unwrap();
+        for (nodes, is_watched) in [([5, 2, 3], true), ([1, 2, 3], false)] {
+            let places = nodes.map(|id| ReplicaTarget::first_of(NodeId(id))).to_vec();
+            let start = Bytes::from_static(&[DATA_PREFIX]);
+            former.router().move_replicas(start, places).await.unwrap();
+            sleep(12 * SECOND).await;
+            assert_eq!(former.store().keepalive_pause(NodeId(2)).is_none(), is_watched);
+        }
+        cluster.stop().await;
     })
     .await;
 }

@@ -46,6 +46,8 @@ pub(super) struct Leaving {
     pub(super) unsynced_splits: BTreeMap<RangeId, RangeId>,
     /// The last fortified follower checked.
     asked: Option<RangeId>,
+    /// A replica was removed since the last scan, so some neighbours may be none any more.
+    has_removed: bool,
 }
 
 impl Leaving {
@@ -74,10 +76,18 @@ impl Replica {
 impl Core {
     /// Updates the nodes that share ranges with this one, for clock checks and store liveness.
     pub(crate) fn count_peers(&self) {
+        let nodes = self.nodes_of_replicas();
+        self.env.clock.set_members(nodes.len());
+        self.set_neighbours(nodes);
+    }
+
+    fn nodes_of_replicas(&self) -> BTreeSet<NodeId> {
         let states = self.replicas.values().filter_map(|replica| replica.state.as_ref());
         let members = states.flat_map(|state| &state.descriptor.replicas);
-        let mut nodes: BTreeSet<NodeId> = members.map(|member| member.node()).collect();
-        self.env.clock.set_members(nodes.len());
+        members.map(|member| member.node()).collect()
+    }
+
+    fn set_neighbours(&self, mut nodes: BTreeSet<NodeId>) {
         nodes.remove(&self.own.node);
         self.env.clock.set_neighbours(nodes.iter().copied().collect());
         self.shared.supports().set_neighbours(nodes);
@@ -112,6 +122,7 @@ impl Core {
     pub(super) fn excluded(&mut self, range: RangeId) {
         // Pending proposals get an unknown outcome.
         self.remove_replica(range);
+        self.leaving.has_removed = true;
         self.leaving.excluded.insert(range);
         self.shared.queue_removal_check(range);
     }
@@ -120,6 +131,10 @@ impl Core {
     pub(super) fn schedule_removal_checks(&mut self) {
         if !self.ticks.is_multiple_of(LOOK_TICKS) {
             return;
+        }
+        // The clock keeps its count of members, so that a node without replicas still checks it.
+        if std::mem::take(&mut self.leaving.has_removed) {
+            self.set_neighbours(self.nodes_of_replicas());
         }
         let is_lost =
             |range: &&RangeId| self.replicas.get(range).is_some_and(|r| r.is_lost(self.ticks));
@@ -165,6 +180,7 @@ impl Core {
                 return Ok(());
             }
             self.remove_replica(range);
+            self.leaving.has_removed = true;
         }
         self.leaving.excluded.remove(&range);
         match self.replica_floor(range)? >= below.0 {
