@@ -33,9 +33,6 @@ const WORKLOADS: [Workload; 2] = [Workload::Bank, Workload::ListAppend];
 const ROUND: Duration = Duration::from_millis(1_500);
 /// The load while the other nodes join.
 const JOINING: Duration = Duration::from_secs(5);
-/// After a step back, a single node's timestamps continue from its stored bound. They are beyond the
-/// maximum offset of a joining node until the clock has caught up.
-const CATCH_UP: Duration = Duration::from_secs(15);
 /// Time limit for the node's recovery, and for the clients of a round to finish.
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -88,7 +85,7 @@ async fn strike(cluster: &Rc<Cluster>, fault: Fault, rng: &SeedRng) {
         }
         cluster.restart(ALONE);
         cluster.injected.borrow_mut().push(FaultKind::ClockStep);
-        return sleep(CATCH_UP).await;
+        return sleep(Duration::from_millis(step_ms.unsigned_abs())).await;
     }
     let lasts = rng.duration_between(Duration::from_millis(1), Duration::from_secs(3));
     let steps = vec![

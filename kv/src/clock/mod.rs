@@ -65,6 +65,8 @@ struct Inner {
     is_credulous: AtomicBool,
     /// See [`Clock::restart_bound`].
     restart_bound: AtomicU64,
+    /// The highest timestamp passed to [`Clock::forward`].
+    forwarded: AtomicU64,
     /// See [`Clock::note_write`].
     latest_write: AtomicU64,
     /// The generator's three steps (set physical time, update, read) must not interleave.
@@ -117,6 +119,7 @@ impl Clock {
             steady,
             is_credulous: AtomicBool::new(false),
             restart_bound: AtomicU64::new(0),
+            forwarded: AtomicU64::new(0),
             latest_write: AtomicU64::new(0),
             hlc,
         }))
@@ -319,7 +322,14 @@ impl Clock {
     /// Advances the clock past `ts` without an offset check. Restores a bound from before a restart
     /// when no other node's clock matters.
     pub fn forward(&self, ts: Timestamp) {
+        self.0.forwarded.fetch_max(ts.raw(), Ordering::SeqCst);
         forward(&self.0.hlc.lock().expect("lock poisoned"), ts);
+    }
+
+    /// Returns how far [`Clock::forward`] has left the timestamps ahead of steady time.
+    pub(crate) fn forwarded_lead(&self) -> Duration {
+        let forwarded = Timestamp::from_raw(self.0.forwarded.load(Ordering::SeqCst));
+        Duration::from_millis(forwarded.wall_ms().saturating_sub(self.steady_ms()))
     }
 
     /// Rejects a timestamp more than the maximum offset ahead of steady time, so that one faulty

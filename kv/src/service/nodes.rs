@@ -348,6 +348,13 @@ impl<P: Protocol> Service<P> {
         if newcomer.identity == 0 {
             return Err(invalid("a store without an identity cannot join"));
         }
+        // A single node whose clock went back has written ahead of its clock. The newcomer's
+        // uncertainty interval would not cover those writes, so it must ask again later.
+        let lead = self.store.clock().forwarded_lead();
+        if !lead.is_zero() {
+            tracing::warn!(?lead, "the clock went back: nodes can join when it has caught up");
+            return Err(self.store.not_holder(META_RANGE));
+        }
         let known = |nodes: &Nodes| {
             nodes.iter().find(|node| node.identity == newcomer.identity).map(|node| {
                 match node.membership_status() {
