@@ -117,6 +117,7 @@ def start_spark(ports: list[str]) -> SparkSession:
     os.environ["SPARK_LOCAL_IP"] = "127.0.0.1"
     settings = {
         "spark.ui.enabled": "false",
+        "spark.sql.pyspark.jvmStacktrace.enabled": "true",
         "spark.driver.host": "127.0.0.1",
         "spark.driver.port": ports[0],
         "spark.blockManager.port": ports[1],
@@ -168,7 +169,6 @@ def main(page: str, *ports: str) -> None:
     spark = start_spark(list(ports))
     try:
         with writers(root):
-            check(code, "Spark", {"spark": spark}, lambda frame: frame.collect())
             check(code, "DuckDB", {}, lambda relation: relation.fetchall())
             check(
                 code,
@@ -176,6 +176,7 @@ def main(page: str, *ports: str) -> None:
                 {},
                 lambda table: zip(*(table[name].to_pylist() for name in COLUMNS), strict=True),
             )
+            check(code, "Spark", {"spark": spark}, lambda frame: frame.collect())
     finally:
         spark.stop()
 
