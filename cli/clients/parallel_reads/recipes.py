@@ -117,7 +117,6 @@ def start_spark(ports: list[str]) -> SparkSession:
     os.environ["SPARK_LOCAL_IP"] = "127.0.0.1"
     settings = {
         "spark.ui.enabled": "false",
-        "spark.sql.pyspark.jvmStacktrace.enabled": "true",
         "spark.driver.host": "127.0.0.1",
         "spark.driver.port": ports[0],
         "spark.blockManager.port": ports[1],
