@@ -393,11 +393,23 @@ pub trait Ranges: Send + Sync {
     fn is_split_overdue(&self, _range: RangeId) -> bool {
         false
     }
+    /// Adds the bytes that a scan has read to the range's load, for placement.
+    fn note_read(&self, _range: RangeId, _bytes: u64) {}
+    /// Notes that an evaluation continued a request, so that placement counts that request once.
+    fn note_continued(&self, _range: RangeId) {}
     /// Returns true while bulk writers should wait for this node's compactions.
     fn is_congested(&self) -> bool {
         false
     }
 
+    /// Returns the range of the local replica that holds `key`.
+    fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>>;
+    /// Like [`Ranges::propose`] for distinct ranges whose only replicas are here. All parts take
+    /// effect or none does (J1 of `core::joint`). A refusal may be temporary.
+    fn propose_jointly(
+        &self,
+        parts: Vec<JointPart>,
+    ) -> BoxFuture<'static, Result<(), ProposeError>>;
     /// Reports a failed read. The store repairs a damaged block, and stops on any other error.
     fn damaged(&self, error: &EngineError);
     /// Replicates a batch evaluated under `eval`. Its highest timestamp, `write_ts`, must be at
@@ -411,6 +423,18 @@ pub trait Ranges: Send + Sync {
         write_ts: Timestamp,
         callbacks: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>>;
+}
+
+/// One range's arguments to [`Ranges::propose_jointly`].
+pub struct JointPart {
+    /// The evaluation.
+    pub eval: Eval,
+    /// Its changes.
+    pub batch: WriteBatch,
+    /// Their highest timestamp.
+    pub write_ts: Timestamp,
+    /// Receives this part's outcome.
+    pub callbacks: Box<dyn ProposalCallbacks>,
 }
 
 /// A node whose disk is full, or nearly.
@@ -493,6 +517,11 @@ pub trait Protocol: Send + Sync + 'static {
     fn is_for_any(_request: &Self::Request) -> bool {
         false
     }
+
+    /// Returns true if the router should follow redirects, but fail instead of waiting for a lease.
+    fn fails_fast(_request: &Self::Request) -> bool {
+        false
+    }
 }
 
 /// The transaction server of a node.
@@ -505,10 +534,12 @@ pub trait RangeService<P: Protocol>: Send + Sync {
     ) -> BoxFuture<'static, Result<P::Response, RangeError>>;
 }
 
-/// Where a split may cut.
+/// What the layers above know about keys.
 pub trait SplitKeyPolicy: Send + Sync {
     /// The greatest legal boundary at or before `key`, so that no row is divided. Pure.
     fn boundary(&self, key: &[u8]) -> Bytes;
+    /// Identifies the table that `key` belongs to, whose ranges placement spreads. Pure.
+    fn table(&self, key: &[u8]) -> Option<u64>;
 }
 
 /// Data that a request needed, and that the leaseholder has lost.
@@ -532,7 +563,7 @@ pub enum SendError {
     /// It may have been executed.
     #[error("the outcome of the request is unknown")]
     Unknown,
-    /// Certainly not executed, and the deadline has passed.
+    /// Certainly not executed, and the deadline has passed or the request fails fast.
     #[error("no replica could serve the range in time")]
     Unavailable,
     /// As [`SendError::Unavailable`], naming the range and its unreachable nodes.

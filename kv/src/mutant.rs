@@ -60,6 +60,8 @@ pub enum DetectedBy {
     Ingestion,
     /// The scenario of backups and restores.
     Backup,
+    /// The scenario of a single node that others join.
+    SingleNode,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -227,6 +229,17 @@ mutants! {
     UnknownTakenForFailed "unknown-taken-for-failed" Keys 30;
     /// A one-phase commit leaves no evidence of its outcome (breaks I1 of `command::query_txn`).
     OnePhaseForgotten "one-phase-forgotten" Keys 60;
+    /// A joint proposal appends only some parts (breaks J1 of `core::joint`).
+    JointPartsUnchecked "joint-parts-unchecked" SingleNode 30;
+    /// A joint proposal's parts go into separate log writes (breaks J2 of `core::joint`).
+    JointPartsWrittenApart "joint-parts-written-apart" SingleNode 30;
+    /// A joint commit's ranges write at different timestamps (breaks J1 of `server::joint`).
+    JointTimestampsDiffer "joint-timestamps-differ" SingleNode 10;
+    /// A carried request's changes are left out of the command (breaks D1 of `server::deferred`).
+    CarriedChangesDropped "carried-changes-dropped" Keys 10;
+    /// A carried request is answered before its carrier commits (breaks D2 of `server::deferred`).
+    /// Seeds seldom refuse a carrier, so a test in `coordinator::deferred` covers this.
+    CarriedAnsweredEarly "carried-answered-early" Nowhere 0;
     /// A push treats a committed transaction as aborted (breaks I1 of `command::push_txn`).
     CommittedTakenForAborted "committed-taken-for-aborted" Keys 10;
     /// A heartbeat creates a record after that is forbidden (breaks I1 of `server::records`).
@@ -280,6 +293,11 @@ mutants! {
     /// Unused sequence values are returned after others have allocated later ones (breaks
     /// N2 of `sql_statement::context::sequences`).
     SequenceSetBack "sequence-set-back" Sql 30;
+    /// A node's block keeps the value that its reservation has issued (breaks N1 of
+    /// `sql_statement::context::sequences`).
+    NodeBlockRepeats "node-block-repeats" Sql 30;
+    /// `setval` leaves other nodes' blocks valid (breaks S2 of `sql_schema::sequence`).
+    SetvalKeepsMark "setval-keeps-mark" Sql 30;
     /// A schema change does not wait for users of the old version (breaks
     /// L3 of `sql_schema::lease`).
     SchemaChangeDoesNotWait "schema-change-does-not-wait" Sql 30;
@@ -316,6 +334,11 @@ mutants! {
     ClockBoundIgnored "clock-bound-ignored" Keys 10;
     /// A node reports its clock instead of its latest write (breaks H1 of `store::horizon`).
     HorizonFromClocks "horizon-from-clocks" Keys 10;
+    /// A gathered report omits the writes of its branch (breaks H4 of `store::horizon`).
+    HorizonOmitsBranch "horizon-omits-branch" Keys 60;
+    /// A node that doubts a clock does not ask all nodes (breaks W2 of `store::large_cluster`). The
+    /// seeds' clusters are too small: see the test `a_wrong_clock_stops_its_node_at_once`.
+    DoubtUnresolved "doubt-unresolved" Nowhere 0;
     /// A change feed allows writes below timestamps that it has reported (breaks
     /// F1 of `command::changes`).
     FeedWithoutReads "feed-without-reads" Keys 60;
@@ -336,6 +359,9 @@ mutants! {
     ToldTooSoon "told-too-soon" Strict 30;
     /// An INSERT looks for unique keys without locking them (breaks W2 of `sql_exec::write`).
     UniqueKeyUnlocked "unique-key-unlocked" Sql 60;
+    /// A READ COMMITTED join writes the version that it read, although the locked row has changed
+    /// (breaks N3 of `coordinator::snapshot`).
+    RecheckSkipped "recheck-skipped" Sql 200;
     /// Deferred constraints are not checked at commit
     /// (breaks R3 of `sql_statement::context::constraints`).
     DeferredForgotten "deferred-forgotten" Sql 60;
@@ -483,6 +509,8 @@ mutants! {
     RestoreResumesSchedules "restore-resumes-schedules" Backup 10;
     /// A backup starts a chain without closing the previous one.
     BackupLeavesGap "backup-leaves-gap" Backup 10;
+    /// A coordinator drops the results of its helpers (breaks W1 of `sql_schema::division`).
+    DivisionDropsResults "division-drops-results" Backup 10;
     /// A backup fails if it cannot delete its marker.
     BackupNeedsDeletion "backup-needs-deletion" Backup 10;
     /// A chunk is cached although it has newer writes (breaks C1 of `server::column_cache`).
@@ -511,6 +539,15 @@ mutants! {
     CachedReadUntracked "cached-read-untracked" Keys 10;
     /// A scan returns results from before a refresh (breaks S2 of `coordinator::scan_stream`).
     ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
+    /// A row call changes the version at its own timestamp instead of the newest (breaks
+    /// I1 of `command::modify_row`). `sql/tests/sessions/row_calls.rs` covers this.
+    RowCallReadsSnapshot "row-call-reads-snapshot" Nowhere 0;
+    /// A row call that changes nothing skips the timestamp cache (breaks
+    /// I2 of `command::modify_row`).
+    RowCallReadForgotten "row-call-read-forgotten" Sql 30;
+    /// A statement runs again after its row call's response was lost (breaks
+    /// R2 of `coordinator::row_call`). `sql/tests/sessions/row_calls.rs` covers this.
+    RowCallSentAgain "row-call-sent-again" Nowhere 0;
     /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
 }

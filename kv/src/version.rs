@@ -57,12 +57,20 @@ gates! {
     SearchIndexes = 2, "inverted and vector indexes, exclusion constraints";
     PredicateBuckets = 2, "bucketed partial indexes";
     ObjectGrants = 3, "privileges on types and languages, and the roles for all data";
+    SystemSplits = 3, "load-based splits of the system range, and sequences apart from the catalog";
+    LoadPlacement = 3, "placement by CPU load and by table";
     ScopedLocks = 3, "separate locks for roles and databases";
     DamageRepair = 3, "store checks and the repair of damaged replicas";
     BackupSettings = 3, "cluster settings and schedules in backups";
+    ScanReduction = 3, "top-N, DISTINCT and joins at the leaseholder";
+    RowCalls = 3, "single-row updates in one call";
     ReaderPush = 3, "reads that pass an open transaction's writes";
+    JointCommit = 3, "one-phase commits over several ranges";
+    DeferredCleanup = 3, "records and intent resolutions that share log entries";
     Revocation = 3, "single-use tokens and revoked credentials";
     StatisticsObjects = 3, "extended statistics";
+    DividedWork = 3, "backups, restores, index builds and ANALYZE on several nodes";
+    LargeClusters = 3, "delegates and slower keepalives in large clusters";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 

@@ -37,12 +37,15 @@ macro_rules! harness {
 
 #[rustfmt::skip]
 const CHECKS: &[Task] = &[
-    task("lint", "rustfmt, shellcheck, lint-scripts, lint-console and clippy", &[
+    task("style", "rustfmt, shellcheck, lint-scripts and lint-console", &[
         "cargo fmt --all --check",
-        "shellcheck -x cli/packaging/debian/p* cli/clients/migrations.sh",
+        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/clients/migrations.sh",
         // This also installs the console's tools.
         "cargo xtask lint-scripts",
         LINT_CONSOLE,
+    ]),
+    task("lint", "style and clippy", &[
+        "cargo xtask style",
         // `--all-targets` would check each library a second time, as a benchmark.
         "cargo clippy --workspace --lib --bins --tests --bench '*' --locked -- -Dwarnings",
     ]),
@@ -96,6 +99,7 @@ const LONG_TESTS: &[Task] = &[
     task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster]", &[BUILD]),
     task("suites", "Drivers' own test suites, compared with PostgreSQL 15: [NAME...]", &[BUILD]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
+    task("parallel-reads", "The manual's recipes for Spark, DuckDB and ConnectorX (needs Java 17 and pgjdbc)", &[BUILD]),
     task("prometheus", "Scrape three nodes, kill two and check the alerts (needs prometheus)", &[
         "cargo test --locked -p meridian --test processes prometheus_scrapes -- --ignored",
     ]),

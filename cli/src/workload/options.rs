@@ -14,6 +14,47 @@ pub(super) enum Action {
     Init(Init),
     /// Run a loaded workload and report its throughput and latency.
     Run(Run),
+    /// Start clusters of several sizes on this machine, and report how their capacity grows.
+    Scale(Scale),
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum ScaleWorkload {
+    PointRead,
+    Update,
+    Tpcb,
+    SerialInsert,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Scale {
+    /// The cluster sizes. Capacity is relative to the first.
+    #[arg(long, default_value = "1,3,6,12", value_delimiter = ',', value_parser = value_parser!(u32).range(1..=24))]
+    pub sizes: Vec<u32>,
+    /// The workloads.
+    #[arg(long, default_value = "point-read,update,tpcb,serial-insert", value_delimiter = ',')]
+    pub workloads: Vec<ScaleWorkload>,
+    /// The accounts for each node, in units of 100,000.
+    #[arg(long, default_value_t = 0.1, value_parser = scale)]
+    pub scale: f64,
+    /// Split each table into this many ranges.
+    #[arg(long, default_value_t = 24, value_parser = value_parser!(u64).range(1..=1_000))]
+    pub split: u64,
+    /// Transactions per second that each node's clients start.
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub rate: u32,
+    /// Seconds of load before each measurement, in which leases and replicas can move.
+    #[arg(long, default_value_t = 60)]
+    pub warm_up: u32,
+    /// Seconds of each measurement.
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..))]
+    pub seconds: u32,
+    /// Use two loopback ports for each node, from this one on. [default: free ports]
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..=65_000))]
+    pub ports_from: Option<u16>,
+    /// Print the report as JSON.
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]

@@ -211,6 +211,10 @@ pub fn store_config(seed: u64) -> StoreConfig {
         config.merge_interval = Duration::from_millis(200 + rng.below(5_000));
         config.merge_requests_max = u64::MAX;
     }
+    // In a third of the seeds, the cluster counts as large.
+    if SeedRng::stream(seed, "fan-out", 0).below(3) == 0 {
+        config.fan_out = 2;
+    }
     config
 }
 
@@ -255,13 +259,17 @@ pub struct Growth {
     /// How replicas are placed.
     pub policy: Policy,
     /// The nodes are in three zones, and have as many replicas in each as that allows.
-    has_zones: bool,
+    pub(super) has_zones: bool,
     /// The nodes that found the cluster.
     pub founders: &'static [NodeId],
     /// When a node is lost for good, from the beginning on.
     pub(super) lost_at: Option<Duration>,
     /// Snapshots are sent at a thousand bytes a second.
     pub has_slow_snapshots: bool,
+    /// The number of nodes, if they are not [`ALL`]. Each then starts knowing only the founders.
+    pub(super) size: Option<u64>,
+    /// Replaces the seed's `StoreConfig::fan_out`.
+    pub(super) fan_out: Option<usize>,
 }
 
 /// How the cluster of this seed grows.
@@ -275,10 +283,33 @@ pub fn growth_of(seed: u64) -> Growth {
     let founders = if rng.below(2) == 0 { &NODES[..1] } else { &NODES[..] };
     let lost_at = rng.duration_between(Duration::from_secs(15), Duration::from_secs(40));
     let lost_at = (rng.below(2) == 0).then_some(lost_at);
-    Growth { policy, has_zones: rng.below(2) == 0, founders, lost_at, has_slow_snapshots: false }
+    let has_zones = rng.below(2) == 0;
+    Growth {
+        policy,
+        has_zones,
+        founders,
+        lost_at,
+        has_slow_snapshots: false,
+        size: None,
+        fan_out: None,
+    }
 }
 
 impl Growth {
+    /// Describes a cluster of `size` nodes with the default placement policy, or without moves.
+    pub(super) fn of_size(size: u64, balances: bool) -> Growth {
+        let default = Policy::default();
+        Growth {
+            policy: Policy { moves_max: if balances { default.moves_max } else { 0 }, ..default },
+            has_zones: false,
+            founders: if size < 3 { &NODES[..1] } else { &NODES[..] },
+            lost_at: None,
+            has_slow_snapshots: false,
+            size: Some(size),
+            fan_out: None,
+        }
+    }
+
     /// Returns the node's locality.
     pub(super) fn locality(&self, node: NodeId) -> String {
         if self.has_zones { format!("region=r,zone=z{}", node.0 % 3) } else { String::new() }

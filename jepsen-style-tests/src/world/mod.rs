@@ -28,6 +28,7 @@
     reason = "the simulated world is built on tokio's paused clock"
 )]
 
+mod keepalive;
 mod link;
 mod nemesis;
 mod network;
@@ -38,7 +39,7 @@ mod time;
 mod transport;
 
 pub use link::LinkProfile;
-pub use network::{NetworkStats, SimNetwork, TraceSink};
+pub use network::{NetworkStats, SimNetwork, TraceSink, Traffic};
 pub use rng::sim_rng;
 pub use tasks::SimScope;
 pub use time::{RATE_TRUE_PPM, SimTime};

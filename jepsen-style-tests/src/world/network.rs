@@ -9,9 +9,9 @@
 //! - I5. Messages over [`kv::rpc::MAX_MESSAGE_BYTES`] are not sent. An oversized response becomes
 //!   an unknown outcome.
 //! - I6. Every node receives its peers' clock readings, as in production. An open call stream
-//!   carries a message every [`KEEPALIVE`]; a closed one is redialled every [`MAX_RETRY`]. Clock
-//!   rejections also carry readings: one per request or dial, and one per [`MAX_RETRY`] for Raft
-//!   messages.
+//!   carries a message every [`KEEPALIVE`], unless it pauses as in `node::liveness`. A closed one
+//!   is redialled every [`MAX_RETRY`]. Clock rejections also carry readings: one per request or
+//!   dial, and one per [`MAX_RETRY`] for Raft messages.
 //! - I7. A directed link has at most [`MAX_IN_FLIGHT`] Raft messages and as many calls in flight.
 //!
 //! HAZARD: the trace sink runs under the network's lock and must not call back.
@@ -27,6 +27,7 @@ use kv::store::StoreHandle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use super::keepalive::Keepalives;
 use super::link::{Delivery, Lane, Link, LinkProfile, chance};
 use super::packet::{Body, CallResult, Packet};
 use node::inbound::{ClockGate, InboundSlot};
@@ -55,6 +56,17 @@ pub struct NetworkStats {
     pub duplicated: u64,
 }
 
+/// What one node has exchanged with the others.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic {
+    /// Messages sent or received, including keepalives.
+    pub messages: u64,
+    /// The size of their bodies.
+    pub bytes: u64,
+    /// Requests sent.
+    pub calls: u64,
+}
+
 /// The network of one simulated cluster.
 pub struct SimNetwork {
     rng: Arc<dyn Rng>,
@@ -75,6 +87,7 @@ pub(super) struct State {
     nodes: BTreeMap<NodeId, Arc<Endpoint>>,
     calls: BTreeMap<u64, PendingCall>,
     stats: NetworkStats,
+    traffic: BTreeMap<NodeId, Traffic>,
     /// See [`SimNetwork::keep_clocks_apart`].
     keeps_clocks_apart: bool,
 }
@@ -144,6 +157,12 @@ impl SimNetwork {
             slot: InboundSlot::default(),
         });
         state.nodes.insert(node, endpoint.clone());
+        // The links of a new process open at the full rate.
+        for (_, link) in
+            state.links.iter_mut().filter(|((from, to), _)| [*from, *to].contains(&node))
+        {
+            link.keepalives = Keepalives::default();
+        }
         drop(state);
         let keep = keep_streams(Arc::downgrade(self), node, endpoint.life, clock);
         endpoint.scope.spawn("rpc.keepalive", Box::pin(keep));
@@ -175,6 +194,11 @@ impl SimNetwork {
     /// Counters.
     pub fn stats(&self) -> NetworkStats {
         self.state().stats
+    }
+
+    /// Returns the traffic of all of a node's incarnations.
+    pub fn traffic(&self, node: NodeId) -> Traffic {
+        self.state().traffic.get(&node).copied().unwrap_or_default()
     }
 
     /// Sends Raft messages from a node incarnation.
@@ -273,9 +297,30 @@ impl SimNetwork {
             return;
         }
         let others: Vec<NodeId> = state.nodes.keys().copied().filter(|id| *id != node).collect();
-        for other in others {
-            if state.link(other, node).silent_until.is_none() {
-                let packet = state.packet(node, other, clock, Body::Alive { call: 0 });
+        let calls = state.calls.values().filter(|call| call.from == node);
+        let awaited: Vec<NodeId> = calls.map(|call| call.to).collect();
+        let own = state.nodes.get(&node).and_then(|endpoint| endpoint.slot.get());
+        // A crashed node gets no keepalives, but its links must still close.
+        let crashed = state.links.range((node, NodeId(0))..=(node, NodeId(u64::MAX)));
+        let crashed = crashed.map(|((_, to), _)| *to).filter(|to| !state.nodes.contains_key(to));
+        let (crashed, mut silent): (Vec<NodeId>, _) = (crashed.collect(), Vec::new());
+        for &other in others.iter().chain(&crashed) {
+            let keepalives = &mut state.link(node, other).keepalives;
+            keepalives.activity.awaits_answer = awaited.contains(&other);
+            let pause = own.as_ref().and_then(|inbound| inbound.keepalive_pause(other));
+            let beat = keepalives.beat(clock.monotonic(), pause);
+            silent.extend(beat.gives_up.then_some(other));
+            if crashed.contains(&other) {
+                continue;
+            }
+            for end in [node, other] {
+                state.traffic.entry(end).or_default().messages += beat.others;
+            }
+            if let Some(pause) = beat.announced
+                && state.link(other, node).silent_until.is_none()
+            {
+                let body = if pause.is_zero() { Body::Alive { call: 0 } } else { Body::Pause };
+                let packet = state.packet(node, other, clock, body);
                 self.trace(|| packet.line("send"));
                 self.dispatch(&mut state, packet, Lane::Calls);
             }
@@ -283,6 +328,8 @@ impl SimNetwork {
                 self.dial_again(&mut state, node, other, clock);
             }
         }
+        drop(state);
+        silent.into_iter().for_each(|other| self.mark_silent(node, other));
     }
 
     /// Marks `to` as silent and fails all pending calls to it from `from`.
@@ -321,6 +368,13 @@ impl SimNetwork {
         let (from, to) = (packet.from, packet.to);
         if from == to {
             return self.enqueue(state, Instant::now(), packet);
+        }
+        let (bytes, is_call) = (packet.bytes() as u64, matches!(packet.body, Body::Request { .. }));
+        for node in [from, to] {
+            let traffic = state.traffic.entry(node).or_default();
+            traffic.messages += 1;
+            traffic.bytes += bytes;
+            traffic.calls += u64::from(is_call && node == from);
         }
         let link = state.link(from, to);
         if link.cut {
@@ -407,6 +461,8 @@ impl SimNetwork {
         let admitted = endpoint.gate.admit(packet.from, packet.ts, reading);
         {
             let mut state = self.state();
+            let announces_pause = matches!(packet.body, Body::Pause);
+            state.link(packet.to, packet.from).keepalives.received(announces_pause);
             let is_inbound = matches!(packet.body, Body::Raft(_) | Body::Request { .. });
             if !admitted {
                 self.drop_parcel(&mut state, &packet, "clock");
@@ -416,7 +472,7 @@ impl SimNetwork {
                 state.stats.delivered += 1;
                 // Only a response proves that both directions work. A rejection neither reopens the
                 // link nor changes the redial time.
-                if matches!(packet.body, Body::Alive { .. } | Body::Answer { .. }) {
+                if matches!(packet.body, Body::Alive { .. } | Body::Pause | Body::Answer { .. }) {
                     state.link(packet.to, packet.from).silent_until = None;
                 }
                 self.trace(|| packet.line("deliver"));
@@ -463,7 +519,7 @@ impl SimNetwork {
                 let body = if admitted { Body::Alive { call: 0 } } else { Body::Refused };
                 self.answer_dial(endpoint, to, from, body);
             }
-            (Body::Refused, _) => {}
+            (Body::Refused | Body::Pause, _) => {}
             (Body::Alive { call }, _) => {
                 if let Some(pending) = self.state().calls.get(&call).filter(|_| admitted) {
                     pending.alive.notify_one();
@@ -534,6 +590,8 @@ impl State {
         let stamp = sender
             .and_then(|sender| sender.slot.with_store(StoreHandle::stamp))
             .unwrap_or_default();
+        let is_keepalive = matches!(body, Body::Alive { .. } | Body::Pause);
+        self.link(from, to).keepalives.activity.has_sent |= !is_keepalive;
         Box::new(Packet { number: self.next_number, from, to, life, ts, reading, stamp, body })
     }
 }

@@ -42,6 +42,8 @@ pub(super) enum Body {
     Alive {
         call: u64,
     },
+    /// A keepalive for the link that announces a pause (K1 of `node::liveness`).
+    Pause,
     /// A connection attempt, accepted with `Alive { call: 0 }`.
     Dial,
     /// Rejects a dial or Raft message because of the sender's clock. Carries only a clock reading.
@@ -51,16 +53,21 @@ pub(super) enum Body {
 impl Packet {
     /// Returns whether the body exceeds [`MAX_MESSAGE_BYTES`].
     pub(super) fn is_too_large(&self) -> bool {
-        let bytes = match &self.body {
+        self.bytes() > MAX_MESSAGE_BYTES
+    }
+
+    /// Returns the size of the encoded body.
+    pub(super) fn bytes(&self) -> usize {
+        match &self.body {
             Body::Raft(message) => message.encoded_len(),
             Body::Request { request, .. } => request.encoded_len(),
             Body::Answer { result: Ok(response), .. } => response.encoded_len(),
             Body::Answer { result: Err(_), .. }
             | Body::Alive { .. }
+            | Body::Pause
             | Body::Dial
             | Body::Refused => 0,
-        };
-        bytes > MAX_MESSAGE_BYTES
+        }
     }
 
     /// Formats the message's trace line.
@@ -87,6 +94,7 @@ impl Packet {
             }
             Body::Answer { call, result: Err(error) } => format!("answer {call} {error:?}"),
             Body::Alive { call } => format!("alive {call}"),
+            Body::Pause => "pause".to_owned(),
             Body::Dial => "dial".to_owned(),
             Body::Refused => "refused".to_owned(),
         };

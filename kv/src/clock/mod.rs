@@ -65,6 +65,8 @@ struct Inner {
     is_credulous: AtomicBool,
     /// See [`Clock::restart_bound`].
     restart_bound: AtomicU64,
+    /// The highest timestamp passed to [`Clock::forward`].
+    forwarded: AtomicU64,
     /// See [`Clock::note_write`].
     latest_write: AtomicU64,
     /// The generator's three steps (set physical time, update, read) must not interleave.
@@ -117,6 +119,7 @@ impl Clock {
             steady,
             is_credulous: AtomicBool::new(false),
             restart_bound: AtomicU64::new(0),
+            forwarded: AtomicU64::new(0),
             latest_write: AtomicU64::new(0),
             hlc,
         }))
@@ -250,6 +253,11 @@ impl Clock {
         self.steady().peers.set_members(members);
     }
 
+    /// Sets the other nodes that hold this store's ranges.
+    pub(crate) fn set_neighbours(&self, neighbours: Vec<NodeId>) {
+        self.steady().peers.neighbours = neighbours;
+    }
+
     /// Returns the clock reading to attach to a message for `peer`.
     pub fn reading_for(&self, peer: NodeId) -> ClockReading {
         let mut steady = self.steady();
@@ -266,6 +274,7 @@ impl Clock {
         let steady_ms = self.follow(&mut steady);
         let now = steady.read_at;
         steady.peers.note(peer, reading, steady_ms, now);
+        steady.peers.review(peer, now, self.0.max_offset);
         let Some((jump_ms, since)) = steady.jump else { return };
         if steady.peers.confirm_wall(jump_ms, since, now, self.0.max_offset) {
             tracing::warn!(jump_ms, "following a wall clock jump confirmed by a majority");
@@ -277,12 +286,23 @@ impl Clock {
         }
     }
 
-    /// Checks in one call that [`Clock::distrust`] and [`Clock::complaint`] are both `None`.
+    /// Checks in one call that [`Clock::distrust`] and [`Clock::complaint`] are both `None`, and
+    /// that no complaint is about to be decided (P4 of `clock::peers`).
     pub fn is_trusted(&self) -> bool {
         let mut steady = self.steady();
         self.follow(&mut steady);
-        let is_trusted = steady.distrust().is_none();
-        is_trusted && steady.peers.complaint(steady.read_at, self.0.max_offset).is_none()
+        let (peers, now) = (&steady.peers, steady.read_at);
+        // Every request checks this, so it must not walk the peers while they all agree.
+        let is_disputed = peers.has_disagreement()
+            && (peers.awaits_survey(now) || peers.complaint(now, self.0.max_offset).is_some());
+        steady.distrust().is_none() && !is_disputed
+    }
+
+    /// Returns true if a jump is unresolved, or some peer's clock disagrees with this one.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        let mut steady = self.steady();
+        self.follow(&mut steady);
+        (steady.jump.is_some() && !steady.confirmed) || steady.peers.has_disagreement()
     }
 
     /// Returns a reason not to serve while a forward jump is unresolved (C2).
@@ -302,7 +322,14 @@ impl Clock {
     /// Advances the clock past `ts` without an offset check. Restores a bound from before a restart
     /// when no other node's clock matters.
     pub fn forward(&self, ts: Timestamp) {
+        self.0.forwarded.fetch_max(ts.raw(), Ordering::SeqCst);
         forward(&self.0.hlc.lock().expect("lock poisoned"), ts);
+    }
+
+    /// Returns how far [`Clock::forward`] has left the timestamps ahead of steady time.
+    pub(crate) fn forwarded_lead(&self) -> Duration {
+        let forwarded = Timestamp::from_raw(self.0.forwarded.load(Ordering::SeqCst));
+        Duration::from_millis(forwarded.wall_ms().saturating_sub(self.steady_ms()))
     }
 
     /// Rejects a timestamp more than the maximum offset ahead of steady time, so that one faulty

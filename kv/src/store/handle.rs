@@ -1,5 +1,7 @@
 //! The store handle: admission and proposals for the transaction server, and node administration.
 
+mod joint;
+
 use std::ops::{Deref, Range};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -11,7 +13,7 @@ use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::api::{
-    Access, DiskShortage, DiskStatus, Eval, HeldRange, ProposalCallbacks, ProposeError,
+    Access, DiskShortage, DiskStatus, Eval, HeldRange, JointPart, ProposalCallbacks, ProposeError,
     RangeSnapshot, Ranges, Urgency, WriteBatch,
 };
 use crate::clock::{Clock, Timestamp};
@@ -21,7 +23,7 @@ use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
 use crate::keys;
 use crate::mutant::Mutant;
-use crate::placement::{ResolvedZoneConfig, ZoneConfig, ZoneConfigMap};
+use crate::placement::{ResolvedZoneConfig, Usage, ZoneConfig, ZoneConfigMap};
 use crate::range::bootstrap::META_RANGE;
 use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES};
 use crate::range::descriptor::RangeDescriptor;
@@ -48,16 +50,18 @@ type View = Arc<dyn EngineSnapshot>;
 type Reading = (Timestamp, bool);
 
 /// Statistics of a range leased to this node.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Counts {
     pub(crate) range: RangeId,
     /// The lease sequence.
     pub(crate) sequence: u64,
+    /// The end key, which a split or merge changes.
+    pub(crate) end: Bytes,
     pub(crate) bytes: u64,
-    /// Requests since the store was opened.
-    pub(crate) requests: u64,
-    /// The part of `requests` that came from other nodes.
-    pub(crate) foreign: u64,
+    /// False while `bytes` is an estimate.
+    pub(crate) is_counted: bool,
+    /// The replica's counters. Every write adds a version, so `written` is the range's size.
+    pub(crate) usage: Usage,
 }
 
 /// A running store. Cheap to clone.
@@ -305,9 +309,16 @@ impl StoreHandle {
         let served = held.map(|replica| Counts {
             range: replica.descriptor.id(),
             sequence: replica.lease.as_ref().map_or(0, |lease| lease.sequence),
+            end: replica.descriptor.end.clone(),
             bytes: replica.size.total(),
-            requests: replica.tracker.begun(),
-            foreign: replica.load.foreign(),
+            is_counted: replica.is_counted,
+            usage: Usage {
+                requests: replica.tracker.begun().saturating_sub(replica.load.continued()),
+                foreign: replica.load.foreign(),
+                entries: replica.applied_index,
+                read: replica.load.read(),
+                written: replica.size.total(),
+            },
         });
         (served.collect(), rest.next().map(|(range, _)| range))
     }
@@ -742,6 +753,36 @@ impl StoreHandle {
     }
 }
 
+/// Builds the command for an evaluated batch, or the reason to refuse it.
+fn batch_command(
+    eval: &Eval,
+    batch: WriteBatch,
+    write_ts: Timestamp,
+) -> Result<Command, RangeErrorReason> {
+    // A key that no engine takes would stop every replica: it must not get into the log.
+    let too_long = batch.ops.iter().any(|op| {
+        keys::engine_key_len_max(op.key.len(), op.suffix.len()) > crate::engine::MAX_KEY_LEN
+    });
+    // The next lease may have served reads from the expiration on, and followers may have
+    // served them below the minimum write timestamp. A write must invalidate neither.
+    let too_late = write_ts >= eval.lease.expiration_ts();
+    let too_early = write_ts < eval.min_write_ts();
+    // An evaluation that declared no write does not hold back the closed timestamp.
+    let is_read = eval.min_write_ts() == Timestamp::ZERO;
+    let command = Command {
+        lease_sequence: eval.lease.sequence,
+        write_ts: write_ts.raw(),
+        kind: Some(CommandKind::Batch(batch.into())),
+        ..Command::default()
+    };
+    match (too_long || is_read, too_late, too_early) {
+        (true, ..) => Err(RangeErrorReason::Invalid),
+        (_, true, _) => Err(RangeErrorReason::NotLeaseHolder),
+        (.., true) => Err(RangeErrorReason::Unavailable),
+        _ => Ok(command),
+    }
+}
+
 /// Wakes the consensus loop on drop if inputs remain queued.
 struct WakeGuard<'h>(&'h StoreHandle);
 
@@ -842,8 +883,32 @@ impl Ranges for StoreHandle {
             && !replica.load.is_unsplittable.load(Ordering::Relaxed)
     }
 
+    fn note_read(&self, range: RangeId, bytes: u64) {
+        if let Some(replica) = self.shared.table().get(range) {
+            replica.load.note_read(bytes);
+        }
+    }
+
+    fn note_continued(&self, range: RangeId) {
+        if let Some(replica) = self.shared.table().get(range) {
+            replica.load.note_continued();
+        }
+    }
+
     fn is_congested(&self) -> bool {
         self.engine.is_congested()
+    }
+
+    fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>> {
+        self.shared.table().covering(key).map(|replica| replica.descriptor.clone())
+    }
+
+    fn propose_jointly(
+        &self,
+        parts: Vec<JointPart>,
+    ) -> BoxFuture<'static, Result<(), ProposeError>> {
+        let handle = self.clone();
+        Box::pin(async move { handle.replicate_jointly(parts).await })
     }
 
     fn damaged(&self, error: &EngineError) {
@@ -859,37 +924,13 @@ impl Ranges for StoreHandle {
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         let range = eval.descriptor.id();
         let handle = self.clone();
-        // A key that no engine takes would stop every replica: it must not get into the log.
-        let too_long = batch.ops.iter().any(|op| {
-            keys::engine_key_len_max(op.key.len(), op.suffix.len()) > crate::engine::MAX_KEY_LEN
-        });
-        // The next lease may have served reads from the expiration on, and followers may have
-        // served them below the minimum write timestamp. A write must invalidate neither.
-        let too_late = write_ts >= eval.lease.expiration_ts();
-        let too_early = write_ts < eval.min_write_ts();
-        // An evaluation that declared no write does not hold back the closed timestamp.
-        let is_read = eval.min_write_ts() == Timestamp::ZERO;
-        let command = Command {
-            lease_sequence: eval.lease.sequence,
-            write_ts: write_ts.raw(),
-            kind: Some(CommandKind::Batch(batch.into())),
-            ..Command::default()
-        };
+        let command = batch_command(&eval, batch, write_ts);
         let slot = Some(eval.slot);
         Box::pin(async move {
-            if too_late || too_long || too_early || is_read {
+            let command = command.map_err(|reason| {
                 let published = handle.shared.published(range);
-                let reason = match (too_long || is_read, too_late) {
-                    (true, _) => RangeErrorReason::Invalid,
-                    (false, true) => RangeErrorReason::NotLeaseHolder,
-                    (false, false) => RangeErrorReason::Unavailable,
-                };
-                return Err(ProposeError::Rejected(handle.refuse(
-                    range,
-                    published.as_deref(),
-                    reason,
-                )));
-            }
+                ProposeError::Rejected(handle.refuse(range, published.as_deref(), reason))
+            })?;
             let write = WriteId::of(range, &command);
             handle.env.observe(|| Event::Proposed(write));
             let result = handle.replicate(range, command, slot, Some(callbacks)).await;

@@ -10,7 +10,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
+use prost::Message;
 use sql_rows::{OrSql, row};
+use sql_schema::codec;
+use sql_schema::division::{self, Cut, Helper, Part, Team, Work, Worker};
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::Txn;
 use txn::feed::{FeedOptions, History};
@@ -22,14 +26,12 @@ use crate::encryption::Cipher;
 use crate::manifest::{File, FileList, Header, Manifest, checksum, manifest_path, pending_path};
 use crate::repository::{JOB_RETRIES, Repository, STATEMENT_RETRIES, tuning};
 use crate::source::Source;
-use crate::state::{JobState, chain_key};
+use crate::state::{CHECKPOINT_FILES, JobState, chain_key};
 use crate::task::{self, Task};
 use crate::{maintenance, secrets, sequences, spans};
 
 /// Files that are compressed and uploaded while the next one is filled.
 const UPLOADS: usize = 3;
-/// Keeps a checkpoint's list of files below the size limit of a value.
-const CHECKPOINT_FILES: usize = 200;
 
 /// Turns versions into files.
 struct Output {
@@ -87,8 +89,13 @@ impl Output {
     }
 
     /// Saves a checkpoint if one is due and the job can resume at `next`.
-    async fn end_page(&mut self, state: &mut JobState<'_>, next: Option<Bytes>) -> SqlResult<()> {
-        state.engine.env.pace().await;
+    async fn end_page(
+        &mut self,
+        state: Option<&mut JobState<'_>>,
+        next: Option<Bytes>,
+    ) -> SqlResult<()> {
+        self.repository.env.pace().await;
+        let Some(state) = state else { return self.wait_for_uploads(UPLOADS).await };
         let is_due = state.since_checkpoint() >= self.checkpoint_interval
             || self.done.files.len() >= CHECKPOINT_FILES;
         match is_due && next.is_some() {
@@ -120,13 +127,81 @@ pub(crate) async fn transfer(state: &mut JobState<'_>) -> SqlResult<()> {
     state.commit_checkpoint(txn, 0, Some(Bytes::new())).await
 }
 
+/// Identifies the backup that a job writes, which can change while one runner has the job.
+fn fingerprint(state: &JobState<'_>) -> Bytes {
+    Bytes::copy_from_slice(&checksum(&state.plan.encode_to_vec()))
+}
+
 async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
-    let (engine, header, tuning) = (state.engine, state.header()?.clone(), tuning(state.engine));
-    let (start, is_full) = (Timestamp::from_raw(header.start), header.ancestors.is_empty());
-    let spans = spans::resumed(&header.spans, state.job.progress.next.as_ref());
-    let source = Source::cluster(engine, header.end()).await;
-    let mut output = Output {
-        repository: state.repository(JOB_RETRIES)?,
+    let (engine, mut output) = (state.engine, new_output(state, JOB_RETRIES)?);
+    let team = Team::new(&engine.db, &engine.env);
+    loop {
+        let spans = spans::resumed(&output.header.spans, state.job.progress.next.as_ref());
+        let ranges: Vec<_> = spans.iter().map(spans::Span::range).collect();
+        let cut = match &team {
+            Some(team) => Some(team.cut(&ranges).await?).filter(|cut| team.can_share(&cut.parts)),
+            None => None,
+        };
+        let Some((team, Cut { parts, next })) = team.as_ref().zip(cut) else {
+            Box::pin(copy(engine, &mut output, spans, Some(&mut *state))).await?;
+            return Box::pin(output.checkpoint(state, None)).await;
+        };
+        let round = state.round(Work::Backup, fingerprint(state), parts);
+        for result in team.run(&round, &mut Exporter { state, retry_for: JOB_RETRIES }).await? {
+            output.done.files.extend(codec::decode::<FileList>(&result)?.files);
+        }
+        output.done.files.sort_by(|a, b| a.first_key.cmp(&b.first_key));
+        Box::pin(output.checkpoint(state, next)).await?;
+        if state.job.progress.is_through {
+            return Ok(());
+        }
+    }
+}
+
+/// Writes the files of parts. Those of a repeated or late part are in no list, and so unused.
+struct Exporter<'a> {
+    state: &'a JobState<'a>,
+    retry_for: Duration,
+}
+
+impl Worker for Exporter<'_> {
+    fn work<'a>(&'a mut self, part: &'a Part) -> BoxFuture<'a, SqlResult<Bytes>> {
+        Box::pin(async move {
+            let mut output = new_output(self.state, self.retry_for)?;
+            let all = &self.state.header()?.spans;
+            // Files must not overlap, so one ends where the keys of another part follow.
+            let adjoin = |left: &division::Span, right: &division::Span| {
+                let next = all.get(all.partition_point(|span| span.end <= left.end));
+                next.is_none_or(|next| next.start >= right.start)
+            };
+            for adjoining in part.spans.chunk_by(adjoin).collect::<Vec<_>>() {
+                let spans = spans::merged(adjoining.iter().map(division::Span::range).collect());
+                Box::pin(copy(self.state.engine, &mut output, spans, None)).await?;
+                output.end_file();
+            }
+            output.wait_for_uploads(0).await?;
+            Ok(codec::encode(&output.done))
+        })
+    }
+}
+
+/// Writes parts for another node's runner, if this node sees the backup's marker.
+pub(crate) async fn help(state: &JobState<'_>, helper: &Helper) -> SqlResult<()> {
+    let marker = pending_path(&state.header()?.id);
+    if helper.round.arguments != fingerprint(state)
+        || !state.repository(STATEMENT_RETRIES)?.exists(&marker).await?
+    {
+        return Ok(());
+    }
+    // The runner must not wait long for a node that has lost access to the store.
+    helper.run(&mut Exporter { state, retry_for: STATEMENT_RETRIES }).await
+}
+
+fn new_output(state: &JobState<'_>, retry_for: Duration) -> SqlResult<Output> {
+    let (header, tuning) = (state.header()?.clone(), tuning(state.engine));
+    let is_full = header.ancestors.is_empty();
+    Ok(Output {
+        repository: state.repository(retry_for)?,
         cipher: state.access.cipher(),
         header,
         // A restore holds one file of every increment in memory.
@@ -135,12 +210,23 @@ async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
         writer: Writer::default(),
         uploads: VecDeque::new(),
         done: FileList::default(),
-    };
-    if is_full {
+    })
+}
+
+/// Writes the versions in `spans`. Saves checkpoints only if it is given the job's state.
+async fn copy(
+    engine: &sql_statement::engine::SqlEngine,
+    output: &mut Output,
+    spans: Vec<spans::Span>,
+    mut state: Option<&mut JobState<'_>>,
+) -> SqlResult<()> {
+    let start = Timestamp::from_raw(output.header.start);
+    let source = Source::cluster(engine, output.header.end()).await;
+    if output.header.ancestors.is_empty() {
         let mut scan = source.scan(spans).await?;
         while let Some(rows) = scan.next_page().await? {
             rows.iter().try_for_each(|(key, value)| output.push(key, 0, Some(value)))?;
-            output.end_page(state, rows.last_key().map(row::after)).await?;
+            output.end_page(state.as_deref_mut(), rows.last_key().map(row::after)).await?;
         }
     } else {
         for span in spans {
@@ -153,11 +239,11 @@ async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
                         output.push(&change.key, change.ts, change.value.as_deref())?;
                     }
                 }
-                output.end_page(state, history.resume_key().cloned()).await?;
+                output.end_page(state.as_deref_mut(), history.resume_key().cloned()).await?;
             }
         }
     }
-    Box::pin(output.checkpoint(state, None)).await
+    Ok(())
 }
 
 /// Writes the manifest of the backup whose data files are complete.

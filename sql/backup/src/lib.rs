@@ -23,13 +23,13 @@ mod repository;
 mod secrets;
 mod source;
 
-mod sequences;
-
 mod rewrite;
 
 mod selection;
 
 mod state;
+
+mod sequences;
 
 mod large_objects;
 mod past_copy;
@@ -41,6 +41,7 @@ mod schedules;
 mod placement;
 
 mod maintenance;
+mod restore_rows;
 
 mod backup;
 mod restore;

@@ -209,6 +209,7 @@ impl Rewriter {
                 max: _,
                 cache: _,
                 cycle: _,
+                is_with_data: _,
                 owner,
             }) => self.each(owner.as_mut().map(|owner| &mut owner.table.0)),
             RelationKind::View(view) | RelationKind::MaterializedView(view) => self.view(view),
@@ -221,7 +222,7 @@ impl Rewriter {
 
     fn definition(&mut self, definition: &mut ObjectDefinition) -> SqlResult<()> {
         match definition {
-            ObjectDefinition::Extension(_) | ObjectDefinition::Marker => {}
+            ObjectDefinition::Extension(..) | ObjectDefinition::Marker => {}
             ObjectDefinition::Cast(UserCast { types, context: _, conversion, label: _ }) => {
                 self.each(types);
                 if let Conversion::Function(function) = conversion {

@@ -32,6 +32,9 @@ use crate::CatalogView;
 /// Maximum size of a value in bytes: PostgreSQL's allocation limit.
 pub const MAX_VALUE_LEN: usize = 0x3fff_ffff;
 
+/// The OID of `meridian_table_ranges`, which the binder authorizes and the executor runs.
+pub const TABLE_RANGES: u32 = 90_480;
+
 /// How freely a call may be moved or repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Volatility {
@@ -73,6 +76,8 @@ pub trait SessionState: Sync {
     fn trigger_depth(&self) -> i32 {
         0
     }
+    /// Sends a notice to the client, once for each statement.
+    fn notice(&self, _: SqlError) {}
     /// Returns the aliases under which the session's role receives long `ctid` values.
     fn row_aliases(&self) -> Option<sql_values::types::tid::aliases::RowAliases> {
         None
@@ -105,6 +110,8 @@ pub enum MonitorRequest {
     ResetStatements(u32, u32, i64),
     /// Resets the counters of the current database.
     ResetCounters,
+    /// Lists the SQL address of each of these nodes, or NULL for one that does not answer.
+    SqlAddresses(Vec<u64>),
 }
 
 /// A session's random generator state; `None` until seeded.

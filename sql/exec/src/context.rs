@@ -1,5 +1,6 @@
 //! The inputs of an execution and the state that its operators share.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use crate::batch::Batch;
 use crate::batch_policy::BatchPolicy;
 use crate::bulk::Load;
 use crate::changes::{ChangeLog, TriggerCall};
+use crate::lineage::{self, Selection};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::materialized::Materialized;
 use crate::pending::{BufferedWrites, Pending};
@@ -113,6 +115,14 @@ impl AdvisoryLocks for Unavailable {
     }
 }
 
+/// A call of a set-returning function whose rows are requested one after the other.
+pub struct OpenSet {
+    /// The call, until it has begun.
+    pub call: Option<UserFunctionCall>,
+    /// What [`Routines::next_of_set`] needs to go on. `None` after a request means the end.
+    pub state: Option<Box<dyn Any + Send + Sync>>,
+}
+
 /// Runs user-defined functions.
 pub trait Routines: Send + Sync {
     /// Calls a function and returns one value, or any number for a set-returning function. Its
@@ -123,6 +133,19 @@ pub trait Routines: Send + Sync {
         call: UserFunctionCall,
         unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>>;
+
+    /// Returns the next value of a set, or all remaining ones if they are computed together.
+    fn next_of_set<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        set: &'f mut OpenSet,
+        unwritten: Option<&'f mut BufferedWrites>,
+    ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
+        match set.call.take() {
+            Some(call) => self.call(txn, call, unwritten),
+            None => Box::pin(async { Ok(Vec::new()) }),
+        }
+    }
 
     /// Validates and applies a call of `set_config`, and returns the new value.
     fn set_config<'f>(
@@ -290,6 +313,22 @@ pub(crate) struct Shared {
     pub(crate) repeated_writes: u64,
     /// The existing row that ON CONFLICT has just updated, in the layout of the statement's target.
     pub(crate) upserted: Option<Vec<Datum>>,
+    /// The most rows that the running operator's consumer wants for now. An operator locks no more.
+    pub(crate) demand: u64,
+    /// Other statements run between the fetches ([`crate::Execution::pause`]).
+    pub(crate) is_paused: bool,
+    /// The statement reads one row by its key, and nothing else.
+    pub(crate) is_single_read: bool,
+    /// While a query's LockSources reads its input: whether the scans take the locks instead.
+    pub(crate) scans_lock: Option<bool>,
+    /// At READ COMMITTED, how the statement selects among the rows of its locking scans.
+    pub(crate) selections: Vec<Selection>,
+    /// The last unique key that a write found taken, unless the statement had written it itself.
+    pub(crate) found_key: Option<bytes::Bytes>,
+    /// The scans that were searched for moved rows, each with the read timestamp at that time.
+    pub(crate) searched: Vec<(usize, txn::Timestamp)>,
+    /// During a recheck: the addresses of scans, each with the only stored row that it reads.
+    pub(crate) replaced: Vec<(usize, Option<bytes::Bytes>)>,
     /// Set for EXPLAIN ANALYZE.
     pub(crate) profile: Option<Box<Profile>>,
     /// Memory reserved for the fields above.
@@ -317,6 +356,14 @@ impl Shared {
             repeated_writes: 0,
             upserted: None,
             load: None,
+            demand: u64::MAX,
+            is_paused: false,
+            is_single_read: false,
+            scans_lock: None,
+            selections: Vec::new(),
+            found_key: None,
+            searched: Vec::new(),
+            replaced: Vec::new(),
             profile: None,
             pending: Pending::new(&pool),
             held,
@@ -341,6 +388,14 @@ pub(crate) struct Run<'a> {
 const STEP: u32 = 16;
 
 impl Run<'_> {
+    /// Prepares for rechecks of the rows that the scans of a plan lock.
+    pub(crate) fn trace_locks(&mut self, plan: &Node) {
+        if self.txn.has_snapshot() && !self.shared.is_single_read {
+            let found = lineage::selections(plan, Vec::new(), &|scan| scan.is_locking());
+            self.shared.selections.extend(found);
+        }
+    }
+
     /// Starts measuring a call of a node, if the execution has a profile.
     #[inline]
     pub(crate) fn begin_measuring(&mut self) -> Option<Box<Measurement>> {

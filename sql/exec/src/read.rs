@@ -2,10 +2,12 @@
 
 mod entries;
 mod found;
+pub(crate) mod locking;
 mod lookups;
 mod matching;
 mod nearest;
 mod postings;
+pub(crate) mod recheck;
 mod searches;
 
 use bytes::Bytes;
@@ -38,8 +40,10 @@ fn cannot_retry(run: &Run<'_>) -> bool {
 
 /// Whether a scan takes a lock itself that the plan leaves to [`node::LockSources`].
 pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
-    lock.policy == WaitPolicy::Block
-        && (cannot_retry(run) || run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS)
+    run.shared.scans_lock.unwrap_or_else(|| {
+        lock.policy == WaitPolicy::Block
+            && (cannot_retry(run) || run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS)
+    })
 }
 
 /// How rows are read.
@@ -80,6 +84,10 @@ async fn point(key: Bytes, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Option
         return Ok(value.map(|value| (key, value)));
     }
     let value = match how {
+        ReadMode::Locked(lock) if run.txn.has_snapshot() && !run.shared.is_single_read => {
+            let values = Box::pin(locking::keys(std::slice::from_ref(&key), lock, run)).await;
+            values.map(|mut values| values.pop().flatten())
+        }
         ReadMode::Locked(lock) => run.txn.get_locked(key.clone(), store::txn_lock(lock)).await,
         ReadMode::Plain | ReadMode::Looking(_) => run.txn.get(key.clone()).await,
     };
@@ -94,7 +102,7 @@ pub(crate) async fn points(keys: Vec<Bytes>, how: ReadMode, run: &mut Run<'_>) -
 
 async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
     match how {
-        ReadMode::Locked(lock) => run.txn.get_many_locked(keys, store::txn_lock(lock)).await,
+        ReadMode::Locked(lock) => locking::keys(keys, lock, run).await,
         // A single key can take the local fast path.
         ReadMode::Plain if matches!(keys, [key] if key.len() <= row::MAX_KEY_LEN) => {
             run.txn.get(keys[0].clone()).await.map(|value| vec![value])
@@ -156,8 +164,9 @@ pub(crate) async fn rows_of(
         ReadMode::Plain => false,
         // The row may be locked by another transaction, or deleted since its entry was read.
         ReadMode::Looking(_) => true,
-        // SKIP LOCKED omits rows that other transactions have locked.
-        ReadMode::Locked(lock) => lock.policy == WaitPolicy::Skip,
+        // SKIP LOCKED omits rows that other transactions have locked. An entry in a statement's
+        // snapshot may belong to a row that has been deleted since.
+        ReadMode::Locked(lock) => lock.policy == WaitPolicy::Skip || run.txn.has_snapshot(),
     };
     let values = many(&keys, how, run).await?;
     let row = |(key, value): (Bytes, Option<Bytes>)| match value {
@@ -171,6 +180,11 @@ pub(crate) async fn rows_of(
 /// Runs a point scan. Returns the row's columns if it exists and passes the filter.
 pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
     let node::Scan { table, index, columns, .. } = node;
+    if !run.shared.replaced.is_empty()
+        && let Some(row) = Box::pin(recheck::replaced(node, run)).await?
+    {
+        return Ok(row);
+    }
     let how = ReadMode::of(node, run);
     let index = table.index(*index);
     let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
@@ -195,11 +209,20 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
     let Some(entry) = entry else {
         return Ok(None);
     };
-    let row = if table.holds_rows(index) {
+    let is_locked = matches!(how, ReadMode::Locked(_));
+    // A statement that reads nothing else may as well have begun after its wait.
+    let is_current = run.shared.is_single_read || !run.txn.is_snapshot_behind();
+    let row = if table.holds_rows(index) && (!is_locked || is_current && !run.shared.is_paused) {
         Some(row::decode_wanted(table, columns, &entry.1))
     } else {
         let entries = [entry].into_iter().collect();
-        let rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
+        let mut rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
+        if is_locked && rows.is_empty() {
+            Box::pin(recheck::after_missing_entry(node, run)).await?;
+        } else if is_locked {
+            rows = Box::pin(recheck::page(node, rows, run)).await?;
+            rows = Box::pin(recheck::without_own_changes(rows, run)).await?;
+        }
         // `rows` is empty if SKIP LOCKED skipped the row.
         rows.iter().next().map(|(_, stored)| row::decode_wanted(table, columns, stored))
     };

@@ -20,11 +20,11 @@ mod xml;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::descriptor::extension::installed_by;
+use sql_catalog::descriptor::extension::{installed_by, recorded_version};
 use sql_catalog::descriptor::foreign_key::{
     ForeignKeyDescriptor, ReferenceDescriptor, ReferentialAction,
 };
-use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceOwner, SequenceState};
+use sql_catalog::descriptor::sequence::{Mark, SequenceDescriptor, SequenceOwner, SequenceState};
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, Descriptor, Header, Identity,
     IndexDescriptor, Object, ObjectDefinition, ObjectDescriptor, ObjectKind, OnCommit, Persistence,
@@ -128,6 +128,9 @@ struct Table {
     /// The name of the extension that the descriptor installs.
     #[prost(string, optional, tag = "92")]
     extension: Option<String>,
+    /// Its requested version. Written only once `Gate::NewerSql` is active.
+    #[prost(string, optional, tag = "521")]
+    extension_version: Option<String>,
     /// Since version 22: it is a cast.
     #[prost(message, optional, tag = "330")]
     cast: Option<cast::StoredCast>,
@@ -258,6 +261,8 @@ struct Sequence {
     cycle: bool,
     #[prost(message, optional, tag = "8")]
     owner: Option<Owner>,
+    #[prost(bool, tag = "459")]
+    is_with_data: bool,
 }
 
 /// The column that owns a sequence.
@@ -281,6 +286,12 @@ struct StoredSequenceState {
     /// Changes on every update.
     #[prost(uint64, tag = "3")]
     stamp: u64,
+    /// A descriptor version whose definition is still current (S1 of `sequence`).
+    #[prost(uint64, optional, tag = "450")]
+    mark: Option<u64>,
+    /// The stamp of the first state with that mark.
+    #[prost(uint64, tag = "490")]
+    marked_since: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -520,6 +531,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         search_object: descriptor.search_object().map(|(_, it)| text_search::encode(it)),
         is_marker: matches!(descriptor.definition(), Some(ObjectDefinition::Marker)),
         extension: installed_by(descriptor).map(|extension| extension.name().to_owned()),
+        extension_version: recorded_version(descriptor).map(str::to_owned),
         database: Some(descriptor.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
     };
     encode_as(version_byte, &table)
@@ -583,6 +595,7 @@ fn encode_sequence(sequence: &SequenceDescriptor) -> Sequence {
         cache: sequence.cache,
         cycle: sequence.cycle,
         owner,
+        is_with_data: sequence.is_with_data,
     }
 }
 
@@ -603,19 +616,32 @@ fn decode_sequence(sequence: Sequence) -> SqlResult<SequenceDescriptor> {
         cache: sequence.cache,
         cycle: sequence.cycle,
         owner: owner.transpose()?,
+        is_with_data: sequence.is_with_data,
     })
 }
 
 /// Encodes a sequence state.
 pub(crate) fn encode_state(state: SequenceState) -> Bytes {
+    encode_marked_state(state, None)
+}
+
+/// Encodes a sequence state with a mark (S1 of `sequence`).
+pub(crate) fn encode_marked_state(state: SequenceState, mark: Option<Mark>) -> Bytes {
     let SequenceState { last_value, is_called, stamp } = state;
-    encode(&StoredSequenceState { last_value, is_called, stamp })
+    let (mark, marked_since) = (mark.map(|it| it.version), mark.map_or(0, |it| it.since));
+    encode(&StoredSequenceState { last_value, is_called, stamp, mark, marked_since })
 }
 
 /// See [`encode_state`].
 pub(crate) fn decode_state(bytes: &[u8]) -> SqlResult<SequenceState> {
-    let StoredSequenceState { last_value, is_called, stamp } = decode(bytes)?;
-    Ok(SequenceState { last_value, is_called, stamp })
+    decode_marked_state(bytes).map(|(state, _)| state)
+}
+
+/// See [`encode_marked_state`].
+pub(crate) fn decode_marked_state(bytes: &[u8]) -> SqlResult<(SequenceState, Option<Mark>)> {
+    let StoredSequenceState { last_value, is_called, stamp, mark, marked_since } = decode(bytes)?;
+    let mark = mark.map(|version| Mark { version, since: marked_since });
+    Ok((SequenceState { last_value, is_called, stamp }, mark))
 }
 
 fn encode_missing(value: &Datum) -> Bytes {
@@ -705,8 +731,8 @@ fn take_definition(stored: &mut Table) -> SqlResult<Option<ObjectDefinition>> {
     } else if stored.is_marker {
         ObjectDefinition::Marker
     } else if let Some(name) = &stored.extension {
-        let extension = Extension::named(name);
-        ObjectDefinition::Extension(extension.ok_or_else(|| corrupted("an unknown extension"))?)
+        let extension = Extension::named(name).ok_or_else(|| corrupted("an unknown extension"))?;
+        ObjectDefinition::Extension(extension, stored.extension_version.take())
     } else if let Some(object) = stored.statistics.take() {
         ObjectDefinition::Statistics(statistics_object::decode(object))
     } else if let Some(ty) = stored.made.take() {

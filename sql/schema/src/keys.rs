@@ -19,7 +19,7 @@
 //! | `b` + table id + index number | index build heartbeat of a node without job support |
 //! | `x` + key prefix | pending deletion of a dropped object's keys |
 //! | `L` + 1, 2 or 3 + owner | spans, heartbeat or pending flag of staged indexes (`staging`) |
-//! | `s` + table id | sequence state |
+//! | `s` + table id | state of a sequence from before cluster version 3 (`sequence`) |
 //! | `o` + table id + column + sequence id | a column owns a sequence |
 //! | `u` + sequence id + table id + column | a column default uses a sequence |
 //! | `z` + milliseconds + 16 bytes + number | a transaction's notifications (`notify`) |
@@ -32,6 +32,7 @@
 //! | `y` + a random number | a transaction waits for a schema lock or a lease (`deadlock`) |
 //! | `w` + table id + 1 or 2 | row count or column distributions (`statistics`) |
 //! | `B` + kind + owner | private state of backups and restores (`sql_backup::state`) |
+//! | `D` + kind + round + span | divided work (`division`) |
 //! | `E` + slot | an entry of the event log; without a slot, the next slot (`events`) |
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
@@ -396,7 +397,7 @@ pub(crate) fn build(id: TableId, index: IndexId) -> Bytes {
     key(b'b', &[&id.0.to_be_bytes(), &index.0.to_be_bytes()])
 }
 
-/// Returns a sequence's state key.
+/// Returns the key of a sequence's state, if that is in the system range.
 pub(crate) fn state(database: DatabaseId, id: TableId) -> Bytes {
     own(database, b's', &[&id.0.to_be_bytes()])
 }
@@ -552,4 +553,9 @@ fn of_table(kind: u8, id: TableId) -> (Bytes, Bytes) {
     let end = id.0.checked_add(1);
     let end = end.map_or_else(|| key(kind + 1, &[]), |next| key(kind, &[&next.to_be_bytes()]));
     (key(kind, &[&id.0.to_be_bytes()]), end)
+}
+
+/// Returns the key of a row of divided work.
+pub(crate) fn division(kind: u8, ids: &[u64]) -> Bytes {
+    key(b'D', &[&[kind], &ids.iter().flat_map(|id| id.to_be_bytes()).collect::<Vec<u8>>()])
 }

@@ -49,12 +49,16 @@ mod descriptor_cache;
 mod ids;
 pub mod level;
 pub mod links;
-pub mod salvage;
 pub mod sequence;
 pub mod sequence_queue;
-pub mod statistics;
+
+pub mod salvage;
 
 pub mod claim;
+
+pub mod division;
+
+pub mod statistics;
 
 mod lease_state;
 mod schema_lock_state;

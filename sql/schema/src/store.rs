@@ -21,6 +21,7 @@ mod publish;
 mod release;
 mod role_scope;
 mod roles;
+mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,7 +52,7 @@ use crate::statistics::TxnStatistics;
 use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops, staging};
 use acquire::{FoundTable, decoded};
 use dependents::Searches;
-pub use dependents::enums_in;
+pub use dependents::copies_in;
 pub use publish::Staged;
 pub use release::LockMark;
 pub use roles::{MAX_ROLES, RoleChanges};
@@ -98,6 +99,8 @@ struct Used {
     is_in_use: bool,
     /// The transaction found no fence on the table, and its commit depends on that.
     is_unfenced: bool,
+    /// A first child of the table would have to wait for this transaction (G3 of `children`).
+    stays_childless: bool,
 }
 
 impl Used {
@@ -115,6 +118,7 @@ impl Used {
             is_stale: false,
             is_in_use: false,
             is_unfenced: false,
+            stays_childless: false,
         }
     }
 
@@ -204,8 +208,8 @@ pub struct TxnCatalog {
     /// The names and IDs that were browsed one by one, whether or not they exist.
     browsed_keys: BTreeSet<Missing>,
     searches: Searches,
-    /// The descriptors that the running statement gave a copy of an enum, with the enum's OID.
-    copied_enums: BTreeSet<(TableId, u32)>,
+    /// The descriptors that the running statement gave a copy of a type, with the type's OID.
+    copied_types: BTreeSet<(TableId, u32)>,
     statement: Statement,
     /// The level at which the running statement changes descriptors.
     change_level: Level,
@@ -260,7 +264,7 @@ impl TxnCatalog {
             change_level: Level::Structure,
             unleased_writes: BTreeMap::new(),
             searches: Searches::default(),
-            copied_enums: BTreeSet::new(),
+            copied_types: BTreeSet::new(),
             has_nested_change: false,
             has_written_names: false,
             schemas: None,
@@ -596,7 +600,7 @@ impl TxnCatalog {
         roles::roles_in(&table).difference(&named).for_each(|role| self.name_role(*role));
         codec::check_writable(old, &table, txn.version())?;
         self.check_outlives_nothing(&table)?;
-        self.note_copied_enums(old, &table);
+        self.note_copied_types(old, &table);
         self.has_written_names = true;
         let (gone, here) = (old.map(names_of).unwrap_or_default(), names_of(&table));
         for (name, object) in &gone {
@@ -659,9 +663,12 @@ impl TxnCatalog {
         }
         txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
         match table.sequence() {
-            Some(_) => txn.delete(keys::state(self.database, table.id)).or_sql()?,
+            Some(sequence) if !sequence.is_with_data => {
+                txn.delete(keys::state(self.database, table.id)).or_sql()?;
+            }
             None if !table.is_relation() => {}
-            None => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
+            // The drop writes only system keys, which a full disk still accepts.
+            _ => self.schedule_deletion(txn, row::table_prefix(table.place()))?,
         }
         self.forget(table.id);
         Ok(())
@@ -762,7 +769,7 @@ impl TxnCatalog {
             Box::pin(self.write_roles(txn)).await?;
             Box::pin(self.validate_searches(txn)).await?;
         }
-        for (id, then) in std::mem::take(&mut self.unleased_writes) {
+        while let Some((id, then)) = self.unleased_writes.pop_first() {
             let key = keys::descriptor(self.database, id);
             let now = decoded(Box::pin(txn.get(key.clone())).await, self.leases.db().version())?;
             if now.is_none_or(|now| !Level::Writes.agrees(&then, &now)) {
@@ -770,10 +777,10 @@ impl TxnCatalog {
             }
             txn.rely_on(&key);
         }
-        for table in std::mem::take(&mut self.entered).into_keys() {
+        while let Some((table, _)) = self.entered.pop_first() {
             schema_lock::release_in(txn, table)?;
         }
-        for table in std::mem::take(&mut self.fenced) {
+        while let Some(table) = self.fenced.pop_first() {
             txn.delete(keys::fence(table)).or_sql()?;
         }
         for used in self.used.values_mut() {

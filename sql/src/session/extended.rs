@@ -29,6 +29,7 @@ impl Session {
     }
 
     async fn try_parse(&mut self, name: &str, text: &str, oids: &[u32]) -> SqlResult<()> {
+        self.running.started = self.engine.now();
         self.statements.check_free(name)?;
         // A shared tree is not charged to the memory budget, so named statements get their own.
         // So does a text that `backslash_quote` may forbid.
@@ -45,7 +46,9 @@ impl Session {
         let types = parameters::declared_types(self, statement.as_ref(), oids).await?;
         let mut prepared = self.prepare(statement, types).await?;
         // Drivers parse the unnamed statement for each execution, so it keeps sharing its plan.
-        if !name.is_empty() {
+        if name.is_empty() {
+            prepared.note_clock(&self.state);
+        } else {
             prepared.fix_clock(&self.state);
         }
         self.statements.keep(name, prepared).map(drop)
@@ -60,6 +63,8 @@ impl Session {
     }
 
     async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
+        // This message may open the transaction, whose `now()` must not be the last statement's.
+        self.running.started = self.engine.now();
         let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
         if let Some(statement) = prepared.statement() {
             self.check_not_failed(statement)?;
@@ -76,7 +81,10 @@ impl Session {
             let text = format!("cursor \"{portal}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, text));
         }
-        let prepared = parameters::refreshed(self, name, prepared).await?;
+        let mut prepared = parameters::refreshed(self, name, prepared).await?;
+        if let Some(fixed) = prepared.with_fixed_clock(&self.state) {
+            prepared = self.statements.keep(name, fixed)?;
+        }
         let format = parameters::text_format(self, &prepared.types);
         let held = parameters::reserve(self, values, &prepared.types)?;
         let mut params = Vec::with_capacity(values.len());
@@ -269,7 +277,9 @@ impl Session {
         self.apply_call_effects(sink)?;
         if more {
             self.recorder.note_rows(given);
-            self.state.resolve_uncertainty().await?;
+            if let Some(portal) = self.portals.get_mut(name) {
+                portal.resolve_uncertainty(&mut self.state).await?;
+            }
             return Ok(None);
         }
         let done = self.portals.get(name).and_then(|portal| match (&portal.run, &portal.ran) {
@@ -279,6 +289,10 @@ impl Session {
         let tag = match done {
             _ if kind == Some(QueryKind::Call) => "CALL".into(),
             Some((plan, written)) if plan.writes => sql_exec::tag(plan, written),
+            // A row call has committed, which closes the portal.
+            None if kind == Some(QueryKind::Insert) => format!("INSERT 0 {given}"),
+            None if kind == Some(QueryKind::Update) => format!("UPDATE {given}"),
+            None if kind == Some(QueryKind::Delete) => format!("DELETE {given}"),
             _ => format!("SELECT {given}"),
         };
         if last || as_of::is_single_statement(self) {

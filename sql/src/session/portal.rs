@@ -7,20 +7,21 @@ pub(crate) mod statements;
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::system::PostgresVersion;
 use sql_exec::Execution;
 use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement};
 use sql_plan::{Node, OutputColumn, Plan, node};
 use sql_rows::Row;
 use sql_statement::clock_literals;
-use sql_statement::context::StatementContext;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
 use sql_statement::context::transaction::State;
+use sql_statement::context::{StatementContext, paused, snapshots};
+use sql_statement::cursors::Rest;
 use sql_statement::plan_cache::Shape;
 use sql_statement::sinks::send_row;
 use sql_system::settings::ParsedSettings;
@@ -64,11 +65,29 @@ pub(super) struct Prepared {
     pub(super) written: Option<String>,
     /// When it was made, in microseconds since 2000.
     pub(super) since: i64,
+    /// For the unnamed statement, the time that its literals such as `'now'` have yet to be fixed at.
+    clock: Option<i64>,
+    /// What was in effect when its literals were last read.
+    read_under: Mutex<LiteralContext>,
     plan: Mutex<Option<OwnPlan>>,
     /// Its memory, if the session keeps it.
     held: Option<Reservation>,
     /// Owns the types of the parameters and columns.
     _types: sql_values::types::Held,
+}
+
+/// As in PostgreSQL, a prepared statement reads its literals again when one of these has changed.
+#[derive(Clone, Default)]
+struct LiteralContext {
+    /// The versions of its tables.
+    tables: Vec<(TableId, u64)>,
+    search_path: Arc<[String]>,
+}
+
+impl LiteralContext {
+    fn of(plan: &Plan, present: &ParsedSettings) -> Self {
+        LiteralContext { tables: plan.tables.clone(), search_path: present.search_path.clone() }
+    }
 }
 
 /// A weak reference to a plan in the node's bounded cache ([`sql_statement::plan_cache`]).
@@ -98,6 +117,8 @@ impl Prepared {
             declared_plan: None,
             written: None,
             since: 0,
+            clock: None,
+            read_under: Mutex::default(),
             plan,
             held: None,
             _types: owned,
@@ -109,6 +130,31 @@ impl Prepared {
         if let (Some(parsed), State::Open(open)) = (&mut self.parsed, state) {
             clock_literals::fix(parsed, open.started);
         }
+    }
+
+    /// Defers [`Prepared::fix_clock`] to [`Prepared::with_fixed_clock`].
+    pub(super) fn note_clock(&mut self, state: &State) {
+        if let (Some(Statement::Query(_)), State::Open(open)) = (self.statement(), state)
+            && clock_literals::may_be_in(self.text())
+        {
+            self.clock = Some(open.started);
+        }
+    }
+
+    /// Returns a copy with the noted time, if the preparing transaction has ended.
+    pub(super) fn with_fixed_clock(&self, state: &State) -> Option<Prepared> {
+        let time = self.clock?;
+        if matches!(state, State::Open(open) if open.started == time) {
+            return None;
+        }
+        let mut fixed = self.with_types(&[]);
+        clock_literals::fix(fixed.parsed.as_mut()?, time);
+        fixed.clock = None;
+        Some(fixed)
+    }
+
+    fn read_under(&self) -> MutexGuard<'_, LiteralContext> {
+        self.read_under.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Estimates its size, with that of its syntax tree.
@@ -173,7 +219,8 @@ impl Prepared {
             *ty = changed.iter().copied().find(|current| current == ty).unwrap_or(*ty);
         }
         let current = Prepared::new(self.parsed.clone(), types, columns);
-        Prepared { written: self.written.clone(), since: self.since, ..current }
+        let (written, read_under) = (self.written.clone(), Mutex::new(self.read_under().clone()));
+        Prepared { written, since: self.since, clock: self.clock, read_under, ..current }
     }
 
     pub(super) fn description(&self) -> Description {
@@ -192,6 +239,8 @@ pub(super) struct Portal {
     /// The memory of `kept`, and what `run` holds without having charged the node.
     pub(super) rows_held: Option<Reservation>,
     pub(super) run: Option<(Arc<Plan>, Execution)>,
+    /// Holds `run` while the functions of a statement may fetch from the portal.
+    pub(super) rest: Option<Arc<Rest>>,
     /// The plan and row count, if the portal ran to completion in one call.
     pub(super) ran: Option<(Arc<Plan>, u64)>,
     /// Set once the rows are exhausted or unavailable.
@@ -227,6 +276,7 @@ impl Portal {
             own_held: None,
             rows_held: None,
             run: None,
+            rest: None,
             ran: None,
             end: None,
             at: 0,
@@ -267,6 +317,16 @@ impl Portal {
     /// True iff rows were asked for.
     pub(super) fn is_begun(&self) -> bool {
         self.run.is_some() || self.ran.is_some()
+    }
+
+    /// Ensures that the remaining rows need no retry, which is impossible once some are sent.
+    pub(super) async fn resolve_uncertainty(&mut self, state: &mut State) -> SqlResult<()> {
+        match (&mut self.run, state) {
+            (Some((_, execution)), State::Open(open)) => {
+                snapshots::resolve_uncertainty(&mut open.txn, execution).await
+            }
+            (_, state) => state.resolve_uncertainty().await,
+        }
     }
 
     pub(super) fn is_broken(&self) -> bool {
@@ -353,6 +413,9 @@ pub(super) async fn plan_of(
     let shape = if prepared.returns_keys { Shape::WithKeys } else { Shape::Plain };
     let (text, types) = (prepared.text(), &prepared.types);
     let (plan, is_plain) = cx.plan_shaped(query, text, types, shape).await?;
+    if query.source_map.literal_format.is_some() {
+        *prepared.read_under() = LiteralContext::of(&plan, present);
+    }
     prepared.keep(&plan, (is_plain && is_usual).then_some(present));
     Ok(plan)
 }
@@ -388,9 +451,13 @@ impl Session {
             as_of::find_time(self, parsed).await?;
         }
         let text = parsed.as_ref().map_or("", |parsed| parsed.text.as_str());
+        let mut read_under = Mutex::default();
         let (types, columns) = match statement {
             Statement::Query(query) => {
                 let plan = self.plan_ahead(query, text, &types).await?;
+                if query.source_map.literal_format.is_some() {
+                    read_under = Mutex::new(LiteralContext::of(&plan, self.settings.present()));
+                }
                 signature(query, &plan)
             }
             Statement::DeclareCursor(DeclareCursor { query, .. }) => {
@@ -414,7 +481,11 @@ impl Session {
                 (Vec::new(), columns)
             }
         };
-        Ok(Prepared { since: self.running.started, ..Prepared::new(parsed, types, columns) })
+        Ok(Prepared {
+            since: self.running.started,
+            read_under,
+            ..Prepared::new(parsed, types, columns)
+        })
     }
 
     /// Plans a query that does not run yet.
@@ -520,6 +591,11 @@ impl Session {
             return Err(SqlError::internal("a portal without a query"));
         };
         let plan = self.plan_for(&prepared, query, &mut params).await?;
+        if self.may_call_row(&plan, sink)
+            && let Some(count) = Box::pin(self.call_row(&plan, &params, sink)).await?
+        {
+            return Ok(count);
+        }
         let count = self.statement_context()?.run(&plan, &params, sink).await?;
         self.apply_loads(false).await?;
         if let Some(portal) = self.portals.get_mut(name) {
@@ -576,7 +652,7 @@ impl Session {
             given += count as u64;
             if let Some(sink) = &mut sink {
                 if sink.is_full() && sink.can_discard() {
-                    self.state.resolve_uncertainty().await?;
+                    portal.resolve_uncertainty(&mut self.state).await?;
                 }
                 sink.ready().await?;
             }
@@ -599,6 +675,9 @@ impl Session {
 
     /// Reads more rows into the portal's buffer.
     pub(super) async fn read_more(&mut self, portal: &mut Portal, count: usize) -> SqlResult<()> {
+        if portal.reclaim() {
+            return Ok(());
+        }
         let others: usize = self.portals.values().map(|portal| portal.kept.bytes()).sum();
         let rows = self.next_rows(portal, count).await?;
         self.charge_rows(portal, rows.iter().map(|row| row_bytes(row)).sum())?;
@@ -626,15 +705,12 @@ impl Session {
         held.set(portal.kept.bytes() + added + running)
     }
 
-    async fn next_rows(&mut self, portal: &mut Portal, max: usize) -> SqlResult<Vec<Row>> {
+    /// Plans a portal's query, unless it has begun.
+    pub(super) async fn start_portal(&mut self, portal: &mut Portal) -> SqlResult<()> {
         let prepared = portal.prepared.clone();
         let Some(Statement::Query(query)) = prepared.statement() else {
             return Err(SqlError::internal("a portal without a query"));
         };
-        if portal.run.as_ref().is_some_and(|(plan, _)| plan.writes) {
-            // Its functions may write, which cursors opened since its last fetch must not see.
-            self.read_ahead().await?;
-        }
         if portal.run.is_none() {
             let plan = self.plan_for(&prepared, query, &mut portal.params).await?;
             if let State::Open(open) = &mut self.state
@@ -644,9 +720,23 @@ impl Session {
                 open.catalog.keep_leases();
             }
             portal.table = table_of(&plan);
-            let execution = Execution::new(&plan, &self.statement_context()?.memory());
+            let cx = &mut self.statement_context()?;
+            let mut execution = Execution::new(&plan, &cx.memory());
+            // The query must not see what its own functions write.
+            if plan.writes && sql_exec::has_fetch_effects(&plan) {
+                paused::pause(cx, &plan, &mut execution).await?;
+            }
             portal.run = Some((plan, execution));
         }
+        Ok(())
+    }
+
+    async fn next_rows(&mut self, portal: &mut Portal, max: usize) -> SqlResult<Vec<Row>> {
+        if portal.run.as_ref().is_some_and(|(plan, _)| plan.writes) {
+            // Its functions may write, which cursors opened since its last fetch must not see.
+            self.read_ahead().await?;
+        }
+        self.start_portal(portal).await?;
         let Some((plan, execution)) = &mut portal.run else {
             return Err(SqlError::internal("portal is not running"));
         };
@@ -724,6 +814,8 @@ fn table_of(plan: &Plan) -> Option<Arc<TableDescriptor>> {
             Node::Project(node::Project { input, .. })
             | Node::Filter(node::Filter { input, .. })
             | Node::Sort(node::Sort { input, .. })
+            | Node::LockSources(node::LockSources { input, .. })
+            | Node::LockRows(node::LockRows { input, .. })
             | Node::Limit(node::Limit { input, .. }) => input,
             // One table, read by several indexes.
             Node::Append(node::Append { inputs, choice: None }) => inputs.first()?,

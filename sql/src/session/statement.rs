@@ -6,7 +6,7 @@ use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_rows::OrSql;
 use sql_schema::store::{self, schema_exists};
 use sql_statement::context::transaction::{OpenTxn, State};
-use sql_statement::context::{SessionContext, StatementContext, loads, nested, prepared};
+use sql_statement::context::{SessionContext, StatementContext, loads, nested, paused, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::cursor::plpgsql;
@@ -253,7 +253,7 @@ impl Session {
             }
             Statement::Query(query) => self.run_query(query, &parsed.text, mode, sink).await?,
             Statement::Execute { name, arguments } => {
-                Box::pin(self.run_execute(name, arguments, sink)).await?
+                Box::pin(self.run_execute(name, arguments, mode.last, sink)).await?
             }
             Statement::Explain { options, statement } => {
                 Box::pin(explain::run(self, options, (statement, &parsed.text), mode, sink))
@@ -291,6 +291,9 @@ impl Session {
                     self.forbid_transaction(what)?;
                 }
                 self.read_ahead().await?;
+                if self.running.changes_schema {
+                    paused::complete_all(&mut self.statement_context()?).await?;
+                }
                 self.ensure_open();
                 self.set_alone(mode.last);
                 if change.makes_temporary() || self.settings.creates_temporary() {
@@ -381,6 +384,11 @@ impl Session {
         }
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
+        if self.may_call_row(&plan, sink)
+            && let Some(affected) = Box::pin(self.call_row(&plan, params, sink)).await?
+        {
+            return Ok(sql_exec::tag(&plan, affected));
+        }
         let affected = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;
         Ok(match query.kind {
@@ -394,6 +402,7 @@ impl Session {
         &mut self,
         name: &str,
         arguments: &[Expression],
+        last: bool,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<String> {
         let (prepared, mut arguments) = self.prepared_call(name, arguments).await?;
@@ -408,7 +417,9 @@ impl Session {
         // CALL takes no snapshot of its own.
         if !arguments.may_have_written() || query.kind == QueryKind::Call {
             arguments.end(&mut self.statement_context()?);
-            let mode = Mode { types: &prepared.types, params: &arguments.values, last: false };
+            // A row call needs to know that the statement is the whole transaction.
+            let last = last && sql_exec::DeferredRow::may_fit(&plan);
+            let mode = Mode { types: &prepared.types, params: &arguments.values, last };
             return self.run_query(query, prepared.text(), mode, sink).await;
         }
         if let Some(values) =

@@ -22,10 +22,12 @@ use txn::Env;
 use txn::db::{Db, TxnOptions};
 
 use crate::admission::{Admission, SessionScheduler};
+use crate::node_blocks::NodeBlocks;
 use crate::notify::Hub;
 use crate::object_store::ObjectStores;
 use crate::parse_cache::ParseCache;
 use crate::plan_cache::{PlanKey, Plans};
+use crate::sampled_expression;
 use crate::sequence_reserve::Reserves;
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
@@ -79,6 +81,7 @@ pub struct SqlEngine {
     templates: Arc<ParseCache<OnceLock<Option<Box<Template>>>>>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
     pub(crate) sequence_reserves: Arc<Reserves>,
+    pub(crate) node_blocks: Arc<NodeBlocks>,
 }
 
 impl SqlEngine {
@@ -116,6 +119,7 @@ impl SqlEngine {
             templates: Arc::default(),
             sequence_queues: Arc::default(),
             sequence_reserves: Arc::default(),
+            node_blocks: Arc::default(),
         };
         Arc::new(SqlEngine { started: engine.now(), ..engine })
     }
@@ -123,7 +127,7 @@ impl SqlEngine {
     /// Lets the node load and refresh table statistics in the background.
     pub fn start_statistics(&self) {
         let interrupt = Interrupt::new(SessionScheduler::new(&self.admission));
-        self.leases.statistics().start(self.memory.clone(), interrupt);
+        self.leases.statistics().start(self.memory.clone(), interrupt, sampled_expression::compile);
     }
 
     /// Returns a handle for the named database, which blocks DROP DATABASE without FORCE. Fails

@@ -21,6 +21,7 @@ mod copy_lines;
 mod cursors;
 mod damage;
 mod denials;
+mod divided;
 mod earlier_syntax;
 mod enums;
 mod explain;
@@ -41,9 +42,11 @@ mod newer_writes;
 mod parameters;
 mod passwords;
 mod pushdown;
+mod renames;
 mod reported_version;
 mod roles;
 mod row_addresses;
+mod row_calls;
 mod schedules;
 mod schema;
 mod scripts;
@@ -54,6 +57,7 @@ mod space;
 mod sql_json;
 mod statistics;
 mod support;
+mod table_ranges;
 mod templates;
 mod temporary;
 mod transcript;
@@ -78,7 +82,7 @@ use transcript::Transcript;
 
 /// The server's allocator, with which statements run faster.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 #[tokio::test(start_paused = true)]
 async fn a_portal_returns_its_rows_in_batches() {

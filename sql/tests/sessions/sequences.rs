@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use sql::object_store::MemoryStore;
 use sql::session::Session;
 use txn::api::RequestKind;
+use txn::db::TxnOptions;
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, pause, run, session, two_sessions};
+use super::backups::{new_cluster, stored};
+use super::{engine, first, ok, pause, run, session, session_in, state, two_sessions, unfinalized};
 
 /// The numbers that a statement gives.
 async fn take(session: &mut Session, text: &str) -> Vec<i64> {
@@ -193,4 +197,146 @@ async fn values_reserved_ahead_keep_their_order_and_go_back() {
     make_busy(&mut near, other + 1).await;
     ok(&mut far, "select setval('s', 7)").await;
     assert_eq!(take(&mut near, next).await, [8]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn serial_inserts_leave_the_system_range_alone_and_follow_changes() {
+    let cluster = LocalCluster::with_splits(&["\x03"]);
+    let (mut near, mut far) = (session(&engine(&cluster)), session(&engine(&cluster)));
+    ok(&mut near, "create table t (id serial primary key, v int)").await;
+    let insert = "insert into t (v) values (0) returning id";
+    let system_reads = || {
+        let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
+        let reads = requests.filter(|request| match &request.kind {
+            Some(RequestKind::Get(get)) => get.key.starts_with(b"\x02"),
+            _ => false,
+        });
+        reads.count()
+    };
+    assert_eq!(take(&mut near, insert).await, [1]);
+    assert_eq!(take(&mut far, insert).await, [2]);
+    pause(100).await;
+    let before = system_reads();
+    assert_eq!(take(&mut near, insert).await, [3]);
+    assert_eq!(take(&mut far, insert).await, [4]);
+    assert!(before > 0 && system_reads() == before);
+    ok(&mut far, "alter sequence t_id_seq increment 10 maxvalue 20").await;
+    assert_eq!(take(&mut near, insert).await, [14]);
+    let exhausted = format!("{:?}", run(&mut near, insert).await.unwrap_err());
+    assert!(exhausted.contains("t_id_seq"), "{exhausted}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn sequences_from_before_and_after_an_upgrade_work_together() {
+    let store = MemoryStore::default();
+    let (node, version) = unfinalized(&LocalCluster::new(), ClusterVersion(2));
+    let node = super::backups::attach(node, &store);
+    ok(&mut session(&node), "create database shop").await;
+    let mut shop = session_in(&node, "shop").await;
+    ok(&mut shop, "create table t (old serial); insert into t default values").await;
+    let function = "create function f() returns int set sequence_node_cache = 5 return 1";
+    assert_eq!(state(&mut shop, function).await, "55000");
+    assert_eq!(stored(&node, b"\x04").await.len(), 1);
+    version.activate(ClusterVersion::NEWEST);
+    ok(&mut shop, "create sequence s start 10").await;
+    assert_eq!(stored(&node, b"\x04").await.len(), 2, "only the new state lies with the row");
+    ok(&mut shop, "alter table t add new int default nextval('s')").await;
+    let (insert, positions) = (
+        "insert into t default values returning old, new",
+        "select string_agg(last_value::text, ' ' order by sequencename) from pg_sequences",
+    );
+    assert_eq!(first(&mut shop, insert).await, "2,11");
+    assert_eq!(first(&mut shop, positions).await, "11 2");
+    ok(&mut shop, "backup table t into '/t'").await;
+    ok(&mut shop, "backup database shop into '/shop'").await;
+    ok(&mut session(&node), "create database copy template shop").await;
+    let (other, mut root) = new_cluster(&store);
+    ok(&mut root, "restore from '/t' with into_db = part").await;
+    ok(&mut root, "restore from '/shop'").await;
+    for (node, database) in [(&node, "copy"), (&other, "part"), (&other, "shop")] {
+        assert_eq!(first(&mut session_in(node, database).await, insert).await, "3,12");
+    }
+    ok(&mut shop, "drop table t; drop sequence s").await;
+    assert_eq!(first(&mut shop, "select count(*) from pg_sequences").await, "0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_position_must_be_set_again() {
+    let node = engine(&LocalCluster::new());
+    let mut one = session(&node);
+    ok(&mut one, "create sequence s; select nextval('s')").await;
+    let mut txn = node.db.begin(TxnOptions::default());
+    let span = sql::row::prefix_span(&[sql::row::DATA_PREFIX]);
+    let key = txn.scan(span.start, span.end, 1).await.unwrap().remove(0).key;
+    txn.delete(key).unwrap();
+    txn.commit().await.unwrap();
+    ok(&mut one, "alter sequence s increment 2").await;
+    assert_eq!(state(&mut one, "select nextval('s')").await, "55000");
+    ok(&mut one, "select setval('s', 7)").await;
+    assert_eq!(take(&mut one, "select nextval('s')").await, [9]);
+    ok(&mut one, "drop sequence s").await;
+    pause(1_000).await;
+    assert_eq!(stored(&node, &[sql::row::DATA_PREFIX]).await.len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_issue_their_own_blocks_on_request() {
+    let cluster = LocalCluster::new();
+    let nodes = [engine(&cluster), engine(&cluster)];
+    let (mut near, mut far) = (session(&nodes[0]), session(&nodes[1]));
+    let next = "select nextval('s')";
+    ok(&mut near, "create sequence s").await;
+    for one in [&mut near, &mut far] {
+        ok(one, "set sequence_node_cache = 100").await;
+    }
+    let commits = || {
+        let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
+        requests.filter(|request| matches!(request.kind, Some(RequestKind::EndTxn(_)))).count()
+    };
+    let (before, mut given) = (commits(), BTreeSet::new());
+    for _ in 0..300 {
+        given.extend(take(&mut near, next).await);
+        given.extend(take(&mut far, next).await);
+    }
+    assert_eq!(given.len(), 600);
+    assert!(commits() - before < 15, "{} commits", commits() - before);
+
+    // Neither a pause nor another node's reservation wastes a block.
+    let last = take(&mut near, next).await[0];
+    given.extend(take(&mut far, next).await);
+    pause(5_000).await;
+    assert_eq!(take(&mut near, next).await, [last + 1]);
+
+    // A session without the setting never receives a value from an outdated block.
+    let ordered = take(&mut session(&nodes[0]), next).await[0];
+    assert!(given.iter().all(|value| *value < ordered));
+
+    // `setval` applies at once on its own node, and within a second on a busy other one.
+    ok(&mut near, "select setval('s', 10000)").await;
+    assert_eq!(take(&mut near, next).await, [10_001]);
+    for _ in 0..21 {
+        ok(&mut far, next).await;
+        pause(50).await;
+    }
+    assert!(take(&mut far, next).await[0] > 10_001);
+    ok(&mut near, "alter sequence s restart with 5").await;
+    assert_eq!(take(&mut far, next).await, [5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hidden_row_ids_are_random_on_request() {
+    let mut one = session(&engine(&LocalCluster::new()));
+    ok(&mut one, "create table ascending (n int)").await;
+    ok(&mut one, "set default_row_id = random").await;
+    ok(&mut one, "create table spread (n int)").await;
+    ok(&mut one, "create table keyed (n int primary key)").await;
+    ok(&mut one, "alter table keyed drop constraint keyed_pkey").await;
+    ok(&mut one, "reset default_row_id").await;
+    ok(&mut one, "create function gen_random_uuid() returns uuid return null::uuid").await;
+    ok(&mut one, "set search_path = public, pg_catalog").await;
+    for (table, is_ordered) in [("ascending", true), ("spread", false), ("keyed", false)] {
+        ok(&mut one, &format!("insert into {table} select generate_series(1, 50)")).await;
+        let rows = take(&mut one, &format!("select n from {table} order by ctid")).await;
+        assert_eq!((rows.len(), rows.is_sorted()), (50, is_ordered), "{table}");
+    }
 }

@@ -1,7 +1,8 @@
 //! The commit protocols.
 //!
 //! A transaction without writes has nothing to commit. One confined to a single range commits in
-//! one batch and one replicated command (one-phase commit). Otherwise the coordinator writes
+//! one batch and one replicated command (one-phase commit). On a single node, so does one over
+//! several ranges, with a command for each (`server::joint`). Otherwise the coordinator writes
 //! intents on each range and a record at the anchor. With few buffered writes it sends both
 //! together (parallel commit, [`super::parallel_commit`]). With many, the record follows the
 //! intents and is the commit point (two-phase commit). Span deletions have no intents and require a
@@ -32,16 +33,16 @@
 //! # Example: a parallel commit and a coordinator crash
 //!
 //! A transaction has buffered writes to `a` on range 1 and then `z` on range 2. Its anchor is `a`,
-//! and its reads are valid at its write timestamp, 10. The coordinator sends three requests
+//! and its reads are valid at its write timestamp, 10. The coordinator sends two batches
 //! concurrently:
 //!
 //! ```text
-//! range 1   Stage   record: Staging at 10, in flight: a, z
 //! range 1   Put a   intent at 10
+//!           Stage   record: Staging at 10, in flight: a, z
 //! range 2   Put z   intent at 10
 //! ```
 //!
-//! Once all three are replicated, the transaction is implicitly committed, and the coordinator
+//! Once both are replicated, the transaction is implicitly committed, and the coordinator
 //! acknowledges the client after this one round of consensus. In the background, `cleanup` marks
 //! the record `Committed` and resolves `a` in one command, then resolves `z`, then deletes the
 //! record. (Had a read at 12 pushed the intent on `z` above 12, the coordinator would refresh its
@@ -69,12 +70,14 @@ use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
+use kv::version::Gate;
 
 use super::cleanup::{Outcome, Unresolved, commit_resolving};
 use super::deadline::CommitDeadline;
 use super::error::{RetryCause, TxnError};
 use super::heartbeat::{Heartbeater, aborted_error, status};
 use super::passing::pushed_above;
+use super::row_call::RowCall;
 use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
 use super::spans::named_or_covered;
 use super::wait::LockWait;
@@ -103,6 +106,12 @@ pub(super) struct CommitState {
     pub(super) has_begun: bool,
     /// When the staging request was sent. From then on, recovery may commit the transaction.
     pub(super) staged: Option<Duration>,
+    /// See [`Txn::call_row_at_commit`].
+    pub(super) row_call: Option<Arc<RowCall>>,
+    /// The batches of a parallel commit ask whether its cleanup may be deferred.
+    pub(super) asks_to_defer: bool,
+    /// Every leaseholder has agreed so far (`server::deferred`).
+    pub(super) may_defer: bool,
 }
 
 impl CommitState {
@@ -137,6 +146,9 @@ enum Attempt {
 
 impl Txn {
     pub(super) async fn try_commit(&mut self) -> Result<Timestamp, TxnError> {
+        if let Some(call) = self.commit.row_call.clone() {
+            return Box::pin(self.commit_row_call(&call)).await;
+        }
         self.keep_firm_reads();
         // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
         // (P1 of `pipeline`).
@@ -189,10 +201,18 @@ impl Txn {
         let (mut is_renewed, mut waits) = (false, 0);
         while moves <= config.max_refreshes {
             // Look the range up on every attempt, because it may have split since the last one.
-            let range = self.sender.lookup(first, deadline).await.map_err(TxnError::from_send)?;
+            let mut range =
+                self.sender.lookup(first, deadline).await.map_err(TxnError::from_send)?;
             let mut erased = self.erased.iter();
-            if !range.contains_key(last) || !erased.all(|s| range.contains_span(&s.start, &s.end)) {
-                return Ok(None);
+            let is_joint =
+                !range.contains_key(last) || !erased.all(|s| range.contains_span(&s.start, &s.end));
+            if is_joint {
+                let is_allowed = self.version().is_active(Gate::JointCommit);
+                if !is_allowed || !self.erased.is_empty() || !self.is_on_single_node() {
+                    return Ok(None);
+                }
+                let found = self.sender.lookup(&self.state.meta.anchor, deadline).await;
+                range = found.map_err(TxnError::from_send)?;
             }
             let before = self.sender.env.clock.monotonic();
             self.refresh_reads(self.state.write_ts(), deadline).await?;
@@ -200,7 +220,7 @@ impl Txn {
                 break;
             }
             self.commit.check_deadline(self.state.write_ts())?;
-            match self.one_phase(range, keys, &mut wait, deadline).await? {
+            match self.one_phase((range, is_joint), keys, &mut wait, deadline).await? {
                 Attempt::Committed(ts) => return Ok(Some(ts)),
                 Attempt::MoveTo(ts) => {
                     moves += 1;
@@ -245,7 +265,7 @@ impl Txn {
 
     async fn one_phase(
         &mut self,
-        range: RangeDescriptor,
+        (range, is_joint): (RangeDescriptor, bool),
         keys: &BTreeSet<Bytes>,
         wait: &mut LockWait,
         deadline: Duration,
@@ -259,7 +279,8 @@ impl Txn {
         let is_unrecorded = self.heartbeater.is_none();
         let end = EndTxn { one_phase: true, is_unrecorded, ..self.end_txn((locked, Vec::new())) };
         requests.push(request(RequestKind::EndTxn(end)));
-        let batch = wait.complete(self.state.batch(requests), self.wait_budget(wait)?);
+        let batch = BatchRequest { is_joint, ..self.state.batch(requests) };
+        let batch = wait.complete(batch, self.wait_budget(wait)?);
         self.phase = Phase::Committing;
         // Not repeatable: after a lease change, a second delivery could be refused although the
         // first committed (M3).
@@ -346,7 +367,11 @@ impl Txn {
         // No heartbeat may follow the deletion of the record.
         self.heartbeater = None;
         let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
-        let outcome = staged.map_or(Outcome::Committed(ts), Outcome::Staged);
+        let outcome = match staged {
+            Some(ts) => Outcome::Staged { ts, may_defer: self.commit.may_defer },
+            None if self.commit.staged.is_some() => Outcome::Pushed(ts),
+            None => Outcome::Committed(ts),
+        };
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };
         // The commit is durable, so the client need not wait for intent resolution.
         drop(unresolved.spawn(&self.sender));
@@ -402,15 +427,25 @@ impl Txn {
 
     /// Writes `puts`, ordered by key and sequence number, as intents. Waits for conflicting locks.
     pub(super) async fn put_intents(&mut self, puts: Vec<Put>) -> Result<(), TxnError> {
+        self.resume_intents(puts, LockWait::default()).await
+    }
+
+    /// Like [`Txn::put_intents`], for writes that may have waited before.
+    pub(super) async fn resume_intents(
+        &mut self,
+        puts: Vec<Put>,
+        mut wait: LockWait,
+    ) -> Result<(), TxnError> {
         let bound = self.fan_out_deadline();
         // A batch that is too large for one command is split in half.
         let mut parts = vec![puts];
-        let mut wait = LockWait::default();
         let mut moves = 0;
         while let Some(part) = parts.pop() {
             let budget = self.wait_budget(&wait)?;
-            let (state, waits) = (&self.state, &wait);
-            let batch = |puts: &[Put]| waits.complete(state.batch(writes(puts)), budget);
+            let (state, waits, may_defer) = (&self.state, &wait, self.commit.asks_to_defer);
+            let batch = |puts: &[Put]| {
+                waits.complete(BatchRequest { may_defer, ..state.batch(writes(puts)) }, budget)
+            };
             let sent = self.sender.fan_out(part, bound, batch);
             let answers = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
             let mut again = Vec::new();
@@ -421,6 +456,7 @@ impl Txn {
                     again.extend(puts);
                     continue;
                 }
+                self.commit.may_defer &= answer.response.may_defer;
                 let Some(error) = &answer.response.error else { continue };
                 match ErrorKind::try_from(error.kind) {
                     Ok(ErrorKind::RetryAt) => {

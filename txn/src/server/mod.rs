@@ -31,7 +31,8 @@
 //! Most local point reads bypass these steps ([`fast_read`], [`fast_lock`]). Follower reads skip
 //! most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
-//! latches.
+//! latches. The cleanup after a commit may join another batch's command ([`deferred`]), and a
+//! commit on a single node may cover several ranges ([`joint`]).
 
 mod backpressure;
 mod batch;
@@ -39,6 +40,7 @@ mod bounded_scan;
 mod chunk_reader;
 mod column_cache;
 mod command;
+mod deferred;
 mod evaluation;
 mod fast_lock;
 mod fast_read;
@@ -46,6 +48,7 @@ mod finished;
 mod follower_read;
 mod garbage;
 mod intents;
+mod joint;
 mod markers;
 mod observed;
 mod pass;
@@ -59,6 +62,7 @@ mod records;
 mod recovery;
 mod replicated;
 mod resolve;
+mod scan_load;
 mod summary;
 mod wait;
 mod watch;
@@ -87,6 +91,7 @@ use kv::rpc::{RangeError, RangeErrorReason};
 use prost::Message;
 
 use self::column_cache::ColumnCache;
+use self::deferred::{Carried, Carrier, DeferredCleanup};
 use self::evaluation::{Evaluation, Stop, committed_answers};
 use self::finished::FinishedTxns;
 use self::intents::Intents;
@@ -150,6 +155,7 @@ struct ServerState {
     markers: Markers,
     quarantine: Quarantine,
     finished: FinishedTxns,
+    deferred: DeferredCleanup,
     unread: UnloadedRanges,
     /// Transactions whose intents are being resolved because readers have met them.
     sweeps: Mutex<BTreeSet<Bytes>>,
@@ -179,6 +185,8 @@ struct Attempt {
     asks_again: bool,
     /// Keys newly locked by this batch.
     locked: BTreeSet<Bytes>,
+    /// The range on which a joint commit stopped, and the end of its keys there.
+    stopped_at: Option<(RangeId, Bytes)>,
 }
 
 impl Server {
@@ -213,6 +221,7 @@ impl Server {
             markers: Markers::new(),
             quarantine: Quarantine::default(),
             finished: FinishedTxns::default(),
+            deferred: DeferredCleanup::new(memory.cleanup_delay),
             unread: UnloadedRanges::default(),
             sweeps: Mutex::default(),
         })))
@@ -263,7 +272,11 @@ impl RangeService<BatchProtocol> for Server {
                 return Err(refusal(RangeErrorReason::Invalid, "the batch is too large"));
             }
             backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
-            let response = inner.run(range, &request).await?;
+            let response = match deferred::concerns(&request) {
+                true => Box::pin(inner.run_or_defer(range, &request)).await?,
+                false => inner.run(range, &request).await?,
+            };
+            scan_load::note(&*inner.ranges, range, &response);
             backpressure::wait_until_applied(&inner.latches, &inner.env.clock, &request).await;
             Ok(response)
         }
@@ -337,6 +350,7 @@ impl RangeObserver for Server {
                 inner.intents.forget(descriptor.id());
                 inner.locks.clear(&descriptor.start, &descriptor.end);
                 inner.quarantine.release_range(descriptor.id());
+                inner.deferred.release_range(descriptor.id());
                 // Watchers must move to the next leaseholder.
                 inner.watchers.wake_within(&descriptor.start, &descriptor.end);
             }
@@ -359,6 +373,7 @@ impl RangeObserver for Server {
                 inner.intents.forget(merged.id());
                 inner.intents.forget(right.id());
                 inner.quarantine.release_range(right.id());
+                inner.deferred.release_range(right.id());
                 // The watched range no longer exists.
                 inner.watchers.wake_within(start, end);
             }
@@ -425,6 +440,7 @@ impl ServerState {
             deadline: self.env.clock.monotonic() + max_wait.map_or(MAX_WAIT, |w| w.min(MAX_WAIT)),
             asks_again: max_wait.is_some(),
             locked: BTreeSet::new(),
+            stopped_at: None,
         };
         if let Some(changes) = watch::waiting_request(request) {
             return Box::pin(watch::long_poll(self, range, request, changes)).await;
@@ -465,6 +481,7 @@ impl ServerState {
             responses,
             error,
             locked,
+            may_defer: false,
         })
     }
 
@@ -487,7 +504,12 @@ impl ServerState {
             let (part, its_plan) = near.as_ref().map_or((request, plan), |near| (&near.0, &near.1));
             let guards = self.latch(its_plan).await?;
             self.env.preemption().await;
-            let evaluated = self.evaluate(range, part, its_plan, attempt, guards).await?;
+            let evaluated = match request.is_joint {
+                true => {
+                    Box::pin(self.evaluate_jointly((request, txn, plan), attempt, guards)).await
+                }
+                false => self.evaluate(range, part, its_plan, attempt, guards).await?,
+            };
             // The latched part of the span did not fill the scan, so evaluate again with all of it
             // latched.
             if near.is_some() && !bounded_scan::suffices(&evaluated) {
@@ -503,9 +525,10 @@ impl ServerState {
                 }
                 Err(stop) => stop,
             };
+            let (at, end) = attempt.stopped_at.take().unwrap_or_else(|| (range, plan.end.clone()));
             let stop = match stop {
                 Stop::Conflict(conflict) => {
-                    match Box::pin(self.wait(range, (txn, &plan.end), conflict, attempt)).await {
+                    match Box::pin(self.wait(at, (txn, &end), conflict, attempt)).await {
                         Ok(()) => continue,
                         Err(WaitError::Stop(stop)) => stop,
                         Err(WaitError::Refused(refusal)) => return Err(refusal),
@@ -540,7 +563,7 @@ impl ServerState {
                     self.ranges.damaged(&error);
                     return Err(RangeError::from(&error));
                 }
-                Stop::UnreadLocks => Box::pin(self.read_locks(range)).await?,
+                Stop::UnreadLocks => Box::pin(self.read_locks(at)).await?,
                 Stop::Conflict(_) => unreachable!("waited for above"),
             }
         }
@@ -616,12 +639,21 @@ impl ServerState {
             drop(guards);
             return Ok(Ok((responses, None)));
         }
+        if plan.puts {
+            self.deferred.note_write(range, self.env.clock.monotonic());
+        }
+        let mut carrier = Carrier { batch, batch_ts, effects, guards };
+        let carried = match self.deferred.is_empty() {
+            true => Carried::default(),
+            false => Box::pin(self.carry(&eval, &mut carrier)).await,
+        };
+        let Carrier { batch, batch_ts, effects, guards } = carrier;
         // The commit horizon must cover this write before it can be acknowledged
         // (H1 of `store::horizon`).
         self.env.clock.note_write(write_ts.max(batch_ts));
         let urgency = propose::urgency_of(request);
         let proposal = self.propose(range, eval, (batch, batch_ts), urgency, effects, guards);
-        Ok(Ok((responses, Some(proposal))))
+        Ok(Ok((responses, Some(carried.answer_after(proposal)))))
     }
 
     async fn latch(&self, plan: &Plan) -> Result<Vec<LatchGuard>, RangeError> {

@@ -104,6 +104,7 @@ impl ServerState {
             }
             Conflict::Intents { found, mode } => {
                 let has_new_outcome = attempt.recall(self, &found);
+                self.demand_ahead(&found, &attempt.owners);
                 let Some((key, _)) = found.first() else { return Ok(()) };
                 let passage = match mode {
                     // A locking request needs the key itself, so moving the writer's timestamp does
@@ -128,6 +129,7 @@ impl ServerState {
                 {
                     return Ok(());
                 }
+                self.demand_ahead(&found, &attempt.owners);
                 let Some((key, intent)) = found.first() else { return Ok(()) };
                 // A refresh does not queue. It pushes once, in case the writer has finished, and
                 // otherwise fails the transaction.
@@ -244,11 +246,24 @@ impl ServerState {
             }
             let mut none = None;
             let verdict = entered.as_mut().map_or(&mut none, |entered| &mut entered.verdict);
-            let wakeup = next_wakeup(&mut blocked.wake, verdict);
-            let Some(wakeup) = self.env.clock.timeout(pause.min(left), wakeup).await else {
+            // A holder whose cleanup is deferred at its anchor releases the key only after a push
+            // (D3 of `server::deferred`).
+            let mut must_push = false;
+            for holder in &blocked.holders {
+                must_push |= self.demand_cleanup(&holder.txn.id, blocker.key);
+            }
+            let (wakeup, reported, pushed) = if must_push {
+                (None, &[][..], &blocked.holders)
+            } else {
+                let wakeup = next_wakeup(&mut blocked.wake, verdict);
+                let wakeup = self.env.clock.timeout(pause.min(left), wakeup).await;
+                pause = (pause * 2).min(LAST_ROUND);
+                (wakeup, &others[..], &blocked.to_push)
+            };
+            let Some(wakeup) = wakeup else {
                 // A round may wait for unreachable ranges, so a wakeup must be able to interrupt
                 // it.
-                let round = pin!(self.round(txn, blocker.key, &others, &blocked.to_push));
+                let round = pin!(self.round(txn, blocker.key, reported, pushed));
                 let wakeup = pin!(next_wakeup(&mut blocked.wake, verdict));
                 match future::select(wakeup, round).await {
                     Either::Left((WakeReason::Woken, _)) => return Ok(()),
@@ -262,7 +277,6 @@ impl ServerState {
                     }
                 }
                 has_pushed = true;
-                pause = (pause * 2).min(LAST_ROUND);
                 continue;
             };
             match wakeup {

@@ -5,10 +5,13 @@ mod bad_blocks;
 mod bulk_load;
 mod clock_steps;
 mod cluster_settings;
+mod commits;
 mod costs;
+mod large_cluster;
 mod moves;
 mod read_only;
 mod restore;
+mod scale;
 mod upgrade;
 
 use std::cell::RefCell;

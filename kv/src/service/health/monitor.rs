@@ -59,7 +59,11 @@ impl HealthMonitor {
 async fn run(env: Env, store: StoreHandle, reports: watch::Sender<HealthReport>) {
     let mut state = State::default();
     while store.failure().is_none() {
-        let peers = peers(&store);
+        let mut peers = peers(&store);
+        // A node that is not ready asks all, because it may not know the members of its ranges.
+        if state.is_ready {
+            peers.retain(|peer| store.keepalive_pause(*peer).is_none());
+        }
         let answers = ask(&env, &peers, |peer| state.request(env.node_id, peer)).await;
         state.note_peers(&store, &peers, &answers);
         reports.send_replace(state.assess(&store, &answers));

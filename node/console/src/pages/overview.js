@@ -3,7 +3,7 @@ import { checks } from '../checks.js';
 import { el, patch } from '../dom.js';
 import { Table } from '../table.js';
 import { icon } from '../widgets.js';
-import { NODES } from './nodes.js';
+import { NODES, byUrgency } from './nodes.js';
 
 /** @param {Check} check */
 function tile({ title, tone, value, detail, page }) {
@@ -16,7 +16,7 @@ function tile({ title, tone, value, detail, page }) {
 export function overview() {
   const [tiles, charts, table] = [
     el('div', 'checks'),
-    new Charts(['statements', 'p99']),
+    new Charts({ measures: ['statements', 'p99'] }),
     new Table(NODES),
   ];
   return {
@@ -25,7 +25,7 @@ export function overview() {
     refresh: () => charts.refresh(),
     showOverview(data) {
       patch(tiles, checks(data).map(tile));
-      table.update(data.nodes);
+      table.update(byUrgency(data));
     },
   };
 }

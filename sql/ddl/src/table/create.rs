@@ -96,6 +96,7 @@ pub(crate) async fn create_table(
     }
     table.family.parents = parents.iter().map(|parent| parent.id).collect();
     constraint::add_primary(&mut Catalog::of(cx), &mut table, &constraints).await?;
+    constraint::choose_row_ids(cx, &mut table);
     for constraint in &constraints {
         constraint::add_constraint(cx, &mut table, constraint).await?;
     }

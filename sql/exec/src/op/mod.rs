@@ -33,6 +33,8 @@ mod merge_join;
 mod parts;
 mod prefetch;
 mod project;
+mod pushed_joins;
+mod recheck;
 mod recursive_union;
 mod sample;
 mod scan;
@@ -40,6 +42,7 @@ mod scoped_with;
 mod setop;
 mod sort;
 mod table_function;
+mod table_ranges;
 mod user_aggregate;
 mod values;
 mod virtual_scan;
@@ -55,7 +58,7 @@ use sql_values::stack::{GrowStack, grow_stack};
 use self::write::Write;
 use crate::batch::Batch;
 use crate::context::{Run, Subplan};
-use crate::pushdown::JoinFilter;
+use crate::pushdown::{JoinFilter, Reduction};
 pub(crate) use input::Input;
 
 /// Generates `Operator` and its dispatch from a list of nodes and operators. `whole` marks one
@@ -132,6 +135,21 @@ pub(crate) struct Op {
     is_started: bool,
 }
 
+/// True if the node reads no more rows than it needs for those that its consumer wants.
+fn passes_demand(node: &Node) -> bool {
+    matches!(
+        node,
+        Node::Scan(_)
+            | Node::CteScan(_)
+            | Node::Filter(_)
+            | Node::Project(_)
+            | Node::Append(_)
+            | Node::Limit(_)
+            | Node::LockRows(_)
+            | Node::LockSources(_)
+    )
+}
+
 /// Begins to run a subquery's plan.
 pub(crate) fn open_subplan(node: &Node) -> Box<dyn Subplan> {
     Box::new(Op::open(node))
@@ -191,6 +209,21 @@ impl Op {
         });
     }
 
+    /// Allows an operator that has not started to omit the rows that `reduction` drops.
+    fn offer_reduction(&mut self, node: &Node, reduction: Reduction) {
+        grow_stack(|| match (&mut self.operator, node) {
+            (Operator::Scan(op), Node::Scan(scan)) if scan.limit.is_none() => {
+                op.reduction = Some(reduction);
+            }
+            (Operator::Project(op), Node::Project(node)) => {
+                if let Some(reduction) = reduction.below(&node.exprs) {
+                    op.input.offer_reduction(&node.input, reduction);
+                }
+            }
+            _ => {}
+        });
+    }
+
     fn as_scan(&mut self) -> Option<&mut scan::Scan> {
         match &mut self.operator {
             Operator::Scan(scan) => Some(scan),
@@ -220,7 +253,12 @@ impl Op {
             // Release temporaries afterwards. The returned batch has its own reservation.
             let scratch = run.shared.pool.scratch();
             let measurement = run.begin_measuring();
+            let demand = run.shared.demand;
+            if !passes_demand(node) {
+                run.shared.demand = u64::MAX;
+            }
             let batch = self.operator.next_here(node, run).await;
+            run.shared.demand = demand;
             if measurement.is_some() {
                 let is_first = !std::mem::replace(&mut self.is_started, true);
                 let rows = batch.iter().flatten().map(Batch::len).sum();

@@ -5,35 +5,27 @@ use std::sync::Arc;
 use arrow_array::ArrayRef;
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog::CatalogView;
-use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
-use sql_catalog::function::{EvalContext, NoSession, Registry};
+use sql_catalog::function::Registry;
 use sql_plan::Expr;
-use sql_values::error::{SqlError, SqlResult};
-use sql_values::interrupt::Interrupt;
+use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
-use sql_values::types::{SqlType, TextStyle};
-use txn::processor::{Column, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
+use txn::processor::{Column, RowChange, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
 use txn::rows::Rows;
 
+use super::aggregation::Aggregation;
 use super::columns::{self, InputColumn};
 use super::expr::resolve_all;
 use super::join_filter::JoinFilter;
 use super::output::Batches;
 use super::packed::Packed;
 use super::partial::{PartialGroups, test};
-use super::program::{Aggregation, VERSION, WireProgram};
+use super::program::{STAGED_VERSION, VERSION, WireProgram};
+use super::reduction::{Reducer, Reduction};
+use super::row_program;
+use super::stages::{Stage, StageTask};
+use super::task_context::{TASK_BYTES, TaskContext};
 use crate::batch::column::variable_bytes;
 use crate::batch::{Batch, MAX_ROWS, RowBuffer};
-use crate::changes::ChangeLog;
-use crate::context::ExecContext;
-use crate::eval::Evaluator;
-use crate::lookup_cache::{LookupCache, ValueSet};
-
-/// The work units that one chunk may take. The task cannot yield or be cancelled meanwhile.
-const CHUNK_WORK: u32 = 16 * MAX_ROWS as u32;
-/// The memory that one task may use.
-const TASK_BYTES: usize = 8 << 20;
 
 const _: () = assert!(txn::concurrency::CHUNK_ROWS as usize <= MAX_ROWS, "a chunk is one batch");
 
@@ -46,7 +38,10 @@ struct Processor(&'static Registry);
 
 impl ScanProcessor for Processor {
     fn prepare(&self, program: &Bytes) -> Option<Arc<dyn ScanProgram>> {
-        let wire = WireProgram::decode(program.clone()).ok().filter(|it| it.version == VERSION)?;
+        let wire = WireProgram::decode(program.clone()).ok()?;
+        if wire.version != if wire.stages.is_empty() { VERSION } else { STAGED_VERSION } {
+            return None;
+        }
         let conditions = resolve_all(&wire.filter, self.0)?;
         Some(Arc::new(Program {
             functions: self.0,
@@ -54,11 +49,20 @@ impl ScanProcessor for Processor {
             column_keys: wire.columns,
             filter: (!conditions.is_empty()).then_some(Expr::And(conditions)),
             join_filters: wire.join_filters,
+            stages: wire.stages.iter().map(|stage| stage.resolve(self.0)).collect::<Option<_>>()?,
+            reduction: match &wire.reduction {
+                Some(reduction) => Some(Reduction::resolve(reduction, self.0)?),
+                None => None,
+            },
             aggregation: match wire.aggregation {
                 Some(aggregation) => Some(aggregation.resolve(self.0)?),
                 None => None,
             },
         }))
+    }
+
+    fn modify(&self, program: &Bytes, value: Option<&Bytes>) -> Option<RowChange> {
+        row_program::modify(program, value, self.0)
     }
 }
 
@@ -68,6 +72,8 @@ struct Program {
     column_keys: Vec<Bytes>,
     filter: Option<Expr>,
     join_filters: Vec<JoinFilter>,
+    stages: Vec<Stage>,
+    reduction: Option<Reduction>,
     aggregation: Option<Aggregation>,
 }
 
@@ -90,18 +96,23 @@ impl ScanProgram for Program {
     }
 
     fn start(&self) -> Option<Box<dyn ScanTask + '_>> {
-        let pool = Pool::new(TASK_BYTES);
-        let groups = self.aggregation.as_ref().map(|it| PartialGroups::new(it, &pool));
+        let context = TaskContext::new(self.functions);
+        let groups = self.aggregation.as_ref().map(|it| PartialGroups::new(it, &context.pool));
         let groups = groups.transpose().ok()?;
-        let context = TaskContext { functions: self.functions, pool, sets: LookupCache::new() };
-        Some(Box::new(Task { program: self, context, groups, output: Batches::default() }))
+        let reducer = self.reduction.as_ref().map(|it| Reducer::new(it, &context.pool));
+        let reducer = reducer.transpose().ok()?;
+        let stages = self.stages.iter().map(|stage| context.run(|it| stage.start(it)));
+        let (stages, output) = (stages.collect::<Option<_>>()?, Batches::default());
+        Some(Box::new(Task { program: self, context, stages, groups, reducer, output }))
     }
 }
 
 struct Task<'a> {
     program: &'a Program,
     context: TaskContext,
+    stages: Vec<StageTask<'a>>,
     groups: Option<PartialGroups<'a>>,
+    reducer: Option<Reducer<'a>>,
     output: Batches,
 }
 
@@ -111,26 +122,36 @@ impl ScanTask for Task<'_> {
         for (input, column) in self.program.columns.iter().zip(columns) {
             batch = batch.with_column(input.ty, column.values.downcast_ref::<Packed>()?.unpack()?);
         }
-        self.context.run(|evaluator| {
+        let mut batches = self.context.run(|evaluator| {
             if let Some(filter) = &self.program.filter {
                 let passes = test(filter, &batch, evaluator)?;
-                let Some(matching) = batch.filter(&passes)? else { return Ok(()) };
+                let Some(matching) = batch.filter(&passes)? else { return Ok(Vec::new()) };
                 batch = matching;
             }
-            let Some(batch) = JoinFilter::apply(&self.program.join_filters, batch)? else {
-                return Ok(());
-            };
+            Ok(Vec::from_iter(JoinFilter::apply(&self.program.join_filters, batch)?))
+        })?;
+        for stage in &mut self.stages {
+            batches = self.context.run(|evaluator| stage.apply(&batches, evaluator))?;
+        }
+        for batch in batches {
             self.output.matched += batch.len();
-            match &mut self.groups {
-                Some(groups) => groups.add(&batch, evaluator)?,
-                None => self.output.batches.push(batch),
-            }
-            Ok(())
-        })
+            self.context.run(|evaluator| {
+                match (&mut self.groups, &mut self.reducer) {
+                    (Some(groups), _) => groups.add(&batch, evaluator)?,
+                    (None, Some(reducer)) => {
+                        self.output.batches.extend(reducer.add(batch, evaluator)?);
+                    }
+                    (None, None) => self.output.batches.push(batch),
+                }
+                Ok(())
+            })?;
+        }
+        Some(())
     }
 
     fn finish(self: Box<Self>) -> Option<Arc<dyn ScanOutput>> {
-        let Task { context, groups, mut output, .. } = *self;
+        let Task { context, groups, reducer, mut output, .. } = *self;
+        output.batches.extend(reducer.and_then(Reducer::finish));
         if let Some(groups) = groups {
             output.batches = context.run(|evaluator| groups.finish(&evaluator.ctx.eval))?;
         } else if output.batches.len() > 1 {
@@ -151,73 +172,4 @@ fn coalesce(batches: Vec<Batch>, pool: &Pool) -> SqlResult<Vec<Batch>> {
     }
     full.push(rows.finish()?);
     Ok(full)
-}
-
-struct TaskContext {
-    functions: &'static Registry,
-    pool: Pool,
-    sets: LookupCache<ValueSet>,
-}
-
-impl TaskContext {
-    /// Runs one bounded step, without a session. Any error declines (D2 of `pushdown`).
-    fn run<T>(&self, step: impl FnOnce(&Evaluator<'_>) -> SqlResult<T>) -> Option<T> {
-        self.pool.set_scratch(0);
-        let eval = EvalContext {
-            statement_time: 0,
-            transaction_time: 0,
-            clock: &|| 0,
-            random: &|| 0,
-            time_zone: "UTC",
-            style: TextStyle::DEFAULT,
-            catalog: &NoCatalog,
-            functions: self.functions,
-            session: &NoSession,
-            backend_pid: 0,
-            interrupt: &Interrupt::bounded(CHUNK_WORK),
-            memory: &self.pool,
-        };
-        let changes = ChangeLog::new(&self.pool);
-        let ctx = ExecContext::without_session(eval, &changes);
-        let mut evaluator = Evaluator::new(&ctx, &[]);
-        evaluator.sets = Some(&self.sets);
-        step(&evaluator).ok()
-    }
-}
-
-/// Fails every lookup, so that a function that needs the catalog runs at the gateway.
-struct NoCatalog;
-
-fn no_catalog<T>() -> SqlResult<T> {
-    Err(SqlError::internal("a pushed-down expression cannot read the catalog"))
-}
-
-impl CatalogView for NoCatalog {
-    fn table(&self, _: Option<&str>, _: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        no_catalog()
-    }
-
-    fn descriptor_by_id(&self, _: TableId) -> SqlResult<Option<Descriptor>> {
-        no_catalog()
-    }
-
-    fn descriptors(&self, _: &str) -> SqlResult<Vec<Descriptor>> {
-        no_catalog()
-    }
-
-    fn type_named(&self, _: &str) -> SqlResult<SqlType> {
-        no_catalog()
-    }
-
-    fn search_path(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    fn database(&self) -> &str {
-        ""
-    }
-
-    fn user(&self) -> &str {
-        ""
-    }
 }

@@ -11,11 +11,14 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
 use txn::db::ScanStream;
+use txn::version::Gate;
 
 use super::compile::{Compiled, compile};
 use super::join_filter::JoinFilter;
 use super::output::Batches;
+use super::reduction::Reduction;
 use super::split::SplitAggregate;
+use super::stages::WireStage;
 use crate::batch::Batch;
 use crate::context::Run;
 use crate::eval::Evaluator;
@@ -46,6 +49,7 @@ pub(crate) struct PushedScan {
     /// The value of `wait_rows` after the last attempt.
     backoff: usize,
     join_filters: Vec<JoinFilter>,
+    reduction: Option<Reduction>,
     compiled: Option<Compiled>,
     stream: Option<Box<Stream>>,
     /// Received rows.
@@ -67,6 +71,7 @@ impl PushedScan {
         scan: &node::Scan,
         keys: &[Keys],
         join_filters: &[JoinFilter],
+        reduction: Option<Reduction>,
         run: &Run<'_>,
     ) -> Option<PushedScan> {
         let is_possible = keys.iter().any(|keys| matches!(keys, Keys::Span(..)))
@@ -89,6 +94,7 @@ impl PushedScan {
             wait_rows: wait_rows as usize,
             backoff: 0,
             join_filters: join_filters.to_vec(),
+            reduction: reduction.filter(|_| run.txn.version().is_active(Gate::ScanReduction)),
             compiled: None,
             stream: None,
             rows: VecDeque::new(),
@@ -106,23 +112,31 @@ impl PushedScan {
         self.wait_rows == 0
     }
 
-    /// Aggregates the rest of the scan at the replicas, if possible. The scan then returns batches
-    /// without columns in place of aggregated rows: see [`Self::take_partials`].
+    /// Runs `stages` and aggregates the rest of the scan at the replicas, if possible. The scan then
+    /// returns batches without columns in place of aggregated rows: see [`Self::take_partials`].
     pub(crate) fn aggregate(
         &mut self,
         scan: &node::Scan,
+        stages: Vec<WireStage>,
         node: &node::Aggregate,
         run: &Run<'_>,
     ) -> Option<SplitAggregate> {
         let is_filtered = self.compiled.as_ref().is_none_or(|compiled| compiled.is_filtered);
-        if scan.limit.is_some() || !is_filtered {
+        let is_allowed = stages.is_empty() || run.txn.version().is_active(Gate::ScanReduction);
+        if scan.limit.is_some() || !is_filtered || !is_allowed {
             return None;
         }
         let evaluator = Evaluator::new(run.ctx, &run.outer);
         let split = SplitAggregate::of(node, &evaluator)?;
-        self.compiled = Some(compile(scan, Some(&split), &self.join_filters, &evaluator)?);
+        let compiled = compile(scan, Some(&split), stages, &self.join_filters, None, &evaluator)?;
+        self.compiled = Some(compiled);
         (self.stream, self.wait_rows) = (None, 0);
         Some(split)
+    }
+
+    /// True if the last batch stands for partial rows.
+    pub(crate) fn has_partials(&self) -> bool {
+        !self.partials.is_empty()
     }
 
     /// Returns the partial rows that the last batch stands for, or none if it was an ordinary one.
@@ -140,8 +154,10 @@ impl PushedScan {
     ) -> SqlResult<Step> {
         run.step().await?;
         if self.compiled.is_none() && matches!(keys.last(), Some(Keys::Span(..))) {
+            let (evaluator, reduction) =
+                (Evaluator::new(run.ctx, &run.outer), self.reduction.as_ref());
             self.compiled =
-                compile(scan, None, &self.join_filters, &Evaluator::new(run.ctx, &run.outer));
+                compile(scan, None, Vec::new(), &self.join_filters, reduction, &evaluator);
             self.wait_rows = if self.compiled.is_some() { 0 } else { usize::MAX };
         }
         let Some(compiled) = &self.compiled else { return Ok(Step::Page) };
@@ -162,7 +178,7 @@ impl PushedScan {
         if is_long {
             run.ctx.eval.interrupt.begin_long_work().await?;
         }
-        if is_long
+        if (is_long || stream.results.wants_wider_window())
             // This is true whenever the statement or the node is short of memory.
             && !pool.must_spill(pool.spill_allowance() + 1)
             && stream.held.grow(ScanStream::READ_AHEAD_BYTES).is_ok()

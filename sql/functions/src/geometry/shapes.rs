@@ -7,7 +7,7 @@ use sql_values::types::geometry::{TOLERANCE, extent, numbers, value};
 use sql_values::types::{Datum, TypeId};
 
 use crate::EvalContext;
-use crate::arithmetic::float_overflow;
+use crate::arithmetic::{float_overflow, float_underflow};
 
 /// The number of edges that count as one unit of work.
 const EDGES_PER_UNIT: usize = 16;
@@ -22,6 +22,32 @@ pub(super) fn less(a: f64, b: f64) -> bool {
 
 pub(super) fn at_most(a: f64, b: f64) -> bool {
     a <= b + TOLERANCE
+}
+
+/// Multiplies, and fails as `double precision` does if the result is out of range.
+pub(super) fn product(a: f64, b: f64) -> SqlResult<f64> {
+    let result = a * b;
+    if result.is_infinite() && a.is_finite() && b.is_finite() {
+        Err(float_overflow())
+    } else if result == 0.0 && a != 0.0 && b != 0.0 {
+        Err(float_underflow())
+    } else {
+        Ok(result)
+    }
+}
+
+/// Like [`product`], for a division.
+pub(super) fn quotient(a: f64, b: f64) -> SqlResult<f64> {
+    let result = a / b;
+    if b == 0.0 && !a.is_nan() {
+        Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero"))
+    } else if result.is_infinite() && a.is_finite() {
+        Err(float_overflow())
+    } else if result == 0.0 && a != 0.0 && b.is_finite() {
+        Err(float_underflow())
+    } else {
+        Ok(result)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -69,16 +95,16 @@ impl Point {
     }
 
     /// Multiplies as complex numbers, which rotates and scales.
-    pub(super) fn times(self, by: Point) -> Point {
-        Point { x: self.x * by.x - self.y * by.y, y: self.x * by.y + self.y * by.x }
+    pub(super) fn times(self, by: Point) -> SqlResult<Point> {
+        let x = product(self.x, by.x)? - product(self.y, by.y)?;
+        Ok(Point { x, y: product(self.x, by.y)? + product(self.y, by.x)? })
     }
 
     pub(super) fn divided(self, by: Point) -> SqlResult<Point> {
-        let square = by.dot(by);
-        if square == 0.0 {
-            return Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero"));
-        }
-        Ok(Point { x: self.dot(by) / square, y: by.cross(self) / square })
+        let square = product(by.x, by.x)? + product(by.y, by.y)?;
+        let x = product(self.x, by.x)? + product(self.y, by.y)?;
+        let y = product(self.y, by.x)? - product(self.x, by.y)?;
+        Ok(Point { x: quotient(x, square)?, y: quotient(y, square)? })
     }
 
     /// Fails if finite operands gave this point an infinite coordinate.
@@ -114,6 +140,43 @@ impl Point {
     }
 }
 
+/// The line `a·x + b·y + c = 0`, where `b` is -1 unless the line is vertical.
+#[derive(Clone, Copy)]
+struct Line {
+    a: f64,
+    b: f64,
+    c: f64,
+}
+
+impl Line {
+    /// Returns the line through a point that rises by `rise` over `run`.
+    fn through(point: Point, rise: f64, run: f64) -> Line {
+        if run.abs() <= TOLERANCE {
+            return Line { a: -1.0, b: 0.0, c: point.x };
+        }
+        let slope = if rise.abs() <= TOLERANCE { 0.0 } else { rise / run };
+        Line { a: slope, b: -1.0, c: point.y - slope * point.x }
+    }
+
+    /// Returns the intersection, which is not finite for parallel lines.
+    fn meet(self, other: Line) -> Point {
+        let (one, two) = if self.b == 0.0 { (other, self) } else { (self, other) };
+        let x = (one.b * two.c - two.b * one.c) / (one.a * two.b - two.a * one.b);
+        Point { x, y: -(one.a * x + one.c) / one.b }
+    }
+}
+
+/// Like [`Point::distance_to`], but finds the nearest point by intersecting the edge with its
+/// perpendicular, which rounds as PostgreSQL does.
+fn reported_distance(point: Point, (from, to): Edge) -> f64 {
+    let step = from.minus(to);
+    let foot = Line::through(from, step.y, step.x).meet(Line::through(point, step.x, -step.y));
+    if !equal(foot.distance(from) + foot.distance(to), from.distance(to)) {
+        return point.distance(from).min(point.distance(to));
+    }
+    point.distance([from, to].into_iter().find(|end| end.is_same(foot)).unwrap_or(foot))
+}
+
 fn along((from, to): Edge, share: f64) -> Point {
     Point { x: from.x + (to.x - from.x) * share, y: from.y + (to.y - from.y) * share }
 }
@@ -130,7 +193,8 @@ fn gap(a: Edge, b: Edge) -> f64 {
     if crossing(a, b).is_some() {
         return 0.0;
     }
-    a.0.distance_to(b).min(a.1.distance_to(b)).min(b.0.distance_to(a)).min(b.1.distance_to(a))
+    let ends = [(a.0, b), (a.1, b), (b.0, a), (b.1, a)];
+    ends.into_iter().map(|(end, edge)| reported_distance(end, edge)).fold(f64::NAN, f64::min)
 }
 
 /// A box, or the bounding box of another value.
@@ -142,6 +206,15 @@ pub(super) struct Rectangle {
 
 impl Rectangle {
     pub(super) fn around(id: TypeId, bytes: &[u8]) -> Rectangle {
+        // An assignment to a corner may have inverted a box, and operators take it as it is.
+        if id == TypeId::Box {
+            let mut all = numbers(bytes);
+            let [high, low] = std::array::from_fn(|_| Point {
+                x: all.next().unwrap_or(f64::NAN),
+                y: all.next().unwrap_or(f64::NAN),
+            });
+            return Rectangle { high, low };
+        }
         let [x, y] = [0, 1].map(|axis| extent(id, bytes, axis));
         Rectangle { high: Point { x: x.1, y: y.1 }, low: Point { x: x.0, y: y.0 } }
     }
@@ -154,9 +227,9 @@ impl Rectangle {
         self.high.minus(self.low)
     }
 
-    pub(super) fn center(self) -> Point {
-        let sum = self.high.plus(self.low);
-        Point { x: sum.x / 2.0, y: sum.y / 2.0 }
+    pub(super) fn center(self) -> SqlResult<Point> {
+        let sum = self.high.plus(self.low).checked([self.high, self.low])?;
+        Ok(Point { x: quotient(sum.x, 2.0)?, y: quotient(sum.y, 2.0)? })
     }
 
     pub(super) fn corners(self) -> [Point; 4] {
@@ -201,8 +274,8 @@ impl Circle {
         value(TypeId::Circle, &[self.center.x, self.center.y, self.radius])
     }
 
-    pub(super) fn area(self) -> f64 {
-        self.radius * self.radius * PI
+    pub(super) fn area(self) -> SqlResult<f64> {
+        product(product(self.radius, self.radius)?, PI)
     }
 }
 
@@ -254,10 +327,10 @@ impl Polygon {
     }
 
     pub(super) fn distance(&self, point: Point) -> f64 {
-        match self.has(point) {
-            true => 0.0,
-            false => self.edges().map(|edge| point.distance_to(edge)).fold(f64::NAN, f64::min),
+        if self.has(point) {
+            return 0.0;
         }
+        self.edges().map(|edge| reported_distance(point, edge)).fold(f64::NAN, f64::min)
     }
 
     /// Returns the distance to another polygon, which is zero if they overlap.

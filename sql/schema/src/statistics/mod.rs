@@ -11,8 +11,11 @@
 //! - A5. Until the cluster version allows stored statistics, each node keeps its own in memory.
 
 mod cache;
+mod details;
 mod distribution;
+mod divided;
 mod groups;
+mod objects;
 mod record;
 mod refresh;
 mod sample;
@@ -20,8 +23,12 @@ mod service;
 mod storage;
 mod transaction;
 
+pub use details::Details;
+pub use divided::help_sample;
+pub use objects::{CompiledExpression, Compiler};
 pub(crate) use record::with_type_oids;
 pub use record::{Record, Summary};
 pub use sample::{DEFAULT_TARGET, Sampler, has_rows};
 pub use service::Statistics;
+pub use storage::summaries;
 pub use transaction::TxnStatistics;

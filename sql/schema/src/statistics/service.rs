@@ -12,10 +12,11 @@ use txn::Env;
 use txn::db::{Db, TxnOptions};
 
 use super::cache::{Entry, SharedCache};
+use super::objects::Compiler;
 use super::record::Record;
 use super::refresh::Refresher;
 use super::sample::Sampler;
-use super::storage;
+use super::{divided, storage};
 
 /// The age from which a use of an entry loads it again, and the time limit of a load.
 const RELOAD: Duration = Duration::from_secs(4);
@@ -35,9 +36,9 @@ impl Statistics {
 
     /// Enables loading and refreshing in the background. Without it, the planner knows only the
     /// results of this node's ANALYZE statements.
-    pub fn start(&self, memory: Memory, interrupt: Interrupt) {
+    pub fn start(&self, memory: Memory, interrupt: Interrupt, compiler: Compiler) {
         let (db, env, cache) = (self.db.clone(), self.env.clone(), self.cache.clone());
-        self.refresher.get_or_init(|| Refresher { db, env, cache, memory, interrupt });
+        self.refresher.get_or_init(|| Refresher { db, env, cache, memory, interrupt, compiler });
     }
 
     pub(super) fn is_started(&self) -> bool {
@@ -88,7 +89,11 @@ impl Statistics {
         let mut txn = self.db.begin(TxnOptions::default());
         txn.declare_read_only();
         let Some(descriptor) = storage::descriptor(&mut txn, table).await? else { return Ok(()) };
-        let analyzed = sampler.analyze(&mut txn, &descriptor).await?;
+        let mut sample = sampler.begin(&descriptor);
+        sample.read_objects(&mut txn).await?;
+        let node = (&self.db, &self.env);
+        Box::pin(divided::read(node, &descriptor, txn.read_ts(), &mut sample)).await?;
+        let analyzed = sample.finish_manual(&mut txn).await?;
         let at = txn.read_ts();
         drop(txn);
         let cached = self.cache.lock().record(table.id);

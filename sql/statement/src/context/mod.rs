@@ -21,6 +21,7 @@ mod lookup;
 pub mod monitoring;
 mod names;
 pub mod nested;
+pub mod paused;
 mod plan_cache;
 mod plan_writes;
 mod planning;
@@ -29,12 +30,15 @@ mod redact;
 mod requirements;
 pub mod restricted;
 pub mod routines;
+pub mod row_call;
 mod row_security;
 pub mod schema_change;
 mod search_trigger;
 pub mod sequences;
 mod session_view;
 pub mod set_config;
+pub mod snapshots;
+mod sql_result;
 pub mod statistics;
 pub mod system_tables;
 mod table_locks;
@@ -69,7 +73,7 @@ use crate::notify::Listening;
 use advisory::SessionAdvisory;
 use authority::{CurrentRole, SessionIdentity};
 use exemption::Exemption;
-pub use names::{quote, quoted, undefined};
+pub use names::{by_id, quote, quoted, undefined};
 use routines::Depth;
 use sequences::SessionSequences;
 use system_tables::SystemRows;
@@ -89,6 +93,8 @@ enum RunMode<'j> {
     Profile(&'j mut Execution, &'j mut Profile, &'j mut (dyn FnMut(&[Row]) + Send)),
     /// Without output, to collect the descriptors that it needs and that are not loaded.
     Dry(&'j mut BTreeSet<Missing>),
+    /// Not at all: the plan becomes the transaction's commit, if it can.
+    Defer(&'j mut Option<sql_exec::DeferredRow>),
 }
 
 /// The result of running a plan.

@@ -20,7 +20,7 @@ use sql_catalog::function::{
 };
 use sql_catalog::{CatalogPreload, system};
 use sql_exec::changes::TriggerCall;
-use sql_exec::{BufferedWrites, Routines};
+use sql_exec::{BufferedWrites, OpenSet, Routines};
 use sql_parse::{Parsed, Statement};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
@@ -29,13 +29,15 @@ use sql_schema::store::SchemaLocks;
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
-use sql_values::types::{Datum, Names, Record, SqlType};
+use sql_values::types::{Datum, Names, SqlType};
 use txn::db::{Savepoint, Suspended, Txn};
 
 use super::authority::Definer;
 use super::nested::{self, Wanted};
 use super::sequences::StatementSequences;
 use super::set_config::{self, Clauses};
+use super::snapshots::SnapshotSource;
+use super::sql_result::{self, PausedSet, ResultShape};
 use super::transaction::{OpenTxn, Outer};
 use super::{SessionContext, StatementContext, schema_change};
 use crate::call_state::Location;
@@ -43,14 +45,21 @@ use crate::plan_cache::Shape;
 
 /// Maximum call depth.
 const MAX_CALLS: usize = 100;
-/// At READ COMMITTED, this many calls of one statement take new snapshots. Each new snapshot
-/// revalidates the statement's reads, which would be quadratic for one call per row.
-const MAX_CALLS_WITH_SNAPSHOTS: usize = 100;
 
 /// The statements of a function.
 pub fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
     // Positions in the body do not apply to the caller's text.
     bind::statements_of(routine).map_err(|error| SqlError { position: None, ..error })
+}
+
+/// Fails with 22P06 if a function body or dynamic SQL has a string that `backslash_quote` forbids.
+pub fn check_quotes(cx: &StatementContext<'_>, text: &str) -> SqlResult<()> {
+    const NAME: &str = "backslash_quote";
+    let setting = || cx.open.assignments.shown(NAME).or_else(|| cx.session.settings.get(NAME));
+    if !text.contains("\\'") || setting().as_deref() != Some("off") {
+        return Ok(());
+    }
+    sql_parse::forbid_backslash_quote(text).map_err(|error| SqlError { position: None, ..error })
 }
 
 /// The query of a statement; 0A000 if it is something else.
@@ -87,19 +96,14 @@ pub(crate) struct Depth {
     pub(crate) is_read_only: bool,
     /// For such a function, the transaction's writes that the calling statement sees.
     pub(crate) pin: Option<Suspended>,
-    /// See [`MAX_CALLS_WITH_SNAPSHOTS`].
-    pub(crate) keeps_snapshot: bool,
+    /// Where the next statement gets its snapshot at READ COMMITTED.
+    pub(crate) snapshot: SnapshotSource,
 }
 
 impl Depth {
     /// True within a function or trigger.
     pub(crate) fn is_nested(&self) -> bool {
         self.all > 0
-    }
-
-    /// Records that this is call number `number` of its statement.
-    pub(crate) fn count_call(&mut self, number: usize) {
-        self.keeps_snapshot |= number > MAX_CALLS_WITH_SNAPSHOTS;
     }
 
     /// Adds a call level, or fails with 54001 at the limit.
@@ -110,7 +114,7 @@ impl Depth {
                 triggers: self.triggers + i32::from(is_trigger),
                 is_read_only: false,
                 pin: None,
-                keeps_snapshot: self.keeps_snapshot,
+                snapshot: SnapshotSource::Transaction,
             });
         }
         let text = "stack depth limit exceeded";
@@ -139,12 +143,13 @@ pub(crate) struct Progress {
     open: Option<Box<OpenTxn>>,
     /// Taken before the first call. It preserves the row versions that the statement still reads.
     savepoint: Option<Savepoint>,
-    calls: usize,
 }
 
 /// The target of a call.
 enum CallTarget<'c> {
     Written(UserFunctionCall),
+    /// A set-returning function in a select list.
+    Set(&'c mut OpenSet),
     /// A trigger function, which returns a row or nothing.
     Trigger(TriggerCall<'c>),
     Setting(SettingChange),
@@ -156,13 +161,14 @@ struct BorrowedTxn<'t> {
     txn: &'t mut Txn,
     open: &'t mut OpenTxn,
     suspended: Suspended,
+    used_snapshot: bool,
 }
 
 impl<'t> BorrowedTxn<'t> {
     fn new(txn: &'t mut Txn, open: &'t mut OpenTxn) -> Self {
-        let suspended = txn.suspend();
+        let (suspended, used_snapshot) = (txn.suspend(), txn.use_snapshot(false));
         std::mem::swap(txn, &mut open.txn);
-        BorrowedTxn { txn, open, suspended }
+        BorrowedTxn { txn, open, suspended, used_snapshot }
     }
 }
 
@@ -170,6 +176,7 @@ impl Drop for BorrowedTxn<'_> {
     fn drop(&mut self) {
         std::mem::swap(self.txn, &mut self.open.txn);
         self.txn.resume(self.suspended);
+        self.txn.use_snapshot(self.used_snapshot);
     }
 }
 
@@ -201,8 +208,6 @@ impl StatementRoutines<'_> {
             if progress.savepoint.is_none() {
                 progress.savepoint = Some(txn.savepoint().or_sql()?);
             }
-            progress.calls += 1;
-            calls.count_call(progress.calls);
             progress.open.take().unwrap_or_else(|| {
                 let mut open = OpenTxn::within(self.session.engine, self.outer);
                 open.active_tables.extend(schema_change::tables_of(self.plan));
@@ -217,13 +222,17 @@ impl StatementRoutines<'_> {
         let latest_setting = self.outer.assignments.latest();
         let values = {
             let lent = BorrowedTxn::new(txn, &mut inner);
-            calls.pin = Some(lent.suspended);
+            (calls.pin, calls.snapshot) = (Some(lent.suspended), SnapshotSource::Caller);
             let mut cx = StatementContext {
                 calls,
                 ..StatementContext::new(*self.session, lent.open, &mut schema_locks)
             };
             match called {
-                CallTarget::Written(call) => cx.run_written(call).await,
+                CallTarget::Written(call) => cx.run_written(call, None).await,
+                CallTarget::Set(set) => match set.call.take() {
+                    Some(call) => Box::pin(cx.run_written(call, Some(set))).await,
+                    None => Box::pin(sql_result::next_value(&mut cx, set)).await,
+                },
                 CallTarget::LargeObject(request) => {
                     Box::pin(super::large_objects::run(&mut cx, request)).await.map(|it| vec![it])
                 }
@@ -264,6 +273,15 @@ impl Routines for StatementRoutines<'_> {
         unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
         Box::pin(GrowStack::new(self.run(txn, CallTarget::Written(call), unwritten)))
+    }
+
+    fn next_of_set<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        set: &'f mut OpenSet,
+        unwritten: Option<&'f mut BufferedWrites>,
+    ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
+        Box::pin(GrowStack::new(self.run(txn, CallTarget::Set(set), unwritten)))
     }
 
     fn set_config<'f>(
@@ -328,8 +346,13 @@ impl Routines for StatementRoutines<'_> {
 }
 
 impl StatementContext<'_> {
-    /// Runs a user-defined function and returns its results.
-    async fn run_written(mut self, call: UserFunctionCall) -> SqlResult<Vec<Datum>> {
+    /// Runs a user-defined function and returns its results. With `set`, it may return only the
+    /// first, and leave its state there.
+    async fn run_written(
+        mut self,
+        call: UserFunctionCall,
+        set: Option<&mut OpenSet>,
+    ) -> SqlResult<Vec<Datum>> {
         let Body::UserFunction(ref written) = call.function.body else {
             return Err(SqlError::internal("a function without statements"));
         };
@@ -345,17 +368,23 @@ impl StatementContext<'_> {
             let text = format!("function {} does not exist any more", call.function.name);
             SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
         })?;
-        let pin = self.calls.pin;
+        let (pin, snapshot) = (self.calls.pin, self.calls.snapshot);
         let definer = self.enter_routine(group, routine).await?;
         // The function may have become VOLATILE since this statement or cursor was planned.
         if call.function.volatility != Volatility::Volatile || routine.writes && !written.writes {
             self.calls.is_read_only = true;
-            self.calls.pin = pin;
+            (self.calls.pin, self.calls.snapshot) = (pin, snapshot);
         }
         let mut cx = self.as_role(definer.as_ref());
         cx.arguments = Some(arguments_of(&call.function.name, routine));
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
-        cx.run_routine(routine, &call).await
+        match routine.language {
+            // SET clauses end with this request, so later rows would be computed without them.
+            Language::Sql => {
+                cx.run_statements(routine, &call, set.filter(|_| routine.settings.is_empty())).await
+            }
+            Language::Procedural => Box::pin(cx.run_procedural(routine, &call)).await,
+        }
     }
 
     /// Applies a function's volatility, and returns its owner if it is SECURITY DEFINER.
@@ -364,22 +393,16 @@ impl StatementContext<'_> {
         group: &Descriptor,
         routine: &RoutineDescriptor,
     ) -> SqlResult<Option<Definer>> {
+        if !routine.is_bound {
+            check_quotes(self, &routine.text)?;
+        }
         self.calls.is_read_only = routine.volatility != Volatility::Volatile;
-        self.calls.pin = self.calls.pin.filter(|_| self.calls.is_read_only);
+        if !self.calls.is_read_only {
+            (self.calls.pin, self.calls.snapshot) = (None, SnapshotSource::Transaction);
+        }
         match routine.options.iter().any(|option| option == "SECURITY DEFINER") {
             true => self.definer(group.rights.of_routine(routine.oid).owner).await.map(Some),
             false => Ok(None),
-        }
-    }
-
-    async fn run_routine(
-        &mut self,
-        routine: &RoutineDescriptor,
-        call: &UserFunctionCall,
-    ) -> SqlResult<Vec<Datum>> {
-        match routine.language {
-            Language::Sql => self.run_statements(routine, call).await,
-            Language::Procedural => Box::pin(self.run_procedural(routine, call)).await,
         }
     }
 
@@ -387,6 +410,7 @@ impl StatementContext<'_> {
         &mut self,
         routine: &RoutineDescriptor,
         call: &UserFunctionCall,
+        set: Option<&mut OpenSet>,
     ) -> SqlResult<Vec<Datum>> {
         let statements = statements_of(routine)?;
         let gives_nothing = routine.result == ParamType::Exact(SqlType::Void);
@@ -408,8 +432,12 @@ impl StatementContext<'_> {
             frame.move_to(Location::Sql(call.function.clone(), next));
         }
         let Some(last) = last else { return Ok(vec![Datum::Null]) };
-        let wanted = if routine.is_set { Wanted::All } else { Wanted::First(1) };
-        self.run_last(last, call, wanted).await.map_err(|error| frame.locate(error))
+        let wanted = match (routine.is_set, &set) {
+            (true, Some(_)) => Wanted::Fetched,
+            (true, None) => Wanted::All,
+            (false, _) => Wanted::First(1),
+        };
+        self.run_last(last, call, wanted, set).await.map_err(|error| frame.locate(error))
     }
 
     /// Runs the statement whose rows are the result of a SQL function.
@@ -418,6 +446,7 @@ impl StatementContext<'_> {
         last: &Parsed,
         call: &UserFunctionCall,
         wanted: Wanted,
+        set: Option<&mut OpenSet>,
     ) -> SqlResult<Vec<Datum>> {
         nested::check_allowed(self, last)?;
         let settings = set_config::current(self).await?;
@@ -425,28 +454,16 @@ impl StatementContext<'_> {
         let (plan, names) = set_config::using(self, settings).plan_of_result(last, call).await?;
         let outcome =
             nested::run_plan(self, settings, query_of(last)?, plan, &call.args, wanted).await?;
-        // Unwrap a record if the caller expects a single scalar column.
-        let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
-        let mut values = Vec::new();
-        for mut row in outcome.rows {
-            row.truncate(outcome.columns.len());
-            values.push(match &names {
-                Some(names) if !is_wanted_whole => {
-                    let types = outcome.columns.iter().map(|(_, ty)| *ty);
-                    Datum::Record(Arc::new(
-                        Record::named(row, Some(names.clone())).with_types(types),
-                    ))
-                }
-                _ if row.is_empty() => Datum::Null,
-                _ => match row.swap_remove(0) {
-                    Datum::Record(fields) if is_wanted_whole => {
-                        fields.first().cloned().unwrap_or(Datum::Null)
-                    }
-                    value => value,
-                },
-            });
-        }
-        Ok(values)
+        let shape = ResultShape {
+            types: outcome.columns.iter().map(|(_, ty)| *ty).collect(),
+            names,
+            is_scalar: matches!(call.result.as_slice(), [ty] if !is_row(*ty)),
+        };
+        let (Some(rest), Some(set)) = (outcome.rest, set) else {
+            return Ok(outcome.rows.into_iter().map(|row| shape.value(row)).collect());
+        };
+        set.state = Some(Box::new(PausedSet { shape, rest, given: 0 }));
+        Box::pin(sql_result::next_value(self, set)).await
     }
 
     /// Returns the type of a call's result. A table's row type has the table's current columns.

@@ -17,6 +17,8 @@
 //! - N5. Concurrent calls that each need one value share a reservation
 //!   ([`sql_schema::sequence_queue`]).
 //! - N6. A node reserves values ahead for a busy sequence ([`crate::sequence_reserve`]).
+//! - N7. With `sequence_node_cache`, a node's sessions share a block ([`crate::node_blocks`]). Its
+//!   values are unique but unordered across nodes. Other sessions never receive them.
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
 //! must therefore lock and wait for nothing but its sequence.
@@ -26,7 +28,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::{Block, SequenceState};
@@ -34,19 +35,24 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::SequenceRequest;
 use sql_exec::Sequences;
 use sql_rows::{OrSql, from_txn};
-use sql_schema::sequence::{self, Stored, not_a_sequence};
+use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
 use sql_schema::sequence_queue::SequenceQueues;
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::version::Gate;
 
 use super::SessionContext;
 use super::transaction::Outer;
 use crate::call_state::CallState;
 use crate::engine::SqlEngine;
-use crate::sequence_reserve::{IDLE, Reserves, Revision};
+use crate::node_blocks;
+use crate::sequence_reserve::{IDLE, Reserves};
+use crate::sequence_steps::{
+    Known, Request, ReservedBlock, Step, found, missing, read_mark, read_revision, set, take,
+};
 
 /// Maximum block size.
 const MAX_BLOCK: u64 = 1_024;
@@ -134,6 +140,8 @@ pub(crate) struct StatementSequences<'a> {
     call_state: &'a CallState,
     pub(crate) read_only: bool,
     pub(crate) lock_timeout: Option<Duration>,
+    /// The setting `sequence_node_cache` (N7).
+    node_cache: u64,
     /// Privilege context; `None` for a superuser.
     bound: Option<Bound>,
     taken: Mutex<BTreeMap<TableId, Taken>>,
@@ -145,73 +153,6 @@ pub(crate) struct StatementSequences<'a> {
 
 /// The current role's privileges and the tables that the statement inserts into.
 type Bound = (Arc<Authority>, BTreeSet<TableId>);
-
-/// A transactional operation on a sequence.
-type Step<T> = for<'t> fn(&'t mut Txn, Request) -> BoxFuture<'t, Result<SqlResult<T>, TxnError>>;
-
-/// The arguments of a `Step`.
-#[derive(Clone, Copy)]
-struct Request {
-    database: DatabaseId,
-    id: TableId,
-    /// Number of values to reserve, unless CACHE applies.
-    size: u64,
-    /// The value to set.
-    value: i64,
-    is_called: bool,
-    /// Set the value only if the stamp still matches.
-    stamp: Option<u64>,
-    lock_timeout: Option<Duration>,
-}
-
-impl Request {
-    fn new(database: DatabaseId, id: TableId) -> Self {
-        Request {
-            database,
-            id,
-            size: 1,
-            value: 0,
-            is_called: true,
-            stamp: None,
-            lock_timeout: None,
-        }
-    }
-}
-
-fn missing(id: TableId) -> SqlError {
-    SqlError::new(SqlState::INTERNAL_ERROR, format!("could not open relation with OID {}", id.0))
-}
-
-/// Unwraps a stored sequence, failing if it is missing or another kind.
-fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(Descriptor, SequenceState)> {
-    let Stored { table, state } = stored.ok_or_else(|| missing(id))?;
-    let sequence = table.sequence().ok_or_else(|| not_a_sequence(&table))?;
-    let state = state.unwrap_or_else(|| sequence.beginning());
-    Ok((table, state))
-}
-
-/// The result of a reservation.
-struct ReservedBlock {
-    block: Block,
-    revision: Revision,
-    /// True if the values belong in the session's cache (N3).
-    is_cached: bool,
-}
-
-fn revision_of(table: &Descriptor, state: SequenceState) -> Revision {
-    Revision { stamp: state.stamp, descriptor_version: table.version }
-}
-
-fn read_revision(
-    txn: &mut Txn,
-    request: Request,
-) -> BoxFuture<'_, Result<SqlResult<Revision>, TxnError>> {
-    Box::pin(async move {
-        let stored = sequence::read(txn, request.database.place(request.id)).await?;
-        let stored = stored.and_then(|stored| found(stored, request.id));
-        Ok(stored.map(|(table, state)| revision_of(&table, state)))
-    })
-}
 
 /// Returns the values that this node reserved ahead (N6). A failure leaves a gap.
 async fn return_reserve(db: &Db, queues: &SequenceQueues, reserves: &Reserves, request: Request) {
@@ -248,56 +189,6 @@ fn return_reserve_when_idle(engine: &SqlEngine, request: Request, stamp: u64) {
     engine.env.tasks.spawn("unused sequence values", Box::pin(task));
 }
 
-fn take(
-    txn: &mut Txn,
-    request: Request,
-) -> BoxFuture<'_, Result<SqlResult<ReservedBlock>, TxnError>> {
-    Box::pin(async move {
-        txn.set_lock_timeout(request.lock_timeout);
-        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
-        let taken =
-            stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
-                let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
-                let is_cached = sequence.cache > 1;
-                let size = if is_cached { sequence.cache.unsigned_abs() } else { request.size };
-                let (block, state) = sequence.take(&table.name, state, size)?;
-                Ok((
-                    ReservedBlock { block, revision: revision_of(&table, state), is_cached },
-                    state,
-                ))
-            });
-        if let Ok((_, state)) = &taken {
-            sequence::put(txn, request.database.place(request.id), *state)?;
-        }
-        Ok(taken.map(|(reserved, _)| reserved))
-    })
-}
-
-fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, TxnError>> {
-    Box::pin(async move {
-        let is_blind = txn.mutation(Mutant::SequenceSetBack);
-        txn.set_lock_timeout(request.lock_timeout);
-        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
-        let state =
-            stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
-                let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
-                if !is_blind && request.stamp.is_some_and(|stamp| stamp != state.stamp) {
-                    return Ok(None);
-                }
-                sequence.set(&table.name, state, request.value, request.is_called).map(Some)
-            });
-        match state {
-            Ok(state) => {
-                if let Some(state) = state {
-                    sequence::put(txn, request.database.place(request.id), state)?;
-                }
-                Ok(Ok(()))
-            }
-            Err(error) => Ok(Err(error)),
-        }
-    })
-}
-
 impl<'a> StatementSequences<'a> {
     pub(crate) fn new(
         session: &SessionContext<'a>,
@@ -312,6 +203,7 @@ impl<'a> StatementSequences<'a> {
             call_state: outer.call_state,
             read_only: outer.modes.read_only,
             lock_timeout: session.settings.present().lock_timeout,
+            node_cache: session.settings.present().sequence_node_cache,
             bound,
             taken: Mutex::default(),
             announced: Mutex::default(),
@@ -348,7 +240,12 @@ impl<'a> StatementSequences<'a> {
     }
 
     fn request(&self, id: TableId) -> Request {
-        Request { lock_timeout: self.lock_timeout, ..Request::new(self.catalog.database(), id) }
+        let table = self.catalog.known_by_id(id).filter(|_| !self.is_changed(id));
+        let known = table.and_then(|table| {
+            table.sequence().map(|sequence| Known { version: table.version, definition: *sequence })
+        });
+        let request = Request::new(self.catalog.database(), id);
+        Request { lock_timeout: self.lock_timeout, known, ..request }
     }
 
     fn check_may_write(&self, id: TableId, what: &str) -> SqlResult<()> {
@@ -422,7 +319,8 @@ impl<'a> StatementSequences<'a> {
         if self.is_changed(request.id) {
             let done = step(txn, request).await.or_sql()??;
             let place = request.database.place(request.id);
-            if let Some(state) = sequence::read_state(txn, place).await? {
+            let stored = sequence::read(txn, place).await.or_sql()??;
+            if let Some(state) = stored.and_then(|stored| stored.state) {
                 self.call_state.lock().sequences.note_use(request.id, state);
             }
             return Ok(done);
@@ -458,7 +356,7 @@ impl<'a> StatementSequences<'a> {
         } else {
             sequence::read(&mut self.db.begin(TxnOptions::default()), place).await
         };
-        let (table, state) = found(stored.or_sql()??, id)
+        let (Stored { table, .. }, _, state) = found(stored.or_sql()??, id)
             .or_else(|error| self.check_no_other(id).and(Err(error)))?;
         Ok((table, self.engine.sequence_reserves.visible((place.database, id), state)))
     }
@@ -487,6 +385,17 @@ impl<'a> StatementSequences<'a> {
         if let Some(value) = self.of_cache(txn, id).await? {
             return Ok(value);
         }
+        if let Some(known) = request.known
+            && self.node_cache > 0
+            && txn.version().is_active(Gate::SystemSplits)
+        {
+            let now = self.engine.env.clock.monotonic();
+            let value = match self.engine.node_blocks.issue(id, known.version, now) {
+                Some(value) => value,
+                None => Box::pin(self.renew_node_block(txn, request, known)).await?,
+            };
+            return self.session.took(id, value, None).map(|()| value);
+        }
         let is_own = self.is_changed(id);
         if !is_own {
             request.size = request.size.max(announced.min(MAX_BLOCK));
@@ -508,7 +417,7 @@ impl<'a> StatementSequences<'a> {
             let returned = return_reserve(self.db, queues, reserves, request);
             self.engine.env.clock.timeout(self.lock_timeout.unwrap_or(MAX_RETURN), returned).await;
         }
-        let ReservedBlock { mut block, revision, is_cached } = match head.is_some() {
+        let ReservedBlock { mut block, revision, is_cached, .. } = match head.is_some() {
             true => self.take_for_queue(txn, request).await?,
             false => self.step(txn, request, take).await?,
         };
@@ -525,6 +434,44 @@ impl<'a> StatementSequences<'a> {
         Ok(value)
     }
 
+    /// Takes a value from the node's block after checking or refilling it (N7).
+    async fn renew_node_block(
+        &self,
+        txn: &mut Txn,
+        request: Request,
+        known: Known,
+    ) -> SqlResult<i64> {
+        let (blocks, env, id) = (&self.engine.node_blocks, &self.engine.env, request.id);
+        // One call renews the block for all that wait, unless a lock timeout forbids waiting.
+        let mut head = match self.lock_timeout {
+            None => Some(self.engine.sequence_queues.wait(request.database, id).await),
+            Some(_) => None,
+        };
+        let shared = head.as_mut().and_then(|head| head.reserved());
+        if let Some(value) =
+            shared.or_else(|| blocks.issue(id, known.version, env.clock.monotonic()))
+        {
+            return Ok(value);
+        }
+        let check = blocks.begin_check(known.version, env.clock.monotonic());
+        if blocks.has_values(id) {
+            let stored = self.step(txn, request, read_mark).await?;
+            if let Some(value) = blocks.confirm(id, check, |mark| Some(mark) == stored) {
+                return Ok(value);
+            }
+        }
+        let size = node_blocks::size(&known.definition, self.node_cache);
+        let request = Request { size, is_for_node: true, ..request };
+        let ReservedBlock { mut block, mark, .. } = self.step(txn, request, take).await?;
+        let whole = block;
+        let value = block.next().ok_or_else(|| SqlError::internal("a block without values"))?;
+        if let Some(mark) = mark {
+            let rest = if env.mutation(Mutant::NodeBlockRepeats) { whole } else { block };
+            blocks.refill(id, check, mark, rest);
+        }
+        Ok(value)
+    }
+
     /// Takes values for the queued calls, from the node's reserve if it is still valid (N6).
     async fn take_for_queue(&self, txn: &mut Txn, request: Request) -> SqlResult<ReservedBlock> {
         let (reserves, clock) = (&self.engine.sequence_reserves, &self.engine.env.clock);
@@ -533,10 +480,11 @@ impl<'a> StatementSequences<'a> {
             let revision = self.step(txn, request, read_revision).await?;
             let block = reserves.issue(key, revision, request.size, clock.monotonic());
             if !block.is_empty() {
-                return Ok(ReservedBlock { block, revision, is_cached: false });
+                return Ok(ReservedBlock { block, revision, mark: None, is_cached: false });
             }
         }
-        let size = request.size + reserves.extra(key, clock.monotonic(), txn.is_on_single_node());
+        let ahead = reserves.extra(key, clock.monotonic(), txn.is_on_single_node());
+        let size = request.size + ahead;
         let mut reserved = self.step(txn, Request { size, ..request }, take).await?;
         if !reserved.is_cached {
             let ReservedBlock { block, revision, .. } = reserved;
@@ -583,6 +531,7 @@ impl<'a> StatementSequences<'a> {
         self.check_may_write(request.id, "setval")?;
         self.taken().remove(&request.id);
         self.step(txn, request, set).await?;
+        self.engine.node_blocks.note_reset();
         let mut known = self.session.known();
         let used = known.entry(request.id)?;
         used.cached = None;
@@ -696,8 +645,11 @@ pub(crate) async fn all_states(
     txn: &mut Txn,
 ) -> SqlResult<BTreeMap<TableId, SequenceState>> {
     let mut other = engine.db.begin(TxnOptions::default());
+    // The other transaction would wait for the states that this one has written.
+    let unchanged = catalog.known().filter(|table| !catalog.is_changed(table.id));
+    let places = unchanged.filter_map(Place::of).collect();
     let mut states: BTreeMap<_, _> =
-        sequence::read_all(&mut other, catalog.database()).await?.into_iter().collect();
+        sequence::read_all(&mut other, catalog.database(), places).await?.into_iter().collect();
     for id in catalog.changed() {
         match sequence::read(txn, catalog.database().place(id)).await.or_sql()?? {
             Some(Stored { state: Some(state), .. }) => drop(states.insert(id, state)),

@@ -420,6 +420,7 @@ impl OpenTxn {
         // A multi-statement transaction needs locks that survive a leaseholder change.
         self.txn.replicate_locks(true);
         self.call_state.lock().large_objects.begin_statement();
+        self.call_state.lock().cursors.is_unrepeatable = false;
         self.mark =
             Some((self.txn.savepoint().or_sql()?, self.notes.len(), self.catalog.role_changes()));
         Ok(())
@@ -443,7 +444,9 @@ impl OpenTxn {
 
     /// True iff the statement that has failed can run again within the transaction.
     pub fn can_repeat_statement(&self) -> bool {
-        self.mark.is_some() && self.txn.can_repeat_statement()
+        self.mark.is_some()
+            && self.txn.can_repeat_statement()
+            && !self.call_state.lock().cursors.is_unrepeatable
     }
 
     /// Rolls back to the statement's start, keeping its locks.
@@ -595,8 +598,7 @@ impl OpenTxn {
         self.call_state.lock().large_objects.close_since(self.savepoints[at].large_objects);
         self.call_state.lock().schema_changes.truncate(self.savepoints[at].schema_changes);
         let used = self.call_state.lock().sequences.roll_back(self.savepoints[at].sequences);
-        for (id, state) in used {
-            let place = self.catalog.database().place(id);
+        for (place, state) in used {
             sql_schema::sequence::put(&mut self.txn, place, state).or_sql()?;
         }
         self.txn.released().await;

@@ -14,7 +14,8 @@ use super::procedure::{CursorLoop, Position};
 use super::values::{Variable, unknown_variable};
 use super::{Flow, Interpreter};
 use crate::context::nested::{Outcome, Wanted};
-use crate::cursors::CursorRows;
+use crate::context::paused;
+use crate::cursors::{CursorRows, Rest};
 use crate::plan_cache::Shape;
 
 pub(super) fn not_bound() -> SqlError {
@@ -77,6 +78,7 @@ impl Interpreter<'_, '_> {
         &mut self,
         variable: &str,
         arguments: &[Argument],
+        wanted: Wanted,
     ) -> SqlResult<(String, Outcome)> {
         let at = self.place_of(variable)?.variable;
         let cursor = self.variables[at].cursor.clone().ok_or_else(not_bound)?;
@@ -90,7 +92,7 @@ impl Interpreter<'_, '_> {
         self.label.clone_from(&self.variables[at].name);
         let later = self.variables.split_off(at);
         self.declare_all(parameters);
-        let outcome = self.query(&cursor.query, Shape::WithKeys, Wanted::All).await;
+        let outcome = self.query(&cursor.query, Shape::WithKeys, wanted).await;
         self.variables.splice(at.., later);
         self.rename();
         Ok((cursor.query, outcome?))
@@ -102,10 +104,24 @@ impl Interpreter<'_, '_> {
         rows: &Rows,
         scrolls: bool,
     ) -> SqlResult<()> {
+        match self.start_cursor(variable, rows, scrolls).await? {
+            Some(rest) => Box::pin(paused::resolve_rest(self.cx, &rest)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Opens a cursor. Returns its query if that is paused.
+    async fn start_cursor(
+        &mut self,
+        variable: &str,
+        rows: &Rows,
+        scrolls: bool,
+    ) -> SqlResult<Option<Arc<Rest>>> {
         let (name, place) = (self.cursor_name(variable)?, self.place_of(variable)?);
         let bound = self.variables[place.variable].cursor.as_ref();
         let scrolls = scrolls && bound.is_none_or(|cursor| cursor.scrolls);
-        let (text, Outcome { plan, rows, held, .. }) = self.rows_of(rows, Shape::WithKeys).await?;
+        let (text, Outcome { plan, rows, held, rest, .. }) =
+            self.rows_of(rows, Shape::WithKeys, Wanted::Fetched).await?;
         let plan = plan.filter(|plan| !plan.columns.is_empty()).ok_or_else(|| {
             let text = "cannot open a statement without result rows as cursor";
             SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, text)
@@ -115,6 +131,7 @@ impl Interpreter<'_, '_> {
             columns: plan.columns.clone(),
             source: CursorRows::source_of(&plan),
             rows: Arc::new(rows.into()),
+            rest: rest.clone(),
             scrolls,
             held: Some(held),
             ..CursorRows::default()
@@ -122,11 +139,10 @@ impl Interpreter<'_, '_> {
         let is_named = name.is_some();
         let memory = &self.cx.session.engine.memory;
         let name = self.cx.open.call_state.lock().cursors.add(name, result, memory)?;
-        if is_named {
-            Ok(())
-        } else {
-            self.store(place, Datum::text(name), SqlType::Refcursor).await
+        if !is_named {
+            self.store(place, Datum::text(name), SqlType::Refcursor).await?;
         }
+        Ok(rest)
     }
 
     async fn distance(&mut self, text: &str) -> SqlResult<i64> {
@@ -162,6 +178,7 @@ impl Interpreter<'_, '_> {
         targets: &[String],
     ) -> SqlResult<usize> {
         let name = self.open_cursor_name(variable)?;
+        self.prepare_fetch(&name, direction).await?;
         let (fetched, result) = {
             let mut state = self.cx.open.call_state.lock();
             let cursor = state.cursors.get(&name)?;
@@ -169,8 +186,17 @@ impl Interpreter<'_, '_> {
         };
         let columns: Vec<_> =
             result.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
-        self.put(targets, &columns, fetched.first().map(|at| result.rows[*at].clone())).await?;
+        self.put(targets, &columns, fetched.first().and_then(|at| result.row(*at))).await?;
         Ok(fetched.len())
+    }
+
+    /// Computes the rows that a fetch from a paused query needs.
+    async fn prepare_fetch(&mut self, name: &str, direction: FetchDirection) -> SqlResult<()> {
+        let needed = self.cx.open.call_state.lock().cursors.get(name)?.needs(direction);
+        match needed {
+            Some((rest, rows)) => paused::read(self.cx, &rest, rows).await,
+            None => Ok(()),
+        }
     }
 
     pub(super) fn close(&mut self, variable: &str) -> SqlResult<()> {
@@ -202,7 +228,7 @@ impl Interpreter<'_, '_> {
                 {
                     self.variables[at].value = Datum::Null;
                 }
-                self.open(variable, rows, true).await?;
+                self.start_cursor(variable, rows, true).await?;
                 if let [target] = targets {
                     let Some(PathItem::Name(record)) = target_path(target)?.pop() else {
                         return Err(unknown_variable(target));
@@ -226,6 +252,8 @@ impl Interpreter<'_, '_> {
         self.forget(before);
         if let Flow::Suspend(checkpoint) = &mut ended {
             let (value, name) = (name.clone(), self.open_cursor_name(variable)?);
+            // The query ends with its transaction.
+            self.prepare_fetch(&name, FetchDirection::All).await?;
             let cursor = self.cx.open.call_state.lock().cursors.get(&name)?.clone();
             checkpoint.path.push(Position::Cursor(CursorLoop {
                 variable: at,

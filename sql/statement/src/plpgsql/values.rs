@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, target_path};
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -10,6 +11,7 @@ use sql_values::types::{CompositeType, Datum, Record, SqlType};
 
 use super::assignment::{field_of, replaced};
 use super::{FOUND, Interpreter, simple};
+use crate::clock_literals::is_bare_literal;
 use crate::context::nested::Wanted;
 use crate::plan_cache::Shape;
 
@@ -279,7 +281,12 @@ impl Interpreter<'_, '_> {
             let (value, ty) = self.value(value, None).await?;
             return self.put_value(&[target.to_owned()], value, ty).await;
         }
-        let (value, ty) = self.value(value, Some(ty)).await?;
+        // An assignment converts a bare literal when it is parsed, as a cast does. Elsewhere such a
+        // literal is text, which each execution converts.
+        let base = ty.underlying().with_typmod(-1);
+        let is_converted = is_bare_literal(value) && base.oid() < FIRST_USER_OID && !base.is_text();
+        let cast = is_converted.then(|| format!("CAST({value} AS {})", base.name()));
+        let (value, ty) = self.value(cast.as_deref().unwrap_or(value), Some(ty)).await?;
         self.store(place, value, ty).await
     }
 
@@ -426,7 +433,7 @@ impl Interpreter<'_, '_> {
         ty: Option<SqlType>,
     ) -> SqlResult<(Datum, SqlType)> {
         let text = format!("SELECT {expression}");
-        let parsed = self.parsed(&text)?;
+        let parsed = self.current(&text).await?;
         let shape = ty.map_or(Shape::Plain, Shape::Value);
         let mut outcome = self.run_parsed(&parsed, shape, Wanted::First(2)).await?;
         let [(_, found)] = outcome.columns.as_slice() else {

@@ -30,7 +30,7 @@ use newer::NEWER;
 use value::{LEVELS, MAX_AMOUNT};
 use values::{Value, Values};
 
-pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, is_for_superusers};
+pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, Substitution, is_for_superusers};
 pub use keepalive::Keepalive;
 pub use value::{level_name, level_named};
 
@@ -116,6 +116,8 @@ pub struct ParsedSettings {
     pub work_mem: usize,
     /// The number of rows from which bulk work is ingested. Zero means never.
     pub ingest_threshold: usize,
+    /// The largest block of sequence values that a node keeps for itself. Zero means none.
+    pub sequence_node_cache: u64,
     /// How long a statement may take.
     pub statement_timeout: Option<Duration>,
     /// How long a transaction may take.
@@ -407,7 +409,9 @@ impl Settings {
     fn derive(&mut self) {
         let before = self.user().to_owned();
         let mut style = self.present.style;
-        for name in ["datestyle", "intervalstyle", "bytea_output", "extra_float_digits"] {
+        for name in
+            ["datestyle", "intervalstyle", "bytea_output", "extra_float_digits", "xmloption"]
+        {
             style.set(name, &self.get(name).unwrap_or_default());
         }
         self.present = ParsedSettings {
@@ -425,6 +429,10 @@ impl Settings {
             ingest_threshold: self
                 .get("ingest_threshold")
                 .and_then(|rows| rows.parse().ok())
+                .unwrap_or(0),
+            sequence_node_cache: self
+                .get("sequence_node_cache")
+                .and_then(|values| values.parse().ok())
                 .unwrap_or(0),
             statement_timeout: self.time("statement_timeout"),
             transaction_timeout: self.time("transaction_timeout"),

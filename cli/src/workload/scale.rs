@@ -1,0 +1,195 @@
+//! `meridian workload scale`: the busiest node's CPU time per transaction, which bounds a cluster's
+//! throughput, for several cluster sizes.
+
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use clap::ValueEnum;
+use fastrand::Rng;
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use super::connection::{Connection, Server, is_retryable};
+use super::oltp;
+use super::options::{Kind, Operation, Scale, ScaleWorkload, Target, scaled};
+use super::processes::Processes;
+
+const CLIENTS_PER_NODE: u32 = 4;
+/// Rows for each node. `tellers` has ten for each branch.
+const BRANCHES: u64 = 100;
+/// The most buckets that a hash-sharded key can have.
+const BUCKETS_MAX: u64 = 128;
+/// Lets every node issue its own serial values.
+const SETTINGS: &str = "SET sequence_node_cache = 1000; SET default_row_id = random";
+
+/// The size of the tables.
+#[derive(Clone, Copy)]
+struct Data {
+    /// The scale of `accounts`, as for the workload oltp.
+    scale: f64,
+    branches: u64,
+}
+
+/// The measurement of one workload on one cluster.
+struct Cost {
+    busiest_micros: f64,
+    rate_per_node: f64,
+}
+
+/// Measures all sizes and prints the report.
+pub(super) async fn run(options: &Scale) -> anyhow::Result<()> {
+    let (mut terminate, mut interrupt) =
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut costs = Vec::new();
+    for &size in &options.sizes {
+        // Dropping the measurement stops its nodes and deletes their stores.
+        tokio::select! {
+            biased;
+            _ = terminate.recv() => bail!("terminated"),
+            _ = interrupt.recv() => bail!("interrupted"),
+            measured = Box::pin(measure(options, size)) => costs.push(measured?),
+        }
+    }
+    let mut text = String::from("workload       nodes  busiest µs  capacity  rate per node\n");
+    let mut rows = Vec::new();
+    for (index, workload) in options.workloads.iter().enumerate() {
+        let name = name_of(*workload);
+        for (size, of_size) in options.sizes.iter().zip(&costs) {
+            let Cost { busiest_micros: micros, rate_per_node: rate } = of_size[index];
+            let capacity = costs[0][index].busiest_micros / micros;
+            text += &format!("{name:<14}{size:>6}{micros:>12.0}{capacity:>10.2}{rate:>15.1}\n");
+            rows.push(json!({
+                "workload": name, "nodes": size, "busiest_cpu_us": micros,
+                "capacity": capacity, "rate_per_node": rate,
+            }));
+        }
+    }
+    let json = json!({ "results": rows });
+    Ok(write!(std::io::stdout(), "{}", if options.json { format!("{json}\n") } else { text })?)
+}
+
+fn name_of(workload: ScaleWorkload) -> String {
+    workload.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+/// Creates TPC-B's tables and one with a serial key, each of `ranges` ranges.
+async fn load(db: &mut Connection, data: Data, ranges: u64) -> anyhow::Result<()> {
+    db.query(&format!("CREATE SCHEMA {}", Kind::Oltp.schema())).await?;
+    let mut splits = Vec::new();
+    for (table, prefix, rows) in [
+        ("accounts", 'a', scaled(oltp::ROWS, data.scale)),
+        ("tellers", 't', 10 * data.branches),
+        ("branches", 'b', data.branches),
+    ] {
+        let columns = format!("{prefix}id int PRIMARY KEY, {prefix}balance int, filler char(84)");
+        db.query(&format!("CREATE TABLE {table} ({columns})")).await?;
+        db.query(&format!("INSERT INTO {table} SELECT n, 0, '' FROM generate_series(1, {rows}) n"))
+            .await?;
+        db.query(&format!("VACUUM ANALYZE {table}")).await?;
+        splits.extend((0..ranges).map(|at| (table, (1 + rows * at / ranges).to_string())));
+    }
+    db.query("CREATE TABLE history (tid int, bid int, aid int, delta int, mtime timestamp)")
+        .await?;
+    let row_id = |at| format!("'{:032x}'", u128::MAX / u128::from(ranges) * u128::from(at));
+    splits.extend((0..ranges).map(|at: u64| ("history", row_id(at))));
+    let buckets = ranges.clamp(2, BUCKETS_MAX);
+    let key = format!("PRIMARY KEY (id) USING HASH WITH (bucket_count = {buckets})");
+    db.query(&format!("CREATE TABLE events (id bigserial, value int, {key})")).await?;
+    // This splits every bucket.
+    splits.push(("events", "0".to_owned()));
+    for (table, key) in splits.into_iter().filter(|_| ranges > 1) {
+        db.query(&format!("ALTER TABLE {table} SPLIT AT VALUES ({key})")).await?;
+    }
+    Ok(())
+}
+
+async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
+    let nodes = Processes::start(size, options.ports_from).await?;
+    let target = Target {
+        workload: Kind::Oltp,
+        url: Some(nodes.urls[0].clone()),
+        compare: None,
+        gateway: nodes.urls[1..].to_vec(),
+        compare_gateway: Vec::new(),
+    };
+    let server = Server::list(&target, SETTINGS).remove(0);
+    let data =
+        Data { scale: options.scale * f64::from(size), branches: BRANCHES * u64::from(size) };
+    load(&mut server.connect().await?, data, options.split).await?;
+    let mut clients = Vec::new();
+    for number in 0..size * CLIENTS_PER_NODE {
+        clients.push((server.connect_client(number).await?, Rng::with_seed(number.into())));
+    }
+    let period = Duration::from_secs(CLIENTS_PER_NODE.into()) / options.rate;
+    let mut costs = Vec::new();
+    for &workload in &options.workloads {
+        eprintln!("{size} nodes: {}", name_of(workload));
+        round(&mut clients, workload, data, period, options.warm_up).await?;
+        let (before, start) = (nodes.cpu_seconds()?, Instant::now());
+        let count = round(&mut clients, workload, data, period, options.seconds).await? as f64;
+        ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
+        let used = nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old);
+        costs.push(Cost {
+            busiest_micros: used.fold(0.0, f64::max) * 1e6 / count,
+            rate_per_node: count / start.elapsed().as_secs_f64() / f64::from(size),
+        });
+    }
+    Ok(costs)
+}
+
+async fn transaction(
+    db: &mut Connection,
+    rng: &mut Rng,
+    workload: ScaleWorkload,
+    data: Data,
+) -> anyhow::Result<()> {
+    match workload {
+        ScaleWorkload::PointRead => oltp::run(db, rng, data.scale, Operation::PointRead).await,
+        ScaleWorkload::Update => oltp::run(db, rng, data.scale, Operation::Update).await,
+        ScaleWorkload::Tpcb => {
+            let account = rng.u64(1..=scaled(oltp::ROWS, data.scale));
+            oltp::tpcb(db, rng, account, data.branches).await
+        }
+        ScaleWorkload::SerialInsert => {
+            db.execute("INSERT INTO events (value) VALUES (1)", &[]).await.map(drop)
+        }
+    }
+}
+
+/// Lets each client start a transaction every `period`. Returns the number of commits.
+async fn round(
+    clients: &mut Vec<(Connection, Rng)>,
+    workload: ScaleWorkload,
+    data: Data,
+    period: Duration,
+    seconds: u32,
+) -> anyhow::Result<u64> {
+    let (start, mut tasks) = (Instant::now(), JoinSet::new());
+    let (end, count) = (start + Duration::from_secs(seconds.into()), clients.len() as u32);
+    for (number, (mut db, mut rng)) in (0_u32..).zip(clients.drain(..)) {
+        tasks.spawn(async move {
+            // Clients that start together would share more batches than real ones.
+            let (mut due, mut commits) = (start + period * number / count, 0_u64);
+            while due.max(Instant::now()) < end {
+                sleep_until(due).await;
+                match transaction(&mut db, &mut rng, workload, data).await {
+                    Ok(()) => (due, commits) = (due + period, commits + 1),
+                    Err(error) if is_retryable(&error) => db.roll_back().await?,
+                    Err(error) => return Err(error),
+                }
+            }
+            anyhow::Ok(((db, rng), commits))
+        });
+    }
+    let mut total = 0;
+    while let Some(outcome) = tasks.join_next().await {
+        let (client, commits) = outcome??;
+        clients.push(client);
+        total += commits;
+    }
+    sleep_until(end).await;
+    Ok(total)
+}
