@@ -328,9 +328,11 @@ impl Routing<BatchProtocol> for Spread {
         let (cluster, load) = (self.cluster.clone(), self.load.clone());
         Box::pin(async move {
             if matches!(batch.requests[0].kind, Some(RequestKind::ProcessScan(_))) {
-                load.lock().map(|mut it| *it = (it.0 + 1, it.1.max(it.0 + 1))).unwrap();
+                load.lock()
+                    .map(|mut it| *it = (it.0 + 1, it.1.max(it.0 + 1)))
+                    .expect("lock poisoned");
                 pause(10).await;
-                load.lock().unwrap().0 -= 1;
+                load.lock().expect("lock poisoned").0 -= 1;
             }
             Routing::send(&*cluster, range, batch, repeatable, deadline).await
         })

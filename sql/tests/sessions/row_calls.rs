@@ -48,10 +48,10 @@ fn fail(cluster: &LocalCluster, request: &str, fate: SendFault) {
 async fn prepared(client: &mut Session, statement: &str, values: &[&str]) -> Vec<String> {
     let (values, mut output): (Vec<_>, _) =
         (values.iter().map(|value| text(value)).collect(), Transcript::default());
-    client.parse("", statement, &[]).await.unwrap();
-    client.bind("", "", &values).await.unwrap();
-    client.execute("", 0, true, &mut output).await.unwrap();
-    client.sync().await.unwrap();
+    client.parse("", statement, &[]).await.expect("Parse succeeds");
+    client.bind("", "", &values).await.expect("Bind succeeds");
+    client.execute("", 0, true, &mut output).await.expect("Execute succeeds");
+    client.sync().await.expect("Sync succeeds");
     output.lines
 }
 

@@ -11,7 +11,7 @@ const PREDICATES: &str = "select predicate from meridian_table_ranges('t')";
 /// Returns the rows that scans of the tables have read so far.
 async fn rows_read(client: &mut Session) -> usize {
     let query = "select sum(seq_tup_read + coalesce(idx_tup_fetch, 0)) from pg_stat_user_tables";
-    first(client, query).await.parse().unwrap()
+    first(client, query).await.parse().expect("the query returns a number")
 }
 
 /// Checks that the predicates return each row of `t` once, also after `later`, and that they read no
