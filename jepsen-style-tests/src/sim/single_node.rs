@@ -136,6 +136,19 @@ async fn split_all(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Waits until the node's timestamps are no longer ahead of its clock. A real node admits no other
+/// before that, but simulated nodes have their IDs from the start and never ask for admission.
+async fn await_admission(cluster: &Cluster) {
+    while let Some((node, _)) = cluster.node(ALONE) {
+        let clock = &node.env().clock;
+        let present = clock.passed_everywhere().saturating_add(clock.max_offset());
+        if clock.now().wall_ms() <= present.wall_ms() + 1 {
+            return;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
 /// Commits writes on two ranges after a read has pushed one of them. The clients' transactions have
 /// reads, so the leaseholder never chooses their timestamp.
 async fn commit_pushed(db: Db, keys: [Bytes; 2]) -> Result<(), TxnError> {
@@ -192,6 +205,7 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<()> 
     }
     ensure!(aimed > 0, "no fault met a joint commit");
     split_all(&cluster).await?;
+    timeout(PATIENCE, await_admission(&cluster)).await.context("the clock never catches up")?;
     let tasks = begin(JOINING, 0);
     for node in &NODES[1..] {
         sleep(rng.duration_between(Duration::ZERO, ROUND / 2)).await;
