@@ -198,6 +198,33 @@ pub(crate) fn origins(node: &Node, slot: usize) -> Vec<Origin<'_>> {
     })
 }
 
+/// Adds the scans on the nullable side of an outer join or within an anti join, each with that
+/// join's kind. `side` is the kind for `node` itself.
+pub(crate) fn add_optional_scans<'n>(
+    node: &'n Node,
+    side: Option<JoinKind>,
+    found: &mut Vec<(&'n node::Scan, JoinKind)>,
+) {
+    let is_absent = side == Some(JoinKind::Anti);
+    grow_stack(move || match node {
+        Node::Scan(scan) => found.extend(side.map(|kind| (scan, kind))),
+        Node::Project(node::Project { input, .. })
+        | Node::Filter(node::Filter { input, .. })
+        | Node::Sort(node::Sort { input, .. }) => add_optional_scans(input, side, found),
+        // A key does not tell which input a partner came from.
+        Node::Append(append) if is_absent => {
+            append.inputs.iter().for_each(|input| add_optional_scans(input, side, found));
+        }
+        Node::Join(node::Join { kind, left, right, .. })
+        | Node::Apply(node::Apply { kind, input: left, inner: right, .. }) => {
+            add_optional_scans(left, side, found);
+            let is_optional = !is_absent && matches!(kind, JoinKind::Left | JoinKind::Anti);
+            add_optional_scans(right, if is_optional { Some(*kind) } else { side }, found);
+        }
+        _ => {}
+    });
+}
+
 /// True if the node takes row locks itself.
 pub(crate) fn locks_rows(node: &Node) -> bool {
     match node {

@@ -56,7 +56,13 @@ impl LockSources {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         let needs_recheck = node.sources.iter().any(|source| source.needs_recheck);
-        let scans_lock = needs_recheck.then(|| !run.txn.has_snapshot());
+        let is_write = node.sources.iter().any(|source| source.scan_may_lock);
+        let scans_lock = match (needs_recheck, run.txn.has_snapshot()) {
+            (true, false) => Some(true),
+            (true, true) if !is_write => Some(false),
+            // A write leaves the choice to its scans, which lock after several failed attempts.
+            _ => None,
+        };
         let outer = std::mem::replace(&mut run.shared.scans_lock, scans_lock);
         let batch = self.next_locked(node, run).await;
         run.shared.scans_lock = outer;

@@ -3,7 +3,8 @@
 //!
 //! The new version is paired with the same rows of the other tables. Usually no column has changed
 //! that the join uses, and the new values replace the old ones. Otherwise the join runs again, with
-//! the locked rows in place of their tables.
+//! the locked rows in place of their tables. An outer join then sees only the row's old partner, and
+//! an anti join none, as in PostgreSQL.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor};
@@ -80,18 +81,65 @@ pub(super) async fn row(
     }
     *reruns += 1;
     let is_write = node.sources.iter().any(|source| source.scan_may_lock);
-    let has_effects = input.effects() > Effects::None || input.contains(&lineage::locks_rows);
+    // A restart would repeat calls of `nextval` too, and a paused cursor cannot restart.
+    let repeatable = if run.shared.is_paused { Effects::Sequence } else { Effects::None };
+    let has_effects = input.effects() > repeatable || input.contains(&lineage::locks_rows);
     if is_merge || has_effects || is_write && *reruns > MAX_RERUNS {
         return restart(run).await;
     }
     let is_fixed = |slot: &usize| !origins[*slot].iter().any(|it| is_source(it.scan));
     let fixed: Vec<usize> = (0..row.len()).filter(is_fixed).collect();
-    let replaced = scans.iter().zip(locked);
-    let replaced = replaced.map(|(scan, it)| (lineage::address(scan), it.stored.clone())).collect();
+    let mut replaced = old_partners(node, input, &row, &origins, run).await?;
+    let own = scans.iter().zip(locked);
+    replaced.extend(own.map(|(scan, it)| (lineage::address(scan), it.stored.clone())));
     let outer = std::mem::replace(&mut run.shared.replaced, replaced);
     let found = rerun(input, &row, &fixed, &origins, run).await;
     run.shared.replaced = outer;
     found
+}
+
+/// Returns the scans that a row may lack a part of, each with the stored row that it has
+/// contributed. Omits those whose key the row does not show.
+async fn old_partners(
+    node: &node::LockSources,
+    join: &Node,
+    old: &Row,
+    origins: &[Vec<Origin<'_>>],
+    run: &mut Run<'_>,
+) -> SqlResult<Vec<(usize, Option<Bytes>)>> {
+    let (mut scans, mut partners) = (Vec::new(), Vec::new());
+    lineage::add_optional_scans(join, None, &mut scans);
+    for (scan, kind) in scans {
+        if kind == JoinKind::Anti {
+            partners.extend((!node.has_not_in).then_some((lineage::address(scan), None)));
+            continue;
+        }
+        let (Some(index), Some(key)) = (scan.table.primary(), key_in(old, scan, origins)) else {
+            continue;
+        };
+        let stored = match key.iter().any(Datum::is_null) {
+            true => None,
+            false => {
+                let key = row::point_key(&scan.table, index, &key)?;
+                run.txn.get(key).await.or_sql()?
+            }
+        };
+        partners.push((lineage::address(scan), stored));
+    }
+    Ok(partners)
+}
+
+/// Returns a scan's primary key from a row of the join.
+fn key_in(row: &Row, scan: &node::Scan, origins: &[Vec<Origin<'_>>]) -> Option<Vec<Datum>> {
+    let mut key = Vec::new();
+    for (id, _) in &scan.table.primary()?.key {
+        let slot = origins.iter().position(|all| {
+            matches!(all.as_slice(), [it]
+                if it.is_copy && it.column == *id && std::ptr::eq(it.scan, scan))
+        })?;
+        key.push(row[slot].clone());
+    }
+    Some(key)
 }
 
 /// Call when a row of a source that waits for locks was deleted (C3 of `read::recheck`).
@@ -104,7 +152,10 @@ pub(super) async fn after_deletion(
     let Some(scan) = scan_of(source, &origins) else { return restart(run).await.map(drop) };
     let selections = lineage::selections(input, Vec::new(), &|it| std::ptr::eq(it, scan));
     let is_lookup = selections.iter().any(|it| it.is_correlated);
+    let by_primary_key = source.needs_recheck && scan.index == scan.table.primary_id();
     match (source.needs_recheck, source.scan_may_lock) {
+        // As in a scan that takes its own locks, a row with another primary key counts as deleted.
+        _ if by_primary_key => Ok(()),
         // The spans of a lookup depend on an outer row that is gone, so they cannot be searched.
         (_, true) if is_lookup => restart(run).await.map(drop),
         _ if is_lookup => Ok(()),
@@ -154,6 +205,10 @@ async fn rerun(
     let Some((row, differing)) = closest(join, old, fixed, run).await? else { return Ok(None) };
     if differing.is_empty() {
         return Ok(Some(row));
+    }
+    // A new value of `nextval` cannot be told from another partner.
+    if join.effects() > Effects::None {
+        return restart(run).await;
     }
     let is_outer = |node: &Node| {
         matches!(node, Node::Join(node::Join { kind, .. }) | Node::Apply(node::Apply { kind, .. })

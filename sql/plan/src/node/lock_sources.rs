@@ -25,6 +25,11 @@ pub struct LockSources {
     pub offset: Option<Expr>,
     /// The input stops after this many rows. If none of them can be locked, it is read again.
     pub first: Option<u64>,
+    /// The primary keys of the tables on the nullable sides of the input's outer joins. A recheck
+    /// finds a row's partners by them.
+    pub partner_keys: Vec<Expr>,
+    /// An anti join of the input may stand for NOT IN, which a recheck evaluates again.
+    pub has_not_in: bool,
 }
 
 /// A table whose rows are locked. Expressions are over the input's slots.
@@ -36,8 +41,9 @@ pub struct LockSource {
     pub lock: RowLock,
     /// The executor may have the scan take the lock instead, on all rows that it reads.
     pub scan_may_lock: bool,
-    /// A query that does not skip locked rows takes the lock. Unless it can test a changed row
-    /// again, as at READ COMMITTED, its scan must take the lock instead.
+    /// A query that does not skip locked rows takes the lock, or a write that finds its row by key.
+    /// Unless it can test a changed row again, as at READ COMMITTED, its scan must take the lock
+    /// instead.
     pub needs_recheck: bool,
     /// The primary key. It is NULL where an outer join found no row.
     pub key: Vec<Expr>,
@@ -48,14 +54,14 @@ pub struct LockSource {
 }
 
 shape! {
-    LockSources { input, sources, limit, offset }
+    LockSources { input, sources, limit, offset, partner_keys }
     inputs |visit| { visit(input, 0) }
     exprs |visit| {
         for LockSource { key, table_oid, unchanged, .. } in sources {
             key.into_iter().chain(table_oid).for_each(&mut *visit);
             unchanged.into_iter().for_each(|(_, value)| visit(value));
         }
-        limit.into_iter().chain(offset).for_each(visit);
+        limit.into_iter().chain(offset).chain(partner_keys).for_each(visit);
     }
 }
 

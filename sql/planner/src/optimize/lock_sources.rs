@@ -29,24 +29,24 @@ use super::{over_inputs, take};
 enum Consumer {
     Query,
     Limit,
-    /// A join within a write. A scan there that still waits for locks is the target's point lookup.
+    /// A join within a write. A scan there that still waits for locks keeps its lock.
     WithinWrite,
-    /// UPDATE or DELETE.
-    Write,
+    /// UPDATE or DELETE, with the number of its table's columns. They come first in its input.
+    Write(usize),
     /// MERGE often reads a whole table to write a few rows, so its scan never locks.
     Merge,
 }
 
 impl Consumer {
     fn writes(self) -> bool {
-        matches!(self, Consumer::Write | Consumer::Merge)
+        matches!(self, Consumer::Write(_) | Consumer::Merge)
     }
 
     fn takes(self, policy: WaitPolicy) -> bool {
         match self {
             Consumer::Query | Consumer::Limit => true,
             Consumer::WithinWrite => policy == WaitPolicy::Skip,
-            Consumer::Write | Consumer::Merge => policy == WaitPolicy::Block,
+            Consumer::Write(_) | Consumer::Merge => policy == WaitPolicy::Block,
         }
     }
 }
@@ -65,8 +65,9 @@ fn lift_for(mut node: Node, of_joins: Consumer, facts: &Facts<'_>) -> Node {
     };
     match &mut node {
         Node::Limit(limit) => lift_to_limit(limit, facts),
-        Node::Update(node::Update { input, .. }) | Node::Delete(node::Delete { input, .. }) => {
-            lift_above(input, Consumer::Write, facts)
+        Node::Update(node::Update { input, table, .. })
+        | Node::Delete(node::Delete { input, table, .. }) => {
+            lift_above(input, Consumer::Write(table.columns.len()), facts)
         }
         Node::Merge(node::Merge { input, .. }) => lift_above(input, Consumer::Merge, facts),
         Node::Sort(_) => lift_above_sort(&mut node, facts),
@@ -76,15 +77,22 @@ fn lift_for(mut node: Node, of_joins: Consumer, facts: &Facts<'_>) -> Node {
     over_inputs(node, &mut |input| lift_for(input, below, facts))
 }
 
-fn unlimited(input: Node, sources: Vec<LockSource>) -> Node {
-    let (input, limit, offset, first) = (Box::new(input), None, None, None);
-    Node::LockSources(node::LockSources { input, sources, limit, offset, first })
+fn unlimited(input: Node, sources: Vec<LockSource>) -> node::LockSources {
+    node::LockSources {
+        input: Box::new(input),
+        sources,
+        limit: None,
+        offset: None,
+        first: None,
+        partner_keys: Vec::new(),
+        has_not_in: false,
+    }
 }
 
 fn lift_above(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) {
     let sources = take_locks(node, consumer, facts);
     if !sources.is_empty() {
-        *node = unlimited(take(node), sources);
+        *node = Node::LockSources(unlimited(take(node), sources));
     }
 }
 
@@ -95,7 +103,8 @@ fn lift_above_sort(node: &mut Node, facts: &Facts<'_>) {
     let Some((mut found, exprs)) = below_projections(node, &Node::clone) else { return };
     let sources = take_locks(&mut found, Consumer::Query, facts);
     if !sources.is_empty() {
-        *node = Node::Project(node::Project { input: Box::new(unlimited(found, sources)), exprs });
+        let input = Box::new(Node::LockSources(unlimited(found, sources)));
+        *node = Node::Project(node::Project { input, exprs });
     }
 }
 
@@ -110,12 +119,12 @@ fn lift_to_limit(limit: &mut node::Limit, facts: &Facts<'_>) {
     }
     // A query that waits would find the same candidates again, so its sort must keep them all.
     let skips = sources.iter().all(|source| source.lock.policy == WaitPolicy::Skip);
+    let first = if skips { bound_sort(&mut found, limit) } else { None };
     let locked = Node::LockSources(node::LockSources {
-        first: if skips { bound_sort(&mut found, limit) } else { None },
-        input: Box::new(found),
-        sources,
+        first,
         limit: limit.limit.clone(),
         offset: limit.offset.clone(),
+        ..unlimited(found, sources)
     });
     *limit.input = Node::Project(node::Project { input: Box::new(locked), exprs });
 }
@@ -131,6 +140,8 @@ struct Traced<'n> {
     is_appended: bool,
     /// A node in between may drop rows of the scan.
     is_filtered: bool,
+    /// A write finds the rows by a unique key, or by a lookup without a join condition.
+    is_keyed: bool,
 }
 
 impl Traced<'_> {
@@ -152,11 +163,18 @@ fn take_locks(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) -> Vec<Loc
     let is_reordered = matches!(&*node, Node::Sort(sort) if !consumer.writes()
         && few(&sort.input) != Some(1)
         && needs_reversal(&sort.input, &sort.keys, facts).is_none());
-    let take_lock = |Traced { scan, slots, oid_slot, is_appended, is_filtered }: Traced<'_>| {
+    let take_lock = |traced: Traced<'_>| {
+        let Traced { scan, slots, oid_slot, is_appended, is_filtered, is_keyed } = traced;
         // `late_locking` handles single tables, except those with a volatile filter.
         let is_volatile = is_sorted && scan.filter.iter().any(Expr::is_volatile);
         let is_limited = consumer == Consumer::Limit && (is_appended || is_volatile);
         if !(is_filtered || is_reordered || is_limited) {
+            return None;
+        }
+        // A subquery with a locking clause locks its row whether or not the write joins it.
+        let is_target = matches!(consumer, Consumer::Write(width)
+            if slots.iter().flatten().any(|slot| *slot < width));
+        if is_keyed && !is_target {
             return None;
         }
         let lock = scan.lock?;
@@ -168,8 +186,8 @@ fn take_locks(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) -> Vec<Loc
         let source = LockSource {
             table: scan.table.clone(),
             lock,
-            scan_may_lock: consumer == Consumer::Write,
-            needs_recheck: !skips && !consumer.writes(),
+            scan_may_lock: matches!(consumer, Consumer::Write(_)),
+            needs_recheck: is_keyed || !skips && !consumer.writes(),
             key: key.collect::<Option<_>>()?,
             table_oid: if is_appended { Some(slot(oid_slot)?) } else { None },
             unchanged: compared.map(|id| Some((*id, column(*id)?))).collect::<Option<_>>()?,
@@ -186,15 +204,13 @@ fn trace(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
 }
 
 fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
-    // A write locks point lookups in the scan, which saves a read.
     let writes = consumer.writes();
-    if writes && matches!(node, Node::Scan(_)) && few(node).is_some() {
-        return Vec::new();
-    }
+    let is_keyed = writes && matches!(node, Node::Scan(_)) && few(node).is_some();
     match node {
         Node::Scan(scan) if scan.lock.is_some_and(|lock| consumer.takes(lock.policy)) => {
             let slots = (0..scan.columns.len()).map(Some).collect();
-            vec![Traced { scan, slots, oid_slot: None, is_appended: false, is_filtered: false }]
+            let (is_appended, is_filtered) = (false, false);
+            vec![Traced { scan, slots, oid_slot: None, is_appended, is_filtered, is_keyed }]
         }
         Node::Sort(node::Sort { input, limit: None, .. }) => trace(input, consumer),
         Node::Project(project) => trace_project(project, consumer),
@@ -207,10 +223,21 @@ fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
             let has_right = *kind == JoinKind::Inner || writes && *kind == JoinKind::Left;
             trace_joined(left, has_right.then_some(&mut **right), consumer)
         }
-        Node::Apply(node::Apply { kind, input, inner, condition }) => {
-            // Without a condition, a write wants every row that its lookup finds.
-            let is_selective = consumer == Consumer::Write && condition.is_some();
-            let has_inner = *kind == JoinKind::Inner && (!writes || is_selective);
+        Node::Apply(node::Apply { kind: JoinKind::Inner, input, inner, condition: None })
+            if writes =>
+        {
+            // This join drops no row that its lookup finds. Unless another node does, the scan
+            // keeps its lock, which saves a read.
+            let width = input.types().len();
+            let mut found = trace(inner, consumer);
+            for traced in &mut found {
+                traced.move_slots(|slot| Some(slot + width));
+                traced.is_keyed = true;
+            }
+            trace_joined(input, None, consumer).into_iter().chain(found).collect()
+        }
+        Node::Apply(node::Apply { kind, input, inner, .. }) => {
+            let has_inner = *kind == JoinKind::Inner && consumer != Consumer::Merge;
             trace_joined(input, has_inner.then_some(&mut **inner), consumer)
         }
         _ => Vec::new(),

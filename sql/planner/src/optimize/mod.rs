@@ -40,6 +40,7 @@ mod postpone_effects;
 mod properties;
 mod prune;
 mod pushdown;
+mod recheck_partners;
 mod sampling;
 mod scan_cost;
 mod search;
@@ -105,6 +106,7 @@ pub(crate) fn optimize_with(
 /// Applies the rewrite rules to one plan tree.
 fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let has_subqueries = node.contains(&|node| !node.subplans().is_empty());
+    let has_not_in = has_subqueries && recheck_partners::has_not_in(&node);
     let node = if has_subqueries { hashed_subquery::row_conditions(node, facts) } else { node };
     let node = subquery::decorrelate(node, facts);
     let node = decorrelate_aggregate::join_groups(node, facts);
@@ -120,7 +122,8 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let mut node = physical::choose(node, facts);
     computed::restore_calls(&mut node, facts);
     let node = if has_barriers { barrier::remove_all(node) } else { node };
-    let node = lock_sources::lift(node, facts);
+    let mut node = lock_sources::lift(node, facts);
+    recheck_partners::keep(&mut node, has_not_in);
     let mut node = limit::bound(postpone_effects::last(node), facts);
     if node.contains(&|node| matches!(node, Node::Join(_))) {
         merge_join::choose(&mut node, facts);
