@@ -427,12 +427,8 @@ impl Session {
         mut parsed: Option<Parsed>,
         types: Vec<SqlType>,
     ) -> SqlResult<Prepared> {
-        if let Some(Parsed { statement: Statement::Query(query), text, .. }) = &mut parsed
-            && (text.contains('\'') || text.contains("$$"))
-        {
-            let present = self.settings.present();
-            let format = (present.time_zone.clone(), present.style);
-            Arc::make_mut(&mut query.source_map).literal_format = Some(format);
+        if let Some(parsed) = &mut parsed {
+            parameters::fix_format(parsed, self.settings.present());
         }
         let Some(statement) = parsed.as_ref().map(|parsed| &parsed.statement) else {
             return Ok(Prepared::new(None, Vec::new(), None));

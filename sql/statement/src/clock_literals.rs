@@ -43,6 +43,7 @@ struct FirstRun {
     time: i64,
     /// The versions of the statement's tables.
     tables: Vec<(TableId, u64)>,
+    search_path: Arc<[String]>,
 }
 
 /// When a session first ran each statement of a function that has such a literal.
@@ -61,13 +62,18 @@ impl FirstRuns {
         hasher.finish()
     }
 
-    /// Returns the time of a statement's first run, which is `now` if this is it.
-    pub(crate) fn time_of(&self, key: u64, now: i64) -> i64 {
+    /// Returns the time of a statement's first run since the search path changed, which is `now` if
+    /// this is it.
+    pub(crate) fn time_of(&self, key: u64, now: i64, search_path: &Arc<[String]>) -> i64 {
         let mut runs = self.runs();
+        if runs.get(&key).is_some_and(|run| run.search_path != *search_path) {
+            runs.remove(&key);
+        }
         if runs.len() >= MAX_STATEMENTS && !runs.contains_key(&key) {
             runs.clear();
         }
-        runs.entry(key).or_insert(FirstRun { time: now, tables: Vec::new() }).time
+        let first = FirstRun { time: now, tables: Vec::new(), search_path: search_path.clone() };
+        runs.entry(key).or_insert(first).time
     }
 
     pub(crate) fn note_tables(&self, key: u64, tables: &[(TableId, u64)]) {

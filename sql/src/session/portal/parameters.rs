@@ -9,8 +9,10 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::system;
 use sql_parse::{Parsed, Statement};
+use sql_statement::clock_literals;
 use sql_statement::context::StatementContext;
 use sql_statement::sinks::Collected;
+use sql_system::settings::ParsedSettings;
 use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
@@ -60,7 +62,7 @@ pub(in crate::session) async fn refreshed(
     name: &str,
     prepared: Arc<Prepared>,
 ) -> SqlResult<Arc<Prepared>> {
-    let prepared = match is_keeping_literals(session, &prepared) {
+    let prepared = match is_keeping_literals(session.settings.present(), &prepared) {
         true => Box::pin(with_current_literals(session, name, prepared)).await?,
         false => prepared,
     };
@@ -77,9 +79,9 @@ pub(in crate::session) async fn refreshed(
 }
 
 /// True if the statement's literals may have other values than they would get now.
-fn is_keeping_literals(session: &Session, prepared: &Prepared) -> bool {
+fn is_keeping_literals(present: &ParsedSettings, prepared: &Prepared) -> bool {
     let Some(Statement::Query(query)) = prepared.statement() else { return false };
-    let (map, present) = (&query.source_map, session.settings.present());
+    let map = &query.source_map;
     map.literal_time.is_some() || map.earlier_format(&present.time_zone, present.style).is_some()
 }
 
@@ -97,18 +99,57 @@ async fn with_current_literals(
     let read =
         session.read_catalog_ahead(&then.tables, |cx, tables| Box::pin(versions(cx, tables)));
     let tables = read.await?;
-    let present = session.settings.present();
-    if tables == then.tables && present.search_path == then.search_path {
+    let Some(mut current) = with_context(&prepared, tables, session.settings.present()) else {
         return Ok(prepared);
+    };
+    current.fix_clock(&session.state);
+    session.statements.keep(name, current)
+}
+
+/// Like [`with_current_literals`], for a function's EXECUTE. Returns `None` if nothing has changed.
+pub(super) async fn reread_literals(
+    cx: &mut StatementContext<'_>,
+    prepared: &Prepared,
+) -> SqlResult<Option<Prepared>> {
+    if !is_keeping_literals(cx.session.settings.present(), prepared) {
+        return Ok(None);
+    }
+    let then = prepared.read_under().tables.clone();
+    let tables = versions(cx, &then).await?;
+    let mut current = with_context(prepared, tables, cx.session.settings.present());
+    if let Some(parsed) = current.as_mut().and_then(|current| current.parsed.as_mut()) {
+        clock_literals::fix(parsed, cx.open.started);
+    }
+    Ok(current)
+}
+
+/// Returns a copy that reads its literals with the present settings, if the versions of its tables
+/// or the search path have changed.
+fn with_context(
+    prepared: &Prepared,
+    tables: Vec<(TableId, u64)>,
+    present: &ParsedSettings,
+) -> Option<Prepared> {
+    let then = prepared.read_under().clone();
+    if tables == then.tables && present.search_path == then.search_path {
+        return None;
     }
     let mut current = prepared.with_types(&[]);
     *current.read_under() = LiteralContext { tables, search_path: present.search_path.clone() };
-    if let Some(Parsed { statement: Statement::Query(query), .. }) = &mut current.parsed {
+    if let Some(parsed) = &mut current.parsed {
+        fix_format(parsed, present);
+    }
+    Some(current)
+}
+
+/// Makes a query's literals keep the present time zone and styles.
+pub(super) fn fix_format(parsed: &mut Parsed, present: &ParsedSettings) {
+    if let Statement::Query(query) = &mut parsed.statement
+        && (parsed.text.contains('\'') || parsed.text.contains("$$"))
+    {
         let format = (present.time_zone.clone(), present.style);
         Arc::make_mut(&mut query.source_map).literal_format = Some(format);
     }
-    current.fix_clock(&session.state);
-    session.statements.keep(name, current)
 }
 
 /// Returns the current versions of those tables that still exist.

@@ -17,7 +17,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::SqlType;
 
-use super::{Prepared, check_same, parameters, plan_of, signature};
+use super::{LiteralContext, Prepared, check_same, parameters, plan_of, signature};
 use crate::session::Session;
 use crate::session::reply::unknown_statement;
 
@@ -150,7 +150,10 @@ impl SessionStatements for Statements {
             let (types, columns) = signature(query, &plan);
             let mut parsed = parsed.clone();
             clock_literals::fix(&mut parsed, cx.open.started);
+            let present = cx.session.settings.present();
+            parameters::fix_format(&mut parsed, present);
             let mut prepared = Prepared::new(Some(parsed), types, columns);
+            *prepared.read_under() = LiteralContext::of(&plan, present);
             prepared.written = Some(prepare.text.clone());
             prepared.since = cx.session.statement_time;
             self.before_change();
@@ -175,6 +178,9 @@ impl SessionStatements for Statements {
     ) -> BoxFuture<'f, SqlResult<Arc<dyn PreparedStatement>>> {
         Box::pin(async move {
             let mut prepared = self.get(name).ok_or_else(|| unknown_statement(name))?;
+            if let Some(current) = parameters::reread_literals(cx, &prepared).await? {
+                prepared = self.keep(name, current)?;
+            }
             let mut changed = Vec::new();
             for ty in prepared.user_types() {
                 let current = parameters::type_with_oid(cx, ty.oid()).await?;

@@ -55,7 +55,9 @@ impl Interpreter<'_, '_> {
             && clock_literals::may_be_in(&parsed.text)
             && let Some(key) = self.clock_key(&parsed)
         {
-            let time = self.cx.session.resources.first_runs.time_of(key, self.cx.open.started);
+            let session = &self.cx.session;
+            let search_path = &session.settings.present().search_path;
+            let time = session.resources.first_runs.time_of(key, self.cx.open.started, search_path);
             clock_literals::fix(Arc::make_mut(&mut parsed), time);
         }
         parsed
