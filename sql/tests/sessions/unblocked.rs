@@ -493,3 +493,29 @@ async fn a_concurrent_detach_lets_new_users_pass_while_it_waits() {
     tokio::join!(Box::pin(ok(changer, detach)), Box::pin(others));
     assert_eq!(ok(user, "select count(*) from t").await[0], "0");
 }
+
+/// In PostgreSQL too, the DETACH ends although the table is never without users.
+#[tokio::test(start_paused = true)]
+async fn a_concurrent_detach_outlasts_overlapping_transactions() {
+    let node = super::engine(&txn_testing::LocalCluster::new());
+    let [changer, users @ ..] = &mut *Box::new([(); 5].map(|()| super::session(&node)));
+    ok(changer, &format!("{PARTITIONED}; {ATTACH}; set lock_timeout = '150s'")).await;
+    let has_ended = &std::cell::Cell::new(false);
+    let readers = users.iter_mut().zip(0..).map(|(user, number)| async move {
+        pause(number * 3_000).await;
+        while !has_ended.get() {
+            ok(user, "begin isolation level read committed; select from t").await;
+            pause(12_000).await;
+            ok(user, "commit").await;
+        }
+    });
+    let readers = futures::future::join_all(readers);
+    let detach = async {
+        pause(10_000).await;
+        let end = outcome(changer, "alter table t detach partition b concurrently", 200_000).await;
+        has_ended.set(true);
+        end
+    };
+    assert_eq!(tokio::join!(Box::pin(detach), readers).0, "00000");
+    assert_eq!(ok(changer, "select count(*) from t").await[0], "0");
+}

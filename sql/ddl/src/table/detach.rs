@@ -6,7 +6,7 @@
 use sql_catalog::descriptor::family::Bound;
 use sql_catalog::partition;
 use sql_parse::{AlterAction, AlterTable, ConstraintKind, ConstraintSpec, DetachMode, Name};
-use sql_statement::context::StatementContext;
+use sql_statement::context::{StatementContext, monitoring};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{constraint, propagate, trigger};
@@ -64,7 +64,9 @@ pub(super) async fn lock_when_unused(
             ids.push(key.target);
         }
     }
-    cx.open.catalog.lock_when_unused(&mut cx.open.txn, cx.schema_locks, &ids).await
+    let (engine, tables, pid) = (cx.session.engine.clone(), ids.clone(), cx.session.connection_id);
+    let users = Box::new(move || monitoring::users_of(engine.clone(), tables.clone(), pid));
+    cx.open.catalog.lock_when_unused(&mut cx.open.txn, cx.schema_locks, &ids, users).await
 }
 
 /// Runs DETACH PARTITION, which leaves a standalone table.

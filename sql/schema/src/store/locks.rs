@@ -4,6 +4,7 @@
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Header, Object, TableId};
 use sql_rows::OrSql;
@@ -23,6 +24,33 @@ const BETWEEN_WAITS: Duration = Duration::from_millis(1_600);
 /// Every so many attempts wait longer, to outlast overlapping transactions and to find deadlocks.
 const LONG_WAIT: Duration = Duration::from_secs(3);
 const LONG_WAIT_PERIOD: u32 = 10;
+
+/// A transaction's session and start time.
+type User = (i32, Option<i64>);
+/// Lists the transactions that use some tables, on all nodes.
+type ListUsers = Box<dyn Fn() -> BoxFuture<'static, Vec<User>> + Send + Sync>;
+
+/// Chooses the limits of the long attempts of [`TxnCatalog::lock_when_unused`].
+struct LongWaits {
+    /// The users at the last attempt that found none of the earlier ones.
+    awaited: Vec<User>,
+    longest: Duration,
+}
+
+impl LongWaits {
+    fn next(&mut self, users: Vec<User>) -> Duration {
+        // One transaction may stay open for hours, and a longer wait would only delay the others.
+        if self.awaited.iter().any(|user| users.contains(user)) {
+            return LONG_WAIT;
+        }
+        // The transactions end but overlap, so only a wait that outlasts one of them can succeed.
+        if !self.awaited.is_empty() {
+            self.longest = self.longest.saturating_mul(2);
+        }
+        self.awaited = users;
+        self.longest
+    }
+}
 
 impl TxnCatalog {
     /// Acquires a table's schema lock before a change (C2 of `sql_schema::store`). Fails if the
@@ -106,6 +134,7 @@ impl TxnCatalog {
         txn: &mut Txn,
         schema_locks: &mut SchemaLocks,
         ids: &[TableId],
+        list_users: ListUsers,
     ) -> SqlResult<()> {
         // A restarted statement still has its locks.
         if !schema_locks.is_empty() {
@@ -115,9 +144,13 @@ impl TxnCatalog {
         let leases = self.leases.clone();
         let (clock, mut attempts) = (&leases.env().clock, 0);
         let give_up = self.lock_timeout.map(|limit| clock.monotonic().saturating_add(limit));
+        let mut long_waits = LongWaits { awaited: Vec::new(), longest: LONG_WAIT };
         'attempts: loop {
             attempts += 1;
-            let patience = if attempts % LONG_WAIT_PERIOD == 0 { LONG_WAIT } else { BRIEF_WAIT };
+            let patience = match attempts % LONG_WAIT_PERIOD {
+                0 => long_waits.next(list_users().await),
+                _ => BRIEF_WAIT,
+            };
             for id in ids {
                 let left = give_up.map_or(patience, |end| end.saturating_sub(clock.monotonic()));
                 let mut options =
@@ -268,5 +301,18 @@ impl TxnCatalog {
             txn.catch_up().await.or_sql()?;
         }
         Ok(table)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_transactions_that_end_make_a_wait_longer() {
+        let mut waits = LongWaits { awaited: Vec::new(), longest: LONG_WAIT };
+        let seen = [[1, 2], [2, 3], [3, 4], [5, 6], [5, 7], [5, 8], [9, 10]];
+        let limits = seen.map(|starts| waits.next(starts.map(|at| (1, Some(at))).to_vec()));
+        assert_eq!(limits.map(|limit| limit.as_secs()), [3, 3, 6, 12, 3, 3, 24]);
     }
 }

@@ -3,6 +3,8 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::roles::{Authority, ROLES, Roles, SIGNAL_BACKEND};
@@ -18,6 +20,7 @@ use sql_values::types::Datum;
 
 use super::authority::denied;
 use super::{SessionContext, StatementContext};
+use crate::engine::SqlEngine;
 
 /// How often `pg_terminate_backend` checks whether the session has ended.
 const POLL_MILLIS: u64 = 50;
@@ -50,6 +53,24 @@ pub(super) async fn gather(session: &SessionContext<'_>, request: Request) -> Ar
         session.resources.advisory.warn(SqlError::new(SqlState::WARNING, text));
     }
     Arc::new(snapshot)
+}
+
+/// Returns the process ID and start time of each transaction that holds a lock on one of the tables.
+/// Omits the session `own_pid`, and the nodes that do not answer.
+pub fn users_of(
+    engine: Arc<SqlEngine>,
+    tables: Vec<TableId>,
+    own_pid: i32,
+) -> BoxFuture<'static, Vec<(i32, Option<i64>)>> {
+    Box::pin(async move {
+        let request = Request { sessions: true, locks: true, ..Request::default() };
+        let snapshot = engine.monitor.gather(request).await;
+        let held =
+            snapshot.locks.iter().filter(|it| it.granted && tables.contains(&TableId(it.table)));
+        let holders: Vec<i32> = held.map(|lock| lock.pid).filter(|pid| *pid != own_pid).collect();
+        let users = snapshot.sessions.iter().filter(|session| holders.contains(&session.pid));
+        users.map(|session| (session.pid, session.transaction)).collect::<Vec<_>>()
+    })
 }
 
 /// Returns the request that cancels a session's statement or terminates the session.
