@@ -301,6 +301,12 @@ mutants! {
     /// A schema change does not wait for users of the old version (breaks
     /// L3 of `sql_schema::lease`).
     SchemaChangeDoesNotWait "schema-change-does-not-wait" Sql 30;
+    /// A schema change does not call the holders of leases (breaks N1 of `sql_schema::lock_notices`).
+    /// That only delays it: see the test `a_schema_change_calls_the_nodes_that_seldom_poll`.
+    LockNotAnnounced "lock-not-announced" Nowhere 0;
+    /// A delegate renews a claim whose row has changed (breaks R1 of `sql_schema::renewals`). Seeds
+    /// seldom delay a renewal past a release, so a test in that module covers this.
+    RenewalUnchecked "renewal-unchecked" Nowhere 0;
     /// An ambiguous commit is reported as retryable
     /// (breaks T4 of `sql_statement::context::transaction`).
     UnknownSaidRetry "unknown-said-retry" Sql 30;

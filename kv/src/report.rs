@@ -3,6 +3,7 @@
 //! Higher layers register a handler for each name and choose the encoding. Requests go directly to
 //! the nodes that the local store knows of, so they need no majority.
 
+mod shared_call;
 mod shared_poll;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 
+pub use self::shared_call::{Operation, SharedCall};
 pub use self::shared_poll::SharedPoll;
 use crate::env::Env;
 use crate::ids::NodeId;
@@ -61,6 +63,11 @@ impl Reports {
     /// Takes the list of nodes from `store`, without keeping its files open.
     pub fn attach(&self, store: &StoreHandle) {
         self.0.store.get_or_init(|| store.shared());
+    }
+
+    /// Returns whether this registry belongs to a node, so that other nodes' requests reach it.
+    pub fn is_attached(&self) -> bool {
+        self.0.store.get().is_some()
     }
 
     /// Registers or replaces a handler. It must refer to owners of this registry only weakly.

@@ -784,6 +784,12 @@ pub struct HorizonReport {
     /// The nodes of a [`Branch`] that did not report.
     #[prost(uint64, repeated, tag = "460")]
     pub missing: Vec<u64>,
+    /// Replaces `recent_peers` on the wire, as runs of consecutive IDs. Requires `Gate::PeerRuns`.
+    #[prost(uint64, repeated, tag = "691")]
+    pub recent_runs: Vec<u64>,
+    /// Likewise replaces `silent_peers`, and includes the recent ones.
+    #[prost(uint64, repeated, tag = "692")]
+    pub known_runs: Vec<u64>,
 }
 
 /// The nodes whose horizon reports the recipient gathers.

@@ -71,6 +71,10 @@ gates! {
     StatisticsObjects = 3, "extended statistics";
     DividedWork = 3, "backups, restores, index builds and ANALYZE on several nodes";
     LargeClusters = 3, "delegates and slower keepalives in large clusters";
+    LockNotices = 3, "schema changes that call the holders of leases";
+    SharedRenewals = 3, "renewals of leases through delegates";
+    PeerRuns = 3, "compact horizon reports";
+    NotificationBuckets = 3, "notifications in several ranges";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 

@@ -18,6 +18,8 @@
 //! - H4. A gathered report covers every node of its branch, or lists it as missing.
 //! - H5. Each node on the way answers from a request that it sent later (R1 of `kv::rounds`).
 
+mod runs;
+
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,6 +38,7 @@ use crate::rpc::{Branch, HorizonReport, RequestBody, ResponseBody, RpcRequest};
 use crate::store::handle::StoreHandle;
 use crate::store::large_cluster::tree;
 use crate::store::shared::{Shared, SharedRef};
+use crate::version::Gate;
 
 /// A node counts as recently heard for this long plus twice the maximum offset. Changes to
 /// placement rules reach the meta range's replicas within this time.
@@ -168,13 +171,32 @@ async fn ask_branch(env: &Env, branch: &[u64]) -> HorizonReport {
         };
         let call = env.transport.call(NodeId(*head), RpcRequest { body: Some(body) });
         let Some(answer) = env.clock.timeout(left, call).await else { break };
-        if let Some(ResponseBody::Horizon(mut report)) = answer.ok().and_then(|answer| answer.body)
+        if let Some(ResponseBody::Horizon(report)) = answer.ok().and_then(|answer| answer.body)
+            && let Some(mut report) = unpacked(report)
         {
             report.missing.extend_from_slice(&branch[..at]);
             return report;
         }
     }
     HorizonReport { missing: branch.to_vec(), ..HorizonReport::default() }
+}
+
+/// Returns a report whose size does not grow with the number of nodes that it names.
+fn packed(mut report: HorizonReport) -> HorizonReport {
+    let recent = std::mem::take(&mut report.recent_peers);
+    // The recent nodes fill the gaps between the silent ones, and naming them twice is harmless.
+    let mut known = std::mem::take(&mut report.silent_peers);
+    known.extend_from_slice(&recent);
+    known.sort_unstable();
+    known.dedup();
+    HorizonReport { recent_runs: runs::pack(&recent), known_runs: runs::pack(&known), ..report }
+}
+
+/// Reverses [`packed`]. Returns `None` for a malformed report.
+fn unpacked(mut report: HorizonReport) -> Option<HorizonReport> {
+    report.recent_peers.extend(runs::unpack(&std::mem::take(&mut report.recent_runs))?);
+    report.silent_peers.extend(runs::unpack(&std::mem::take(&mut report.known_runs))?);
+    Some(report)
 }
 
 /// Returns one report that leads to the same horizon as all of these (H4).
@@ -224,7 +246,7 @@ fn report(env: &Env, shared: &Shared) -> Option<HorizonReport> {
         tolerated: if silent_peers.is_empty() { None } else { largest_minority(shared) },
         recent_peers: recent_peers.iter().map(|node| node.0).collect(),
         silent_peers: silent_peers.iter().map(|node| node.0).collect(),
-        missing: Vec::new(),
+        ..HorizonReport::default()
     })
 }
 
@@ -242,24 +264,42 @@ fn largest_minority(shared: &Shared) -> Option<u64> {
 impl StoreHandle {
     /// Answers another node's poll.
     pub(crate) fn horizon_report(&self) -> Option<HorizonReport> {
-        report(&self.env, &self.shared)
+        report(&self.env, &self.shared).map(|report| self.for_wire(report))
+    }
+
+    fn for_wire(&self, report: HorizonReport) -> HorizonReport {
+        if self.env.version.is_active(Gate::PeerRuns) { packed(report) } else { report }
     }
 
     /// Answers a poll for this node and for `branch`.
     pub(crate) async fn gather_horizon(&self, branch: &[u64]) -> Option<HorizonReport> {
-        let own = self.horizon_report()?;
+        let own = report(&self.env, &self.shared)?;
         let fan_out = self.shared.topology().fan_out.max(2);
         let mut others = gather(&self.env, branch, fan_out).await;
         if self.env.mutation(Mutant::HorizonOmitsBranch) {
             others.latest = 0;
         }
-        Some(merge(vec![own, others]))
+        Some(self.for_wire(merge(vec![own, others])))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_report_does_not_grow_with_the_cluster() {
+        let sizes = [200, 2_000].map(|nodes: u64| {
+            let recent_peers = vec![3, 4, 5, 9, 70];
+            let silent_peers = (2..=nodes).filter(|id| !recent_peers.contains(id)).collect();
+            let sent = packed(HorizonReport { recent_peers, silent_peers, ..Default::default() });
+            let received = unpacked(sent.clone()).unwrap();
+            assert_eq!(received.recent_peers, [3, 4, 5, 9, 70]);
+            assert_eq!(received.silent_peers, (2..=nodes).collect::<Vec<_>>());
+            prost::Message::encoded_len(&sent)
+        });
+        assert_eq!(sizes[0], sizes[1]);
+    }
 
     #[test]
     fn only_a_silent_minority_may_be_missing() {

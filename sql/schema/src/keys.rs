@@ -206,16 +206,26 @@ pub fn advisory_of(key: &[u8]) -> Option<(DatabaseId, AdvisoryKey)> {
     }
 }
 
-/// Returns the key of one part of a transaction's notifications. `millis` is the Unix time at which
-/// its commit began.
-pub fn notes(millis: u64, txn: [u64; 2], part: u32) -> Bytes {
-    let [one, other] = txn.map(u64::to_be_bytes);
-    key(NOTES, &[&millis.to_be_bytes(), &one, &other, &part.to_be_bytes()])
+/// The number of buckets of notifications. Before `Gate::NotificationBuckets`, only bucket 0 is used.
+pub const NOTE_BUCKETS: u8 = 16;
+
+/// The bucket replaces the first byte of the time, which is zero.
+fn bucket_and_time(bucket: u8, millis: u64) -> [u8; 8] {
+    let mut bytes = millis.to_be_bytes();
+    bytes[0] = bucket;
+    bytes
 }
 
-/// Returns the span of notifications from `millis` on.
-pub fn notes_since(millis: u64) -> (Bytes, Bytes) {
-    (key(NOTES, &[&millis.to_be_bytes()]), all_notes().1)
+/// Returns the key of one part of a transaction's notifications. `millis` is the Unix time at which
+/// its commit began.
+pub fn notes(bucket: u8, millis: u64, txn: [u64; 2], part: u32) -> Bytes {
+    let [one, other] = txn.map(u64::to_be_bytes);
+    key(NOTES, &[&bucket_and_time(bucket, millis), &one, &other, &part.to_be_bytes()])
+}
+
+/// Returns the span of a bucket's notifications from `millis` on.
+pub fn notes_since(bucket: u8, millis: u64) -> (Bytes, Bytes) {
+    (key(NOTES, &[&bucket_and_time(bucket, millis)]), key(NOTES, &[&[bucket + 1]]))
 }
 
 /// Returns the span of all notifications. It ends the system range, so it can be split off.

@@ -4,9 +4,9 @@
 //! writes it as a claim (`claim`), in a transaction that also reads the descriptor and finds the
 //! table's schema lock free.
 //!
-//! A schema change revokes leases by taking the schema lock, which each node polls several times a
-//! second (`Leases::keep`), in a large cluster through a delegate. The node then admits no new users of the lease and deletes its row when
-//! the last one finishes. The change proceeds when no row remains.
+//! A schema change revokes leases by taking the schema lock and calling their nodes
+//! (`lock_notices`). A node then admits no new users of the lease and deletes its row when the last
+//! one finishes (`Leases::keep`). The change proceeds when no row remains.
 //!
 //! Leases and changes have a level (`level`). The invariants hold per level, with its epoch as the
 //! version; a change ignores unaffected leases.
@@ -40,7 +40,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
@@ -48,7 +47,6 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::function::Registry;
 use tokio::sync::Notify;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
-use txn::report::SharedPoll;
 use txn::{Env, Timestamp};
 
 use crate::absent_overloads::AbsentOverloads;
@@ -60,6 +58,8 @@ use crate::keys;
 use crate::lease_state::{Held, LeaseRecord, epoch_of};
 pub use crate::lease_state::{Lease, Taken};
 use crate::level::Level;
+use crate::lock_notices::{LockNotices, POLL_INTERVAL};
+use crate::renewals::Renewals;
 use crate::schema_lock_state::{HeldLock, held_lock, held_schema_locks};
 use crate::statistics::Statistics;
 
@@ -67,10 +67,6 @@ use crate::statistics::Statistics;
 const RENEW_BELOW: Duration = Kind::SCHEMA_LEASE.renew_below();
 /// Longest that a transaction waits for a lease before it does without.
 const ACQUIRE: Duration = Duration::from_secs(1);
-/// Schema lock polling interval, roughly how long a change waits for an idle node.
-const POLL_INTERVAL: Duration = Duration::from_millis(150);
-/// The longest wait for a change of the schema locks, after which leases in use are renewed.
-const QUIET: Duration = Duration::from_secs(1);
 /// Interval between sweeps for state abandoned by dead nodes.
 const SWEEP: Duration = Duration::from_secs(5);
 /// Timeout for polling schema locks, which must not delay renewals.
@@ -130,13 +126,6 @@ async fn closed(claims: &Claims) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
     held_schema_locks(&mut claims.db.begin(claims.with_timeout(POLL_TIMEOUT))).await
 }
 
-/// Summarizes all that [`Leases::keep`] acts on.
-fn digest(locks: &[(TableId, HeldLock)]) -> Bytes {
-    let of_lock = |(id, lock): &(TableId, HeldLock)| [id.0.into(), lock.owner, lock.level as u64];
-    let bytes: Vec<u8> = locks.iter().flat_map(of_lock).flat_map(u64::to_be_bytes).collect();
-    Bytes::copy_from_slice(&xxhash_rust::xxh3::xxh3_64(&bytes).to_be_bytes())
-}
-
 /// Cleanup that a node with leases runs every [`SWEEP`].
 pub type Sweep = fn(&Arc<Leases>) -> BoxFuture<'_, ()>;
 
@@ -148,8 +137,8 @@ pub struct Leases {
     holder: u64,
     ids: Ids,
     sweep: Sweep,
-    /// Tells when the held schema locks may have changed.
-    lock_poll: SharedPoll,
+    pub(crate) lock_notices: LockNotices,
+    pub(crate) renewals: Renewals,
     state: Mutex<State>,
     /// Signals that a table is no longer `busy`.
     settled: Notify,
@@ -168,15 +157,12 @@ impl Leases {
         let (ids, settled) = (Ids::default(), Notify::new());
         let absent_overloads = AbsentOverloads::new(built_ins);
         let claims = Claims::new(db, env);
-        let polling = claims.clone();
-        let lock_poll =
-            SharedPoll::new(claims.db.reports(), "sql.locks", POLL_INTERVAL, move || {
-                let claims = polling.clone();
-                Box::pin(async move { Some(digest(&closed(&claims).await.ok()?)) })
-            });
+        let lock_notices = LockNotices::new(claims.db.reports().clone(), claims.env.clone());
+        let renewals = Renewals::new(&claims);
         Arc::new(Leases {
             claims,
-            lock_poll,
+            lock_notices,
+            renewals,
             holder,
             ids,
             sweep,
@@ -305,11 +291,39 @@ impl Leases {
         self.statistics.prefetch(table);
         let leases = self.clone();
         let task = async move {
-            leases.take_or_renew(table, request).await;
+            if !leases.renew_through_delegate(table.id, request).await {
+                leases.take_or_renew(table, request).await;
+            }
             leases.state().busy.remove(&table.id);
             leases.settled.notify_waiters();
         };
         self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
+    }
+
+    /// Extends a cached lease at all levels, if no change has taken the schema lock. Returns false
+    /// if the node must do that itself.
+    async fn renew_through_delegate(
+        self: &Arc<Self>,
+        id: TableId,
+        request: Option<Request>,
+    ) -> bool {
+        let cached = self.state().held.cached.get(&id).cloned();
+        let Some(cached) = cached.filter(|it| it.shared == Some(Level::Privileges)) else {
+            return false;
+        };
+        let (version, node) = (cached.table.version, self.lock_notices.address());
+        if request.is_some_and(|request| request.epoch != Some(request.level.epoch(version))) {
+            return false;
+        }
+        let end = self.env().clock.now().saturating_add(Kind::SCHEMA_LEASE.lifetime);
+        let row = LeaseRecord { version, node, ..LeaseRecord::default() };
+        let rows = [cached.end, end].map(|end| row.with_ends(|_, _| end));
+        let (key, schema_lock) = (keys::lease(id, self.holder), keys::schema_lock(id));
+        let is_renewed = self.renewals.renew(key, rows, Some(schema_lock)).await;
+        if is_renewed {
+            drop(self.install(&Taken { end, ..cached }, Level::Privileges));
+        }
+        is_renewed
     }
 
     async fn take_or_renew(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
@@ -330,6 +344,7 @@ impl Leases {
     ) -> Result<Option<Taken>, TxnError> {
         let claim =
             self.claims.claim(Kind::SCHEMA_LEASE, keys::lease(id, self.holder), self.holder);
+        let node = self.lock_notices.address();
         let found = claim.write(TxnOptions::default(), move |txn, term| {
             Box::pin(async move {
                 let schema_lock = held_lock(txn, id).await?;
@@ -352,7 +367,7 @@ impl Leases {
                 // A concurrent attempt on this node may have written a later expiration. Keep it.
                 let written: LeaseRecord =
                     codec::get(txn, term.key.clone()).await?.unwrap_or_default();
-                let record = LeaseRecord { version: table.version, ..written }
+                let record = LeaseRecord { version: table.version, node, ..written }
                     .with_ends(|at, old| if at <= level { old.max(term.until) } else { old });
                 term.put(txn, &record)?;
                 Ok(Some((table, level, shared, txn.read_ts())))
@@ -383,9 +398,9 @@ impl Leases {
         let mut swept = self.env().clock.monotonic();
         // A running sweep holds a second reference.
         let sweeping = Arc::new(());
-        let mut locks = Vec::new();
+        let (mut locks, mut read_at) = (Vec::new(), swept);
         loop {
-            let may_have_changed = self.wait_for_locks(&locks).await;
+            let may_have_changed = self.wait_for_locks(&locks, read_at).await;
             let now = self.env().clock.now();
             {
                 let mut state = self.state();
@@ -396,7 +411,8 @@ impl Leases {
                 }
             }
             if may_have_changed {
-                // On failure, retry at the next poll. At worst the change waits for expiration.
+                // On failure, retry at the next notice. At worst the change waits for expiration.
+                read_at = self.env().clock.monotonic();
                 locks = closed(&self.claims).await.unwrap_or_default();
                 for (id, schema_lock) in &locks {
                     self.release_unused(*id, schema_lock.level).await;
@@ -424,27 +440,36 @@ impl Leases {
         }
     }
 
-    /// Returns whether another node, or more than `own` local transactions, lease the table.
-    pub(crate) async fn has_other_users(&self, id: TableId, own: usize) -> Result<bool, TxnError> {
+    /// Returns whether another node, or more than `own` local transactions, lease the table. Sends
+    /// the nodes a notice if one is `due`.
+    pub(crate) async fn has_other_users(
+        &self,
+        id: TableId,
+        own: usize,
+        due: &mut Duration,
+    ) -> Result<bool, TxnError> {
         let (mut txn, (start, end)) = (self.db().begin(TxnOptions::default()), keys::leases(id));
+        let (mut nodes, mut is_leased) = (Vec::new(), false);
         for row in txn.scan(start, end, MAX_LEASES).await? {
             let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
-            if !lease.has_expired(txn.read_ts()) && row.key != keys::lease(id, self.holder) {
-                return Ok(true);
+            if !lease.has_expired(txn.read_ts()) {
+                nodes.push(lease.node);
+                is_leased |= row.key != keys::lease(id, self.holder);
             }
         }
-        Ok(self.state().held.has_other_users(id, own, txn.read_ts()))
+        self.lock_notices.send(&nodes, due);
+        Ok(is_leased || self.state().held.has_other_users(id, own, txn.read_ts()))
     }
 
-    /// Waits for the next round of [`Self::keep`]. Returns false if `locks` are still the held ones.
-    async fn wait_for_locks(&self, locks: &[(TableId, HeldLock)]) -> bool {
-        let clock = &self.env().clock;
+    /// Waits for the next round of [`Self::keep`]. Returns whether to read the schema locks, which
+    /// were `locks` at `read_at`.
+    async fn wait_for_locks(&self, locks: &[(TableId, HeldLock)], read_at: Duration) -> bool {
         // A change waits for this node, which must release each lease as soon as it is unused.
         if locks.iter().any(|(id, lock)| self.state().held.has_affected(*id, lock.level)) {
-            clock.pace(POLL_INTERVAL).await;
+            self.env().clock.pace(POLL_INTERVAL).await;
             return true;
         }
-        clock.timeout(QUIET, self.lock_poll.changed_from(&digest(locks))).await.is_some()
+        self.lock_notices.wait(read_at).await
     }
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones

@@ -26,6 +26,9 @@ pub(crate) struct LeaseRecord {
     pub(crate) writes_end: Option<u64>,
     #[prost(fixed64, optional, tag = "131")]
     pub(crate) privileges_end: Option<u64>,
+    /// The holder's node, or zero before `Gate::LockNotices`.
+    #[prost(uint64, tag = "690")]
+    pub(crate) node: u64,
 }
 
 impl Record for LeaseRecord {

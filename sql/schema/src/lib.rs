@@ -55,6 +55,8 @@ pub mod sequence_queue;
 pub mod salvage;
 
 pub mod claim;
+mod lock_notices;
+mod renewals;
 
 pub mod division;
 

@@ -210,6 +210,12 @@ impl Presences {
             let key = keys::presence(database.id, claim.owner);
             return Ok(!is_evicted(&mut self.leases.db().begin(options), key).await?);
         }
+        let until = self.leases.env().clock.now().saturating_add(Kind::PRESENCE.lifetime);
+        let rows = [claim.deadline.get(), until].map(|at| Row { until: at.raw(), evicted: false });
+        if self.leases.renewals.renew(keys::presence(database.id, claim.owner), rows, None).await {
+            claim.deadline.extend(until);
+            return Ok(true);
+        }
         let (id, name) = (database.id, database.name.clone());
         let renewed = claim.write(options, move |txn, term| {
             let name = name.clone();

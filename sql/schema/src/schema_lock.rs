@@ -290,7 +290,8 @@ impl SchemaLockGuard {
         let clock = &self.leases.env().clock;
         self.leases.release_unused(self.table, Level::Structure).await;
         let give_up = clock.monotonic() + OPTIONAL_WAIT;
-        while self.leases.has_other_users(self.table, own).await != Ok(false) {
+        let mut notice_due = Duration::ZERO;
+        while self.leases.has_other_users(self.table, own, &mut notice_due).await != Ok(false) {
             if clock.monotonic() >= give_up {
                 return false;
             }
@@ -349,7 +350,7 @@ impl SchemaLockGuard {
                 let mut is_shut = false;
                 if let Some(release) = release {
                     release.write(txn).await?;
-                    is_shut = is_drained(txn, table, level).await?;
+                    is_shut = blockers(txn, table, level).await?.is_empty();
                 }
                 txn.put(
                     keys::schema_lock(table),
@@ -373,14 +374,15 @@ impl SchemaLockGuard {
     /// be released to break a deadlock.
     async fn drain(&self, level: Level, wait: &mut Wait<'_>) -> SqlResult<bool> {
         wait.begin(Some(level));
+        let mut notice_due = Duration::ZERO;
         loop {
             self.leases.release_unused(self.table, level).await;
-            let is_shut = shut(&self.leases, self.table, self.claim.owner, level).await.or_sql()?;
-            if is_shut.ok_or_else(lost)?
-                || self.leases.env().mutation(Mutant::SchemaChangeDoesNotWait)
-            {
+            let nodes = shut(&self.leases, self.table, self.claim.owner, level).await.or_sql()?;
+            let nodes = nodes.ok_or_else(lost)?;
+            if nodes.is_empty() || self.leases.env().mutation(Mutant::SchemaChangeDoesNotWait) {
                 return Ok(true);
             }
+            self.leases.lock_notices.send(&nodes, &mut notice_due);
             if !wait.pause().await? {
                 return Ok(false);
             }
@@ -402,9 +404,8 @@ impl SchemaLockGuard {
     pub(crate) async fn lower(&mut self, level: Level) -> SqlResult<()> {
         // If the write is cancelled, a later `raise` must not trust the old level.
         self.level = level;
-        let is_shut =
-            shut(&self.leases, self.table, self.claim.owner, self.level).await.or_sql()?;
-        if is_shut == Some(true) { Ok(()) } else { Err(lost()) }
+        let nodes = shut(&self.leases, self.table, self.claim.owner, self.level).await.or_sql()?;
+        if nodes.is_some_and(|nodes| nodes.is_empty()) { Ok(()) } else { Err(lost()) }
     }
 
     /// The level at which the schema lock is shut.
@@ -509,39 +510,42 @@ fn row(owner: u64, level: Level, renewable: bool) -> SchemaLock {
     SchemaLock { until: u64::MAX, owner, renewable, level: level.into(), shut_for_writes: false }
 }
 
-/// Returns whether no lease blocks a change at `level`. Deletes expired leases.
-async fn is_drained(txn: &mut Txn, table: TableId, level: Level) -> Result<bool, TxnError> {
+/// Returns the node of each lease that blocks a change at `level`, or zero where it is unknown.
+/// Deletes expired leases.
+async fn blockers(txn: &mut Txn, table: TableId, level: Level) -> Result<Vec<u64>, TxnError> {
     let (start, end) = keys::leases(table);
     let rows = txn.scan(start, end, MAX_LEASES).await?;
     let is_complete = rows.len() < MAX_LEASES;
     let live = claim::sweep::<LeaseRecord>(txn, rows)?;
-    Ok(is_complete && live.iter().all(|(_, lease)| lease.blocks_until(level) <= txn.read_ts()))
+    let blocking = live.iter().filter(|(_, lease)| txn.read_ts() < lease.blocks_until(level));
+    Ok(blocking.map(|(_, lease)| lease.node).chain((!is_complete).then_some(0)).collect())
 }
 
 /// Shuts the schema lock at `level` if no affected lease remains (L3), or leaves it held at that
-/// level. Returns whether it is shut, or `None` if `owner` lost it.
+/// level. Returns the [`blockers`], or `None` if `owner` lost it.
 async fn shut(
     leases: &Leases,
     table: TableId,
     owner: u64,
     level: Level,
-) -> Result<Option<bool>, TxnError> {
+) -> Result<Option<Vec<u64>>, TxnError> {
     let shut = leases.db().run_dated(TxnOptions::default(), move |txn| {
         Box::pin(async move {
             let found = held_lock(txn, table).await?.filter(|found| found.owner == owner);
             let Some(schema_lock) = found else { return Ok::<_, TxnError>(None) };
-            let is_last = is_drained(txn, table, level).await?;
+            let nodes = blockers(txn, table, level).await?;
+            let is_last = nodes.is_empty();
             if is_last || schema_lock.level != level {
                 let shut_for_writes =
                     level <= Level::Writes && schema_lock.is_shut_for(Level::Writes);
                 let next = SchemaLock { shut_for_writes, ..row(owner, level, !is_last) };
                 txn.put(keys::schema_lock(table), codec::encode(&next))?;
             }
-            Ok(Some(is_last))
+            Ok(Some(nodes))
         })
     });
-    let (is_shut, at) = shut.await?;
+    let (nodes, at) = shut.await?;
     // The change next reads at the local time, which must not precede the leases' end.
     leases.env().clock.reach(at).await;
-    Ok(is_shut)
+    Ok(nodes)
 }

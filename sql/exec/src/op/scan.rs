@@ -8,32 +8,27 @@
 //!   those that its filter drops.
 //! - S3. A reverse scan reads spans from last to first, each from its end, so it can stop early
 //!   too.
-//! - S4. The buckets of a hash-sharded index are merged, so its entries arrive in column order.
+//! - S4. The buckets of a hash-sharded index are merged, so its entries arrive in column order,
+//!   unless the consumer ignores the order.
 //! - S5. Between pages, a long scan may leave part of a span to [`crate::pushdown`].
 //! - S6. An index search replaces the span of a table scan with the keys of its candidates.
-
-mod merge;
-
-use std::ops::Range;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::node;
-use sql_rows::{OrSql, of_table, row};
-use sql_values::error::{SqlError, SqlResult};
+use sql_rows::of_table;
+use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
-use self::merge::Merge;
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
 use crate::pushdown::{JoinFilter, PushedScan, Reduction, Step};
 use crate::read::{
-    self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, ReadMode, next_count,
-    recheck,
+    self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, Merge, ReadMode,
+    next_count, page_of, recheck,
 };
-use crate::store;
 
 /// Entries of the first page.
 const FIRST_PAGE: usize = 16;
@@ -52,6 +47,8 @@ pub(crate) struct Scan {
     skip: u64,
     pub(super) join_filters: Vec<JoinFilter>,
     pub(super) reduction: Option<Reduction>,
+    /// The consumer's result does not depend on the order of the rows.
+    pub(super) is_unordered: bool,
     /// Replaces `started` for a search without locks or side effects.
     found: Option<Box<FoundRows>>,
     /// The memory of a search's candidates.
@@ -163,6 +160,10 @@ impl Scan {
                 if keys.len() > few && keys.iter().all(is_span) && node.allows_batched_lookups() {
                     queue.insert(LookupQueue::new(true)).extend(0, std::mem::take(&mut keys));
                 }
+                // A merge cannot be pushed down. A limit, however, selects rows by their order.
+                if self.is_unordered && limit.is_none() && !node.is_locking() {
+                    keys = without_merges(keys);
+                }
                 if !reverse {
                     keys.reverse();
                 }
@@ -211,7 +212,12 @@ impl Scan {
             // A scan without a filter may turn to a matcher, but not within a page.
             let matcher = match started.candidates {
                 Some(_) => Matcher::resumed(node, run),
-                None => Matcher::of(node, run).filter(|_| started.read.is_empty()),
+                None => Matcher::of(node, run).filter(|_| {
+                    // The rest of a merge is examined as single keys, which only READ COMMITTED
+                    // need not track.
+                    let merges_rows = started.merge.is_some() && table.holds_rows(index);
+                    started.read.is_empty() && (!merges_rows || run.txn.has_snapshot())
+                }),
             };
             let is_counted = matcher.is_some();
             let filter = filter.as_ref().filter(|_| matcher.is_none());
@@ -291,29 +297,22 @@ fn is_range_of_small_rows(scan: &node::Scan) -> bool {
         })
 }
 
-/// Reads a page from one end of a span. Also returns the rest of the span, if it may have entries.
-async fn page_of(
-    span: Range<Bytes>,
-    reverse: bool,
-    page: usize,
-    how: ReadMode,
-    run: &mut Run<'_>,
-) -> SqlResult<(Rows, Option<Range<Bytes>>)> {
-    let order = if reverse { Order::Descending } else { Order::Ascending };
-    let keys = (span.start.clone(), span.end.clone());
-    let rows = match how {
-        ReadMode::Plain => run.txn.scan_rows(keys, order, page, None).await,
-        ReadMode::Looking(lock) => {
-            run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await
+/// Replaces merges of buckets with their spans, and joins those that adjoin.
+fn without_merges(keys: Vec<Keys>) -> Vec<Keys> {
+    let mut flat = Vec::with_capacity(keys.len());
+    for part in keys {
+        let Keys::Buckets(spans, _) = part else {
+            flat.push(part);
+            continue;
+        };
+        for span in spans {
+            match flat.last_mut() {
+                Some(Keys::Span(_, end)) if *end == span.start => *end = span.end,
+                _ => flat.push(Keys::Span(span.start, span.end)),
+            }
         }
-        ReadMode::Locked(lock) => read::locking::span(keys, (order, page), lock, run).await,
-    };
-    let rows = rows.or_sql()?;
-    let rest = rows.last_key().filter(|_| rows.len() == page).map(|last| match reverse {
-        false => row::after(last)..span.end,
-        true => span.start..Bytes::copy_from_slice(last),
-    });
-    Ok((rows, rest.filter(|rest| rest.start < rest.end)))
+    }
+    flat
 }
 
 impl ScanState {
@@ -405,7 +404,7 @@ impl ScanState {
                 Some(entries) => Candidates::Points(read::row_keys(table, index, &entries)?),
                 None => return Ok(false),
             },
-            None if index.buckets > 0 => {
+            None if self.merge.is_some() => {
                 match self.page(ReadMode::Looking(matcher.lock), false, run).await? {
                     Some(rows) => Candidates::Points(recheck::keys_of(&rows)),
                     None => return Ok(false),
@@ -416,7 +415,8 @@ impl ScanState {
             }
             None => match self.keys.pop() {
                 Some(Keys::Span(start, end)) => Candidates::Span(start..end, order),
-                Some(_) => return Err(SqlError::internal("buckets in a scan that locks matches")),
+                Some(Keys::Buckets(spans, columns)) => Candidates::Buckets(spans, columns, order),
+                Some(Keys::Point(key)) => Candidates::Points(vec![key]),
                 None => return Ok(false),
             },
         };

@@ -15,6 +15,7 @@ use txn::db::{Isolation, Txn};
 use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
+use super::merge::Merge;
 use super::{ReadMode, points, recheck};
 use crate::context::Run;
 use crate::store;
@@ -25,6 +26,8 @@ pub(crate) enum Candidates {
     /// Individual keys, in scan order.
     Points(Vec<Bytes>),
     Span(Range<Bytes>, Order),
+    /// A span in each bucket of a hash-sharded index, and the offset of the columns in its keys.
+    Buckets(Vec<Range<Bytes>>, usize, Order),
 }
 
 impl Candidates {
@@ -38,6 +41,13 @@ impl Candidates {
                 let span = (span.start.clone(), span.end.clone());
                 let rows = run.txn.look_at_rows(span, *order, page, store::txn_lock(lock)).await;
                 let rows = rows.or_sql()?;
+                let has_more = rows.len() == page;
+                Ok((rows, has_more))
+            }
+            Candidates::Buckets(spans, ..) if spans.is_empty() => Ok((Rows::default(), false)),
+            Candidates::Buckets(spans, columns, order) => {
+                let mut merge = Merge::new(spans.clone(), *columns, *order == Order::Descending);
+                let rows = Box::pin(merge.page(page, ReadMode::Looking(lock), run)).await?;
                 let has_more = rows.len() == page;
                 Ok((rows, has_more))
             }
@@ -59,6 +69,27 @@ impl Candidates {
                 let start = std::mem::replace(&mut span.start, last.clone());
                 Candidates::Span(start..last.clone(), Order::Descending)
             }
+            Candidates::Buckets(spans, columns, order) => {
+                let mut rest = Vec::with_capacity(spans.len());
+                for span in spans.iter_mut() {
+                    // The place of `last` in this bucket's order.
+                    let key = Bytes::from([&span.start[..*columns], &last[*columns..]].concat());
+                    let within = |key: Bytes| key.clamp(span.start.clone(), span.end.clone());
+                    rest.push(match order {
+                        Order::Ascending => {
+                            let cut = within(row::after(&key));
+                            cut.clone()..std::mem::replace(&mut span.end, cut)
+                        }
+                        Order::Descending => {
+                            let cut = within(key);
+                            std::mem::replace(&mut span.start, cut.clone())..cut
+                        }
+                    });
+                }
+                rest.retain(|span| !span.is_empty());
+                spans.retain(|span| !span.is_empty());
+                Candidates::Buckets(rest, *columns, *order)
+            }
         }
     }
 
@@ -68,8 +99,22 @@ impl Candidates {
                 keys.iter().for_each(|key| txn.track_read((key.clone(), row::after(key))));
             }
             Candidates::Span(span, _) => txn.track_read((span.start, span.end)),
+            Candidates::Buckets(spans, ..) => {
+                spans.into_iter().for_each(|span| txn.track_read((span.start, span.end)));
+            }
         }
     }
+}
+
+/// Returns whether a scan may stop before it has yielded the rows that it has read from each bucket.
+fn merges_past_its_end(scan: &node::Scan, run: &Run<'_>) -> bool {
+    let may_stop = scan.limit.is_some() || run.shared.demand != u64::MAX || run.shared.is_paused;
+    may_stop
+        && scan.table.index(scan.index).is_some_and(|index| {
+            let are_points = !scan.spans.is_empty()
+                && scan.spans.iter().all(|span| span.is_point(index.key.len()));
+            index.buckets > 0 && scan.table.holds_rows(index) && !are_points
+        })
 }
 
 /// The outcome of one page.
@@ -99,7 +144,9 @@ impl<'n> Matcher<'n> {
         // Without a filter, only rows inserted after the snapshot would be locked needlessly.
         let may_be_behind =
             run.txn.is_snapshot_behind() || run.shared.is_paused && run.txn.has_snapshot();
-        if scan.filter.is_none() && (!may_be_behind || run.shared.is_single_read) {
+        let locks_excess =
+            may_be_behind && !run.shared.is_single_read || merges_past_its_end(scan, run);
+        if scan.filter.is_none() && !locks_excess {
             return None;
         }
         Self::resumed(scan, run)
@@ -109,12 +156,7 @@ impl<'n> Matcher<'n> {
     pub(crate) fn resumed(scan: &'n node::Scan, run: &Run<'_>) -> Option<Self> {
         let ReadMode::Locked(lock) = ReadMode::of(scan, run) else { return None };
         let locks_all = lock.policy == WaitPolicy::Block && super::cannot_retry(run);
-        let index = scan.table.index(scan.index)?;
-        // Merged buckets are examined as single keys, which only READ COMMITTED need not track.
-        let merges_buckets =
-            index.buckets > 0 && scan.table.holds_rows(index) && !run.txn.has_snapshot();
-        let tested = BTreeMap::new();
-        (!locks_all && !merges_buckets).then_some(Matcher { scan, lock, tested })
+        (!locks_all).then_some(Matcher { scan, lock, tested: BTreeMap::new() })
     }
 
     /// Reads up to `page_size` rows of a span, or all points, and locks at most `wanted`.

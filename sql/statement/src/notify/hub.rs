@@ -1,9 +1,11 @@
 //! A node's notification service: writes local notifications, follows the cluster's and deletes old
 //! ones.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use prost::Message;
 use sql_rows::OrSql;
 use sql_schema::{codec, keys};
@@ -11,6 +13,7 @@ use sql_values::error::SqlResult;
 use tokio::sync::Notify;
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 use txn::feed::{Change, FeedBatch, FeedOptions};
+use txn::version::Gate;
 use txn::zone_config::ZoneConfig;
 use txn::{Env, Mutant, Timestamp};
 
@@ -28,6 +31,8 @@ const GARBAGE_SECONDS: u64 = 600;
 const SWEEP_BATCH_ROWS: usize = 500;
 /// Target row size in bytes.
 const ROW_BYTES: usize = 1 << 20;
+/// How often a feed stops reading the rows that are too old to commit (N3 of `notify`).
+const NARROWING: Duration = Duration::from_secs(1);
 /// Pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -115,9 +120,8 @@ impl Hub {
             return Ok(());
         }
         // This read pushes later commits above `since`.
-        let (start, end) = span_from(since);
         let from = since.prev().unwrap_or(since);
-        let mut feed = self.db.subscribe(start..end, from, FeedOptions::default());
+        let mut feed = self.db.subscribe_spans(spans_from(since), from, FeedOptions::default());
         while feed.resolved() < since {
             feed.catch_up(since).await.or_sql()?;
         }
@@ -134,6 +138,10 @@ impl Hub {
     ) -> SqlResult<()> {
         let now = self.env.clock.now();
         let id = [self.env.rng.next_u64(), self.env.rng.next_u64()];
+        let bucket = match txn.version().is_active(Gate::NotificationBuckets) {
+            true => (id[0] % u64::from(keys::NOTE_BUCKETS)) as u8,
+            false => 0,
+        };
         let (mut row, mut bytes, mut part) = (Row { pid, messages: Vec::new() }, 0, 0);
         let mut queued = notes.notifications().peekable();
         while let Some((channel, payload)) = queued.next().map(|message| &**message) {
@@ -141,7 +149,8 @@ impl Hub {
             row.messages.push(StoredMessage { channel: named(channel), payload: payload.clone() });
             if bytes >= ROW_BYTES || queued.peek().is_none() {
                 txn.make_room().await.or_sql()?;
-                txn.put(keys::notes(now.wall_ms(), id, part), codec::encode(&row)).or_sql()?;
+                let key = keys::notes(bucket, now.wall_ms(), id, part);
+                txn.put(key, codec::encode(&row)).or_sql()?;
                 row.messages.clear();
                 (bytes, part) = (0, part + 1);
             }
@@ -157,8 +166,8 @@ impl Hub {
 
     /// Feeds the cluster's notifications into the log while it has listeners.
     async fn follow(self: Arc<Self>, from: Timestamp) {
-        let (start, end) = span_from(from);
-        let mut feed = self.db.subscribe(start..end, from, FeedOptions::default());
+        let mut feed = self.db.subscribe_spans(spans_from(from), from, FeedOptions::default());
+        let mut narrowed = from;
         loop {
             let batch = feed.next().await;
             {
@@ -175,7 +184,14 @@ impl Hub {
                 }
             }
             match batch {
-                Ok(batch) => feed.skip_to(span_from(batch.resolved).0),
+                Ok(FeedBatch { changes, resolved }) => {
+                    // A restart within a large commit would deliver its first parts again.
+                    let is_whole = changes.last().is_none_or(|last| last.ts <= resolved.raw());
+                    if is_whole && narrowed.saturating_add(NARROWING) <= resolved {
+                        feed.restart(spans_from(resolved), resolved);
+                        narrowed = resolved;
+                    }
+                }
                 Err(_) => self.env.clock.sleep(RETRY_DELAY).await,
             }
         }
@@ -226,10 +242,17 @@ impl Hub {
 
     async fn remove(&self) -> Result<(), TxnError> {
         let old = self.env.clock.now().saturating_sub(RETENTION);
+        for bucket in 0..keys::NOTE_BUCKETS {
+            self.remove_from(bucket, old).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_from(&self, bucket: u8, old: Timestamp) -> Result<(), TxnError> {
         loop {
             let removed = self.db.run(TxnOptions::default(), move |txn| {
                 Box::pin(async move {
-                    let (start, end) = (keys::notes_since(0).0, keys::notes_since(old.wall_ms()).0);
+                    let [start, end] = [0, old.wall_ms()].map(|ms| keys::notes_since(bucket, ms).0);
                     let rows = txn.scan(start, end, SWEEP_BATCH_ROWS).await?;
                     let count = rows.len();
                     rows.into_iter().try_for_each(|row| txn.delete(row.key))?;
@@ -243,9 +266,11 @@ impl Hub {
     }
 }
 
-/// Returns the span of rows that can commit after `ts`.
-fn span_from(ts: Timestamp) -> (bytes::Bytes, bytes::Bytes) {
-    keys::notes_since(ts.saturating_sub(MAX_COMMIT).wall_ms())
+/// Returns the spans of rows that can commit after `ts` (N6 of `notify`).
+fn spans_from(ts: Timestamp) -> Vec<Range<Bytes>> {
+    let millis = ts.saturating_sub(MAX_COMMIT).wall_ms();
+    let spans = (0..keys::NOTE_BUCKETS).map(|bucket| keys::notes_since(bucket, millis));
+    spans.map(|(start, end)| start..end).collect()
 }
 
 /// Decodes a feed batch, ignoring deletions.

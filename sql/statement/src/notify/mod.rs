@@ -17,9 +17,11 @@
 //! - N4. As in PostgreSQL, a client receives its own notifications before ReadyForQuery. Clients
 //!   such as psql do not check again until the next query.
 //! - N5. A session that falls far enough behind to miss a notification is terminated.
+//! - N6. A transaction writes to one random bucket, so that ranges can divide the writes of even a
+//!   single channel. A feed reads all buckets, also before it learns that their gate is open.
 //!
 //! Rows are deleted after a minute ([`hub`]). Their MVCC history is kept for ten more, so a
-//! partitioned node can catch up. They have their own range, with a shorter GC TTL than the
+//! partitioned node can catch up. They have their own ranges, with a shorter GC TTL than the
 //! catalog.
 
 mod actions;

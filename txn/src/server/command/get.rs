@@ -1,14 +1,26 @@
 //! Reads a key, with a lock on it if one is asked for.
 
+use kv::clock::Timestamp;
 use kv::keys;
 
 use super::{BatchContext, Command};
-use crate::api::{Get, Response};
+use crate::api::{Get, LockStrength, Response};
 use crate::server::evaluation::{Evaluation, Mode, Stop};
 use crate::server::plan::Plan;
 
 /// Response size beyond which a batch's remaining reads are returned for resending.
 pub(in crate::server) const MAX_ANSWER_BYTES: usize = 4 << 20;
+
+/// Returns the timestamp to which a read moves after meeting a version at `ts`.
+///
+/// An update follows a NO KEY UPDATE lock, and must lie above that version. At `ts` itself the
+/// write would be pushed, which costs a parallel commit a refresh and another Raft entry.
+pub(super) fn refresh_target(mode: Option<Mode>, ts: Timestamp) -> Timestamp {
+    match mode {
+        Some(Mode { strength: LockStrength::NoKeyUpdate, .. }) => ts.next(),
+        _ => ts,
+    }
+}
 
 impl Command for Get {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
@@ -45,7 +57,7 @@ impl Command for Get {
             evaluation.lock(&self.key, txn, mode);
         }
         if let Some(ts) = outcome.uncertain {
-            evaluation.refresh_ts = evaluation.refresh_ts.max(ts);
+            evaluation.refresh_ts = evaluation.refresh_ts.max(refresh_target(mode, ts));
             return Ok(Response::default());
         }
         evaluation.answer_bytes += outcome.bytes;

@@ -81,6 +81,7 @@ impl Command for Scan {
             evaluation.refresh_ts = evaluation.refresh_ts.max(ts);
             return Ok(Response::default());
         }
+        outcome.uncertain = outcome.uncertain.map(|ts| super::get::refresh_target(mode, ts));
         evaluation.check_uncertainty(&outcome)?;
         evaluation.answer_bytes += outcome.bytes;
         if mode.or(look).is_some_and(|mode| mode.policy == WaitPolicy::Skip) {

@@ -28,10 +28,20 @@ impl<'n> Source<'n> {
     /// Reads the first batch of a scan and its joins, and pushes the aggregation down if more may
     /// follow.
     pub(super) async fn open(
-        input: Op,
+        mut input: Op,
         node: &'n node::Aggregate,
         run: &mut Run<'_>,
     ) -> SqlResult<Self> {
+        // The calls that can be split give the same result for rows in any order.
+        let is_sharded =
+            |scan: &node::Scan| scan.table.index(scan.index).is_some_and(|index| index.buckets > 0);
+        if probed_scan(&node.input).is_some_and(is_sharded)
+            && !run.shared.pace.has_effects()
+            && SplitAggregate::of(node, &Evaluator::new(run.ctx, &run.outer)).is_some()
+            && let Some(scan) = input.probed_scan()
+        {
+            scan.is_unordered = true;
+        }
         let (rows, partials) = (Vec::new(), VecDeque::new());
         let mut source =
             Source { node: &node.input, input: Some(input), split: None, rows, partials };

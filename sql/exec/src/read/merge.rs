@@ -1,4 +1,4 @@
-//! Merges a span across all buckets of a hash-sharded index, in column order.
+//! Reads a span in pages, and merges one across all buckets of a hash-sharded index, in column order.
 //!
 //! Each bucket is asked for twice its share of a page. The hash spreads entries evenly, so most
 //! buckets need one request per page, and about two pages are buffered at most.
@@ -7,11 +7,39 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
+use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
+use super::{ReadMode, locking};
 use crate::context::Run;
-use crate::read::ReadMode;
+use crate::store;
+
+/// Reads a page from one end of a span. Also returns the rest of the span, if it may have entries.
+pub(crate) async fn page_of(
+    span: Range<Bytes>,
+    reverse: bool,
+    page: usize,
+    how: ReadMode,
+    run: &mut Run<'_>,
+) -> SqlResult<(Rows, Option<Range<Bytes>>)> {
+    let order = if reverse { Order::Descending } else { Order::Ascending };
+    let keys = (span.start.clone(), span.end.clone());
+    let rows = match how {
+        ReadMode::Plain => run.txn.scan_rows(keys, order, page, None).await,
+        ReadMode::Looking(lock) => {
+            run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await
+        }
+        ReadMode::Locked(lock) => locking::span(keys, (order, page), lock, run).await,
+    };
+    let rows = rows.or_sql()?;
+    let rest = rows.last_key().filter(|_| rows.len() == page).map(|last| match reverse {
+        false => row::after(last)..span.end,
+        true => span.start..Bytes::copy_from_slice(last),
+    });
+    Ok((rows, rest.filter(|rest| rest.start < rest.end)))
+}
 
 struct Bucket {
     /// Buffered entries, in scan order.
@@ -21,7 +49,7 @@ struct Bucket {
 }
 
 /// Buckets that are being read.
-pub(super) struct Merge {
+pub(crate) struct Merge {
     buckets: Vec<Bucket>,
     /// The offset of the first column in a key.
     columns: usize,
@@ -29,13 +57,13 @@ pub(super) struct Merge {
 }
 
 impl Merge {
-    pub(super) fn new(spans: Vec<Range<Bytes>>, columns: usize, reverse: bool) -> Merge {
+    pub(crate) fn new(spans: Vec<Range<Bytes>>, columns: usize, reverse: bool) -> Merge {
         let bucket = |span| Bucket { read: VecDeque::new(), rest: Some(span) };
         Merge { buckets: spans.into_iter().map(bucket).collect(), columns, reverse }
     }
 
     /// Returns the next `count` entries, or fewer at the end.
-    pub(super) async fn page(
+    pub(crate) async fn page(
         &mut self,
         count: usize,
         how: ReadMode,
@@ -47,7 +75,7 @@ impl Merge {
             // The merge needs a buffered entry from every bucket that is not exhausted.
             for bucket in self.buckets.iter_mut().filter(|bucket| bucket.read.is_empty()) {
                 if let Some(span) = bucket.rest.take() {
-                    let (rows, rest) = super::page_of(span, self.reverse, share, how, run).await?;
+                    let (rows, rest) = page_of(span, self.reverse, share, how, run).await?;
                     *bucket = Bucket { read: rows.to_vec().into(), rest };
                 }
             }
