@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::external::process::Result;
@@ -48,9 +48,15 @@ const CASES: &[Case] = &[
     ("catalog", "catalog", 1.0, &[1], ""),
 ];
 
+/// A case that compares two layouts of the target, and has no peer.
+type Layouts = (&'static str, fn(&Options, &Path) -> Result<()>);
+
+const LAYOUTS: &[Layouts] = &[("split-tpcb", split_tpcb), ("divided-jobs", divided_jobs)];
+
 /// The command line.
 pub(crate) struct Options {
     cases: Vec<&'static Case>,
+    layouts: Vec<&'static Layouts>,
     /// The target, unless it is the default binary.
     pub(crate) binary: Option<PathBuf>,
     /// Another Meridian binary, in place of PostgreSQL.
@@ -69,6 +75,7 @@ impl Options {
     pub(crate) fn parse(args: &[String]) -> Result<Options> {
         let mut options = Options {
             cases: Vec::new(),
+            layouts: Vec::new(),
             binary: None,
             peer: None,
             client: None,
@@ -96,20 +103,24 @@ impl Options {
                 "--split" => options.split = value()?.parse()?,
                 "--seconds" => options.seconds = value()?.parse()?,
                 "--scale" => options.scale = value()?.parse()?,
-                name => match CASES.iter().find(|case| case.0 == name) {
-                    Some(case) => options.cases.push(case),
-                    None => {
-                        let names: Vec<_> = CASES.iter().map(|case| case.0).collect();
+                name => {
+                    let before = options.cases.len() + options.layouts.len();
+                    options.cases.extend(CASES.iter().find(|case| case.0 == name));
+                    options.layouts.extend(LAYOUTS.iter().find(|case| case.0 == name));
+                    if options.cases.len() + options.layouts.len() == before {
+                        let mut names: Vec<_> = CASES.iter().map(|case| case.0).collect();
+                        names.extend(LAYOUTS.iter().map(|case| case.0));
                         return Err(format!("{USAGE}\ncases: {}", names.join(" ")).into());
                     }
-                },
+                }
             }
         }
         if options.has_tls && !options.is_cluster {
             return Err("--tls needs --nodes 3".into());
         }
-        if options.cases.is_empty() {
+        if options.cases.is_empty() && options.layouts.is_empty() {
             options.cases = CASES.iter().collect();
+            options.layouts = LAYOUTS.iter().collect();
         }
         Ok(options)
     }
@@ -121,6 +132,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut failed = 0;
     for (index, cases) in options.cases.chunk_by(|a, b| (a.1, a.2) == (b.1, b.2)).enumerate() {
         if let Err(error) = run_group(options, cases, &directory.join(index.to_string())) {
+            failed += 1;
+            println!("FAILED: {error}");
+        }
+    }
+    fs::create_dir_all(&directory)?;
+    for (index, (name, compare)) in options.layouts.iter().enumerate() {
+        if let Err(error) = compare(options, &directory.join(format!("{name}-{index}"))) {
             failed += 1;
             println!("FAILED: {error}");
         }
@@ -187,6 +205,45 @@ fn run_group(options: &Options, cases: &[&Case], directory: &Path) -> Result<()>
     Ok(())
 }
 
+/// Runs `meridian workload`, and lets it print its report.
+fn run_workload(mut command: Command, args: &[&str]) -> Result<()> {
+    command.arg("workload").args(args).stdout(Stdio::inherit()).stderr(Stdio::inherit());
+    if command.status()?.success() { Ok(()) } else { Err(format!("workload {}", args[0]).into()) }
+}
+
+/// Compares TPC-B on one node with 92 ranges of accounts, as the target, to one range.
+fn split_tpcb(options: &Options, directory: &Path) -> Result<()> {
+    let binary = options.binary.clone().unwrap_or_else(default_binary);
+    let split = Server::single_of(&binary, &directory.join("split"))?;
+    let whole = Server::single_of(&binary, &directory.join("whole"))?;
+    let client = || split.root.command(options.client.as_ref().unwrap_or(&binary));
+    let (split_url, whole_url) = (split.root.url(), whole.root.url());
+    // The unsplit accounts must stay below the size at which a range splits.
+    let scale = format!("--scale={}", (4.0 * options.scale).max(0.01));
+    for (url, ranges) in [(&split_url, "--split=92"), (&whole_url, "--split=1")] {
+        run_workload(client(), &["init", "oltp", "--url", url, &scale, ranges])?;
+    }
+    let Options { isolation, seconds, .. } = options;
+    for clients in [1, 8] {
+        wait_until_idle(&split, &whole)?;
+        println!("\n== split-tpcb: 92 ranges over one, {clients} clients, {isolation}");
+        let flags = format!("--isolation={isolation}|--seconds={seconds}|--clients={clients}");
+        let mut args = vec!["run", "oltp", "--operation=tpcb", "--url", &split_url];
+        args.extend(["--compare", whole_url.as_str()].into_iter().chain(flags.split('|')));
+        run_workload(client(), &args)?;
+    }
+    Ok(())
+}
+
+/// Compares the busiest node's CPU time per row for a backup and an index build, on 6 nodes and 1.
+fn divided_jobs(options: &Options, _: &Path) -> Result<()> {
+    let scale = format!("--scale={}", (4.0 * options.scale).max(0.01));
+    println!("\n== divided-jobs: the ratio of CPU times is the inverse of the capacity");
+    let args = ["scale", "--sizes=1,6", "--workloads=backup,index-build", "--split=36", &scale];
+    // The client starts the nodes from its own binary, so `--client` does not apply.
+    run_workload(Command::new(options.binary.clone().unwrap_or_else(default_binary)), &args)
+}
+
 /// Waits up to 20 s for the servers to finish the cleanup after earlier writes.
 fn wait_until_idle(target: &Server, peer: &Server) -> Result<()> {
     let cpu = || -> Result<f64> { Ok(target.cpu_seconds()? + peer.cpu_seconds()?) };
@@ -198,4 +255,19 @@ fn wait_until_idle(target: &Server, peer: &Server) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_named_layout_runs_alone_and_no_name_runs_all() {
+        let counts = |args: &[String]| {
+            Options::parse(args).ok().map(|options| (options.cases.len(), options.layouts.len()))
+        };
+        assert_eq!(counts(&["split-tpcb".into()]), Some((0, 1)));
+        assert_eq!(counts(&[]), Some((CASES.len(), LAYOUTS.len())));
+        assert_eq!(counts(&["split".into()]), None);
+    }
 }

@@ -24,6 +24,8 @@ pub(super) enum ScaleWorkload {
     Update,
     Tpcb,
     SerialInsert,
+    Backup,
+    IndexBuild,
 }
 
 #[derive(Debug, Args)]

@@ -10,7 +10,7 @@ use fastrand::Rng;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::{Connection, Server, is_retryable};
 use super::oltp;
@@ -60,7 +60,7 @@ pub(super) async fn run(options: &Scale) -> anyhow::Result<()> {
         for (size, of_size) in options.sizes.iter().zip(&costs) {
             let Cost { busiest_micros: micros, rate_per_node: rate } = of_size[index];
             let capacity = costs[0][index].busiest_micros / micros;
-            text += &format!("{name:<14}{size:>6}{micros:>12.0}{capacity:>10.2}{rate:>15.1}\n");
+            text += &format!("{name:<14}{size:>6}{micros:>12.1}{capacity:>10.2}{rate:>15.1}\n");
             rows.push(json!({
                 "workload": name, "nodes": size, "busiest_cpu_us": micros,
                 "capacity": capacity, "rate_per_node": rate,
@@ -127,9 +127,19 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     let mut costs = Vec::new();
     for &workload in &options.workloads {
         eprintln!("{size} nodes: {}", name_of(workload));
-        round(&mut clients, workload, data, period, options.warm_up).await?;
+        let job = job_of(workload, &nodes);
+        match job {
+            Some(_) => sleep(Duration::from_secs(options.warm_up.into())).await,
+            None => _ = round(&mut clients, workload, data, period, options.warm_up).await?,
+        }
         let (before, start) = (nodes.cpu_seconds()?, Instant::now());
-        let count = round(&mut clients, workload, data, period, options.seconds).await? as f64;
+        let count = match job {
+            Some(statement) => {
+                clients[0].0.query(&statement).await?;
+                scaled(oltp::ROWS, data.scale) as f64
+            }
+            None => round(&mut clients, workload, data, period, options.seconds).await? as f64,
+        };
         ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
         let used = nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old);
         costs.push(Cost {
@@ -138,6 +148,18 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         });
     }
     Ok(costs)
+}
+
+/// Returns the statement of a workload that is one job, whose cost is reported per account.
+fn job_of(workload: ScaleWorkload, nodes: &Processes) -> Option<String> {
+    match workload {
+        ScaleWorkload::Backup => {
+            let location = nodes.directory().join("backup").to_string_lossy().replace('\'', "''");
+            Some(format!("BACKUP TABLE accounts INTO '{location}'"))
+        }
+        ScaleWorkload::IndexBuild => Some("CREATE INDEX ON accounts (abalance)".to_owned()),
+        _ => None,
+    }
 }
 
 async fn transaction(
@@ -156,6 +178,7 @@ async fn transaction(
         ScaleWorkload::SerialInsert => {
             db.execute("INSERT INTO events (value) VALUES (1)", &[]).await.map(drop)
         }
+        ScaleWorkload::Backup | ScaleWorkload::IndexBuild => bail!("a job has no transactions"),
     }
 }
 

@@ -86,3 +86,16 @@ fn scale_relates_each_size_to_the_first() {
     let expected = figure(4, "busiest_cpu_us") / figure(5, "busiest_cpu_us");
     assert!((figure(5, "capacity") - expected).abs() < 1e-6, "{report}");
 }
+
+#[test]
+fn scale_reports_jobs_per_row() {
+    let line = "workload scale --sizes 1 --scale 0.2 --split 2 --warm-up 0 --json \
+        --workloads backup,index-build";
+    let output = run(&line.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    for (row, name) in ["backup", "index-build"].into_iter().enumerate() {
+        assert_eq!(report["results"][row]["workload"], name);
+        assert!(report["results"][row]["rate_per_node"].as_f64().unwrap() > 0.0, "{report}");
+    }
+}

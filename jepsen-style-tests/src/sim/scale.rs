@@ -306,6 +306,14 @@ impl Bench {
         Ok(medians)
     }
 
+    /// Runs statements on the first node, and returns the simulated time that they take.
+    pub async fn time(&self, text: &str) -> anyhow::Result<Duration> {
+        let mut client = self.connect(NodeId(1)).await?;
+        let start = Instant::now();
+        commit(&mut client, text).await?;
+        Ok(start.elapsed())
+    }
+
     /// Returns true if some node stores an intent on a table's row.
     pub fn has_intents(&self) -> bool {
         let span = engine_span(Space::Lock, &[DATA_PREFIX], KEYSPACE_END);

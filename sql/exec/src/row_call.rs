@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_plan::{Expr, Node, Plan};
+use sql_plan::{Node, Plan};
 use sql_rows::row::MAX_KEY_LEN;
 use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult};
@@ -17,7 +17,10 @@ use crate::changes::ChangeLog;
 use crate::context::{ExecContext, Run, Shared};
 use crate::eval::Evaluator;
 use crate::op::open_subplan;
-use crate::pushdown::{Returning, RowStatement, insert_program, inserted_table};
+use crate::pushdown::{
+    Returning, RowStatement, changed_leaves, insert_program, is_pure, on_leaf, single_insert,
+    takes_insert,
+};
 use crate::spans::{self, Keys};
 use crate::write::{self, WriteResult};
 use crate::{direct, store};
@@ -47,7 +50,15 @@ impl DeferredRow {
             && !plan.in_batches
             && direct::is_direct(&plan.root)
             && !plan.columns.iter().any(|column| column.ty.may_show_names())
-            && (RowStatement::of(&plan.root).is_some() || inserted_table(&plan.root).is_some())
+            && (RowStatement::of(&plan.root).is_some()
+                || single_insert(&plan.root).is_some()
+                || changed_leaves(&plan.root).is_some())
+    }
+
+    /// For a plan that [may fit](Self::may_fit), returns whether it takes values from sequences. The
+    /// ordinary path takes new ones after a declined call.
+    pub fn draws_values(plan: &Plan) -> bool {
+        matches!(&plan.root, Node::Insert(insert) if insert.input.is_volatile())
     }
 
     /// Makes the statement the transaction's commit. Returns `None`, without effect, if it must run
@@ -69,8 +80,14 @@ impl DeferredRow {
         // The ordinary path meets any error again, and reports it in its usual order.
         let deferred = match &plan.root {
             root @ Node::Insert(_) => Self::insert(root, &mut run).await,
+            root if changed_leaves(root).is_some() => match on_leaf(root, &mut run).await {
+                Some(root) => Self::change(&root, &mut run).await,
+                None => None,
+            },
             root => Self::change(root, &mut run).await,
         };
+        // A partition key may call a function that reads.
+        let deferred = deferred.filter(|_| run.txn.is_unused());
         if let Some(deferred) = &deferred {
             run.txn.call_row_at_commit(deferred.call.clone()).or_sql()?;
         }
@@ -79,9 +96,17 @@ impl DeferredRow {
 
     /// Runs the ordinary INSERT as if its key were free, and keeps the write for the call.
     async fn insert(root: &Node, run: &mut Run<'_>) -> Option<DeferredRow> {
-        let table = inserted_table(root)?.clone();
-        let row = direct::chain(write::input_of(root).ok()?, run).await.ok()??;
-        let key = store::entry_key(&table, table.primary()?, &row).ok()?;
+        let insert = single_insert(root)?;
+        let row = direct::chain(&insert.input, run).await.ok()??;
+        let (table, key) = match &insert.leaves {
+            Some(leaves) => {
+                let (leaf, row) = run.placed(&insert.table, leaves, &row).await.ok()?;
+                let primary = leaf.table.primary().filter(|_| takes_insert(leaf))?;
+                (&leaf.table, store::entry_key(&leaf.table, primary, &row))
+            }
+            None => (&insert.table, store::entry_key(&insert.table, insert.table.primary()?, &row)),
+        };
+        let (table, key) = (table.clone(), key.ok()?);
         run.shared.pending.know(&key, None).ok()?;
         let mut written = WriteResult::new(run);
         written.write_all(root, vec![row], run).await.ok()?;
@@ -95,8 +120,7 @@ impl DeferredRow {
         let statement = RowStatement::of(root)?;
         let (scan, xmin) = (statement.scan, write::xmin_of(run.txn));
         // The ordinary path may evaluate the key again.
-        let has_effects = |expr: &Expr| expr.waits() || expr.is_volatile();
-        if scan.spans.iter().any(|span| span.exprs().into_iter().any(has_effects)) {
+        if !scan.spans.iter().all(|span| span.exprs().into_iter().all(is_pure)) {
             return None;
         }
         let (program, returning) = statement.compile(&xmin, &Evaluator::new(run.ctx, &[]))?;

@@ -8,6 +8,7 @@ mod as_of;
 mod authority;
 mod backup_chains;
 mod backups;
+mod buckets;
 mod budgets;
 mod bulk;
 mod catalog;

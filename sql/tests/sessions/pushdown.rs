@@ -362,3 +362,21 @@ async fn a_scan_reads_more_ranges_at_once_in_a_larger_cluster() {
         assert_eq!(load.lock().unwrap().1, window, "{nodes} nodes");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn aggregates_over_a_hash_sharded_key_are_pushed_down() {
+    let (_, mut client, _) = numbers(4_000).await;
+    ok(&mut client, "create table h (k int primary key using hash, v int)").await;
+    ok(&mut client, "insert into h select k, v from t").await;
+    let [pushed, ..] = counters(&mut client, "select sum(v) from h").await;
+    assert!(pushed > 3_000, "{pushed}");
+    for query in [
+        "select sum(v), count(*) from TABLE",
+        "select v, min(k) from TABLE where k between 100 and 300 group by v order by v",
+        "select sum(k) from (select k from TABLE order by k limit 50) s",
+        "select array_agg(k) from (select k from TABLE where k < 50 order by k) s",
+    ] {
+        let plain = ok(&mut client, &query.replace("TABLE", "t")).await;
+        assert_eq!(ok(&mut client, &query.replace("TABLE", "h")).await, plain, "{query}");
+    }
+}

@@ -352,3 +352,69 @@ async fn a_statement_keeps_its_role_when_its_commit_is_retried() {
     assert_eq!(ok(&mut client, query).await, ["SET", "1,r", "UPDATE 1"]);
     assert_eq!((first(&mut client, "select current_user").await, calls(&cluster)), ("r".into(), 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_serial_insert_is_a_call_only_with_a_node_block() {
+    let cluster = LocalCluster::new();
+    let mut client = session(&gateway(&cluster));
+    ok(&mut client, "create table e (id serial primary key using hash, v int)").await;
+    let insert = "insert into e (v) values (0) returning id";
+    for id in ["1", "2"] {
+        assert_eq!(first(&mut client, insert).await, id);
+    }
+    assert_eq!(calls(&cluster), 0);
+    ok(&mut client, "set sequence_node_cache = 100").await;
+    assert_eq!(first(&mut client, insert).await, "3");
+    let before = cluster.sent().len();
+    assert_eq!(first(&mut client, insert).await, "4");
+    let sent = cluster.sent().split_off(before);
+    assert!(sent.len() == 1 && is_call(&sent[0]), "{sent:?}");
+    assert_eq!(first(&mut client, "select lastval()").await, "4");
+    assert_eq!(rows(&mut client, "select id from e order by id").await, ["1", "2", "3", "4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partitioned_table_takes_calls_with_the_ordinary_results() {
+    let tables = "create table r (k int primary key, v int check (v < 9)) partition by range (k);
+        create table r1 partition of r for values from (0) to (10);
+        create table r2 partition of r (check (v < 5)) for values from (10) to (20);
+        create table r3 (v int constraint r_v_check check (v < 9), k int primary key);
+        alter table r attach partition r3 for values from (20) to (30);
+        create table r4 partition of r for values from (30) to (40);
+        create index on r4 (v);
+        insert into r values (0, 0)";
+    let statements = [
+        ("insert into r values (1, 1) returning *", 1),
+        ("insert into r values (11, 1)", 1),
+        ("insert into r values (11, 2)", 1),
+        ("insert into r values (21, 1) returning k", 1),
+        ("insert into r values (31, 1)", 0),
+        ("insert into r values (41, 1)", 0),
+        ("update r set v = v + 1 where k = 1 returning v, k", 1),
+        ("update r set v = v + 1 where k = 1 and v = 7", 1),
+        ("update r set v = v + 5 where k = 11", 1),
+        ("update r set v = v + 1 where k = 21", 0),
+        ("update r set v = v + 1 where k = 31", 0),
+        ("update r set k = 12 where k = 1", 0),
+        ("delete from r where k = 11 returning *", 1),
+        ("delete from r where k = 31", 0),
+        ("select tableoid::regclass, * from r order by k", 0),
+    ];
+    let mut histories = Vec::new();
+    for mode in ["off", "on"] {
+        let cluster = LocalCluster::new();
+        let mut client = session(&gateway(&cluster));
+        ok(&mut client, tables).await;
+        ok(&mut client, &format!("set scan_pushdown = {mode}")).await;
+        ok(&mut client, "update r set v = v").await;
+        let mut history = Vec::new();
+        for (statement, expected) in statements {
+            let earlier = calls(&cluster);
+            history.push(run(&mut client, statement).await);
+            let expected = expected * usize::from(mode == "on");
+            assert_eq!(calls(&cluster) - earlier, expected, "{statement}");
+        }
+        histories.push(history);
+    }
+    assert_eq!(histories[0], histories[1]);
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use jepsen_style_tests::sim::scale::Operation::{PointRead, SerialInsert, Tpcb, Update};
 use jepsen_style_tests::sim::scale::{Bench, Layout, Load, Operation};
 use kv::ids::NodeId;
+use kv::mutant::Mutant;
 use tokio::time::sleep;
 
 use super::in_the_world;
@@ -37,9 +38,11 @@ async fn tpcb_on_one_node_takes_one_sync_and_no_intents() {
 async fn tpcb_on_three_nodes_takes_five_entries() {
     in_the_world(async {
         let bench = Bench::start(Layout::even(3), &[Tpcb]).await.unwrap();
-        let report = bench.run(Load::busy(Tpcb, SESSIONS, 10)).await.unwrap();
-        let entries = report.busiest(|node| node.entries) / report.transactions as f64;
-        assert!(entries <= 5.0, "{entries} entries: {report:?}");
+        for sessions in [SESSIONS, 2 * SESSIONS] {
+            let report = bench.run(Load::busy(Tpcb, sessions, 10)).await.unwrap();
+            let entries = report.busiest(|node| node.entries) / report.transactions as f64;
+            assert!(entries <= 5.0, "{sessions} sessions, {entries} entries: {report:?}");
+        }
         bench.cluster.stop().await;
     })
     .await;
@@ -55,6 +58,51 @@ async fn a_remote_row_takes_one_call() {
             assert_eq!(calls, [0, 1, 1], "{operation:?} at the leaseholder and the two others");
         }
         bench.cluster.stop().await;
+    })
+    .await;
+}
+
+/// Returns the requests per node and second to the system ranges, under a light load.
+async fn system_rate(bench: &Bench, operation: Operation) -> f64 {
+    let load = Load { period: Duration::from_millis(500), ..Load::busy(operation, 1, 30) };
+    let report = bench.run(load).await.unwrap();
+    report.system_requests.values().sum::<u64>() as f64 / report.nodes.len() as f64 / 15.0
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schema_change_calls_the_nodes_that_seldom_poll() {
+    in_the_world(async {
+        for mutant in [None, Some(Mutant::LockNotAnnounced)] {
+            let layout = Layout { mutant, ..Layout::even(3) };
+            let bench = Bench::start(layout, &[PointRead]).await.unwrap();
+            // A poll every 150 ms would add 6.7.
+            let rate = system_rate(&bench, PointRead).await;
+            assert!(rate < 5.0, "{rate}");
+            let mut slowest = Duration::ZERO;
+            for column in 0..3 {
+                bench.run(Load::busy(PointRead, 1, 1)).await.unwrap();
+                let change = format!("ALTER TABLE accounts ADD c{column} int");
+                slowest = slowest.max(bench.time(&change).await.unwrap());
+            }
+            assert_eq!(slowest < Duration::from_millis(300), mutant.is_none(), "{slowest:?}");
+            bench.cluster.stop().await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn delegates_renew_schema_leases_in_few_entries() {
+    in_the_world(async {
+        let mut entries = Vec::new();
+        for fan_out in [None, Some(8)] {
+            let layout = Layout { ranges: 1, fan_out, ..Layout::even(9) };
+            let bench = Bench::start(layout, &[PointRead]).await.unwrap();
+            let load = Load { period: Duration::from_secs(1), ..Load::busy(PointRead, 1, 20) };
+            entries.push(bench.run(load).await.unwrap().total(|node| node.entries));
+            bench.cluster.stop().await;
+        }
+        assert!(entries[1] < 0.75 * entries[0], "{entries:?}");
     })
     .await;
 }
@@ -114,8 +162,6 @@ async fn load_is_even_a_minute_after_it_starts_and_after_a_node_joins() {
         let late = NodeId(6);
         let layout = Layout { ranges: 60, balances: true, absent: Some(late), ..Layout::even(6) };
         let bench = Bench::start(layout, &[PointRead]).await.unwrap();
-        // Each node also polls the system range ten times a second. At a much lower rate, that
-        // range is a whole node's share, and requests and lease counts cannot both be even.
         let load = |seconds: u32| Load {
             period: Duration::from_millis(10),
             ..Load::busy(PointRead, 1, seconds * 100)

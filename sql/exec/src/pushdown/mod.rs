@@ -20,6 +20,7 @@ mod partial;
 mod processor;
 mod program;
 mod reduction;
+mod row_leaf;
 mod row_program;
 mod row_statement;
 mod scan;
@@ -31,7 +32,10 @@ pub(crate) use entries::EntryReader;
 pub(crate) use join_filter::JoinFilter;
 pub use processor::scan_processor;
 pub(crate) use reduction::Reduction;
-pub(crate) use row_statement::{Returning, RowStatement, insert_program, inserted_table};
+pub(crate) use row_leaf::{changed_leaves, on_leaf};
+pub(crate) use row_statement::{
+    Returning, RowStatement, insert_program, is_pure, single_insert, takes_insert,
+};
 pub(crate) use scan::{PushedScan, Step};
 pub(crate) use split::SplitAggregate;
 pub(crate) use stages::WireStage;

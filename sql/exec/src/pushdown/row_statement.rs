@@ -5,14 +5,12 @@
 //! - R2. The gateway evaluates RETURNING after the commit, so it has only plain columns and
 //!   expressions that the leaseholder has evaluated without an error.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::layout::XMIN;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
-use sql_catalog::function::Registry;
-use sql_plan::{Expr, Node, PolicyStage, WaitPolicy, WriteRules, node};
+use sql_catalog::function::{Registry, Volatility};
+use sql_plan::{Expr, Leaf, Node, PolicyStage, WaitPolicy, WriteRules, node};
 use sql_rows::Row;
 use sql_rows::row::{self, encode_datum};
 use sql_values::error::{SqlError, SqlResult};
@@ -144,27 +142,57 @@ impl<'p> RowStatement<'p> {
     }
 }
 
-/// Returns the table of a single-row INSERT that satisfies R1. The gateway evaluates all of it, and
-/// again if the call is declined, so it must have no volatile expression such as `nextval`.
-pub(crate) fn inserted_table(root: &Node) -> Option<&Arc<TableDescriptor>> {
-    let Node::Insert(node::Insert { table, input, rules, leaves: None, on_conflict: None, .. }) =
-        root
+/// Returns a single-row INSERT that satisfies R1, if the leaf that receives its row does
+/// ([`takes_insert`]). The gateway evaluates all of it, and again if the call is declined, so its
+/// only volatile expressions may be values of sequences.
+pub(crate) fn single_insert(root: &Node) -> Option<&node::Insert> {
+    let Node::Insert(insert @ node::Insert { table, input, rules, on_conflict: None, .. }) = root
     else {
         return None;
     };
-    let [primary] = &table.indexes[..] else { return None };
+    let Node::Values(values) = &**input else { return None };
+    let [row] = &values.rows[..] else { return None };
+    let mut fits = match &insert.leaves {
+        // Partitions are usually alike, so one of them rules out most statements early.
+        Some(leaves) => is_unobserved(table, rules) && takes_insert(leaves.all.first()?),
+        None => inserts_one_entry(table, rules),
+    };
+    root.exprs(&mut |expr| fits = fits && is_pure(expr));
+    (fits && row.iter().all(|value| is_pure(value) || is_nextval(value))).then_some(insert)
+}
+
+/// Returns whether an INSERT into a leaf satisfies R1.
+pub(crate) fn takes_insert(Leaf { table, rules, row, .. }: &Leaf) -> bool {
+    inserts_one_entry(table, rules)
+        && row.iter().all(is_pure)
+        && rules.generated.iter().all(|(_, value)| is_pure(value))
+        && rules.checks.iter().all(|(_, check)| is_pure(check))
+}
+
+fn inserts_one_entry(table: &TableDescriptor, rules: &WriteRules) -> bool {
+    let [primary] = &table.indexes[..] else { return false };
     let is_given = |id: ColumnId| {
         table.position(id).is_some_and(|at| rules.generated.iter().all(|(other, _)| *other != at))
     };
-    let is_one_write = matches!(&**input, Node::Values(values) if values.rows.len() == 1)
-        && is_plain(table, rules)
+    is_plain(table, rules)
         && table.foreign_keys.is_empty()
-        && primary.key.iter().all(|(id, _)| is_given(*id));
-    let mut is_pure = is_one_write;
-    for node in [root, &**input] {
-        node.exprs(&mut |expr| is_pure = is_pure && !expr.waits() && !expr.is_volatile());
-    }
-    is_pure.then_some(table)
+        && primary.key.iter().all(|(id, _)| is_given(*id))
+}
+
+/// Returns whether an expression can be evaluated again without any effect.
+pub(crate) fn is_pure(expr: &Expr) -> bool {
+    !expr.waits() && !expr.is_volatile()
+}
+
+/// Returns whether an expression is a possibly cast `nextval` of a given sequence.
+fn is_nextval(expr: &Expr) -> bool {
+    let Expr::Call { function, args, .. } = expr else { return false };
+    function.built_in().is_some()
+        && match &args[..] {
+            [Expr::Const(Datum::Oid(_), _)] => &*function.name == "nextval",
+            [inner] => function.volatility == Volatility::Immutable && is_nextval(inner),
+            _ => false,
+        }
 }
 
 /// Returns the program that inserts an encoded row, unless it is too large.
@@ -177,10 +205,15 @@ pub(crate) fn insert_program(row: Bytes) -> Option<Bytes> {
 fn is_plain(table: &TableDescriptor, rules: &WriteRules) -> bool {
     table.is_stored()
         && !table.is_temporary()
-        && table.triggers.is_empty()
+        && is_unobserved(table, rules)
         && table.building.is_empty()
         && table.layout.transition.is_none()
         && table.layout.change_logs.is_empty()
+}
+
+/// False if a write fires triggers, or shows `xmin` or old rows.
+pub(super) fn is_unobserved(table: &TableDescriptor, rules: &WriteRules) -> bool {
+    table.triggers.is_empty()
         && table.position(XMIN).is_none()
         && rules.fires.is_empty()
         && rules.shows.is_none()
@@ -234,7 +267,7 @@ fn flatten(node: &Node, filter: &mut Vec<Expr>) -> Option<Vec<Expr>> {
     }
 }
 
-fn substituted(expr: &Expr, slots: &[Expr]) -> Expr {
+pub(super) fn substituted(expr: &Expr, slots: &[Expr]) -> Expr {
     let mut expr = expr.clone();
     expr.map_slots(&mut |slot, ty| match &slots[slot] {
         Expr::Slot(column, _) => Expr::Slot(*column, ty),

@@ -128,7 +128,7 @@ impl Run<'_> {
     }
 
     /// Routes a new row and converts it to its leaf's layout.
-    pub(super) async fn placed<'l>(
+    pub(crate) async fn placed<'l>(
         &mut self,
         table: &TableDescriptor,
         leaves: &'l Leaves,
