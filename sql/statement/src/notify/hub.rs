@@ -121,7 +121,8 @@ impl Hub {
         }
         // This read pushes later commits above `since`.
         let from = since.prev().unwrap_or(since);
-        let mut feed = self.db.subscribe_spans(spans_from(since), from, FeedOptions::default());
+        let mut feed =
+            self.db.subscribe_spans(self.spans_from(since), from, FeedOptions::default());
         while feed.resolved() < since {
             feed.catch_up(since).await.or_sql()?;
         }
@@ -166,7 +167,7 @@ impl Hub {
 
     /// Feeds the cluster's notifications into the log while it has listeners.
     async fn follow(self: Arc<Self>, from: Timestamp) {
-        let mut feed = self.db.subscribe_spans(spans_from(from), from, FeedOptions::default());
+        let mut feed = self.db.subscribe_spans(self.spans_from(from), from, FeedOptions::default());
         let mut narrowed = from;
         loop {
             let batch = feed.next().await;
@@ -188,13 +189,27 @@ impl Hub {
                     // A restart within a large commit would deliver its first parts again.
                     let is_whole = changes.last().is_none_or(|last| last.ts <= resolved.raw());
                     if is_whole && narrowed.saturating_add(NARROWING) <= resolved {
-                        feed.restart(spans_from(resolved), resolved);
+                        feed.restart(self.spans_from(resolved), resolved);
                         narrowed = resolved;
                     }
                 }
                 Err(_) => self.env.clock.sleep(RETRY_DELAY).await,
             }
         }
+    }
+
+    /// Returns spans that cover the rows which can commit after `ts` (N6 of `notify`).
+    fn spans_from(&self, ts: Timestamp) -> Vec<Range<Bytes>> {
+        let millis = ts.saturating_sub(MAX_COMMIT).wall_ms();
+        let all = (0..keys::NOTE_BUCKETS).map(|bucket| keys::notes_since(bucket, millis));
+        let mut spans: Vec<Range<Bytes>> = all.map(|(start, end)| start..end).collect();
+        if !self.env.version.is_active(Gate::NotificationBuckets) {
+            // An earlier release long-polls one span at a time, and the later buckets are all but
+            // empty.
+            spans.truncate(1);
+            spans[0].end = keys::all_notes().1;
+        }
+        spans
     }
 
     /// Records activity and starts the sweep task if needed.
@@ -264,13 +279,6 @@ impl Hub {
             }
         }
     }
-}
-
-/// Returns the spans of rows that can commit after `ts` (N6 of `notify`).
-fn spans_from(ts: Timestamp) -> Vec<Range<Bytes>> {
-    let millis = ts.saturating_sub(MAX_COMMIT).wall_ms();
-    let spans = (0..keys::NOTE_BUCKETS).map(|bucket| keys::notes_since(bucket, millis));
-    spans.map(|(start, end)| start..end).collect()
 }
 
 /// Decodes a feed batch, ignoring deletions.
