@@ -22,6 +22,17 @@ struct Clause {
 }
 
 impl Locking {
+    /// Resolves the clauses of one query.
+    pub(crate) fn new(source_map: &SourceMap, locks: &[ast::LockClause]) -> SqlResult<Self> {
+        let clauses = locks.iter().map(|lock| bind_lock_clause(source_map, lock));
+        clauses.collect::<SqlResult<_>>().map(Locking)
+    }
+
+    /// Returns the position of the first clause that applies to a table.
+    pub(crate) fn first_for(&self, name: &str) -> Option<usize> {
+        self.0.iter().position(|clause| clause.of.as_deref().is_none_or(|of| of == name))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -280,6 +280,8 @@ impl Printer<'_, '_> {
             let call = self.call_of(name, &list.args)?.text;
             calls.push(match self.typed_columns(source_map.row_columns(name))? {
                 Some(columns) => format!("{call} AS ({columns})"),
+                // One call needs ROWS FROM only to hold its column list.
+                None if args.len() == 1 => return Ok(call),
                 None => call,
             });
         }

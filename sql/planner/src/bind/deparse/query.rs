@@ -2,6 +2,7 @@
 
 use sql_parse::syntax::RowLockMode;
 use sql_parse::{Recursion, name, syntax};
+use sql_plan::WaitPolicy;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, Distinct, GroupByExpr, OrderByKind, SetExpr, SetOperator};
@@ -10,7 +11,7 @@ use super::from::keep_column_names;
 use super::list::{Twins, has_logic_key, output_expression};
 use super::{CLAUSE, Fragment, ITEM, Printer, Shape, identifiers, own_name, unknown};
 use crate::bind::level::{Clause, Level};
-
+use crate::bind::lock::{Locking, shown};
 use crate::bind::scope::Scope;
 use crate::bind::with::pop_with;
 
@@ -422,7 +423,42 @@ impl Printer<'_, '_> {
             }
             text.push_str(&windows.join(", "));
         }
-        self.tail(tail, text, key)
+        match self.table_locks(tail.locks)? {
+            Some(locks) => {
+                self.tail(&Tail { locks: &[], ..*tail }, text, key)?;
+                for lock in locks {
+                    text.push_str(&self.line(&lock, -CLAUSE, CLAUSE, 0));
+                }
+                Ok(())
+            }
+            None => self.tail(tail, text, key),
+        }
+    }
+
+    /// Returns one locking clause for each locked table of the current SELECT, as PostgreSQL prints
+    /// them. Returns `None` if FROM has an item that OF cannot name.
+    fn table_locks(&self, clauses: &[ast::LockClause]) -> SqlResult<Option<Vec<String>>> {
+        let (Some(level), Some((_, names))) = (self.binder.levels.last(), self.seen.last()) else {
+            return Ok(None);
+        };
+        let items = &level.scope.items;
+        if items.is_empty() || items.iter().any(|item| item.table.is_none()) {
+            return Ok(None);
+        }
+        let locking = Locking::new(&self.binder.origin.source_map, clauses)?;
+        let mut locked = Vec::new();
+        for (item, name) in items.iter().zip(names) {
+            let Some(lock) = locking.of(&item.name) else { continue };
+            let policy = match lock.policy {
+                WaitPolicy::Block => "",
+                WaitPolicy::Error => " NOWAIT",
+                WaitPolicy::Skip => " SKIP LOCKED",
+            };
+            let clause = format!(" {} OF {}{policy}", shown(lock), quoted_identifier(name));
+            locked.push((locking.first_for(&item.name), clause));
+        }
+        locked.sort_by_key(|(first, _)| *first);
+        Ok(Some(locked.into_iter().map(|(_, clause)| clause).collect()))
     }
 
     /// Prints a set operation or one of its operands.
