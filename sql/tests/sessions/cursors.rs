@@ -4,7 +4,7 @@
 use sql::session::{Session, TxnStatus};
 
 use crate::transcript::Transcript;
-use crate::{new_session, ok, run, state, text};
+use crate::{new_session, ok, rows, run, state, text, two_sessions};
 
 async fn filled() -> Session {
     let mut session = new_session();
@@ -101,6 +101,31 @@ async fn a_portal_that_is_suspended_does_not_see_what_is_written() {
     ok(&mut session, "update t set a = a + 10 where a < 5; delete from t where a = 6").await;
     session.execute("p", 0, false, &mut output).await.unwrap();
     assert_eq!(output.lines, ["1", "2", "suspended", "3", "4", "5", "6", "SELECT 4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_suspended_unnamed_portal_locks_only_the_rows_that_it_has_sent() {
+    let (mut session, mut other) = two_sessions();
+    ok(&mut other, "create table t (a int primary key)").await;
+    ok(&mut other, "insert into t select generate_series(1, 6)").await;
+    ok(&mut session, "begin isolation level read committed").await;
+    session.parse("s", "select a from t order by a for update", &[]).await.unwrap();
+    session.bind("", "s", &[]).await.unwrap();
+    let mut output = Transcript::default();
+    session.execute("", 2, false, &mut output).await.unwrap();
+    session.sync().await.unwrap();
+    // A simple query or another unnamed portal would replace it.
+    session.parse("w", "insert into t values (7)", &[]).await.unwrap();
+    session.bind("p", "w", &[]).await.unwrap();
+    session.execute("p", 0, false, &mut output).await.unwrap();
+    session.sync().await.unwrap();
+    let free = "select a from t order by a for update skip locked";
+    assert_eq!(rows(&mut other, free).await, ["3", "4", "5", "6"]);
+    ok(&mut other, "delete from t where a = 4").await;
+    session.execute("", 0, false, &mut output).await.unwrap();
+    session.sync().await.unwrap();
+    assert_eq!(output.lines, ["1", "2", "suspended", "INSERT 0 1", "3", "5", "6", "SELECT 3"]);
+    assert!(rows(&mut other, free).await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -494,7 +494,7 @@ async fn a_concurrent_detach_lets_new_users_pass_while_it_waits() {
     assert_eq!(ok(user, "select count(*) from t").await[0], "0");
 }
 
-/// In PostgreSQL too, the DETACH ends although the table is never without users.
+/// The table is never without users, and each stays longer than the first attempts wait.
 #[tokio::test(start_paused = true)]
 async fn a_concurrent_detach_outlasts_overlapping_transactions() {
     let node = super::engine(&txn_testing::LocalCluster::new());
