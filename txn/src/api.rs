@@ -610,7 +610,7 @@ pub struct Changes {
     #[prost(fixed64, tag = "2")]
     pub from_ts: u64,
     /// How long to wait if there are no changes yet. The server then chooses and returns the read
-    /// timestamp. A waiting request must be alone in its batch.
+    /// timestamp. A batch waits only if all of its requests do.
     #[prost(uint32, tag = "3")]
     pub wait_ms: u32,
 }

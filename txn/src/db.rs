@@ -133,8 +133,18 @@ impl Db {
     /// Subscribes to commits in a non-empty half-open span after `from`, which is a read, commit or
     /// resolved timestamp. Sends nothing.
     pub fn subscribe(&self, span: Range<Bytes>, from: Timestamp, options: FeedOptions) -> Feed {
-        let span = Span { start: span.start, end: span.end };
-        Feed::new(self.sender.clone(), span, from, options)
+        self.subscribe_spans(vec![span], from, options)
+    }
+
+    /// Like [`Db::subscribe`], for a few ascending, disjoint spans. Before
+    /// `Gate::NotificationBuckets`, a leaseholder may answer a long poll of several spans at once.
+    pub fn subscribe_spans(
+        &self,
+        spans: Vec<Range<Bytes>>,
+        from: Timestamp,
+        options: FeedOptions,
+    ) -> Feed {
+        Feed::new(self.sender.clone(), spans, from, options)
     }
 
     /// Returns the latest timestamp that is closed on all local replicas, usually a few seconds

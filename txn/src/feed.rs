@@ -1,4 +1,4 @@
-//! Change feeds: a span's committed changes in commit order.
+//! Change feeds: the committed changes of some spans in commit order.
 //!
 //! [`Feed::next`] returns changes and a *resolved* timestamp. All changes up to it have been
 //! delivered in timestamp order, and no more can commit at or below it. A new subscription from a
@@ -26,10 +26,11 @@
 //! gets [`TxnError::TooOld`].
 //!
 //! Not implemented: pushing changes as they apply. Each batch scans the newest version of every key
-//! in the span.
+//! in the spans.
 
 mod history;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,13 +76,14 @@ pub struct FeedBatch {
     pub resolved: Timestamp,
 }
 
-/// A subscription to a span's committed changes.
+/// A subscription to the committed changes of some spans.
 pub struct Feed {
     sender: Sender,
     /// The transaction ID used for the feed's reads.
     id: Bytes,
     options: FeedOptions,
-    span: Span,
+    /// Ascending, disjoint and not empty.
+    spans: Vec<Span>,
     resolved: Timestamp,
     /// The timestamp and resume key of a commit that is being delivered in parts.
     part: Option<(Timestamp, Bytes)>,
@@ -90,19 +92,26 @@ pub struct Feed {
 /// Changes, and the unread remainders of the requested spans.
 type Changed = (Vec<Change>, Vec<Span>);
 
-/// The result for one span.
-struct SpanChanges {
-    changes: Vec<Change>,
-    /// The unread remainder.
-    rest: Option<Span>,
-}
-
 impl Feed {
-    pub(crate) fn new(sender: Sender, span: Span, from: Timestamp, options: FeedOptions) -> Self {
-        // Nothing is committed at timestamp zero.
-        let resolved = from.max(Timestamp::from_raw(1));
+    pub(crate) fn new(
+        sender: Sender,
+        spans: Vec<Range<Bytes>>,
+        from: Timestamp,
+        options: FeedOptions,
+    ) -> Self {
         let id = new_id(&sender.env);
-        Feed { sender, id, options, span, resolved, part: None }
+        let mut feed = Feed { sender, id, options, spans: Vec::new(), resolved: from, part: None };
+        feed.restart(spans, from);
+        feed
+    }
+
+    /// Continues with the commits after `from` in other spans, which must be ascending and
+    /// disjoint. Sends nothing.
+    pub fn restart(&mut self, spans: Vec<Range<Bytes>>, from: Timestamp) {
+        let spans = spans.into_iter().filter(|span| span.start < span.end);
+        self.spans = spans.map(|Range { start, end }| Span { start, end }).collect();
+        // Nothing is committed at timestamp zero.
+        (self.resolved, self.part) = (from.max(Timestamp::from_raw(1)), None);
     }
 
     /// Returns the timestamp up to which all changes have been delivered.
@@ -138,11 +147,10 @@ impl Feed {
         }
     }
 
-    /// Stops tracking keys before `start`. The start never moves back.
-    pub fn skip_to(&mut self, start: Bytes) {
-        if self.span.start < start && start < self.span.end {
-            self.span.start = start;
-        }
+    /// Returns the spans' first part at or after `key`.
+    fn span_from(&self, key: &Bytes) -> Option<Span> {
+        let span = self.spans.get(self.spans.partition_point(|span| span.end <= *key))?;
+        Some(Span { start: span.start.clone().max(key.clone()), end: span.end.clone() })
     }
 
     /// Waits briefly for possible changes, then reads them.
@@ -156,29 +164,19 @@ impl Feed {
         let ranges = self.ranges().await?;
         if let [range] = &ranges[..] {
             // With one range, the response's read timestamp can serve as the resolved timestamp.
-            let (found, to) = self.poll_range(range, self.span.clone()).await?;
-            return match found.rest {
-                None => Ok(self.give(found.changes, to)),
-                Some(_) => self.read_to(to).await,
+            return match self.poll_range(range).await? {
+                Some((changes, to)) => Ok(self.give(changes, to)),
+                None => self.read_to(clock.now()).await,
             };
         }
         if ranges.len() > WATCHED_MAX {
             clock.sleep(LOOK).await;
         } else {
-            let waits = ranges.iter().map(|range| {
-                let clipped = Span {
-                    start: self.span.start.clone().max(range.start.clone()),
-                    end: self.span.end.clone().min(range.end.clone()),
-                };
-                Box::pin(self.poll_range(range, clipped))
-            });
-            let mut waits: Vec<_> = waits.collect();
+            let mut waits: Vec<_> = ranges.iter().map(|it| Box::pin(self.poll_range(it))).collect();
             while !waits.is_empty() {
                 let (first_result, _, others) = select_all(waits).await;
                 // The full read below reports any errors.
-                if first_result
-                    .is_ok_and(|(found, _)| found.changes.is_empty() && found.rest.is_none())
-                {
+                if first_result.is_ok_and(|found| found.is_some_and(|(all, _)| all.is_empty())) {
                     waits = others;
                     continue;
                 }
@@ -188,46 +186,46 @@ impl Feed {
         self.read_to(clock.now()).await
     }
 
-    /// Returns the span's ranges, at most `WATCHED_MAX + 1`.
+    /// Returns the spans' ranges, at most `WATCHED_MAX + 1`.
     async fn ranges(&self) -> Result<Vec<RangeDescriptor>, TxnError> {
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
-        let (mut ranges, mut next) = (Vec::new(), self.span.start.clone());
-        while next < self.span.end && ranges.len() <= WATCHED_MAX {
-            let range = self.sender.lookup(&next, deadline).await.map_err(TxnError::from_send)?;
+        let (mut ranges, mut next) = (Vec::new(), Bytes::new());
+        while let Some(span) = self.span_from(&next)
+            && ranges.len() <= WATCHED_MAX
+        {
+            let range = self.sender.lookup(&span.start, deadline).await;
+            let range = range.map_err(TxnError::from_send)?;
             next = range.end.clone();
             ranges.push(range);
         }
         Ok(ranges)
     }
 
-    /// Long-polls a range for changes since `resolved`. Also returns the timestamp that it read at.
+    /// Long-polls a range for changes since `resolved`. Returns all of them with the timestamp that
+    /// it read at, or `None` if that takes a full read.
     async fn poll_range(
         &self,
         range: &RangeDescriptor,
-        span: Span,
-    ) -> Result<(SpanChanges, Timestamp), TxnError> {
+    ) -> Result<Option<(Vec<Change>, Timestamp)>, TxnError> {
         let sender = &self.sender;
-        let wait = sender.config.lock_poll;
-        let asked = self.asked(&span, wait);
-        let batch = Arc::new(self.batch(vec![asked], sender.env.clock.now()));
+        let clipped = self.spans.iter().map(|span| Span {
+            start: span.start.clone().max(range.start.clone()),
+            end: span.end.clone().min(range.end.clone()),
+        });
+        let spans: Vec<Span> = clipped.filter(|span| span.start < span.end).collect();
+        let asked = spans.iter().map(|span| self.asked(span, sender.config.lock_poll));
+        let batch = Arc::new(self.batch(asked.collect(), sender.env.clock.now()));
         let deadline = sender.deadline_in(sender.config.op_timeout);
         let answer = match sender.send(range.clone(), batch, true, deadline).await {
             Ok(answer) => answer.response,
             // The full read looks the range up again.
-            Err(SendError::Moved) => {
-                let found = SpanChanges { changes: Vec::new(), rest: Some(span) };
-                return Ok((found, sender.env.clock.now()));
-            }
+            Err(SendError::Moved) => return Ok(None),
             Err(error) => return Err(TxnError::from_send(error)),
         };
         let to = Timestamp::from_raw(answer.read_ts);
-        match found_in(answer, std::slice::from_ref(&span))? {
-            Some((changes, mut rest)) => Ok((SpanChanges { changes, rest: rest.pop() }, to)),
-            // Blocked by intents. The full read waits for them.
-            None => {
-                Ok((SpanChanges { changes: Vec::new(), rest: Some(span) }, sender.env.clock.now()))
-            }
-        }
+        // The full read waits for intents and fetches further pages.
+        let found = found_in(answer, &spans)?.filter(|(_, rest)| rest.is_empty());
+        Ok(found.map(|(changes, _)| (changes, to)))
     }
 
     /// Returns the changes up to `to`, or up to an earlier timestamp if there are too many.
@@ -243,10 +241,7 @@ impl Feed {
                     let half = (to.raw() - self.resolved.raw()) / 2;
                     to = Timestamp::from_raw(self.resolved.raw() + half);
                 }
-                None => {
-                    let start = self.span.start.clone();
-                    return self.next_part(to, start).await;
-                }
+                None => return self.next_part(to, Bytes::new()).await,
             }
         }
     }
@@ -258,10 +253,10 @@ impl Feed {
         FeedBatch { changes, resolved: self.resolved }
     }
 
-    /// All changes of the span up to a time; none if they are too many.
+    /// All changes of the spans up to a time; none if they are too many.
     async fn read(&self, to: Timestamp) -> Result<Option<Vec<Change>>, TxnError> {
         let (mut changes, mut bytes) = (Vec::new(), 0);
-        let mut pending = vec![self.span.clone()];
+        let mut pending = self.spans.clone();
         while !pending.is_empty() {
             let Some(found) = self.ask(std::mem::take(&mut pending), to).await? else {
                 return Ok(None);
@@ -281,22 +276,24 @@ impl Feed {
 
     /// The next part of a commit that is too large to be given out at once.
     async fn next_part(&mut self, ts: Timestamp, start: Bytes) -> Result<FeedBatch, TxnError> {
-        let mut rest = vec![Span { start, end: self.span.end.clone() }];
-        let mut changes = Vec::new();
-        while let Some(first) = rest.first().cloned()
+        let (mut changes, mut rest) = (Vec::new(), self.span_from(&start));
+        while let Some(first) = rest.clone()
             && changes.is_empty()
         {
             // Read ranges sequentially, so that parts arrive in key order.
             let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
             let range = self.sender.lookup(&first.start, deadline).await;
-            let range = range.map_err(TxnError::from_send)?;
-            let here = Span { start: first.start, end: first.end.min(range.end) };
-            let beyond = Span { start: here.end.clone(), end: self.span.end.clone() };
-            let found = self.ask(vec![here], ts).await?.ok_or(TxnError::TooLarge)?;
-            (changes, rest) = found;
-            rest.extend((beyond.start < beyond.end).then_some(beyond));
+            let end = first.end.min(range.map_err(TxnError::from_send)?.end);
+            let here = Span { start: first.start, end: end.clone() };
+            let (found, unread) = self.ask(vec![here], ts).await?.ok_or(TxnError::TooLarge)?;
+            // Several ranges answer if this one has just split.
+            let resume = unread.into_iter().map(|span| span.start).min().unwrap_or(end);
+            changes = found;
+            changes.retain(|change| change.key < resume);
+            changes.sort_by(|a, b| a.key.cmp(&b.key));
+            rest = self.span_from(&resume);
         }
-        self.part = rest.first().map(|rest| (ts, rest.start.clone()));
+        self.part = rest.map(|rest| (ts, rest.start));
         Ok(match self.part {
             Some(_) => FeedBatch { changes, resolved: self.resolved },
             None => self.give(changes, ts),
@@ -364,6 +361,9 @@ fn found_in(answer: BatchResponse, spans: &[Span]) -> Result<Option<Changed>, Tx
         Some(error) if error.kind == ErrorKind::Waiting as i32 => return Ok(None),
         Some(error) => return Err(TxnError::from_server(error)),
         None => {}
+    }
+    if answer.responses.len() != spans.len() {
+        return Err(TxnError::Invalid("a span of a feed has no response".into()));
     }
     let (mut changes, mut rest) = (Vec::new(), Vec::new());
     for (span, response) in spans.iter().zip(answer.responses) {

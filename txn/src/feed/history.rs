@@ -40,8 +40,10 @@ pub struct History {
 impl History {
     /// Covers what a new `feed` would deliver up to `to`, which must not be in the future.
     pub fn new(feed: Feed, to: Timestamp) -> Self {
-        let (keys, from) = (feed.span.start.clone()..feed.span.end.clone(), feed.resolved);
-        History { feed, from, unread: vec![Window { keys, from, to }] }
+        let from = feed.resolved;
+        let window = |span: &Span| Window { keys: span.start.clone()..span.end.clone(), from, to };
+        let unread = feed.spans.iter().rev().map(window).collect();
+        History { feed, from, unread }
     }
 
     /// The key from which another reader would return exactly the remaining changes. There is none

@@ -10,19 +10,25 @@ use kv::ids::RangeId;
 use kv::rpc::RangeError;
 
 use super::ServerState;
-use crate::api::{BatchRequest, BatchResponse, Changes, Request, RequestKind};
+use crate::api::{BatchRequest, BatchResponse, Changes, RequestKind};
 
 /// Cap on the requested wait, so that the caller can detect a dead node.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// The only request of a batch, if it is one that may wait.
-pub(super) fn waiting_request(request: &BatchRequest) -> Option<&Changes> {
-    match &request.requests[..] {
-        [Request { kind: Some(RequestKind::Changes(changes)) }] if changes.wait_ms > 0 => {
-            Some(changes)
+/// Returns one request that covers a batch of [`Changes`], if the batch may wait.
+pub(super) fn waiting_request(request: &BatchRequest) -> Option<Changes> {
+    let mut cover: Option<Changes> = None;
+    for request in &request.requests {
+        let Some(RequestKind::Changes(changes)) = &request.kind else { return None };
+        if changes.wait_ms == 0 {
+            return None;
         }
-        _ => None,
+        let cover = cover.get_or_insert_with(|| changes.clone());
+        cover.span.start = cover.span.start.clone().min(changes.span.start.clone());
+        cover.span.end = cover.span.end.clone().max(changes.span.end.clone());
+        cover.from_ts = cover.from_ts.max(changes.from_ts);
     }
+    cover
 }
 
 /// Answers when there are changes.
@@ -30,7 +36,7 @@ pub(super) async fn long_poll(
     server: &Arc<ServerState>,
     range: RangeId,
     request: &BatchRequest,
-    changes: &Changes,
+    changes: Changes,
 ) -> Result<BatchResponse, RangeError> {
     let clock = &server.env.clock;
     let wait = Duration::from_millis(changes.wait_ms.into()).min(MAX_WAIT);
@@ -38,9 +44,12 @@ pub(super) async fn long_poll(
     let watch = server.watchers.watch(&changes.span.start, &changes.span.end);
     loop {
         let now = clock.now().raw().max(changes.from_ts);
-        let changes = Changes { wait_ms: 0, ..changes.clone() };
-        let requests = vec![Request { kind: Some(RequestKind::Changes(changes)) }];
-        let mut look = BatchRequest { requests, ..request.clone() };
+        let mut look = request.clone();
+        for request in &mut look.requests {
+            if let Some(RequestKind::Changes(changes)) = &mut request.kind {
+                changes.wait_ms = 0;
+            }
+        }
         if let Some(txn) = &mut look.txn {
             (txn.read_ts, txn.write_ts, txn.global_limit) = (now, now, now);
         }

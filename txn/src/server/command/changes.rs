@@ -7,6 +7,7 @@
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
+use super::get::MAX_ANSWER_BYTES;
 use super::{BatchContext, Command};
 use crate::api::{Changes, ErrorKind, Response};
 use crate::mvcc::{self, Changed};
@@ -24,6 +25,10 @@ impl Command for Changes {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let (start, end) = (&self.span.start, &self.span.end);
+        if evaluation.answer_bytes >= MAX_ANSWER_BYTES {
+            // The batch's earlier spans have filled the response.
+            return Ok(Response { resume: start.clone(), ..Response::default() });
+        }
         let times = (Timestamp::from_raw(self.from_ts), evaluation.read_ts);
         let snapshot = &evaluation.eval.snapshot;
         let found = mvcc::changes(snapshot, evaluation.owners, (start, end), times)?;
@@ -38,6 +43,10 @@ impl Command for Changes {
         if !evaluation.server.env.mutation(Mutant::FeedWithoutReads) {
             let reach = found.resume.as_ref().unwrap_or(end);
             evaluation.reads.push((start.clone(), reach.clone()));
+        }
+        for change in &found.changes {
+            evaluation.answer_bytes +=
+                change.key.len() + change.value.as_ref().map_or(0, |it| it.len());
         }
         Ok(answer(found))
     }
