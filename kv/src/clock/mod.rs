@@ -132,7 +132,22 @@ impl Clock {
 
     /// A new timestamp, greater than every earlier one of this clock.
     pub fn now(&self) -> Timestamp {
-        let hlc = self.generator_at(self.steady_ms());
+        self.next_at(self.steady_ms())
+    }
+
+    /// Returns [`Clock::now`] and [`Clock::is_trusted`] from one reading of the physical clocks.
+    pub(crate) fn now_and_trust(&self) -> (Timestamp, bool) {
+        let (steady_ms, is_trusted) = self.steady_ms_and_trust();
+        (self.next_at(steady_ms), is_trusted)
+    }
+
+    /// The highest timestamp that this clock has issued or observed. It reads no physical clock.
+    pub fn latest(&self) -> Timestamp {
+        Timestamp::from_raw(self.0.hlc.lock().expect("lock poisoned").timestamp().as_u64())
+    }
+
+    fn next_at(&self, steady_ms: u64) -> Timestamp {
+        let hlc = self.generator_at(steady_ms);
         // A physical clock that went back is ignored: the generator keeps the larger reading.
         match hlc.next_timestamp() {
             Some(ts) => Timestamp::from_raw(ts.as_u64()),
@@ -289,13 +304,17 @@ impl Clock {
     /// Checks in one call that [`Clock::distrust`] and [`Clock::complaint`] are both `None`, and
     /// that no complaint is about to be decided (P4 of `clock::peers`).
     pub fn is_trusted(&self) -> bool {
+        self.steady_ms_and_trust().1
+    }
+
+    fn steady_ms_and_trust(&self) -> (u64, bool) {
         let mut steady = self.steady();
-        self.follow(&mut steady);
+        let steady_ms = self.follow(&mut steady);
         let (peers, now) = (&steady.peers, steady.read_at);
         // Every request checks this, so it must not walk the peers while they all agree.
         let is_disputed = peers.has_disagreement()
             && (peers.awaits_survey(now) || peers.complaint(now, self.0.max_offset).is_some());
-        steady.distrust().is_none() && !is_disputed
+        (steady_ms, steady.distrust().is_none() && !is_disputed)
     }
 
     /// Returns true if a jump is unresolved, or some peer's clock disagrees with this one.

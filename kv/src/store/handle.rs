@@ -467,7 +467,8 @@ impl StoreHandle {
 
     /// Returns the current time, and whether the clock is trusted.
     fn reading(&self) -> Reading {
-        (self.env.clock.now(), self.trusts_clock())
+        let (now, is_trusted) = self.env.clock.now_and_trust();
+        (now, self.env.mutation(Mutant::TrustWrongClock) || is_trusted)
     }
 
     fn lease_at(

@@ -207,13 +207,22 @@ pub async fn run_each(
 
 /// Returns a statement's CommandComplete tag.
 pub fn tag(plan: &Plan, affected: u64) -> String {
-    match &plan.root {
-        Node::Insert(_) => format!("INSERT 0 {affected}"),
-        Node::Update(_) => format!("UPDATE {affected}"),
-        Node::Delete(_) => format!("DELETE {affected}"),
-        Node::Merge(_) => format!("MERGE {affected}"),
-        _ => format!("SELECT {affected}"),
-    }
+    let verb = match &plan.root {
+        Node::Insert(_) => "INSERT 0 ",
+        Node::Update(_) => "UPDATE ",
+        Node::Delete(_) => "DELETE ",
+        Node::Merge(_) => "MERGE ",
+        _ => "SELECT ",
+    };
+    counted_tag(verb, affected)
+}
+
+/// Returns a CommandComplete tag that consists of `start` and a row count.
+pub fn counted_tag(start: &str, rows: u64) -> String {
+    let mut tag = String::with_capacity(32);
+    tag.push_str(start);
+    sql_values::types::push_decimal(&mut tag, rows);
+    tag
 }
 
 fn has_modification(plan: &Plan) -> bool {

@@ -214,14 +214,26 @@ impl Leases {
 
     /// Begins to use the cached lease on a table, if there is one at this level.
     pub fn by_id(self: &Arc<Self>, table: QualifiedTableId, level: Level) -> Option<Lease> {
-        let lease = {
+        self.by_id_with_privileges(table, level).map(|(lease, _)| lease)
+    }
+
+    /// As [`Leases::by_id`]. Also returns whether the same call would succeed at `Privileges`, in
+    /// which case the descriptor has the current privileges.
+    pub(crate) fn by_id_with_privileges(
+        self: &Arc<Self>,
+        table: QualifiedTableId,
+        level: Level,
+    ) -> Option<(Lease, bool)> {
+        let (lease, has_privileges) = {
             let held = &self.state().held;
             let cached =
                 held.cached.get(&table.id).filter(|cached| cached.shared >= Some(level))?;
             if cached.table.database != table.database && table.id != ROLES {
                 return None;
             }
-            held.begin_use(cached, level)?
+            let has_privileges = cached.shared >= Some(Level::Privileges)
+                && held.uses.contains_key(&epoch_of(&cached.table, Level::Privileges));
+            (held.begin_use(cached, level)?, has_privileges)
         };
         let now = self.env().clock.now();
         if now.saturating_add(RENEW_BELOW) >= lease.end {
@@ -229,14 +241,23 @@ impl Leases {
         }
         // Require a quarter of the renewal window, or missed deadlines would cost more than the
         // lease saves.
-        (now.saturating_add(RENEW_BELOW / 4) < lease.end).then_some(lease)
+        (now.saturating_add(RENEW_BELOW / 4) < lease.end).then_some((lease, has_privileges))
     }
 
     /// Returns the commit deadline for this version, renewing a nearly expired lease. A lapse is
     /// harmless: versions only increase, so one that is current twice was current in between.
     pub async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
+        self.extended_at(lease, self.env().clock.now()).await
+    }
+
+    /// As [`Leases::extended`], with a recent reading of the clock.
+    pub(crate) async fn extended_at(
+        self: &Arc<Self>,
+        lease: &Lease,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
         let end = self.end_of(lease);
-        let enough = self.env().clock.now().saturating_add(RENEW_BELOW / 4);
+        let enough = now.saturating_add(RENEW_BELOW / 4);
         if end.is_some_and(|end| end > enough) {
             return end;
         }

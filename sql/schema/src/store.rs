@@ -783,15 +783,18 @@ impl TxnCatalog {
         while let Some(table) = self.fenced.pop_first() {
             txn.delete(keys::fence(table)).or_sql()?;
         }
+        let mut read_at: Option<Timestamp> = None;
         for used in self.used.values_mut() {
             for lease in used.lease.iter_mut().chain(&mut used.write_lease) {
                 // A function gave the lease up and was cancelled before its fork was merged.
                 if lease.is_surrendered() {
                     return Err(concurrent_change());
                 }
-                if let Some(end) = self.leases.extended(lease).await {
-                    lease.end = lease.end.max(end);
-                }
+                // The time only decides whether to renew. It is read again after a renewal.
+                let now = read_at.unwrap_or_else(|| self.leases.env().clock.now());
+                let end = self.leases.extended_at(lease, now).await;
+                read_at = (end == Some(lease.end)).then_some(now);
+                lease.end = lease.end.max(end.unwrap_or_default());
                 if !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
                     txn.commit_before(CommitDeadline::clone(&lease.deadline));
                 }

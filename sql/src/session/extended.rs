@@ -290,10 +290,10 @@ impl Session {
             _ if kind == Some(QueryKind::Call) => "CALL".into(),
             Some((plan, written)) if plan.writes => sql_exec::tag(plan, written),
             // A row call has committed, which closes the portal.
-            None if kind == Some(QueryKind::Insert) => format!("INSERT 0 {given}"),
-            None if kind == Some(QueryKind::Update) => format!("UPDATE {given}"),
-            None if kind == Some(QueryKind::Delete) => format!("DELETE {given}"),
-            _ => format!("SELECT {given}"),
+            None if kind == Some(QueryKind::Insert) => sql_exec::counted_tag("INSERT 0 ", given),
+            None if kind == Some(QueryKind::Update) => sql_exec::counted_tag("UPDATE ", given),
+            None if kind == Some(QueryKind::Delete) => sql_exec::counted_tag("DELETE ", given),
+            _ => sql_exec::counted_tag("SELECT ", given),
         };
         if last || as_of::is_single_statement(self) {
             self.finish_implicit(sink).await?;

@@ -89,7 +89,7 @@ impl Session {
         } else if let State::Open(open) = &mut self.state {
             // SET ROLE and LOCK TABLE check current privileges too.
             open.catalog.begin_statement();
-            open.txn.note_request();
+            open.txn.note_timed_request();
         }
         if streams_rows(&parsed.statement) {
             self.update_restartable();
@@ -143,7 +143,11 @@ impl Session {
         self.running.changes_schema = false;
         let State::Open(open) = &mut self.state else { return Ok(()) };
         open.catalog.begin_statement();
-        open.txn.note_request();
+        match portal {
+            // Execute has just read the clock for the statement's start time.
+            Some(_) => open.txn.note_timed_request(),
+            None => open.txn.note_request(),
+        }
         if open.is_read_committed() {
             open.begin_statement().await?;
         } else if open.explicit && open.statements == 0 && !open.txn.has_read() {

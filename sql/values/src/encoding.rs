@@ -149,7 +149,12 @@ impl Encoding {
 
     /// Converts to UTF-8, with at most three output bytes per input byte. UTF-8 input is not
     /// validated. Fails with 22P05 for an undefined byte.
+    #[inline]
     pub fn decode(self, bytes: &[u8]) -> SqlResult<Cow<'_, [u8]>> {
+        if self == Self::UTF8 { Ok(Cow::Borrowed(bytes)) } else { self.decode_other(bytes) }
+    }
+
+    fn decode_other(self, bytes: &[u8]) -> SqlResult<Cow<'_, [u8]>> {
         let Some(upper) = self.upper()? else { return Ok(Cow::Borrowed(bytes)) };
         let character = |byte: &u8| match byte.checked_sub(0x80) {
             None => Ok(char::from(*byte)),

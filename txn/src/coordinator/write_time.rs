@@ -36,6 +36,11 @@ impl Txn {
         self.requests.current = self.sender.env.clock.now();
     }
 
+    /// As [`Txn::note_request`], for a caller that has read the clock since the request arrived.
+    pub fn note_timed_request(&mut self) {
+        self.requests.current = self.sender.env.clock.latest();
+    }
+
     /// Moves the commit up to the last writing request if W1 requires it.
     pub(super) fn follow_last_write(&mut self) {
         let sent = self.requests.last_writing;

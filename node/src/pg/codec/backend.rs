@@ -36,9 +36,9 @@ pub struct Field<'a> {
 
 /// Appends a message: the length is filled in when the body is there.
 pub fn message(out: &mut BytesMut, tag: u8, body: impl FnOnce(&mut BytesMut)) {
-    out.put_u8(tag);
-    let start = out.len();
-    out.put_u32(0);
+    // Unlike the methods of `BufMut`, this is inlined and calls no `memcpy`.
+    out.extend_from_slice(&[tag, 0, 0, 0, 0]);
+    let start = out.len() - 4;
     body(out);
     end_message(out, start);
 }
@@ -55,14 +55,14 @@ fn string(out: &mut BytesMut, text: &str) {
     if text.as_bytes().contains(&0) {
         out.extend(text.bytes().filter(|byte| *byte != 0));
     } else {
-        out.put_slice(text.as_bytes());
+        out.extend_from_slice(text.as_bytes());
     }
-    out.put_u8(0);
+    out.extend_from_slice(&[0]);
 }
 
 fn count(out: &mut BytesMut, count: usize) {
     // More columns than that are refused long before.
-    out.put_u16(u16::try_from(count).unwrap_or(u16::MAX));
+    out.extend_from_slice(&u16::try_from(count).unwrap_or(u16::MAX).to_be_bytes());
 }
 
 fn bare(out: &mut BytesMut, tag: u8) {
@@ -108,7 +108,7 @@ pub fn ready_for_query(out: &mut BytesMut, status: TxnStatus) {
         TxnStatus::InBlock => b'T',
         TxnStatus::Failed => b'E',
     };
-    message(out, b'Z', |out| out.put_u8(status));
+    message(out, b'Z', |out| out.extend_from_slice(&[status]));
 }
 
 /// NotificationResponse.
@@ -171,12 +171,12 @@ pub fn row_description<'a>(out: &mut BytesMut, fields: impl ExactSizeIterator<It
         count(out, fields.len());
         for field in fields {
             string(out, field.name);
-            out.put_u32(field.table);
-            out.put_i16(field.attnum);
-            out.put_u32(field.oid);
-            out.put_i16(field.typlen);
-            out.put_i32(field.typmod);
-            out.put_i16(field.format.code());
+            out.extend_from_slice(&field.table.to_be_bytes());
+            out.extend_from_slice(&field.attnum.to_be_bytes());
+            out.extend_from_slice(&field.oid.to_be_bytes());
+            out.extend_from_slice(&field.typlen.to_be_bytes());
+            out.extend_from_slice(&field.typmod.to_be_bytes());
+            out.extend_from_slice(&field.format.code().to_be_bytes());
         }
     });
 }

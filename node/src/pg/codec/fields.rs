@@ -48,9 +48,10 @@ impl Fields {
     pub(super) fn string(&mut self) -> SqlResult<String> {
         let end = self.0.iter().position(|byte| *byte == 0);
         let end = end.ok_or_else(|| violation("invalid string in message"))?;
-        let bytes = self.0.split_to(end);
-        self.0.advance(1);
-        utf8(&self.1.decode(&bytes)?)
+        // Most names of portals are empty.
+        let text = if end == 0 { String::new() } else { utf8(&self.1.decode(&self.0[..end])?)? };
+        self.0.advance(end + 1);
+        Ok(text)
     }
 
     pub(super) fn rest(self) -> Bytes {

@@ -253,11 +253,12 @@ pub fn decode_passing(mut bytes: &[u8]) -> SqlResult<Datum> {
 }
 
 fn put_varint(out: &mut BytesMut, mut value: u64) {
+    // Unlike `put_u8`, this is inlined and calls no `memcpy`.
     while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
+        out.extend_from_slice(&[value as u8 | 0x80]);
         value >>= 7;
     }
-    out.put_u8(value as u8);
+    out.extend_from_slice(&[value as u8]);
 }
 
 /// Appends a zigzag varint.
@@ -273,7 +274,7 @@ fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
 /// Appends a datum. `left` is the remaining nesting depth.
 fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
     let mut signed = |tag: u8, value: i64| {
-        out.put_u8(tag);
+        out.extend_from_slice(&[tag]);
         put_signed(out, value);
     };
     match value {

@@ -182,14 +182,8 @@ impl TxnCatalog {
         if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
         }
-        if self.used.get(&id).is_none_or(|used| used.is_browsed) {
-            match self.cached_lease(id, Level::Structure) {
-                Some(lease) if lease.start <= txn.read_ts() => {
-                    let version = lease.table.version;
-                    self.adopt(txn, lease, Some(version));
-                }
-                _ => Box::pin(self.fetch(txn, id)).await?,
-            }
+        if self.used.get(&id).is_none_or(|used| used.is_browsed) && !self.adopt_cached(txn, id) {
+            Box::pin(self.fetch(txn, id)).await?;
         }
         if self.statement.changes_schema {
             Box::pin(self.prepare_writes(txn, id)).await?;
@@ -242,6 +236,26 @@ impl TxnCatalog {
     fn may_begin_later(&self, txn: &Txn) -> bool {
         let is_free = !txn.has_read() || txn.isolation() == Isolation::ReadCommitted;
         is_free && self.changing.is_empty() && self.locked.is_empty() && !self.is_past
+    }
+
+    /// Acquires a table if the node has a lease on it that covers the snapshot.
+    fn adopt_cached(&mut self, txn: &mut Txn, id: TableId) -> bool {
+        if self.is_exclusive(id) {
+            return false;
+        }
+        let cached = self.leases.by_id_with_privileges(self.place(id), Level::Structure);
+        let cached = cached.filter(|(lease, _)| lease.start <= txn.read_ts());
+        let Some((lease, has_privileges)) = cached else { return false };
+        let (version, is_childless) = (lease.table.version, child_count(&lease.table) == 0);
+        self.adopt(txn, lease, Some(version));
+        // `refresh_privileges` would find this very version (U3). A schema change may wait first.
+        if has_privileges
+            && !self.statement.changes_schema
+            && let Some(used) = self.used.get_mut(&id)
+        {
+            (used.is_stale, used.stays_childless) = (false, is_childless);
+        }
+        true
     }
 
     /// Acquires a table on which the node has no lease that covers the snapshot.

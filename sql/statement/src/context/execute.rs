@@ -117,7 +117,9 @@ impl StatementContext<'_> {
             let access = Access { scans: 1, rows_read: row.is_some().into(), ..Access::default() };
             engine.monitor.count_access(pid, engine.database, key, access);
             row.iter().try_for_each(|row| sink.row(row))?;
-            exec::flush_if_full(&mut self.open.txn, &mut **sink).await?;
+            if sink.is_full() {
+                exec::flush_if_full(&mut self.open.txn, &mut **sink).await?;
+            }
             return Ok(RunResult::Count(row.is_some().into()));
         }
         self.run_operators(params, plan, authorized, bound, mode).await

@@ -1,7 +1,5 @@
 //! `smallint`, `integer` and `bigint`.
 
-use std::fmt::Write;
-
 use bytes::{BufMut, BytesMut};
 
 use super::definition::{Codec, Form, Measure, TypeDef};
@@ -79,6 +77,11 @@ pub(super) fn out_of_range(ty: &str, text: &str) -> SqlError {
 
 /// Parses an integer. `ty` is the type name for errors.
 pub(super) fn parse<T: TryFrom<i128>>(ty: &str, text: &str) -> SqlResult<T> {
+    if let Ok(value) = text.parse::<i64>()
+        && let Ok(value) = T::try_from(i128::from(value))
+    {
+        return Ok(value);
+    }
     let bare = trim(text);
     let digits = bare.strip_prefix(['-', '+']).unwrap_or(bare);
     if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -99,16 +102,31 @@ fn parse_any_form<T: TryFrom<i128>>(ty: &str, text: &str) -> SqlResult<T> {
 }
 
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
-    // Writing to a string cannot fail.
-    let _ = match value {
-        Datum::Int2(value) => write!(out, "{value}"),
-        Datum::Int4(value) => write!(out, "{value}"),
-        Datum::Int8(value) => write!(out, "{value}"),
-        other => {
-            other.write_as_natural_type(ty, format, out);
-            Ok(())
-        }
+    let value = match value {
+        Datum::Int2(value) => i64::from(*value),
+        Datum::Int4(value) => i64::from(*value),
+        Datum::Int8(value) => *value,
+        other => return other.write_as_natural_type(ty, format, out),
     };
+    if value < 0 {
+        out.push('-');
+    }
+    push_decimal(out, value.unsigned_abs());
+}
+
+/// Appends a number's decimal digits, at a fraction of the cost of `write!`.
+pub fn push_decimal(out: &mut String, mut value: u64) {
+    let mut digits = [0; 20];
+    let mut start = digits.len();
+    loop {
+        start -= 1;
+        digits[start] = b'0' + (value % 10) as u8;
+        value /= 10;
+        if value == 0 {
+            break;
+        }
+    }
+    out.extend(digits[start..].iter().map(|digit| char::from(digit & 0x7f)));
 }
 
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {

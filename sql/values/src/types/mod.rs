@@ -74,6 +74,7 @@ pub use domain::{DomainCheck, DomainType};
 pub use enumeration::{EnumType, EnumValue, Label, place_between, places};
 pub use float::{add_deviation, write_f64};
 pub use hash::{partition_hash, value_hash};
+pub use integer::push_decimal;
 pub use network::Network;
 pub use numeric::{Numeric, WideNumeric};
 pub use range::{Bound, Range};
