@@ -223,25 +223,26 @@ fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
             let has_right = *kind == JoinKind::Inner || writes && *kind == JoinKind::Left;
             trace_joined(left, has_right.then_some(&mut **right), consumer)
         }
-        Node::Apply(node::Apply { kind: JoinKind::Inner, input, inner, condition: None })
-            if writes =>
-        {
-            // This join drops no row that its lookup finds. Unless another node does, the scan
-            // keeps its lock, which saves a read.
-            let width = input.types().len();
-            let mut found = trace(inner, consumer);
-            for traced in &mut found {
-                traced.move_slots(|slot| Some(slot + width));
-                traced.is_keyed = true;
-            }
-            trace_joined(input, None, consumer).into_iter().chain(found).collect()
-        }
-        Node::Apply(node::Apply { kind, input, inner, .. }) => {
-            let has_inner = *kind == JoinKind::Inner && consumer != Consumer::Merge;
-            trace_joined(input, has_inner.then_some(&mut **inner), consumer)
-        }
+        Node::Apply(apply) => trace_apply(apply, consumer),
         _ => Vec::new(),
     }
+}
+
+fn trace_apply(apply: &mut node::Apply, consumer: Consumer) -> Vec<Traced<'_>> {
+    let node::Apply { kind, input, inner, condition } = apply;
+    let has_inner = *kind == JoinKind::Inner;
+    if !(has_inner && condition.is_none() && consumer.writes()) {
+        return trace_joined(input, has_inner.then_some(&mut **inner), consumer);
+    }
+    // This join drops no row that its lookup finds. Unless another node does, the scan keeps its
+    // lock, which saves a read.
+    let width = input.types().len();
+    let mut found = trace(inner, consumer);
+    for traced in &mut found {
+        traced.move_slots(|slot| Some(slot + width));
+        traced.is_keyed = true;
+    }
+    trace_joined(input, None, consumer).into_iter().chain(found).collect()
 }
 
 fn trace_project(project: &mut node::Project, consumer: Consumer) -> Vec<Traced<'_>> {
