@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use kv::mutant::Mutant;
+use kv::rpc::{NodeOperation, NodeReport, NodesRequest};
+use kv::version::VersionRange;
 use tokio::time::{Instant, sleep};
 use txn::db::TxnOptions;
 
@@ -94,19 +96,53 @@ async fn one_start_with_a_clock_in_the_future_does_not_block_the_next() {
     .await;
 }
 
+/// Restarts a single node that has counted up, with its clock set back.
+async fn single_node_after_step(back_ms: i64) -> Cluster {
+    let mut growth = settings::growth_of(1);
+    growth.founders = &NODES[..1];
+    let cluster = Cluster::start_with(plain_seed(), None, None, Some(growth)).await;
+    for id in &ALL[1..] {
+        cluster.lose(*id);
+        cluster.crash(*id).await;
+    }
+    count_up(&cluster).await;
+    step_across_restart(&cluster, -back_ms).await;
+    cluster
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_single_node_continues_from_its_bound_without_waiting() {
     in_the_world(async {
-        let mut growth = settings::growth_of(1);
-        growth.founders = &NODES[..1];
-        let cluster = Cluster::start_with(plain_seed(), None, None, Some(growth)).await;
-        for id in &ALL[1..] {
-            cluster.lose(*id);
-            cluster.crash(*id).await;
-        }
-        count_up(&cluster).await;
-        step_across_restart(&cluster, -3_600_000).await;
+        let cluster = single_node_after_step(3_600_000).await;
         assert_eq!(first_read(&cluster).await.0, Some(WRITES));
+        cluster.stop().await;
+    })
+    .await;
+}
+
+/// The newcomer's reads would miss the writes that are ahead of its clock.
+#[tokio::test(start_paused = true)]
+async fn a_single_node_admits_no_other_until_its_clock_has_caught_up() {
+    in_the_world(async {
+        let cluster = single_node_after_step(20_000).await;
+        assert_eq!(first_read(&cluster).await.0, Some(WRITES));
+        let (start, (node, _)) = (Instant::now(), cluster.node(NODES[0]).unwrap());
+        let lead_ms = || {
+            let clock = &node.env().clock;
+            let present = clock.passed_everywhere().saturating_add(clock.max_offset());
+            clock.now().wall_ms().saturating_sub(present.wall_ms())
+        };
+        assert!(lead_ms() > 10_000, "the node is only {} ms ahead", lead_ms());
+        let supported = Some(VersionRange::BUILD);
+        let newcomer = NodeReport { identity: u64::MAX, supported, ..NodeReport::default() };
+        let operation = Some(NodeOperation::Join(newcomer));
+        let request = NodesRequest { operation, ..NodesRequest::default() };
+        while let Err(error) = node.router().nodes(request.clone()).await {
+            assert!(start.elapsed() < Duration::from_secs(60), "never admitted: {error}");
+            sleep(Duration::from_millis(100)).await;
+        }
+        assert!(lead_ms() <= 1, "admitted {} ms before the clock had caught up", lead_ms());
+        drop(node);
         cluster.stop().await;
     })
     .await;
