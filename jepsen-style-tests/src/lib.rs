@@ -56,6 +56,7 @@ pub mod nemesis;
 pub mod observer;
 pub mod report;
 
+pub mod activity;
 pub mod availability;
 
 pub mod worker;

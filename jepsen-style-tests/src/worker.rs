@@ -16,6 +16,7 @@ use kv::ids::NodeId;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::activity::{self, Activity, spawn_client};
 use crate::availability::Availability;
 use crate::client::{Answer, ClientOp, Workload};
 use crate::generator::{Generator, GeneratorConfig};
@@ -121,6 +122,7 @@ impl Worker {
     async fn invoke_elsewhere(&self, op: &ClientOp, other: Option<NodeId>) -> Option<NodeId> {
         let at = tokio::time::timeout(REACH_TIMEOUT, self.reach(other)).await.ok()?;
         self.recorder.borrow_mut().invoke(self.number, self.start.elapsed(), op.f(), op.value());
+        let _activity = Activity::begin(format!("{} at {at}", op.f()));
         let limit = match op {
             ClientOp::Read { .. } if self.rng.percent(SHORT_TIMEOUT_PERCENT) => SHORT_TIMEOUT,
             // Other operations have their own timeouts.
@@ -257,13 +259,13 @@ impl Loads {
 
     /// Starts all clients; they work until `end`, since the start of the test.
     pub fn begin(&self, end: Duration) -> Vec<JoinHandle<()>> {
-        self.workers().map(|worker| tokio::task::spawn_local(worker.run(end))).collect()
+        self.workers().map(|worker| spawn_client("worker", worker.run(end))).collect()
     }
 
     /// Like `begin`, with pauses of up to `think` between operations.
     pub fn begin_slowly(&self, end: Duration, think: Duration) -> Vec<JoinHandle<()>> {
         let slow = self.workers().map(|worker| Worker { think, ..worker });
-        slow.map(|worker| tokio::task::spawn_local(worker.run(end))).collect()
+        slow.map(|worker| spawn_client("worker", worker.run(end))).collect()
     }
 
     fn workers(&self) -> impl Iterator<Item = Worker> {
@@ -342,15 +344,16 @@ impl Loads {
     }
 }
 
-/// Waits for the clients. Any still running after `limit` are aborted and reported as a violation.
+/// Waits for the clients. Any still running after `limit` are aborted, and reported as a
+/// violation with their statements.
 pub async fn drain(tasks: Vec<JoinHandle<()>>, limit: Duration) -> Option<String> {
     let deadline = Instant::now() + limit;
-    let mut stuck = 0;
+    let mut stuck = Vec::new();
     for mut task in tasks {
         let ended = match tokio::time::timeout_at(deadline, &mut task).await {
             Ok(ended) => ended,
             Err(_) => {
-                stuck += 1;
+                stuck.push(activity::describe(task.id()));
                 task.abort();
                 task.await
             }
@@ -359,5 +362,6 @@ pub async fn drain(tasks: Vec<JoinHandle<()>>, limit: Duration) -> Option<String
             assert!(error.is_cancelled(), "a client does not panic: {error}");
         }
     }
-    (stuck > 0).then(|| format!("{stuck} clients wait for ever"))
+    (!stuck.is_empty())
+        .then(|| format!("{} clients wait for ever: {}", stuck.len(), stuck.join("; ")))
 }

@@ -238,8 +238,7 @@ mutants! {
     /// A carried request's changes are left out of the command (breaks D1 of `server::deferred`).
     CarriedChangesDropped "carried-changes-dropped" Keys 10;
     /// A carried request is answered before its carrier commits (breaks D2 of `server::deferred`).
-    /// Seeds seldom refuse a carrier, so a test in `coordinator::deferred` covers this.
-    CarriedAnsweredEarly "carried-answered-early" Nowhere 0;
+    CarriedAnsweredEarly "carried-answered-early" Keys 10;
     /// A push treats a committed transaction as aborted (breaks I1 of `command::push_txn`).
     CommittedTakenForAborted "committed-taken-for-aborted" Keys 10;
     /// A heartbeat creates a record after that is forbidden (breaks I1 of `server::records`).
@@ -367,7 +366,7 @@ mutants! {
     UniqueKeyUnlocked "unique-key-unlocked" Sql 60;
     /// A READ COMMITTED join writes the version that it read, although the locked row has changed
     /// (breaks N3 of `coordinator::snapshot`).
-    RecheckSkipped "recheck-skipped" Sql 200;
+    RecheckSkipped "recheck-skipped" Sql 30;
     /// Deferred constraints are not checked at commit
     /// (breaks R3 of `sql_statement::context::constraints`).
     DeferredForgotten "deferred-forgotten" Sql 60;
@@ -546,14 +545,14 @@ mutants! {
     /// A scan returns results from before a refresh (breaks S2 of `coordinator::scan_stream`).
     ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
     /// A row call changes the version at its own timestamp instead of the newest (breaks
-    /// I1 of `command::modify_row`). `sql/tests/sessions/row_calls.rs` covers this.
-    RowCallReadsSnapshot "row-call-reads-snapshot" Nowhere 0;
+    /// I1 of `command::modify_row`).
+    RowCallReadsSnapshot "row-call-reads-snapshot" Sql 10;
     /// A row call that changes nothing skips the timestamp cache (breaks
     /// I2 of `command::modify_row`).
     RowCallReadForgotten "row-call-read-forgotten" Sql 30;
     /// A statement runs again after its row call's response was lost (breaks
-    /// R2 of `coordinator::row_call`). `sql/tests/sessions/row_calls.rs` covers this.
-    RowCallSentAgain "row-call-sent-again" Nowhere 0;
+    /// R2 of `coordinator::row_call`).
+    RowCallSentAgain "row-call-sent-again" Sql 30;
     /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::env::{Env, Event};
+use kv::ids::RangeId;
 use kv::range::descriptor::RangeDescriptor;
 
 use crate::api::{BatchRequest, Response, Span, TxnMeta};
@@ -40,6 +41,10 @@ pub enum TxnEvent {
         /// They were read at a closed timestamp, without latches.
         is_closed: bool,
     },
+    /// A lease holder added a deferred request to another write's command.
+    Carried,
+    /// A request that was deferred on this range got these responses.
+    DeferredAnswered(RangeId, Arc<BatchRequest>, Vec<Response>),
     /// The gateway started to release the locks of the transaction with this id.
     Abandoned(Bytes),
     /// The gateway reported a commit at this timestamp.

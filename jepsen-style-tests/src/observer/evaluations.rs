@@ -13,7 +13,7 @@ use super::model::{Fate, Model, TxnId, time, txn_id};
 use super::paths::Path;
 use super::span_map::{Span, bounds};
 use super::versions::{decide, fingerprint, surviving};
-use super::{Check, fault_free, locks};
+use super::{Check, fault_free, locks, proposals};
 
 pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Check {
     match event {
@@ -51,6 +51,16 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
             let kinds = request.requests.iter().flat_map(|request| &request.kind);
             for (kind, response) in kinds.zip(responses) {
                 answered(model, &batch, kind, response)?;
+            }
+        }
+        TxnEvent::Carried => model.reach(node, Path::CleanupCarried),
+        TxnEvent::DeferredAnswered(range, request, responses) => {
+            let kinds = request.requests.iter().flat_map(|request| &request.kind);
+            for (kind, response) in kinds.zip(responses) {
+                let status = response.record.as_ref().map(|record| record.status());
+                if let (RequestKind::Recover(it), Some(TxnStatus::Committed)) = (kind, status) {
+                    proposals::record_committed(model, *range, txn_id(&it.txn_id))?;
+                }
             }
         }
         TxnEvent::Abandoned(id) => ended(model, txn_id(id)),
@@ -192,6 +202,10 @@ fn answered(
             answered(model, &commit, &RequestKind::Put(put), response)?;
             releases(model, id, &[], true);
             model.reach(batch.node, Path::RowCallCommitted);
+            let mut prefixes = model.counted_prefixes.iter();
+            if let Some(&(_, path)) = prefixes.find(|(prefix, _)| call.key.starts_with(prefix)) {
+                model.reach(batch.node, path);
+            }
         }
         RequestKind::ModifyRow(call) if !response.skipped => {
             note_read(model, id, ts, (&call.key, &successor(&call.key)));

@@ -109,6 +109,16 @@ impl Observer {
         self.model().paths.clone()
     }
 
+    /// Counts a path that only a client can see.
+    pub(crate) fn reach(&self, node: NodeId, path: Path) {
+        self.model().reach(node, path);
+    }
+
+    /// Counts the committed row calls on keys with this prefix as `path`.
+    pub(crate) fn count_row_calls(&self, prefix: Vec<u8>, path: Path) {
+        self.model().counted_prefixes.push((prefix, path));
+    }
+
     /// Says whether the cluster is free of faults. Splits, merges and moves are not faults.
     pub(crate) fn set_calm(&self, is_calm: bool) {
         let mut model = self.model();

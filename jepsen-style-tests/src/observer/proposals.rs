@@ -3,10 +3,12 @@
 //! A retry can have the same id as its first attempt, so the checks compare counts.
 
 use kv::env::WriteId;
+use kv::ids::RangeId;
 use kv::range::command::Command;
+use txn::api::TxnStatus;
 
 use super::Check;
-use super::model::{Model, Unapplied};
+use super::model::{Model, TxnId, Unapplied};
 
 pub(super) fn proposed(model: &mut Model, write: WriteId) {
     model.writes.entry(write).or_default().unrefused += 1;
@@ -47,6 +49,22 @@ pub(super) fn acknowledged(model: &mut Model, write: WriteId) -> Check {
         is_committed,
         "I1 of kv::store",
         "{write:?} was acknowledged but is neither applied nor synced by a quorum"
+    );
+    Ok(())
+}
+
+/// A deferred request was told that the transaction's record is committed.
+pub(super) fn record_committed(model: &mut Model, range: RangeId, id: TxnId) -> Check {
+    if model.txn(id).record.as_ref().is_none_or(|record| record.status() != TxnStatus::Staging) {
+        return Ok(());
+    }
+    // An answer may precede the application of its entry.
+    let range = &*model.range(range)?;
+    let mut unapplied = range.copies.range((range.last_index() + 1, 0)..);
+    require!(
+        unapplied.any(|(_, entry)| range.is_committed(&entry.nodes)),
+        "D2 of server::deferred",
+        "the record of {id:x} was reported committed while it is still staged"
     );
     Ok(())
 }

@@ -13,7 +13,7 @@ use kv::env::{Env, Event, RpcError, TaskScope, Transport};
 use kv::ids::{NodeId, RangeId};
 use kv::log::{GroupState, LogBatch, LogError, RaftLog};
 use kv::range::state::RangeState;
-use kv::rpc::{RaftMessage, ResponseBody, RpcRequest, RpcResponse};
+use kv::rpc::{RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
 use kv::store::StoreHandle;
 use raft::eraftpb::Entry;
 
@@ -217,11 +217,22 @@ impl Transport for Tapped<dyn Transport> {
         request: RpcRequest,
     ) -> BoxFuture<'static, Result<RpcResponse, RpcError>> {
         let (observer, node) = (self.tap.observer.clone(), self.tap.node);
+        let path = match &request.body {
+            Some(RequestBody::Report(report)) => match &*report.name {
+                "sql.lock-notice" => Some(Path::LockNoticeAnswered),
+                "sql.renewals" => Some(Path::RenewalShared),
+                _ => None,
+            },
+            _ => None,
+        };
         let call = self.inner.call(to, request);
         Box::pin(async move {
             let response = call.await?;
             if let Some(ResponseBody::Support(answer)) = &response.body {
                 store_liveness::received(&mut observer.model(), node, to, *answer);
+            }
+            if let Some(path) = path {
+                observer.reach(to, path);
             }
             Ok(response)
         })

@@ -20,6 +20,7 @@ use kv::range::bootstrap::KEYSPACE_END;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::{NODES, TOMBSTONE_ROWS};
@@ -175,7 +176,7 @@ impl BulkDeletes {
     pub(crate) fn start(&self, seed: u64, end: Instant) -> Vec<JoinHandle<()>> {
         let client = |number| {
             let rng = SeedRng::stream(seed, "sweep", number);
-            tokio::task::spawn_local(self.clone().work(rng, number, end))
+            spawn_client("sweep", self.clone().work(rng, number, end))
         };
         (0..CLIENTS).map(client).collect()
     }

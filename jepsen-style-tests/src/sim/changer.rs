@@ -10,6 +10,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::{long_txns, settings, table_rewrite};
+use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
@@ -55,23 +56,26 @@ pub(crate) fn disturb(
     end: Instant,
 ) -> Vec<JoinHandle<()>> {
     let rng = |number: i32| SeedRng::stream(seed, "schema", number.unsigned_abs().into());
-    let mut tasks = vec![tokio::task::spawn_local(change_schema(
-        cluster.clone(),
-        rng(0),
-        CHANGES.map(str::to_owned).to_vec(),
-        (PAUSE, &[]),
-        [calm, end],
-    ))];
+    let mut tasks = vec![spawn_client(
+        "schema",
+        change_schema(
+            cluster.clone(),
+            rng(0),
+            CHANGES.map(str::to_owned).to_vec(),
+            (PAUSE, &[]),
+            [calm, end],
+        ),
+    )];
     for table in 0..long_txns::TABLES {
         let (rng, (changes, refusals)) = (rng(1 + table), long_txns::changes(table));
         let changing =
             change_schema(cluster.clone(), rng, changes, (PAUSE / 5, refusals), [calm, end]);
-        tasks.push(tokio::task::spawn_local(changing));
+        tasks.push(spawn_client("schema", changing));
     }
     for number in 0..long_txns::CLIENTS {
         let rng = SeedRng::stream(seed, "linger", number.unsigned_abs().into());
         let lingering = long_txns::linger(cluster.clone(), rng, number, end);
-        tasks.push(tokio::task::spawn_local(lingering));
+        tasks.push(spawn_client("linger", lingering));
     }
     let (rng, changes) =
         (rng(1 + long_txns::TABLES), table_rewrite::CHANGES.map(str::to_owned).to_vec());
@@ -82,15 +86,13 @@ pub(crate) fn disturb(
         (PAUSE / 2, table_rewrite::REFUSALS),
         [calm, end],
     );
-    tasks.push(tokio::task::spawn_local(changing));
+    tasks.push(spawn_client("schema", changing));
     for number in 0..table_rewrite::CLIENTS {
         let rng = SeedRng::stream(seed, "reshaped", number);
-        tasks.push(tokio::task::spawn_local(table_rewrite::write(
-            cluster.clone(),
-            rng,
-            number,
-            end,
-        )));
+        tasks.push(spawn_client(
+            "reshaped",
+            table_rewrite::write(cluster.clone(), rng, number, end),
+        ));
     }
     tasks
 }

@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use txn::coordinator::TxnError;
 use txn::db::{Db, TxnOptions};
 
+use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
@@ -111,19 +112,19 @@ impl Watch {
     /// Starts the clients.
     pub(super) fn start(&self, seed: u64, end: Instant) -> Vec<JoinHandle<()>> {
         let rng = |purpose: &str, node: NodeId| SeedRng::stream(seed, purpose, node.0);
-        let mut tasks = vec![tokio::task::spawn_local(self.clone().part(end))];
+        let mut tasks = vec![spawn_client("current reads", self.clone().part(end))];
         for node in NODES {
             let count = self.clone().count(node, rng("present count", node), end);
             let hold = self.clone().hold(node, rng("present hold", node), end);
             let look = self.clone().read_counters(node, rng("present look", node), end);
             tasks.extend([
-                tokio::task::spawn_local(count),
-                tokio::task::spawn_local(hold),
-                tokio::task::spawn_local(look),
+                spawn_client("current reads", count),
+                spawn_client("current reads", hold),
+                spawn_client("current reads", look),
             ]);
         }
         let await_held = self.clone().await_held(SeedRng::stream(seed, "present held", 0), end);
-        tasks.push(tokio::task::spawn_local(await_held));
+        tasks.push(spawn_client("current reads", await_held));
         tasks
     }
 

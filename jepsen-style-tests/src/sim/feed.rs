@@ -23,6 +23,7 @@ use txn::coordinator::TxnError;
 use txn::db::{Db, TxnOptions};
 use txn::feed::{FeedBatch, FeedOptions};
 
+use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
@@ -73,9 +74,9 @@ impl Follower {
     /// Starts the clients.
     pub(super) fn start(&self, seed: u64, end: Instant) -> Vec<JoinHandle<()>> {
         let rng = |number| SeedRng::stream(seed, "feed", number);
-        let mut tasks = vec![tokio::task::spawn_local(self.clone().follow(rng(0), end))];
+        let mut tasks = vec![spawn_client("feed", self.clone().follow(rng(0), end))];
         for number in 1..=WRITERS {
-            tasks.push(tokio::task::spawn_local(self.clone().write(number, rng(number), end)));
+            tasks.push(spawn_client("feed", self.clone().write(number, rng(number), end)));
         }
         tasks
     }

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use txn::coordinator::TxnError;
 use txn::db::{Db, TxnOptions};
 
+use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
@@ -64,9 +65,9 @@ impl HistoricalReads {
     /// Starts the clients.
     pub(super) fn start(&self, seed: u64, end: Instant) -> Vec<JoinHandle<()>> {
         let rng = |number| SeedRng::stream(seed, "past", number);
-        let mut tasks = vec![tokio::task::spawn_local(self.clone().write(rng(0), end))];
+        let mut tasks = vec![spawn_client("historical reads", self.clone().write(rng(0), end))];
         for number in 1..=READERS {
-            tasks.push(tokio::task::spawn_local(self.clone().read(rng(number), end)));
+            tasks.push(spawn_client("historical reads", self.clone().read(rng(number), end)));
         }
         tasks
     }

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::cluster::Cluster;
 use super::settings::NODES;
+use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sql_client::{AttemptError, Link, MinIsolation, Param, SqlClient};
 use crate::worker::{Failure, OP_TIMEOUT};
@@ -87,7 +88,7 @@ impl Library {
     pub(crate) fn start(&self, seed: u64, end: Instant) -> Vec<JoinHandle<()>> {
         let client = |number| {
             let rng = SeedRng::stream(seed, "library", number);
-            tokio::task::spawn_local(self.clone().work(rng, number, end))
+            spawn_client("library", self.clone().work(rng, number, end))
         };
         (0..CLIENTS).map(client).chain(counters::start(&self.cluster, seed, end)).collect()
     }

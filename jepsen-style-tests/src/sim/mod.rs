@@ -57,6 +57,7 @@ mod seed;
 pub mod settings;
 mod single_node;
 mod table_rewrite;
+mod tally;
 mod upgrade;
 mod wire_atomicity;
 pub mod wire_client;

@@ -15,6 +15,7 @@ use kv_sim::disk::SimDisk;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 
+use crate::activity::spawn_client;
 use crate::checker::Verdict;
 use crate::checker::transactions::Model;
 use crate::client::{ClientInterface, Key, Workload};
@@ -35,6 +36,7 @@ use crate::sim::kv_client::{self, KvClient};
 use crate::sim::library::Library;
 use crate::sim::replicas::ReplicaCheck;
 use crate::sim::settings::{self, ALL, NODES};
+use crate::sim::tally::Tally;
 use crate::sim::wire_atomicity::Parcels;
 use crate::sim::{
     backup, bad_blocks, bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night,
@@ -423,6 +425,15 @@ async fn run_workloads(
         violations.push(format!("a healthy cluster took no first rows: {error}"));
         Vec::new()
     });
+    // Row calls need the newest version.
+    let mut tally = None;
+    if through == ClientInterface::Sql && !cluster.mixes_binaries.get() {
+        match tokio::time::timeout(MAX_LOAD, Tally::load(&cluster)).await {
+            Ok(Ok(loaded)) => tally = Some(loaded),
+            Ok(Err(error)) => violations.push(format!("a healthy cluster took no tally: {error}")),
+            Err(_) => violations.push("a healthy cluster took no tally in time".into()),
+        }
+    }
 
     let load_start = start.elapsed();
     let end = load_start + options.duration;
@@ -437,11 +448,11 @@ async fn run_workloads(
         }
     };
     let mut tasks = loads.begin(end);
-    tasks.push(tokio::task::spawn_local(merge(cluster.clone(), seed, splits.clone(), end)));
-    tasks.push(tokio::task::spawn_local(split(cluster.clone(), seed, splits)));
+    tasks.push(spawn_client("reshaping", merge(cluster.clone(), seed, splits.clone(), end)));
+    tasks.push(spawn_client("reshaping", split(cluster.clone(), seed, splits)));
     // Only nodes with placement register themselves, which finalization needs.
     if cluster.mixes_binaries.get() && options.grows {
-        tasks.push(tokio::task::spawn_local(upgrade::keep_finalizing(cluster.clone(), end)));
+        tasks.push(spawn_client("upgrade", upgrade::keep_finalizing(cluster.clone(), end)));
     }
     let historian = (through == ClientInterface::Kv).then(|| HistoricalReads::new(&cluster));
     let mixes_levels = through == ClientInterface::Sql && options.level.is_none();
@@ -470,6 +481,7 @@ async fn run_workloads(
     if let Some(parcels) = &parcels {
         tasks.extend(parcels.start(seed, start + end));
     }
+    tasks.extend(tally.iter().flat_map(|tally| tally.start(start + end)));
     let (nemesis_sink, noted) = (sink.clone(), loads.clone());
     let note = move |now: Duration, action: &Action| {
         noted.note_fault(action);
@@ -519,6 +531,9 @@ async fn run_workloads(
     }
     if let Some(parcels) = parcels {
         violations.extend(parcels.judge(SeedRng::stream(seed, "last look", 2)).await);
+    }
+    if let Some(tally) = tally {
+        violations.extend(tally.judge().await);
     }
     violations.extend(watch.iter().flat_map(Watch::judge));
     violations.extend(historian.iter().flat_map(HistoricalReads::judge));

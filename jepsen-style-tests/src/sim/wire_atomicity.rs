@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::cluster::{Cluster, MAX_OFFSET};
 use super::settings::NODES;
 use super::wire_client::{Responses, WireClient};
+use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sql_client::{Servers, tolerates};
 use crate::worker::OP_TIMEOUT;
@@ -144,10 +145,10 @@ impl Parcels {
     pub(crate) fn start(&self, seed: u64, end: Instant) -> Vec<JoinHandle<()>> {
         let rng = |number| SeedRng::stream(seed, "parcels", number);
         let clients = (0..CLIENTS)
-            .map(|number| tokio::task::spawn_local(self.clone().work(rng(number), number, end)));
+            .map(|number| spawn_client("parcels", self.clone().work(rng(number), number, end)));
         let listeners = (0..LISTENERS).map(|number| {
             let first = (CLIENTS + number) * 1_000_000;
-            tokio::task::spawn_local(self.clone().listen(rng(100 + number), first, end))
+            spawn_client("parcels", self.clone().listen(rng(100 + number), first, end))
         });
         clients.chain(listeners).collect()
     }

@@ -8,6 +8,7 @@ use kv::ids::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::Cluster;
+use crate::activity::Activity;
 use crate::sql_client::{Pipe, Servers};
 
 /// Protocol 3.0.
@@ -134,6 +135,7 @@ impl WireClient {
 
     /// Runs a text by the simple protocol.
     pub async fn query(&mut self, text: &str) -> io::Result<Responses> {
+        let _activity = Activity::begin(text.to_owned());
         self.put(b'Q', &[text.as_bytes(), b"\0"].concat());
         self.send().await?;
         self.receive(Responses::is_over).await

@@ -12,6 +12,7 @@ use tokio_postgres::error::Error;
 use super::outcome::{AttemptError, describe, is_tolerated, judge};
 use super::servers::Servers;
 use super::statement::{Param, Reply, Statements};
+use crate::activity::Activity;
 use crate::level::Level;
 use crate::rng::SeedRng;
 use crate::worker::Failure;
@@ -186,6 +187,7 @@ impl Link {
 
     /// Runs a statement, by any of the three protocols.
     pub async fn run(&mut self, text: &str, params: &[Param]) -> Result<Reply, AttemptError> {
+        let _activity = self.activity(text);
         if self.rng.percent(CANCEL_PERCENT) {
             self.cancel_within(Duration::from_millis(8));
         }
@@ -211,6 +213,7 @@ impl Link {
 
     /// Runs a COPY FROM STDIN, with its rows as text.
     pub(crate) async fn copy(&mut self, text: &str, rows: String) -> Result<Reply, AttemptError> {
+        let _activity = self.activity(text);
         self.doubt(text);
         let result = self.statements.copy(text, rows).await;
         // If COPY fails to start, the driver sends a second Sync and mistakes its response for the
@@ -226,6 +229,7 @@ impl Link {
 
     /// Runs a whole transaction as one simple query.
     pub async fn run_block(&mut self, text: &str) -> Result<(), AttemptError> {
+        let _activity = self.activity(text);
         // An error within leaves the block open.
         self.in_block = true;
         self.doubt(text);
@@ -233,6 +237,10 @@ impl Link {
         self.settle(text, &[], result)?;
         self.in_block = false;
         Ok(())
+    }
+
+    fn activity(&self, text: &str) -> Activity {
+        Activity::begin(format!("{} at {} runs {text}", self.name, self.node))
     }
 
     /// Marks the outcome as unknown until the response arrives, if the statement can commit.

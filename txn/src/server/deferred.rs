@@ -39,6 +39,7 @@ use super::{Proposed, ServerState, command};
 use crate::api::{BatchRequest, BatchResponse, Request, RequestKind, Response};
 use crate::concurrency::LatchGuard;
 use crate::mvcc::{Finished, Intent, Owners};
+use crate::observer::{self, TxnEvent};
 use crate::sync::{Mutex, MutexGuard};
 
 /// Maximum deferred requests on a node. Each occupies a call of its gateway.
@@ -273,6 +274,9 @@ impl ServerState {
             self.deferred.take(1, &|it| it.number == number);
             drop(guard);
             if let Some(Ok(responses)) = answer {
+                observer::report(&self.env, || {
+                    TxnEvent::DeferredAnswered(range, request.clone(), responses.clone())
+                });
                 return Ok(BatchResponse { now, responses, ..BatchResponse::default() });
             }
         }
@@ -379,6 +383,7 @@ impl ServerState {
         let waiting = self.deferred.take(MAX_CARRIED, &|it| it.range == range);
         for deferred in waiting {
             if let Some(responses) = self.add_to(eval, carrier, &deferred.request).await {
+                observer::report(&self.env, || TxnEvent::Carried);
                 carried.0.push((deferred.answer, responses));
             }
         }

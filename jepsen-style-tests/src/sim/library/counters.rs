@@ -11,6 +11,8 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::activity::spawn_client;
+use crate::observer::Path;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
@@ -40,23 +42,37 @@ pub(super) fn start(cluster: &Rc<Cluster>, seed: u64, end: Instant) -> Vec<JoinH
     let start = |number| {
         let rng = SeedRng::stream(seed, "counters", number);
         let client = SqlClient::new(format!("counters {number}"), cluster.clone(), rng);
-        tokio::task::spawn_local(work(client, number == 0, seen.clone(), end))
+        spawn_client("counters", work(cluster.clone(), client, number == 0, seen.clone(), end))
     };
     (0..CLIENTS).map(start).collect()
 }
 
-async fn work(client: SqlClient, may_move: bool, seen: Rc<RefCell<Seen>>, end: Instant) {
+async fn work(
+    cluster: Rc<Cluster>,
+    client: SqlClient,
+    may_move: bool,
+    seen: Rc<RefCell<Seen>>,
+    end: Instant,
+) {
     while Instant::now() < end {
         tokio::time::sleep(client.rng.duration_between(Duration::ZERO, THINK)).await;
         let Some(mut link) = client.link(*client.rng.pick(&NODES)).await else { continue };
-        if tokio::time::timeout(OP_TIMEOUT, act(&mut link, may_move, &seen)).await.is_err() {
+        if tokio::time::timeout(OP_TIMEOUT, act(&cluster, &mut link, may_move, &seen))
+            .await
+            .is_err()
+        {
             link.give_up();
         }
         client.keep(link);
     }
 }
 
-async fn act(link: &mut Link, may_move: bool, seen: &RefCell<Seen>) -> Result<(), AttemptError> {
+async fn act(
+    cluster: &Cluster,
+    link: &mut Link,
+    may_move: bool,
+    seen: &RefCell<Seen>,
+) -> Result<(), AttemptError> {
     if may_move && link.roll(8) == 0 {
         let position = seen.borrow().position + STRIDE;
         seen.borrow_mut().position = position;
@@ -66,7 +82,7 @@ async fn act(link: &mut Link, may_move: bool, seen: &RefCell<Seen>) -> Result<()
     }
     let size = [0, 3, 1_000, 1_000][link.roll(4) as usize];
     link.run(&format!("SET sequence_node_cache = {size}"), &[]).await?;
-    let began = Instant::now();
+    let (began, highest) = (Instant::now(), seen.borrow().drawn.last().copied());
     let rows = link.run("SELECT nextval('drawn'), nextval('moved')", &[]).await?.rows;
     let [Some(drawn), Some(moved)] = rows.concat()[..] else {
         link.report_violation(format!("nextval gives {rows:?}"));
@@ -75,6 +91,12 @@ async fn act(link: &mut Link, may_move: bool, seen: &RefCell<Seen>) -> Result<()
     let seen = &mut *seen.borrow_mut();
     if !seen.drawn.insert(drawn) {
         link.report_violation(format!("{drawn} was drawn before"));
+    }
+    // Only a block can have a value below one that was issued before the statement began.
+    if Some(drawn) < highest
+        && let Some(observer) = &*cluster.observer.borrow()
+    {
+        observer.reach(link.node(), Path::NodeBlockUsed);
     }
     let settled = seen.moves.iter().rfind(|(at, _)| *at + TRUSTED < began);
     if let Some((_, position)) = settled.filter(|(_, position)| moved <= *position) {

@@ -79,10 +79,18 @@ async fn a_client_ends_although_no_node_restarts() {
 #[tokio::test(start_paused = true)]
 async fn clients_that_wait_for_ever_are_a_violation() {
     in_the_world(async {
-        let waits = || tokio::task::spawn_local(std::future::pending());
+        use jepsen_style_tests::activity::{Activity, spawn_client};
+        let waits = |text: &'static str| {
+            spawn_client("bank", async move {
+                drop(Activity::begin("BEGIN".into()));
+                let _activity = Activity::begin(text.into());
+                std::future::pending::<()>().await;
+            })
+        };
         let ends = tokio::task::spawn_local(tokio::time::sleep(Duration::from_secs(1)));
-        let stuck = drain(vec![waits(), ends, waits()], Duration::from_secs(5)).await;
-        assert_eq!(stuck.as_deref(), Some("2 clients wait for ever"));
+        let stuck =
+            drain(vec![waits("UPDATE"), ends, waits("COMMIT")], Duration::from_secs(5)).await;
+        assert_eq!(stuck.as_deref(), Some("2 clients wait for ever: bank: UPDATE; bank: COMMIT"));
         assert_eq!(drain(vec![], Duration::from_secs(5)).await, None);
     })
     .await;
