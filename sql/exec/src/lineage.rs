@@ -198,31 +198,57 @@ pub(crate) fn origins(node: &Node, slot: usize) -> Vec<Origin<'_>> {
     })
 }
 
-/// Adds the scans on the nullable side of an outer join or within an anti join, each with that
-/// join's kind. `side` is the kind for `node` itself.
-pub(crate) fn add_optional_scans<'n>(
+/// True if a volatile function computes a slot, whose value may then differ in each run.
+pub(crate) fn is_volatile(node: &Node, slot: usize) -> bool {
+    grow_stack(|| match node {
+        Node::Project(node::Project { input, exprs }) => exprs.get(slot).is_some_and(|expr| {
+            expr.is_volatile() || expr.slots().into_iter().any(|slot| is_volatile(input, slot))
+        }),
+        Node::Filter(node::Filter { input, .. }) | Node::Sort(node::Sort { input, .. }) => {
+            is_volatile(input, slot)
+        }
+        Node::Append(append) => append.inputs.iter().any(|input| is_volatile(input, slot)),
+        Node::Join(node::Join { left, right, .. })
+        | Node::Apply(node::Apply { input: left, inner: right, .. }) => {
+            match slot.checked_sub(left.types().len()) {
+                None => is_volatile(left, slot),
+                Some(slot) => is_volatile(right, slot),
+            }
+        }
+        _ => false,
+    })
+}
+
+/// Adds the scans that a node joins, each with whether it lies within an anti join, as `is_absent`
+/// says of `node` itself. Returns false if the node also has other sources of several rows.
+pub(crate) fn add_joined_scans<'n>(
     node: &'n Node,
-    side: Option<JoinKind>,
-    found: &mut Vec<(&'n node::Scan, JoinKind)>,
-) {
-    let is_absent = side == Some(JoinKind::Anti);
+    is_absent: bool,
+    found: &mut Vec<(&'n node::Scan, bool)>,
+) -> bool {
     grow_stack(move || match node {
-        Node::Scan(scan) => found.extend(side.map(|kind| (scan, kind))),
+        Node::Scan(scan) => {
+            found.push((scan, is_absent));
+            true
+        }
         Node::Project(node::Project { input, .. })
         | Node::Filter(node::Filter { input, .. })
-        | Node::Sort(node::Sort { input, .. }) => add_optional_scans(input, side, found),
-        // A key does not tell which input a partner came from.
-        Node::Append(append) if is_absent => {
-            append.inputs.iter().for_each(|input| add_optional_scans(input, side, found));
+        | Node::Sort(node::Sort { input, .. }) => add_joined_scans(input, is_absent, found),
+        Node::Append(append) => {
+            let mut is_complete = true;
+            for input in &append.inputs {
+                is_complete &= add_joined_scans(input, is_absent, found);
+            }
+            is_complete
         }
         Node::Join(node::Join { kind, left, right, .. })
         | Node::Apply(node::Apply { kind, input: left, inner: right, .. }) => {
-            add_optional_scans(left, side, found);
-            let is_optional = !is_absent && matches!(kind, JoinKind::Left | JoinKind::Anti);
-            add_optional_scans(right, if is_optional { Some(*kind) } else { side }, found);
+            let of_left = add_joined_scans(left, is_absent, found);
+            add_joined_scans(right, is_absent || *kind == JoinKind::Anti, found) && of_left
         }
-        _ => {}
-    });
+        Node::Values(values) => values.rows.len() <= 1,
+        _ => false,
+    })
 }
 
 /// True if the node takes row locks itself.

@@ -165,7 +165,7 @@ async fn lock(
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Locked>> {
     let table = &source.table;
-    let (places, keys) = keys_of(source, rows, run).await?;
+    let (places, keys) = keys_of(node, source, rows, run).await?;
     let locked = run.txn.get_many_locked(&keys, store::txn_lock(source.lock)).await;
     let mut locked = locked.or_sql().map_err(|error| of_table(error, &table.name))?;
     if run.shared.is_paused {
@@ -220,8 +220,9 @@ fn is_same(old: &Datum, new: &Datum) -> bool {
     }
 }
 
-/// Returns the positions of the rows that have a part of the source's table, and the parts' keys.
+/// Returns the positions of the rows whose part of the source's table is to be locked, and their keys.
 async fn keys_of(
+    node: &node::LockSources,
     source: &LockSource,
     rows: &[Option<Row>],
     run: &mut Run<'_>,
@@ -237,10 +238,16 @@ async fn keys_of(
             continue;
         }
         let key = run.eval_all(&source.key, row).await?;
-        if !key.iter().any(Datum::is_null) {
-            places.push(at);
-            keys.push(row::point_key(table, index, &key)?);
+        if key.iter().any(Datum::is_null) {
+            continue;
         }
+        if let Some(condition) = &node.only_if
+            && !run.holds(condition, row).await?
+        {
+            continue;
+        }
+        places.push(at);
+        keys.push(row::point_key(table, index, &key)?);
     }
     Ok((places, keys))
 }

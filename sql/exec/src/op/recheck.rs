@@ -3,8 +3,8 @@
 //!
 //! The new version is paired with the same rows of the other tables. Usually no column has changed
 //! that the join uses, and the new values replace the old ones. Otherwise the join runs again, with
-//! the locked rows in place of their tables. An outer join then sees only the row's old partner, and
-//! an anti join none, as in PostgreSQL.
+//! the locked rows and their old partners in place of their tables. An anti join then sees no row, as
+//! in PostgreSQL.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor};
@@ -47,7 +47,6 @@ pub(super) async fn row(
     // A value that is computed from a column needs the join to run again, as a condition does.
     let computed = (0..row.len()).filter(|slot| origins[*slot].iter().any(|it| !it.is_copy));
     let selections = lineage::selections(input, computed.collect(), &is_source);
-    let is_merge = scans.iter().any(|scan| scan.looks.is_none());
     let changed_tables = locked.iter().filter(|it| !it.changed.is_empty()).count();
     let (mut needs_rerun, mut replacements) = (false, Vec::new());
     for (scan, Locked { stored, changed }) in scans.iter().copied().zip(locked) {
@@ -72,7 +71,7 @@ pub(super) async fn row(
         }
         if !qualifies {
             // To MERGE, a row that no longer matches is one more source row without a match.
-            return if is_merge { restart(run).await } else { Ok(None) };
+            return if node.is_merge { restart(run).await } else { Ok(None) };
         }
     }
     if !needs_rerun {
@@ -81,40 +80,55 @@ pub(super) async fn row(
     }
     *reruns += 1;
     let is_write = node.sources.iter().any(|source| source.scan_may_lock);
-    // A restart would repeat calls of `nextval` too, and a paused cursor cannot restart.
-    let repeatable = if run.shared.is_paused { Effects::Sequence } else { Effects::None };
-    let has_effects = input.effects() > repeatable || input.contains(&lineage::locks_rows);
-    if is_merge || has_effects || is_write && *reruns > MAX_RERUNS {
+    if node.is_merge || input.contains(&lineage::locks_rows) || is_write && *reruns > MAX_RERUNS {
         return restart(run).await;
     }
-    let is_fixed = |slot: &usize| !origins[*slot].iter().any(|it| is_source(it.scan));
-    let fixed: Vec<usize> = (0..row.len()).filter(is_fixed).collect();
-    let mut replaced = old_partners(node, input, &row, &origins, run).await?;
     let own = scans.iter().zip(locked);
-    replaced.extend(own.map(|(scan, it)| (lineage::address(scan), it.stored.clone())));
+    let mut replaced: Vec<_> =
+        own.map(|(scan, it)| (lineage::address(scan), it.stored.clone())).collect();
+    let is_one_row = add_partners(node, input, &row, &origins, &mut replaced, run).await?;
+    // As in PostgreSQL, functions are called again for this row. A join that reads further rows
+    // would repeat their side effects too, of which a restart undoes the writes. A paused cursor
+    // cannot restart, which would repeat calls of `nextval` anyway.
+    let repeatable = if run.shared.is_paused { Effects::Sequence } else { Effects::None };
+    if !is_one_row && input.effects() > repeatable {
+        return restart(run).await;
+    }
+    let is_fixed = |slot: &usize| {
+        !origins[*slot].iter().any(|it| is_source(it.scan)) && !lineage::is_volatile(input, *slot)
+    };
+    let fixed: Vec<usize> = (0..row.len()).filter(is_fixed).collect();
     let outer = std::mem::replace(&mut run.shared.replaced, replaced);
     let found = rerun(input, &row, &fixed, &origins, run).await;
     run.shared.replaced = outer;
     found
 }
 
-/// Returns the scans that a row may lack a part of, each with the stored row that it has
-/// contributed. Omits those whose key the row does not show.
-async fn old_partners(
+/// Adds the other scans of a join to `replaced`, each with the stored row that it has contributed to
+/// `old`. Omits those whose key the row does not show. Returns whether all inputs are then replaced.
+///
+/// Each partition is asked for the key, and `rerun` selects among the rows that they have.
+async fn add_partners(
     node: &node::LockSources,
     join: &Node,
     old: &Row,
     origins: &[Vec<Origin<'_>>],
+    replaced: &mut Vec<(usize, Option<Bytes>)>,
     run: &mut Run<'_>,
-) -> SqlResult<Vec<(usize, Option<Bytes>)>> {
-    let (mut scans, mut partners) = (Vec::new(), Vec::new());
-    lineage::add_optional_scans(join, None, &mut scans);
-    for (scan, kind) in scans {
-        if kind == JoinKind::Anti {
-            partners.extend((!node.has_not_in).then_some((lineage::address(scan), None)));
+) -> SqlResult<bool> {
+    let mut scans = Vec::new();
+    let mut is_complete = lineage::add_joined_scans(join, false, &mut scans);
+    for (scan, is_absent) in scans {
+        let address = lineage::address(scan);
+        if replaced.iter().any(|(known, _)| *known == address) {
+            continue;
+        }
+        if is_absent && !node.has_not_in {
+            replaced.push((address, None));
             continue;
         }
         let (Some(index), Some(key)) = (scan.table.primary(), key_in(old, scan, origins)) else {
+            is_complete = false;
             continue;
         };
         let stored = match key.iter().any(Datum::is_null) {
@@ -124,19 +138,18 @@ async fn old_partners(
                 run.txn.get(key).await.or_sql()?
             }
         };
-        partners.push((lineage::address(scan), stored));
+        replaced.push((address, stored));
     }
-    Ok(partners)
+    Ok(is_complete)
 }
 
 /// Returns a scan's primary key from a row of the join.
 fn key_in(row: &Row, scan: &node::Scan, origins: &[Vec<Origin<'_>>]) -> Option<Vec<Datum>> {
     let mut key = Vec::new();
     for (id, _) in &scan.table.primary()?.key {
-        let slot = origins.iter().position(|all| {
-            matches!(all.as_slice(), [it]
-                if it.is_copy && it.column == *id && std::ptr::eq(it.scan, scan))
-        })?;
+        let is_key =
+            |it: &Origin<'_>| it.is_copy && it.column == *id && std::ptr::eq(it.scan, scan);
+        let slot = origins.iter().position(|all| all.iter().any(is_key))?;
         key.push(row[slot].clone());
     }
     Some(key)
@@ -148,6 +161,10 @@ pub(super) async fn after_deletion(
     source: &node::LockSource,
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
+    // To MERGE, the source row now has no match.
+    if node.is_merge {
+        return restart(run).await.map(drop);
+    }
     let (input, origins) = join_of(node);
     let Some(scan) = scan_of(source, &origins) else { return restart(run).await.map(drop) };
     let selections = lineage::selections(input, Vec::new(), &|it| std::ptr::eq(it, scan));
@@ -160,9 +177,7 @@ pub(super) async fn after_deletion(
         (_, true) if is_lookup => restart(run).await.map(drop),
         _ if is_lookup => Ok(()),
         (true, _) => recheck::after_missing_entry(scan, run).await,
-        (_, true) => recheck::after_deletion(scan, run).await,
-        // To MERGE, the source row now has no match.
-        _ => restart(run).await.map(drop),
+        (false, _) => recheck::after_deletion(scan, run).await,
     }
 }
 
@@ -205,10 +220,6 @@ async fn rerun(
     let Some((row, differing)) = closest(join, old, fixed, run).await? else { return Ok(None) };
     if differing.is_empty() {
         return Ok(Some(row));
-    }
-    // A new value of `nextval` cannot be told from another partner.
-    if join.effects() > Effects::None {
-        return restart(run).await;
     }
     let is_outer = |node: &Node| {
         matches!(node, Node::Join(node::Join { kind, .. }) | Node::Apply(node::Apply { kind, .. })

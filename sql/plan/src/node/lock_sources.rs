@@ -13,6 +13,9 @@ use crate::{Expr, RowLock};
 /// Yields the rows of its input, each after locking the stored rows that it comes from. A row is
 /// tested again if one of those has changed since the input read it. SKIP LOCKED leaves it out if
 /// one is locked.
+///
+/// The binder creates one without sources to [mark](LockSources::boundary) where a subquery's
+/// locking clause applies.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LockSources {
     /// Reads the tables without locks ([`super::Scan::looks`]).
@@ -25,11 +28,15 @@ pub struct LockSources {
     pub offset: Option<Expr>,
     /// The input stops after this many rows. If none of them can be locked, it is read again.
     pub first: Option<u64>,
-    /// The primary keys of the tables on the nullable sides of the input's outer joins. A recheck
-    /// finds a row's partners by them.
+    /// The primary keys of the input's other tables, where a recheck needs them to find a row's
+    /// partners.
     pub partner_keys: Vec<Expr>,
     /// An anti join of the input may stand for NOT IN, which a recheck evaluates again.
     pub has_not_in: bool,
+    /// The rows go to a MERGE, which needs a source row even if its target no longer matches.
+    pub is_merge: bool,
+    /// A row that fails this condition is yielded without a lock.
+    pub only_if: Option<Expr>,
 }
 
 /// A table whose rows are locked. Expressions are over the input's slots.
@@ -54,18 +61,43 @@ pub struct LockSource {
 }
 
 shape! {
-    LockSources { input, sources, limit, offset, partner_keys }
+    LockSources { input, sources, limit, offset, partner_keys, only_if }
     inputs |visit| { visit(input, 0) }
     exprs |visit| {
         for LockSource { key, table_oid, unchanged, .. } in sources {
             key.into_iter().chain(table_oid).for_each(&mut *visit);
             unchanged.into_iter().for_each(|(_, value)| visit(value));
         }
-        limit.into_iter().chain(offset).chain(partner_keys).for_each(visit);
+        limit.into_iter().chain(offset).chain(partner_keys).chain(only_if).for_each(visit);
     }
 }
 
 impl LockSources {
+    /// Creates a node that locks all rows of its input.
+    pub fn new(input: Node, sources: Vec<LockSource>) -> Self {
+        LockSources {
+            input: Box::new(input),
+            sources,
+            limit: None,
+            offset: None,
+            first: None,
+            partner_keys: Vec::new(),
+            has_not_in: false,
+            is_merge: false,
+            only_if: None,
+        }
+    }
+
+    /// Marks rows that are locked and rechecked before the enclosing query joins them.
+    pub fn boundary(rows: Node) -> Node {
+        Node::LockSources(LockSources::new(rows, Vec::new()))
+    }
+
+    /// True for a [boundary](Self::boundary), whose scans still have their locks.
+    pub fn is_boundary(&self) -> bool {
+        self.sources.is_empty()
+    }
+
     pub(super) fn slot_types(&self) -> Vec<SqlType> {
         self.input.types()
     }

@@ -18,6 +18,7 @@ use sqlparser::ast::{
 use super::function_columns::reads_rows;
 use super::join::{Source, move_outer, pair, reads_row};
 use super::level::{Clause, Level};
+use super::lock::with_boundary;
 use super::scope::{Item, Scope};
 use super::udf::Callee;
 use super::view::relation_columns;
@@ -204,13 +205,18 @@ impl Binder<'_> {
                 let before = left.filter(|_| !*lateral);
                 let left = left.filter(|_| *lateral);
                 let lateral = left.is_some();
-                let (node, columns) = match left {
+                let inherited = self.locking.within(alias.as_ref());
+                let outer = std::mem::replace(&mut self.locking, inherited);
+                let bound = match left {
                     Some(left) => {
                         let level = Level::new(left.clone(), Clause::From);
-                        self.laterally(level, |b| b.query(subquery, None))?
+                        self.laterally(level, |b| b.query(subquery, None))
                     }
-                    None => self.with_lateral_hint(before, |b| b.query(subquery, None))?,
+                    None => self.with_lateral_hint(before, |b| b.query(subquery, None)),
                 };
+                self.locking = outer;
+                let (node, columns) = bound?;
+                let node = if subquery.locks.is_empty() { node } else { with_boundary(node) };
                 let mut scope = Scope::default();
                 scope.add(
                     Item::derived(String::new()),
@@ -682,6 +688,7 @@ fn lock_rows(node: &mut Node, wanted: RowLock) -> bool {
         Node::Filter(node::Filter { input, .. })
         | Node::Project(node::Project { input, .. })
         | Node::Limit(node::Limit { input, limit: None, offset: None, .. })
+        | Node::LockSources(node::LockSources { input, .. })
         | Node::Sort(node::Sort { input, .. }) => lock_rows(input, wanted),
         Node::Join(node::Join { kind: JoinKind::Inner, left, right, .. }) => {
             lock_rows(left, wanted) && lock_rows(right, wanted)

@@ -3,12 +3,13 @@
 use sql_parse::source_map::SourceMap;
 use sql_parse::syntax::{self, RowLockMode};
 use sql_parse::{Query, name};
-use sql_plan::{LockStrength, RowLock, WaitPolicy};
+use sql_plan::{LockStrength, Node, RowLock, WaitPolicy, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sqlparser::ast;
+use sql_values::stack::grow_stack;
+use sqlparser::ast::{self, TableFactor};
 
-use super::Binder;
 use super::scope::Scope;
+use super::{Binder, Origin};
 
 /// Which tables of a FROM are locked.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +32,14 @@ impl Locking {
     /// Returns the position of the first clause that applies to a table.
     pub(crate) fn first_for(&self, name: &str) -> Option<usize> {
         self.0.iter().position(|clause| clause.of.as_deref().is_none_or(|of| of == name))
+    }
+
+    /// Returns the clauses that apply to all tables within a subquery of FROM.
+    pub(super) fn within(&self, alias: Option<&ast::TableAlias>) -> Locking {
+        let applies =
+            |clause: &&Clause| clause.of.as_ref().is_none_or(|of| *of == subquery_name(alias));
+        let inherited = self.0.iter().filter(applies);
+        Locking(inherited.map(|clause| Clause { of: None, lock: clause.lock }).collect())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -112,20 +121,72 @@ impl Binder<'_> {
     }
 }
 
-/// Checks that every name after OF is a table in FROM.
+/// Marks the rows of a subquery or a view whose own locking clause waits, so that they are locked
+/// and rechecked before the enclosing query joins them.
+pub(super) fn with_boundary(rows: Node) -> Node {
+    if waits_for_locks(&rows) { node::LockSources::boundary(rows) } else { rows }
+}
+
+/// SKIP LOCKED needs no boundary: it has no wait after which a row could join differently, and a
+/// queue's consumers rely on its locking only the rows that they get. A LIMIT is one already.
+fn waits_for_locks(node: &Node) -> bool {
+    match node {
+        Node::Scan(scan) => scan.lock.is_some_and(|lock| lock.policy != WaitPolicy::Skip),
+        Node::Limit(limit) if !limit.is_barrier() => false,
+        Node::LockSources(_) | Node::Aggregate(_) => false,
+        node => {
+            let mut waits = false;
+            node.inputs(&mut |input, _| waits = waits || grow_stack(|| waits_for_locks(input)));
+            waits
+        }
+    }
+}
+
+/// Calls `see` with each item of FROM. The items within a join that has an alias are not visible.
+pub(super) fn each_item(from: &[ast::TableWithJoins], see: &mut dyn FnMut(&TableFactor)) {
+    for tables in from {
+        let joined = tables.joins.iter().map(|join| &join.relation);
+        for item in std::iter::once(&tables.relation).chain(joined) {
+            match item {
+                TableFactor::NestedJoin { table_with_joins, alias: None } => {
+                    grow_stack(|| each_item(std::slice::from_ref(&**table_with_joins), see));
+                }
+                item => see(item),
+            }
+        }
+    }
+}
+
+/// Returns whether FROM has a subquery of this name, which is empty for one without an alias.
+pub(super) fn has_subquery(from: &[ast::TableWithJoins], wanted: &str) -> bool {
+    let mut found = false;
+    each_item(from, &mut |item| {
+        found |= matches!(item, TableFactor::Derived { alias, .. }
+            if subquery_name(alias.as_ref()) == wanted);
+    });
+    found
+}
+
+fn subquery_name(alias: Option<&ast::TableAlias>) -> String {
+    alias.map(|alias| name::fold(&alias.name)).unwrap_or_default()
+}
+
+/// Checks that every name after OF is a table or a subquery in FROM.
 pub(super) fn check_locks(
-    source_map: &SourceMap,
+    origin: &mut Origin,
     locks: &[ast::LockClause],
+    from: &[ast::TableWithJoins],
     scope: &Scope,
 ) -> SqlResult<()> {
     for lock in locks {
-        let Clause { of: Some(of), lock: row_lock } = bind_lock_clause(source_map, lock)? else {
-            continue;
-        };
-        let position = lock.of.as_ref().and_then(|name| source_map.of_name(name));
-        let what = shown(row_lock);
+        let clause = bind_lock_clause(&origin.source_map, lock)?;
+        let Some(of) = clause.of else { continue };
+        let position = lock.of.as_ref().and_then(|name| origin.source_map.of_name(name));
+        let what = shown(clause.lock);
         match scope.items.iter().find(|item| item.name == of) {
             Some(item) if item.table.is_some() => {}
+            // Earlier releases cannot bind it.
+            Some(_) if has_subquery(from, &of) => origin.record_newer_write(),
             Some(_) => {
                 let error =
                     SqlError::unsupported(format!("{what} of a FROM item that is not a table"));

@@ -28,7 +28,7 @@ impl Binder<'_> {
         let from = self.from(&select.from);
         self.locking = outer_lock;
         let (mut node, scope) = from?;
-        check_locks(&self.origin.source_map, tail.locks, &scope)?;
+        check_locks(&mut self.origin, tail.locks, &select.from, &scope)?;
         let level = Level::new(scope, Clause::Select);
         let (mut parts, mut level) =
             self.within(level, |binder| binder.bind_select_clauses(select, tail.order, wanted))?;

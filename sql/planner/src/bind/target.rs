@@ -331,6 +331,7 @@ fn over_table(node: Node, table: &TableDescriptor) -> Result<(Vec<Expr>, Vec<Exp
             Ok((exprs, conditions))
         }
         Node::Limit(node::Limit { input, limit: None, offset: None, .. })
+        | Node::LockSources(node::LockSources { input, .. })
         | Node::Sort(node::Sort { input, .. }) => over_table(*input, table),
         Node::Aggregate(_) => {
             Err("Views that return aggregate functions are not automatically updatable.")

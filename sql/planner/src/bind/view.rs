@@ -16,6 +16,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast;
 
+use super::lock::with_boundary;
 use super::scope::{Column, Scope};
 use super::{Binder, Environment, Origin, table};
 
@@ -52,7 +53,7 @@ impl Binder<'_> {
     /// Expands a view or scans a table. Fails with 55000 for an unpopulated materialized view.
     pub(super) fn relation_rows(&mut self, table: &Arc<TableDescriptor>) -> SqlResult<Node> {
         if table.is_view() {
-            let rows = self.expand_view(table)?;
+            let rows = with_boundary(self.expand_view(table)?);
             return Ok(behind_barrier(rows, table));
         }
         // A query that is only analyzed reads no rows.
@@ -251,6 +252,7 @@ fn whole_row_at(mut node: &Node, mut at: usize) -> Option<Vec<(&str, SqlType)>> 
             }
             Node::Sort(node::Sort { input, .. })
             | Node::Limit(node::Limit { input, .. })
+            | Node::LockSources(node::LockSources { input, .. })
             | Node::Filter(node::Filter { input, .. })
             | Node::Distinct(node::Distinct { input, .. }) => input,
             _ => return None,

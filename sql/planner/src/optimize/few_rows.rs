@@ -30,6 +30,7 @@ pub(super) fn is_narrow(node: &Node) -> bool {
         Node::Filter(node::Filter { input, .. }) | Node::Project(node::Project { input, .. }) => {
             is_narrow(input)
         }
+        Node::LockSources(lock) if lock.is_boundary() => is_narrow(&lock.input),
         Node::Join(node::Join {
             kind: JoinKind::Left | JoinKind::Semi | JoinKind::Anti,
             left,
@@ -74,6 +75,7 @@ fn few_here(node: &Node) -> Option<usize> {
         | Node::Project(node::Project { input, .. })
         | Node::Distinct(node::Distinct { input, .. })
         | Node::Sort(node::Sort { input, .. }) => few(input)?,
+        Node::LockSources(lock) if lock.is_boundary() => few(&lock.input)?,
         Node::Limit(node::Limit { input, limit, .. }) => match limit {
             Some(Expr::Const(value, _)) => usize::try_from(value.as_i64()?).ok()?,
             _ => few(input)?,

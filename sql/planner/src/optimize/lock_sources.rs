@@ -10,18 +10,20 @@
 //! ```
 //!
 //! The rule applies to queries with a locking clause, and to the target of UPDATE, DELETE and
-//! MERGE. A query's rows are thus locked in the order of its ORDER BY. A scan keeps its lock if a
-//! view or subquery hides its key.
+//! MERGE. A query's rows are thus locked in the order of its ORDER BY. The lock of a subquery's
+//! own clause stops at that subquery's [boundary](LockSources::boundary), below the outer joins.
 
-use sql_plan::node::{self, LockSource};
+use sql_plan::node::{self, LockSource, LockSources, MergeAction, MergeClause};
 use sql_plan::{Expr, JoinKind, Node, WaitPolicy};
 use sql_values::stack::grow_stack;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
 use super::few_rows::few;
+use super::hidden_slots::{copy_of, expose, key_slots, oid_of};
 use super::late_locking::{below_projections, bound_sort};
 use super::limit::needs_reversal;
+use super::subquery::only_first;
 use super::{over_inputs, take};
 
 /// The consumer of the locked rows.
@@ -29,26 +31,61 @@ use super::{over_inputs, take};
 enum Consumer {
     Query,
     Limit,
+    /// The boundary of a subquery. All locks rise to it, so that the outer joins see only rows that
+    /// have been rechecked.
+    Subquery,
     /// A join within a write. A scan there that still waits for locks keeps its lock.
     WithinWrite,
     /// UPDATE or DELETE, with the number of its table's columns. They come first in its input.
     Write(usize),
-    /// MERGE often reads a whole table to write a few rows, so its scan never locks.
-    Merge,
+    /// MERGE often reads a whole table to write a few rows, so only a scan by key ever locks.
+    Merge {
+        width: usize,
+        /// Its WHEN clauses may leave a matched row alone, which it then does not lock.
+        is_selective: bool,
+    },
 }
 
 impl Consumer {
     fn writes(self) -> bool {
-        matches!(self, Consumer::Write(_) | Consumer::Merge)
+        matches!(self, Consumer::Write(_)) || self.is_merge()
+    }
+
+    fn is_merge(self) -> bool {
+        matches!(self, Consumer::Merge { .. })
     }
 
     fn takes(self, policy: WaitPolicy) -> bool {
         match self {
             Consumer::Query | Consumer::Limit => true,
             Consumer::WithinWrite => policy == WaitPolicy::Skip,
-            Consumer::Write(_) | Consumer::Merge => policy == WaitPolicy::Block,
+            Consumer::Subquery => policy != WaitPolicy::Skip,
+            Consumer::Write(_) | Consumer::Merge { .. } => policy == WaitPolicy::Block,
         }
     }
+}
+
+/// True for a node that these rules act on.
+pub(super) fn has_lock(node: &Node) -> bool {
+    matches!(node, Node::Scan(node::Scan { lock: Some(_), .. }) | Node::LockSources(_))
+}
+
+/// Removes the boundaries of the locking subqueries that nothing joins.
+pub(super) fn drop_unjoined_boundaries(node: Node) -> Node {
+    drop_boundaries(node, false)
+}
+
+fn drop_boundaries(node: Node, is_joined: bool) -> Node {
+    let is_joined = match node {
+        Node::LockSources(lock) if lock.is_boundary() && !is_joined => {
+            return drop_boundaries(*lock.input, false);
+        }
+        Node::Join(_) | Node::Apply(_) => true,
+        Node::Project(_) | Node::Filter(_) | Node::Sort(_) | Node::Append(_) => is_joined,
+        Node::Limit(ref limit) => is_joined && limit.is_barrier(),
+        _ => false,
+    };
+    over_inputs(node, &mut |input| drop_boundaries(input, is_joined))
 }
 
 /// Applies the rule, from the top down.
@@ -58,6 +95,13 @@ pub(crate) fn lift(node: Node, facts: &Facts<'_>) -> Node {
 
 /// `of_joins` is the consumer of the joins and filters at this level.
 fn lift_for(mut node: Node, of_joins: Consumer, facts: &Facts<'_>) -> Node {
+    if let Node::LockSources(lock) = &mut node
+        && lock.is_boundary()
+    {
+        let mut rows = lift_for(take(&mut lock.input), Consumer::Query, facts);
+        lift_above(&mut rows, Consumer::Subquery, facts);
+        return rows;
+    }
     let below = match &node {
         Node::Update(_) | Node::Delete(_) | Node::Merge(_) => Consumer::WithinWrite,
         Node::Limit(_) | Node::Sort(_) => Consumer::Query,
@@ -69,7 +113,7 @@ fn lift_for(mut node: Node, of_joins: Consumer, facts: &Facts<'_>) -> Node {
         | Node::Delete(node::Delete { input, table, .. }) => {
             lift_above(input, Consumer::Write(table.columns.len()), facts)
         }
-        Node::Merge(node::Merge { input, .. }) => lift_above(input, Consumer::Merge, facts),
+        Node::Merge(merge) => lift_to_merge(merge, facts),
         Node::Sort(_) => lift_above_sort(&mut node, facts),
         Node::Join(_) | Node::Apply(_) | Node::Filter(_) => lift_above(&mut node, of_joins, facts),
         _ => {}
@@ -77,23 +121,63 @@ fn lift_for(mut node: Node, of_joins: Consumer, facts: &Facts<'_>) -> Node {
     over_inputs(node, &mut |input| lift_for(input, below, facts))
 }
 
-fn unlimited(input: Node, sources: Vec<LockSource>) -> node::LockSources {
-    node::LockSources {
-        input: Box::new(input),
-        sources,
-        limit: None,
-        offset: None,
-        first: None,
-        partner_keys: Vec::new(),
-        has_not_in: false,
-    }
+fn lift_above(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) {
+    lift_and_adjust(node, consumer, facts, &|_| {});
 }
 
-fn lift_above(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) {
+/// Like [`lift_above`], and lets `adjust` complete the new node.
+fn lift_and_adjust(
+    node: &mut Node,
+    consumer: Consumer,
+    facts: &Facts<'_>,
+    adjust: &dyn Fn(&mut LockSources),
+) {
+    if trace(node, consumer).is_empty() {
+        return;
+    }
+    let types = node.types();
     let sources = take_locks(node, consumer, facts);
     if !sources.is_empty() {
-        *node = Node::LockSources(unlimited(take(node), sources));
+        let mut lock = LockSources::new(take(node), sources);
+        adjust(&mut lock);
+        *node = Node::LockSources(lock);
     }
+    *node = only_first(take(node), types);
+}
+
+fn lift_to_merge(merge: &mut node::Merge, facts: &Facts<'_>) {
+    let only_if = acts_on_target(&merge.clauses);
+    let (width, is_selective) = (merge.table.columns.len(), only_if.is_some());
+    lift_and_adjust(&mut merge.input, Consumer::Merge { width, is_selective }, facts, &|lock| {
+        (lock.is_merge, lock.only_if) = (true, only_if.clone());
+    });
+}
+
+/// Returns the condition under which a MERGE updates or deletes a target row. Returns `None` if it
+/// always does, or if the condition may not be evaluated twice.
+fn acts_on_target(clauses: &[MergeClause]) -> Option<Expr> {
+    let boolean = |value: bool| Expr::Const(Datum::Bool(value), SqlType::Bool);
+    let (mut branches, mut otherwise, mut always_acts) = (Vec::new(), false, true);
+    for MergeClause { condition, action, .. } in clauses.iter().filter(|clause| clause.matched) {
+        let acts = !matches!(action, MergeAction::Nothing);
+        always_acts &= acts;
+        match condition {
+            Some(condition) if condition.is_volatile() => return None,
+            Some(condition) => branches.push((condition.clone(), boolean(acts))),
+            None => {
+                otherwise = acts;
+                break;
+            }
+        }
+    }
+    if otherwise && always_acts {
+        return None;
+    }
+    let otherwise = boolean(otherwise);
+    Some(match branches.is_empty() {
+        true => otherwise,
+        false => Expr::Case { branches, otherwise: Some(Box::new(otherwise)), ty: SqlType::Bool },
+    })
 }
 
 fn lift_above_sort(node: &mut Node, facts: &Facts<'_>) {
@@ -103,7 +187,7 @@ fn lift_above_sort(node: &mut Node, facts: &Facts<'_>) {
     let Some((mut found, exprs)) = below_projections(node, &Node::clone) else { return };
     let sources = take_locks(&mut found, Consumer::Query, facts);
     if !sources.is_empty() {
-        let input = Box::new(Node::LockSources(unlimited(found, sources)));
+        let input = Box::new(Node::LockSources(LockSources::new(found, sources)));
         *node = Node::Project(node::Project { input, exprs });
     }
 }
@@ -120,11 +204,11 @@ fn lift_to_limit(limit: &mut node::Limit, facts: &Facts<'_>) {
     // A query that waits would find the same candidates again, so its sort must keep them all.
     let skips = sources.iter().all(|source| source.lock.policy == WaitPolicy::Skip);
     let first = if skips { bound_sort(&mut found, limit) } else { None };
-    let locked = Node::LockSources(node::LockSources {
+    let locked = Node::LockSources(LockSources {
         first,
         limit: limit.limit.clone(),
         offset: limit.offset.clone(),
-        ..unlimited(found, sources)
+        ..LockSources::new(found, sources)
     });
     *limit.input = Node::Project(node::Project { input: Box::new(locked), exprs });
 }
@@ -144,7 +228,21 @@ struct Traced<'n> {
     is_keyed: bool,
 }
 
+/// Returns the slots of a scan that its lock needs. SKIP LOCKED compares all columns.
+fn needed_slots(scan: &node::Scan) -> Vec<usize> {
+    match scan.lock.is_some_and(|lock| lock.policy == WaitPolicy::Skip) {
+        true => (0..scan.columns.len()).collect(),
+        false => key_slots(scan),
+    }
+}
+
 impl Traced<'_> {
+    /// True if a projection omits something that the lock needs.
+    fn is_hidden(&self) -> bool {
+        self.is_appended && self.oid_slot.is_none()
+            || needed_slots(self.scan).into_iter().any(|slot| self.slots[slot].is_none())
+    }
+
     fn move_slots(&mut self, to: impl Fn(usize) -> Option<usize>) {
         for slot in self.slots.iter_mut().chain([&mut self.oid_slot]) {
             *slot = slot.and_then(&to);
@@ -153,30 +251,40 @@ impl Traced<'_> {
 }
 
 /// Removes the locks from the scans that would lock unwanted rows, and describes them over the
-/// node's slots.
+/// node's slots. The node may get further slots for that.
 fn take_locks(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) -> Vec<LockSource> {
     if trace(node, consumer).is_empty() {
         return Vec::new();
     }
-    let types = node.types();
     let is_sorted = matches!(node, Node::Sort(_));
     let is_reordered = matches!(&*node, Node::Sort(sort) if !consumer.writes()
         && few(&sort.input) != Some(1)
         && needs_reversal(&sort.input, &sort.keys, facts).is_none());
-    let take_lock = |traced: Traced<'_>| {
-        let Traced { scan, slots, oid_slot, is_appended, is_filtered, is_keyed } = traced;
+    let is_lifted = |traced: &Traced<'_>| {
         // `late_locking` handles single tables, except those with a volatile filter.
-        let is_volatile = is_sorted && scan.filter.iter().any(Expr::is_volatile);
-        let is_limited = consumer == Consumer::Limit && (is_appended || is_volatile);
-        if !(is_filtered || is_reordered || is_limited) {
+        let is_volatile = is_sorted && traced.scan.filter.iter().any(Expr::is_volatile);
+        let is_required = match consumer {
+            Consumer::Limit => traced.is_appended || is_volatile,
+            Consumer::Subquery => true,
+            Consumer::Merge { is_selective, .. } => is_selective,
+            _ => false,
+        };
+        let is_target = matches!(consumer, Consumer::Write(width) | Consumer::Merge { width, .. }
+            if traced.slots.iter().flatten().any(|slot| *slot < width));
+        (traced.is_filtered || is_reordered || is_required) && (!traced.is_keyed || is_target)
+    };
+    if trace(node, consumer).iter().any(|traced| is_lifted(traced) && traced.is_hidden()) {
+        expose(node, &|scan, _| match scan.lock {
+            Some(lock) if consumer.takes(lock.policy) => needed_slots(scan),
+            _ => Vec::new(),
+        });
+    }
+    let types = node.types();
+    let take_lock = |traced: Traced<'_>| {
+        if !is_lifted(&traced) {
             return None;
         }
-        // A subquery with a locking clause locks its row whether or not the write joins it.
-        let is_target = matches!(consumer, Consumer::Write(width)
-            if slots.iter().flatten().any(|slot| *slot < width));
-        if is_keyed && !is_target {
-            return None;
-        }
+        let Traced { scan, slots, oid_slot, is_appended, is_keyed, .. } = traced;
         let lock = scan.lock?;
         let skips = lock.policy == WaitPolicy::Skip;
         let slot = |slot: Option<usize>| slot.map(|slot| Expr::Slot(slot, types[slot]));
@@ -192,7 +300,7 @@ fn take_locks(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) -> Vec<Loc
             table_oid: if is_appended { Some(slot(oid_slot)?) } else { None },
             unchanged: compared.map(|id| Some((*id, column(*id)?))).collect::<Option<_>>()?,
         };
-        scan.looks = scan.lock.take().filter(|_| consumer != Consumer::Merge);
+        scan.looks = scan.lock.take().filter(|_| is_keyed || !consumer.is_merge());
         Some(source)
     };
     trace(node, consumer).into_iter().filter_map(take_lock).collect()
@@ -220,7 +328,8 @@ fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
         }
         Node::Filter(filter) => trace_joined(&mut filter.input, None, consumer),
         Node::Join(node::Join { kind, left, right, .. }) => {
-            let has_right = *kind == JoinKind::Inner || writes && *kind == JoinKind::Left;
+            let is_outer = matches!(kind, JoinKind::Left | JoinKind::Full);
+            let has_right = *kind == JoinKind::Inner || writes && is_outer;
             trace_joined(left, has_right.then_some(&mut **right), consumer)
         }
         Node::Apply(apply) => trace_apply(apply, consumer),
@@ -230,7 +339,7 @@ fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
 
 fn trace_apply(apply: &mut node::Apply, consumer: Consumer) -> Vec<Traced<'_>> {
     let node::Apply { kind, input, inner, condition } = apply;
-    let has_inner = *kind == JoinKind::Inner;
+    let has_inner = *kind == JoinKind::Inner || *kind == JoinKind::Left && consumer.is_merge();
     if !(has_inner && condition.is_none() && consumer.writes()) {
         return trace_joined(input, has_inner.then_some(&mut **inner), consumer);
     }
@@ -249,13 +358,9 @@ fn trace_project(project: &mut node::Project, consumer: Consumer) -> Vec<Traced<
     let node::Project { input, exprs } = project;
     let mut all = trace(input, consumer);
     for traced in &mut all {
-        traced.move_slots(|below| {
-            exprs.iter().position(|expr| matches!(expr, Expr::Slot(slot, _) if *slot == below))
-        });
+        traced.move_slots(|below| copy_of(exprs, below));
         if traced.oid_slot.is_none() && !traced.is_appended {
-            let oid = Datum::Oid(traced.scan.table.id.0);
-            let is_oid = |expr: &Expr| matches!(expr, Expr::Const(value, _) if *value == oid);
-            traced.oid_slot = exprs.iter().position(is_oid);
+            traced.oid_slot = oid_of(exprs, traced.scan);
         }
     }
     all

@@ -20,6 +20,7 @@ mod expression_statistics;
 mod facts;
 mod few_rows;
 mod hashed_subquery;
+mod hidden_slots;
 mod index_intersection;
 mod join_graph;
 mod join_lookup;
@@ -61,6 +62,7 @@ use demand::SlotSet;
 pub use estimate::{Estimate, Estimates, estimates};
 use facts::Facts;
 pub use prune::columns as prune_columns;
+use recheck_partners::NotIn;
 pub(crate) use statistics::StatisticsSource;
 pub use unmapped::check as check_slots;
 
@@ -106,11 +108,13 @@ pub(crate) fn optimize_with(
 /// Applies the rewrite rules to one plan tree.
 fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let has_subqueries = node.contains(&|node| !node.subplans().is_empty());
-    let has_not_in = has_subqueries && recheck_partners::has_not_in(&node);
+    let has_locks = node.contains(&lock_sources::has_lock);
     let node = if has_subqueries { hashed_subquery::row_conditions(node, facts) } else { node };
-    let node = subquery::decorrelate(node, facts);
+    let not_in = if has_locks && has_subqueries { NotIn::of(&node) } else { NotIn::Absent };
+    let node = subquery::decorrelate(node, not_in == NotIn::Kept, facts);
     let node = decorrelate_aggregate::join_groups(node, facts);
     let node = if has_subqueries { hashed_subquery::remaining(node, facts) } else { node };
+    let node = if has_locks { lock_sources::drop_unjoined_boundaries(node) } else { node };
     let mut node = defer::subqueries(pushdown::push(node, Vec::new(), facts));
     inner_plans(&mut node, facts);
     let has_barriers = node.contains(&|node| matches!(node, Node::Limit(it) if it.is_barrier()));
@@ -122,8 +126,10 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let mut node = physical::choose(node, facts);
     computed::restore_calls(&mut node, facts);
     let node = if has_barriers { barrier::remove_all(node) } else { node };
-    let mut node = lock_sources::lift(node, facts);
-    recheck_partners::keep(&mut node, has_not_in);
+    let node = match has_locks {
+        true => recheck_partners::keep(lock_sources::lift(node, facts), not_in),
+        false => node,
+    };
     let mut node = limit::bound(postpone_effects::last(node), facts);
     if node.contains(&|node| matches!(node, Node::Join(_))) {
         merge_join::choose(&mut node, facts);

@@ -74,6 +74,11 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             *barrier.input = push(super::take(&mut barrier.input), down, facts);
             filtered(Node::Limit(barrier), up)
         }
+        // As in PostgreSQL, the outer query's conditions limit the rows that a subquery locks.
+        Node::LockSources(lock) if lock.is_boundary() => {
+            let (down, up) = steady(parts);
+            filtered(node::LockSources::boundary(push(*lock.input, down, facts)), up)
+        }
         Node::Append(append) => {
             let (down, up) = steady(parts);
             let types = append.types();

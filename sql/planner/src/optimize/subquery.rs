@@ -13,22 +13,23 @@ use super::facts::{Facts, conjuncts, filtered};
 /// through.
 const MAX_JOINS: usize = 300;
 
-/// Rewrites filters, from the inputs up.
-pub(crate) fn decorrelate(node: Node, facts: &Facts<'_>) -> Node {
-    let node = super::over_inputs(node, &mut |input| decorrelate(input, facts));
+/// Rewrites filters, from the inputs up. With `keeps_not_in`, NOT IN stays a subquery.
+pub(crate) fn decorrelate(node: Node, keeps_not_in: bool, facts: &Facts<'_>) -> Node {
+    let node = super::over_inputs(node, &mut |input| decorrelate(input, keeps_not_in, facts));
     let Node::Filter(node::Filter { input, predicate }) = node else { return node };
     let mut input = *input;
     let mut kept = Vec::new();
     let mut joins = 0;
     for part in conjuncts(predicate).into_iter().map(ctid::array_as_subquery) {
-        let join = if joins < MAX_JOINS { as_join(&part, &input, facts) } else { None };
+        let may_join = joins < MAX_JOINS && !(keeps_not_in && is_not_in(&part));
+        let join = if may_join { as_join(&part, &input, facts) } else { None };
         match join {
             Some((kind, right, condition)) => {
                 joins += 1;
                 input = Node::Join(node::Join::new(
                     kind,
                     Box::new(input),
-                    Box::new(decorrelate(right, facts)),
+                    Box::new(decorrelate(right, keeps_not_in, facts)),
                     Vec::new(),
                     condition,
                 ));
@@ -40,6 +41,12 @@ pub(crate) fn decorrelate(node: Node, facts: &Facts<'_>) -> Node {
     let input = compute_once(input, &mut kept, facts);
     ctid::compare_keys(&mut kept, facts);
     only_first(filtered(input, kept), types)
+}
+
+pub(super) fn is_not_in(expr: &Expr) -> bool {
+    let Expr::Not(inner) = expr else { return false };
+    let Expr::Subquery { kind, .. } = &**inner else { return false };
+    matches!(kind, SubqueryKind::In { .. } | SubqueryKind::Hashed { .. })
 }
 
 /// Moves uncorrelated scalar subqueries in comparisons into a one-row join input. They then run

@@ -76,11 +76,20 @@ impl Interpreter<'_, '_> {
         query.source_map.literal_time.and_then(|_| self.clock_key(parsed))
     }
 
-    /// Like [`Self::parsed`], but reads the literals again if a table of the statement has changed.
+    /// Like [`Self::parsed`], but reads the literals again if the search path or a table of the
+    /// statement has changed.
     pub(super) async fn current(&mut self, text: &str) -> SqlResult<Arc<Parsed>> {
         let parsed = self.parsed(text)?;
         let Some(key) = self.fixed_clock_key(&parsed) else { return Ok(parsed) };
-        let tables = self.cx.session.resources.first_runs.tables_of(key);
+        let (first_runs, settings) =
+            (&self.cx.session.resources.first_runs, &self.cx.session.settings);
+        let time = first_runs.time_of(key, self.cx.open.started, &settings.present().search_path);
+        if matches!(&parsed.statement, Statement::Query(it) if it.source_map.literal_time != Some(time))
+        {
+            self.parsed.remove(text);
+            return self.parsed(text);
+        }
+        let tables = first_runs.tables_of(key);
         for (id, version) in tables {
             if id.0 < FIRST_USER_OID {
                 continue;

@@ -246,7 +246,11 @@ impl Printer<'_, '_> {
         let (place, shown) = (self.next, self.next_name());
         let call = self.seeing(0..place, |printer| match syntax::is_rows_from(name) {
             true => printer.rows_from(args),
-            false => Ok(printer.call_of(name, args)?.text),
+            false => {
+                let call = printer.call_of(name, args)?.text;
+                let arrays = unnested(name, &call).filter(|_| args.len() > 1);
+                Ok(arrays.map(|arrays| format!("UNNEST({arrays})")).unwrap_or(call))
+            }
         })?;
         let typed = self.typed_columns(alias.map_or(&[][..], |alias| &alias.columns))?;
         let columns = typed.unwrap_or_else(|| self.columns_of(place));
@@ -256,7 +260,7 @@ impl Printer<'_, '_> {
 
     fn rows_from(&mut self, args: &[ast::FunctionArg]) -> SqlResult<String> {
         let source_map = self.binder.origin.source_map.clone();
-        let mut calls = Vec::with_capacity(args.len());
+        let (mut calls, mut arrays) = (Vec::with_capacity(args.len()), Vec::new());
         for arg in args {
             let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) = arg else {
                 return Err(unknown(arg));
@@ -281,9 +285,19 @@ impl Printer<'_, '_> {
             calls.push(match self.typed_columns(source_map.row_columns(name))? {
                 Some(columns) => format!("{call} AS ({columns})"),
                 // One call needs ROWS FROM only to hold its column list.
-                None if args.len() == 1 => return Ok(call),
-                None => call,
+                None if args.len() == 1
+                    && (list.args.len() == 1 || unnested(name, &call).is_none()) =>
+                {
+                    return Ok(call);
+                }
+                None => {
+                    arrays.extend(unnested(name, &call).map(str::to_owned));
+                    call
+                }
             });
+        }
+        if arrays.len() == calls.len() {
+            return Ok(format!("UNNEST({})", arrays.join(", ")));
         }
         Ok(format!("ROWS FROM({})", calls.join(", ")))
     }
@@ -363,6 +377,12 @@ pub(super) fn keep_column_names(scope: &mut Scope, fixed: &[String]) {
             }
         }
     }
+}
+
+/// Returns the printed arguments of a call of the built-in `unnest`. Bound SQL qualifies the name of
+/// a user's function.
+fn unnested<'c>(name: &ast::ObjectName, call: &'c str) -> Option<&'c str> {
+    call.strip_prefix("unnest(")?.strip_suffix(')').filter(|_| name.0.len() == 1)
 }
 
 /// Prints the alias of a table that is called `own`, if it has or needs one.

@@ -11,7 +11,7 @@ use super::from::keep_column_names;
 use super::list::{Twins, has_logic_key, output_expression};
 use super::{CLAUSE, Fragment, ITEM, Printer, Shape, identifiers, own_name, unknown};
 use crate::bind::level::{Clause, Level};
-use crate::bind::lock::{Locking, shown};
+use crate::bind::lock::{Locking, each_item, has_subquery, shown};
 use crate::bind::scope::Scope;
 use crate::bind::with::pop_with;
 
@@ -423,7 +423,7 @@ impl Printer<'_, '_> {
             }
             text.push_str(&windows.join(", "));
         }
-        match self.table_locks(tail.locks)? {
+        match self.table_locks(&select.from, tail.locks)? {
             Some(locks) => {
                 self.tail(&Tail { locks: &[], ..*tail }, text, key)?;
                 for lock in locks {
@@ -435,20 +435,29 @@ impl Printer<'_, '_> {
         }
     }
 
-    /// Returns one locking clause for each locked table of the current SELECT, as PostgreSQL prints
-    /// them. Returns `None` if FROM has an item that OF cannot name.
-    fn table_locks(&self, clauses: &[ast::LockClause]) -> SqlResult<Option<Vec<String>>> {
+    /// Returns one locking clause for each locked table or subquery of the current SELECT, as
+    /// PostgreSQL prints them. Returns `None` if a join's alias hides tables that OF would name.
+    fn table_locks(
+        &self,
+        from: &[ast::TableWithJoins],
+        clauses: &[ast::LockClause],
+    ) -> SqlResult<Option<Vec<String>>> {
         let (Some(level), Some((_, names))) = (self.binder.levels.last(), self.seen.last()) else {
             return Ok(None);
         };
         let items = &level.scope.items;
-        if items.is_empty() || items.iter().any(|item| item.table.is_none()) {
+        let mut hides_tables = false;
+        each_item(from, &mut |item| {
+            hides_tables |= matches!(item, ast::TableFactor::NestedJoin { .. });
+        });
+        if clauses.is_empty() || hides_tables {
             return Ok(None);
         }
         let locking = Locking::new(&self.binder.origin.source_map, clauses)?;
         let mut locked = Vec::new();
         for (item, name) in items.iter().zip(names) {
-            let Some(lock) = locking.of(&item.name) else { continue };
+            let is_lockable = item.table.is_some() || has_subquery(from, &item.name);
+            let Some(lock) = locking.of(&item.name).filter(|_| is_lockable) else { continue };
             let policy = match lock.policy {
                 WaitPolicy::Block => "",
                 WaitPolicy::Error => " NOWAIT",
@@ -609,7 +618,10 @@ fn recursion(Recursion { search, cycle }: Recursion) -> String {
     }
     if let Some(cycle) = cycle {
         let [mark, path] = [&cycle.mark, &cycle.path].map(|name| quoted_identifier(name));
-        let values = cycle.values.map(|(to, default)| format!(" TO {to} DEFAULT {default}"));
+        // PostgreSQL adds casts to strings here, which its own parser rejects.
+        let defaults = (ast::Value::Boolean(true), ast::Value::Boolean(false));
+        let values = cycle.values.filter(|values| *values != defaults);
+        let values = values.map(|(to, default)| format!(" TO {to} DEFAULT {default}"));
         let (columns, values) = (identifiers(&cycle.columns), values.unwrap_or_default());
         text.push_str(&format!(" CYCLE {columns} SET {mark}{values} USING {path}"));
     }
