@@ -89,9 +89,14 @@ pub struct WireClient {
 impl WireClient {
     /// Opens a session; `None` if the node is down, or ends meanwhile.
     pub async fn open(cluster: &Cluster, at: NodeId) -> Option<WireClient> {
+        WireClient::open_in(cluster, at, "defaultdb").await
+    }
+
+    /// Like [`WireClient::open`], in the given database.
+    pub async fn open_in(cluster: &Cluster, at: NodeId, database: &str) -> Option<WireClient> {
         let pipe = cluster.dial(at).await?;
         let mut client = WireClient { pipe, out: Vec::new(), input: BytesMut::new() };
-        let body = b"user\0root\0database\0defaultdb\0\0";
+        let body = format!("user\0root\0database\0{database}\0\0").into_bytes();
         client.out.extend((body.len() as u32 + 8).to_be_bytes());
         client.out.extend(PROTOCOL.to_be_bytes());
         client.out.extend(body);

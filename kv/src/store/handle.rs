@@ -688,7 +688,9 @@ impl StoreHandle {
         {
             return Err(self.refuse_span(range, Some(&published), (start, end)));
         }
-        published.load.note(start, end);
+        if !access.is_feed {
+            published.load.note(start, end);
+        }
         self.shared.key_sample.note(start);
         self.env.observe(|| {
             Event::Admitted(Admission {

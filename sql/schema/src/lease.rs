@@ -35,6 +35,8 @@
 //! - L10. A released lease ends when its row is deleted, which must not precede any commit that
 //!   relied on it. The local clock does not ensure this: a commit may have been pushed ahead of it,
 //!   and the change's scan would then miss that commit's rows.
+//! - L11. A node does not use a lease whose response arrives after it has released a later one on the
+//!   table. The two shared a row, so the release has ended both.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -62,6 +64,7 @@ use crate::lock_notices::{LockNotices, POLL_INTERVAL};
 use crate::renewals::Renewals;
 use crate::schema_lock_state::{HeldLock, held_lock, held_schema_locks};
 use crate::statistics::Statistics;
+use crate::survey::Survey;
 
 /// A lease in use is renewed when less is left.
 const RENEW_BELOW: Duration = Kind::SCHEMA_LEASE.renew_below();
@@ -87,6 +90,10 @@ struct State {
     held: Held,
     /// Tables for which a lease is being taken or renewed in the background.
     busy: BTreeSet<TableId>,
+    /// Tables whose lease awaits a shared renewal. No transaction waits for that.
+    renewing: BTreeSet<TableId>,
+    /// The unexpired ends of the leases that the node has begun to release (L11).
+    released: Vec<(TableId, Timestamp)>,
     /// The `keep` task is running.
     is_polling: bool,
     /// The latest timestamp at which a local transaction relied on a lease (L10).
@@ -139,6 +146,7 @@ pub struct Leases {
     sweep: Sweep,
     pub(crate) lock_notices: LockNotices,
     pub(crate) renewals: Renewals,
+    survey: Survey,
     state: Mutex<State>,
     /// Signals that a table is no longer `busy`.
     settled: Notify,
@@ -160,6 +168,7 @@ impl Leases {
         let lock_notices = LockNotices::new(claims.db.reports().clone(), claims.env.clone());
         let renewals = Renewals::new(&claims);
         Arc::new(Leases {
+            survey: Survey::new(claims.clone()),
             claims,
             lock_notices,
             renewals,
@@ -181,6 +190,11 @@ impl Leases {
     /// Returns the node's table statistics.
     pub fn statistics(&self) -> &Arc<Statistics> {
         &self.statistics
+    }
+
+    /// Returns the node's survey of background work.
+    pub fn survey(&self) -> &Survey {
+        &self.survey
     }
 
     /// Returns the node's ID allocator.
@@ -305,38 +319,53 @@ impl Leases {
     }
 
     fn in_background(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
-        if !self.state().busy.insert(table.id) {
-            return;
+        let renewable = {
+            let mut state = self.state();
+            let cached = state.held.cached.get(&table.id);
+            let renewable = cached.filter(|it| self.can_share_renewal(it, request)).cloned();
+            let is_new = match renewable {
+                Some(_) => !state.busy.contains(&table.id) && state.renewing.insert(table.id),
+                None => state.busy.insert(table.id),
+            };
+            if !is_new {
+                return;
+            }
+            renewable
+        };
+        if table.id != ROLES {
+            // This read usually ends before the lease's write, so even the first plan has statistics.
+            self.statistics.prefetch(table);
         }
-        // This read usually ends before the lease's write, so even the first plan has statistics.
-        self.statistics.prefetch(table);
         let leases = self.clone();
         let task = async move {
-            if !leases.renew_through_delegate(table.id, request).await {
-                leases.take_or_renew(table, request).await;
+            if let Some(cached) = renewable {
+                let is_renewed = leases.share_renewal(cached).await;
+                let mut state = leases.state();
+                state.renewing.remove(&table.id);
+                if is_renewed || !state.busy.insert(table.id) {
+                    return;
+                }
             }
+            leases.take_or_renew(table, request).await;
             leases.state().busy.remove(&table.id);
             leases.settled.notify_waiters();
         };
         self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
     }
 
-    /// Extends a cached lease at all levels, if no change has taken the schema lock. Returns false
-    /// if the node must do that itself.
-    async fn renew_through_delegate(
-        self: &Arc<Self>,
-        id: TableId,
-        request: Option<Request>,
-    ) -> bool {
-        let cached = self.state().held.cached.get(&id).cloned();
-        let Some(cached) = cached.filter(|it| it.shared == Some(Level::Privileges)) else {
-            return false;
-        };
-        let (version, node) = (cached.table.version, self.lock_notices.address());
-        if request.is_some_and(|request| request.epoch != Some(request.level.epoch(version))) {
-            return false;
-        }
+    /// Returns whether extending `cached` at all levels would satisfy the request in time.
+    fn can_share_renewal(&self, cached: &Taken, request: Option<Request>) -> bool {
+        cached.shared == Some(Level::Privileges)
+            && request.is_none_or(|it| it.epoch == Some(it.level.epoch(cached.table.version)))
+            && self.renewals.accepts(cached.end)
+    }
+
+    /// Extends a cached lease at all levels, if no change has taken the schema lock (`renewals`).
+    /// Returns whether that is known to have happened.
+    async fn share_renewal(self: &Arc<Self>, cached: Taken) -> bool {
+        let (id, version) = (cached.table.id, cached.table.version);
         let end = self.env().clock.now().saturating_add(Kind::SCHEMA_LEASE.lifetime);
+        let node = self.lock_notices.address();
         let row = LeaseRecord { version, node, ..LeaseRecord::default() };
         let rows = [cached.end, end].map(|end| row.with_ends(|_, _| end));
         let (key, schema_lock) = (keys::lease(id, self.holder), keys::schema_lock(id));
@@ -401,10 +430,14 @@ impl Leases {
         Ok(Some(Taken { table, level, start, end, shared }))
     }
 
-    /// Makes a written lease available to the node's transactions, and begins to use it.
+    /// Makes a written lease available to the node's transactions, and begins to use it. Returns
+    /// `None` if it has been released meanwhile (L11).
     pub fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
         let (lease, begin) = {
             let mut state = self.state();
+            if state.released.iter().any(|(id, end)| *id == taken.table.id && taken.end <= *end) {
+                return None;
+            }
             state.held.install(taken.clone());
             (state.held.begin_use(taken, level), !std::mem::replace(&mut state.is_polling, true))
         };
@@ -490,7 +523,7 @@ impl Leases {
             self.env().clock.pace(POLL_INTERVAL).await;
             return true;
         }
-        self.lock_notices.wait(read_at).await
+        self.lock_notices.wait(read_at, &self.survey).await
     }
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones
@@ -506,12 +539,15 @@ impl Leases {
     /// Stops sharing the leases that block a change at this level, and returns the unused ones.
     pub(crate) fn withdraw(&self, table: TableId, change: Level) -> Option<Release> {
         let now = self.env().clock.now();
-        let State { held, relied_until, .. } = &mut *self.state();
+        let State { held, relied_until, released, .. } = &mut *self.state();
         held.withdraw(table, change);
         let ends =
             Level::ALL.map(|level| held.unused(table, level, now).filter(|_| level >= change));
         let release = Release { table, holder: self.holder, ends, relied_until: *relied_until };
-        ends.iter().any(Option::is_some).then_some(release)
+        let latest = ends.into_iter().flatten().max()?;
+        released.retain(|(id, end)| now < *end && (*id != table || latest < *end));
+        released.push((table, latest));
+        Some(release)
     }
 
     /// Forgets the leases of a committed release.

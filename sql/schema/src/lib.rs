@@ -55,6 +55,8 @@ pub mod sequence_queue;
 pub mod salvage;
 
 pub mod claim;
+pub mod survey;
+
 mod lock_notices;
 mod renewals;
 
@@ -86,6 +88,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 
 use lease::Leases;
+use survey::Work;
 
 pub use codec::{decode_table, is_readable};
 
@@ -97,7 +100,11 @@ const MAX_TABLES: usize = 50_000;
 pub fn sweep(leases: &Arc<Leases>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         // The next sweep retries on failure.
-        let _ = pending_drops::sweep(leases).await;
-        let _ = temporary::sweep(leases).await;
+        if leases.survey().may_have(Work::PendingDrops) {
+            let _ = pending_drops::sweep(leases).await;
+        }
+        if leases.survey().may_have(Work::Temporary) {
+            let _ = temporary::sweep(leases).await;
+        }
     })
 }

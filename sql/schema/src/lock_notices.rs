@@ -1,4 +1,6 @@
 //! A schema change calls the nodes whose leases it waits for, so that they need not poll for locks.
+//! A forced drop of a database likewise calls all nodes, which then look for their eviction
+//! (`presence`).
 //!
 //! - N1. A waiting change repeats its notice every [`POLL_INTERVAL`]. A lost notice, or one that
 //!   overtakes its lease, therefore delays the change no longer than a poll would.
@@ -8,6 +10,7 @@
 //!   sends no notices.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +19,8 @@ use tokio::sync::Notify;
 use txn::report::Reports;
 use txn::version::Gate;
 use txn::{Env, Mutant, NodeId};
+
+use crate::survey::{Survey, Work};
 
 /// How often a node reads the schema locks while a change waits for it, or if it gets no notices.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(150);
@@ -27,20 +32,27 @@ const QUIET: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(1);
 const REPORT: &str = "sql.lock-notice";
 
+#[derive(Default)]
+struct Received {
+    /// Keeps a notice that arrives while the locks are being read.
+    signal: Notify,
+    count: AtomicU64,
+}
+
 /// Sends and receives a node's notices.
 pub(crate) struct LockNotices {
     reports: Reports,
     env: Env,
-    /// Keeps a notice that arrives while the locks are being read.
-    received: Arc<Notify>,
+    received: Arc<Received>,
 }
 
 impl LockNotices {
     pub(crate) fn new(reports: Reports, env: Env) -> Self {
-        let received = Arc::new(Notify::new());
-        let signal = received.clone();
+        let received = Arc::<Received>::default();
+        let own = received.clone();
         reports.register(REPORT, move |_| {
-            signal.notify_one();
+            own.count.fetch_add(1, Ordering::Relaxed);
+            own.signal.notify_one();
             Box::pin(async { Ok(Bytes::new()) })
         });
         LockNotices { reports, env, received }
@@ -50,6 +62,11 @@ impl LockNotices {
         self.reports.is_attached() && self.env.version.is_active(Gate::LockNotices)
     }
 
+    /// Returns the number of notices so far, or `None` if the node must poll (N3).
+    pub(crate) fn count(&self) -> Option<u64> {
+        self.are_used().then(|| self.received.count.load(Ordering::Relaxed))
+    }
+
     /// Returns the node to name in a lease row, or zero for none.
     pub(crate) fn address(&self) -> u64 {
         if self.are_used() { self.env.node_id.0 } else { 0 }
@@ -57,14 +74,15 @@ impl LockNotices {
 
     /// Waits for at most [`QUIET`]. Returns whether to read the schema locks, which were last read
     /// at the monotonic time `read_at`.
-    pub(crate) async fn wait(&self, read_at: Duration) -> bool {
+    pub(crate) async fn wait(&self, read_at: Duration, survey: &Survey) -> bool {
         let clock = &self.env.clock;
         if !self.are_used() {
             clock.pace(POLL_INTERVAL).await;
             return true;
         }
-        clock.timeout(QUIET, self.received.notified()).await.is_some()
+        clock.timeout(QUIET, self.received.signal.notified()).await.is_some()
             || clock.monotonic() >= read_at + self.reports.patrol_period(FALLBACK)
+                && survey.may_have(Work::SchemaLocks)
     }
 
     /// Calls the nodes at these addresses in the background, unless the change's next notice is not

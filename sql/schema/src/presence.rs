@@ -3,13 +3,15 @@
 //! A node keeps one claim (`claim`) per database in use, which bounds its sessions' commits. The
 //! first database cannot be dropped and needs none.
 //!
-//! - P1. A transaction that writes or renews the row verifies that the database exists. One that
-//!   drops or renames a database verifies that no unexpired row exists.
+//! - P1. A transaction that writes the row verifies that the database exists, or that the row has
+//!   no gap. One that drops or renames a database verifies that no unexpired row exists.
 //! - P2. A session commits before its node's row expires and no later than the row's deletion (as
 //!   in L10 of `lease`). No write or read made after a drop can therefore commit.
 //! - P3. An *evicted* row is not renewed. Its node terminates the sessions and then deletes it.
 //! - P4. A row that expired during a partition may be rewritten. IDs are never reused, so a
 //!   database found twice existed in between.
+//! - P5. A node looks for its eviction after a notice (`lock_notices`), and with each renewal. A lost
+//!   notice therefore only delays the drop.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +33,7 @@ use crate::descriptor_cache::DescriptorCache;
 use crate::lease::Leases;
 use crate::{databases, keys};
 
-/// Interval between checks for remaining sessions, and ticks between polls of the row.
+/// Interval between checks for remaining sessions, and ticks between checks for a notice.
 const TICK: Duration = Duration::from_millis(100);
 const TICKS: u32 = 5;
 /// Timeout for polling the row.
@@ -161,21 +163,25 @@ impl Presences {
 
     /// Renews the row until no session remains, terminating sessions on eviction.
     async fn keep(self: Arc<Self>, presence: Arc<Presence>) {
-        let mut unpolled = Duration::ZERO;
+        let mut notices_seen = self.leases.lock_notices.count();
         while !self.wait_for_poll(&presence).await {
             if presence.lost().is_some() {
                 // Repeat for sessions that had no connection yet last time.
                 self.sessions.terminate_in(presence.database.id);
                 continue;
             }
-            // Most nodes of a large cluster poll less often. A renewal also finds an eviction.
-            unpolled += TICK * TICKS;
-            let period = self.leases.db().reports().patrol_period(TICK * TICKS);
-            if unpolled < period && !presence.claim.is_due() {
+            let notices = self.leases.lock_notices.count();
+            let is_called = notices.is_none() || notices != notices_seen;
+            notices_seen = notices;
+            // A shared renewal is refused for an evicted row (P5).
+            let must_poll = match presence.claim.is_due() {
+                true => !self.share_renewal(&presence).await,
+                false => is_called,
+            };
+            if !must_poll {
                 continue;
             }
-            unpolled = Duration::ZERO;
-            // On failure, retry at the next poll.
+            // On failure, retry at the next notice or renewal.
             if self.poll(&presence, self.leases.claims.with_timeout(POLL_TIMEOUT)).await
                 == Ok(false)
             {
@@ -203,18 +209,24 @@ impl Presences {
         false
     }
 
+    /// Returns whether the row has been renewed together with other claims (`renewals`).
+    async fn share_renewal(&self, Presence { claim, database, .. }: &Presence) -> bool {
+        let until = self.leases.env().clock.now().saturating_add(Kind::PRESENCE.lifetime);
+        let rows = [claim.deadline.get(), until].map(|at| Row { until: at.raw(), evicted: false });
+        let key = keys::presence(database.id, claim.owner);
+        let is_renewed = self.leases.renewals.renew(key, rows, None).await;
+        if is_renewed {
+            claim.deadline.extend(until);
+        }
+        is_renewed
+    }
+
     /// Polls the row and renews it if due (P1, P4). Returns false if the sessions must terminate.
     async fn poll(&self, presence: &Presence, options: TxnOptions) -> Result<bool, TxnError> {
         let Presence { claim, database, .. } = presence;
         if !claim.is_due() {
             let key = keys::presence(database.id, claim.owner);
             return Ok(!is_evicted(&mut self.leases.db().begin(options), key).await?);
-        }
-        let until = self.leases.env().clock.now().saturating_add(Kind::PRESENCE.lifetime);
-        let rows = [claim.deadline.get(), until].map(|at| Row { until: at.raw(), evicted: false });
-        if self.leases.renewals.renew(keys::presence(database.id, claim.owner), rows, None).await {
-            claim.deadline.extend(until);
-            return Ok(true);
         }
         let (id, name) = (database.id, database.name.clone());
         let renewed = claim.write(options, move |txn, term| {
@@ -252,6 +264,12 @@ pub async fn is_unused(
         txn.put(key.clone(), codec::encode(&Row { evicted: true, ..*row }))?;
     }
     Ok(is_complete && live.is_empty())
+}
+
+/// Makes all nodes look for their eviction, unless the next notice is not `due` yet (P5).
+pub fn announce_eviction(leases: &Leases, due: &mut Duration) {
+    // The rows name no nodes.
+    leases.lock_notices.send(&[0], due);
 }
 
 /// Runs `is_unused` in its own transaction.

@@ -1,5 +1,6 @@
-//! In a large cluster, a delegate renews the schema leases and presences of its nodes in one
-//! transaction. After any refusal or failure, the owner renews the claim itself.
+//! Renews schema leases and presences together, in one transaction of two requests. In a large
+//! cluster a delegate does that for its nodes, and otherwise each node is its own delegate. After any
+//! refusal or failure, the owner renews the claim by itself, and reads what it protects.
 //!
 //! - R1. A delegate replaces only the row that the owner has last written. A late renewal therefore
 //!   revives no released claim, and overwrites no eviction.
@@ -16,7 +17,7 @@ use prost::Message;
 use txn::db::{CommitDeadline, TxnError};
 use txn::report::SharedCall;
 use txn::version::Gate;
-use txn::{Env, Mutant, Timestamp};
+use txn::{Mutant, Timestamp};
 
 use crate::claim::{Claims, Record};
 use crate::codec;
@@ -54,7 +55,7 @@ struct Renewal {
 
 /// A node's part in shared renewals, as an owner and as a delegate.
 pub(crate) struct Renewals {
-    env: Env,
+    claims: Arc<Claims>,
     call: SharedCall,
 }
 
@@ -71,11 +72,20 @@ impl Renewals {
                     let renewals = inputs.into_iter().filter_map(|it| Renewal::decode(it).ok());
                     let renewals: Vec<Renewal> = renewals.collect();
                     let ids = apply(&claims, renewals).await.ok()?;
+                    tracing::debug!(claims = ids.len(), "renewed claims together");
                     Some(ids.into_iter().flat_map(u64::to_be_bytes).collect::<Bytes>())
                 })
             }),
         );
-        Renewals { env: claims.env.clone(), call }
+        Renewals { claims: claims.clone(), call }
+    }
+
+    /// Returns whether a claim with this expiry can wait for a shared renewal.
+    pub(crate) fn accepts(&self, expiry: Timestamp) -> bool {
+        let Claims { db, env, .. } = &*self.claims;
+        db.reports().is_attached()
+            && env.version.is_active(Gate::SharedRenewals)
+            && env.clock.now().saturating_add(MIN_LEFT) <= expiry
     }
 
     /// Asks the delegate to replace the record `old` with `new`, unless the key `unless` has a value.
@@ -86,11 +96,8 @@ impl Renewals {
         [old, new]: [R; 2],
         unless: Option<Bytes>,
     ) -> bool {
-        let (env, expiry) = (&self.env, old.expiry());
-        if !env.version.is_active(Gate::SharedRenewals)
-            || !self.call.has_delegate()
-            || expiry < env.clock.now().saturating_add(MIN_LEFT)
-        {
+        let (env, expiry) = (&self.claims.env, old.expiry());
+        if !self.accepts(expiry) {
             return false;
         }
         let (id, expiry) = (env.rng.next_u64(), expiry.raw());
@@ -135,6 +142,7 @@ async fn apply(claims: &Claims, mut renewals: Vec<Renewal>) -> Result<Vec<u64>, 
 
 #[cfg(test)]
 mod tests {
+    use txn::Env;
     use txn::db::{Config, Db, TxnOptions};
     use txn_testing::LocalCluster;
 

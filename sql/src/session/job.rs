@@ -26,6 +26,7 @@ use sql_ddl::Rebuild;
 use sql_rows::OrSql;
 use sql_schema::databases;
 use sql_schema::jobs::{self, Job, JobKey, Progress, Status};
+use sql_schema::survey::Work;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
@@ -64,9 +65,19 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
             env.clock.pace(period).await;
             let Some(engine) = known.upgrade() else { return };
             period = engine.db.reports().patrol_period(PATROL);
+            let survey = engine.leases.survey();
+            survey.refresh().await;
             // The next scan retries on failure.
-            let _ = jobs::inherit_builds(&engine.leases, engine.now()).await;
-            let _ = sql_schema::staging::sweep(&engine.leases).await;
+            let inherits = survey.may_have(Work::Builds);
+            if inherits {
+                let _ = jobs::inherit_builds(&engine.leases, engine.now()).await;
+            }
+            if survey.may_have(Work::Staging) {
+                let _ = sql_schema::staging::sweep(&engine.leases).await;
+            }
+            if !inherits && !survey.may_have(Work::Jobs) {
+                continue;
+            }
             let room = (MAX_ADOPTED + 1).saturating_sub(Arc::strong_count(&running));
             let orphans = jobs::orphans(&engine.db).await.unwrap_or_default();
             let others = scheduler::adopt_runs(&engine, &slots, orphans);

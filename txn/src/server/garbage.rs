@@ -98,7 +98,8 @@ impl ServerState {
     ) -> Result<Eval, RangeError> {
         let now = self.env.clock.now();
         let span = (&start[..], &end[..]);
-        let access = Access { span, ts: now, oldest_read: None, min_write_ts: Some(now) };
+        let access =
+            Access { span, ts: now, oldest_read: None, min_write_ts: Some(now), is_feed: false };
         self.ranges.begin(range, &access)
     }
 
@@ -110,7 +111,7 @@ impl ServerState {
     ) -> Result<RangeSnapshot, RangeError> {
         let span = (&start[..], &end[..]);
         let ts = self.env.clock.now();
-        let access = Access { span, ts, oldest_read: None, min_write_ts: None };
+        let access = Access { span, ts, oldest_read: None, min_write_ts: None, is_feed: false };
         Ok(self.ranges.begin(range, &access)?.snapshot)
     }
 

@@ -117,6 +117,7 @@ impl ServerState {
                 ts: now.max(plan.acts.unwrap_or(now)),
                 oldest_read: None,
                 min_write_ts: Some(if has_puts { attempt.write_ts } else { now }),
+                is_feed: false,
             };
             // A commit with intents follows a range that has moved or lacks a lease.
             let eval = self.ranges.begin(part.range.id(), &access).map_err(|_| declined())?;

@@ -595,6 +595,7 @@ impl ServerState {
             // below that.
             oldest_read: plan.reads.then(|| plan.refreshes_from.unwrap_or(attempt.read_ts)),
             min_write_ts: plan.writes.then_some(if plan.puts { attempt.write_ts } else { now }),
+            is_feed: watch::is_feed(request),
         };
         let eval = match self.env.tasks.preemption() {
             None => self.ranges.begin(range, &access)?,
@@ -704,6 +705,7 @@ impl ServerState {
             ts: now.max(min_ts),
             oldest_read: None,
             min_write_ts: None,
+            is_feed: false,
         };
         let _eval = self.ranges.begin(range, &access)?;
         match self.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {

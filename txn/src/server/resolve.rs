@@ -109,7 +109,8 @@ impl ServerState {
         let now = self.env.clock.now();
         let span = (&first.start[..], &last.end[..]);
         // Intents are found regardless of their timestamps.
-        let access = Access { span, ts: now, oldest_read: None, min_write_ts: None };
+        let access =
+            Access { span, ts: now, oldest_read: None, min_write_ts: None, is_feed: false };
         let eval = self.ranges.begin(range, &access)?;
         let mut keys = Vec::new();
         let mut visits = 0;

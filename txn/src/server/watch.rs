@@ -15,6 +15,14 @@ use crate::api::{BatchRequest, BatchResponse, Changes, RequestKind};
 /// Cap on the requested wait, so that the caller can detect a dead node.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
+/// Returns whether a batch comes from a change feed.
+pub(super) fn is_feed(request: &BatchRequest) -> bool {
+    matches!(
+        request.requests.first().and_then(|it| it.kind.as_ref()),
+        Some(RequestKind::Changes(_))
+    )
+}
+
 /// Returns one request that covers a batch of [`Changes`], if the batch may wait.
 pub(super) fn waiting_request(request: &BatchRequest) -> Option<Changes> {
     let mut cover: Option<Changes> = None;

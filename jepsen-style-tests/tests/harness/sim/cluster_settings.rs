@@ -129,3 +129,35 @@ async fn busy_advisory_locks_split_the_system_range_and_stay_held() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn busy_notifications_split_between_buckets_and_arrive_once_in_order() {
+    in_the_world(async {
+        let (cluster, [a, b, c]) = (start().await, NODES);
+        let open = async |id| WireClient::open(&cluster, id).await.unwrap();
+        let (mut sender, mut listeners) = (open(a).await, [open(b).await, open(c).await]);
+        rows(&mut sender, "SET CLUSTER SETTING range.requests_max = 12").await;
+        for listener in &mut listeners {
+            rows(listener, "LISTEN c").await;
+        }
+        let db = cluster.node(a).unwrap().0.db().clone();
+        let buckets = Bytes::from_static(b"\x02z\x00\x01")..Bytes::from_static(b"\x02z\x10");
+        // Idle listeners and a few notifications make more requests than that, but split nothing.
+        let mut sent = Vec::new();
+        for (pause, count, ranges) in [(250, 32, 1..=1), (50, 200, 2..=3)] {
+            for _ in 0..count {
+                rows(&mut sender, &format!("NOTIFY c, '{}'", sent.len())).await;
+                sent.push(sent.len().to_string());
+                sleep(Duration::from_millis(pause)).await;
+            }
+            let found = db.ranges(buckets.clone()).await.unwrap().len();
+            assert!(ranges.contains(&found), "{found} ranges after pauses of {pause} ms");
+        }
+        sleep(Duration::from_secs(1)).await;
+        for listener in &mut listeners {
+            assert_eq!(listener.query("SELECT 1").await.unwrap().notifications, sent);
+        }
+        cluster.stop().await;
+    })
+    .await;
+}

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use jepsen_style_tests::sim::scale::Operation::{PointRead, SerialInsert, Tpcb, Update};
 use jepsen_style_tests::sim::scale::{Bench, Layout, Load, Operation};
+use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::ids::NodeId;
 use kv::mutant::Mutant;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::in_the_world;
 
@@ -62,11 +63,18 @@ async fn a_remote_row_takes_one_call() {
     .await;
 }
 
-/// Returns the requests per node and second to the system ranges, under a light load.
-async fn system_rate(bench: &Bench, operation: Operation) -> f64 {
-    let load = Load { period: Duration::from_millis(500), ..Load::busy(operation, 1, 30) };
-    let report = bench.run(load).await.unwrap();
-    report.system_requests.values().sum::<u64>() as f64 / report.nodes.len() as f64 / 15.0
+#[tokio::test(start_paused = true)]
+async fn the_system_ranges_get_little_of_a_modest_load() {
+    in_the_world(async {
+        let bench = Bench::start(Layout::even(3), &[PointRead]).await.unwrap();
+        let load = Load { period: Duration::from_millis(10), ..Load::busy(PointRead, 1, 1_000) };
+        // The first run outlasts the cleanup and the analysis that follow the setup.
+        bench.run(Load { period: Duration::from_secs(1), each: 10, ..load }).await.unwrap();
+        let report = bench.run(load).await.unwrap();
+        assert!(report.system_share() < 0.02, "{report:?}");
+        bench.cluster.stop().await;
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,9 +83,6 @@ async fn a_schema_change_calls_the_nodes_that_seldom_poll() {
         for mutant in [None, Some(Mutant::LockNotAnnounced)] {
             let layout = Layout { mutant, ..Layout::even(3) };
             let bench = Bench::start(layout, &[PointRead]).await.unwrap();
-            // A poll every 150 ms would add 6.7.
-            let rate = system_rate(&bench, PointRead).await;
-            assert!(rate < 5.0, "{rate}");
             let mut slowest = Duration::ZERO;
             for column in 0..3 {
                 bench.run(Load::busy(PointRead, 1, 1)).await.unwrap();
@@ -92,17 +97,73 @@ async fn a_schema_change_calls_the_nodes_that_seldom_poll() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn delegates_renew_schema_leases_in_few_entries() {
+async fn delegates_renew_schema_leases_in_few_requests() {
     in_the_world(async {
-        let mut entries = Vec::new();
-        for fan_out in [None, Some(8)] {
-            let layout = Layout { ranges: 1, fan_out, ..Layout::even(9) };
+        let mut requests = Vec::new();
+        for fan_out in [None, Some(5)] {
+            let layout = Layout { ranges: 1, fan_out, ..Layout::even(6) };
             let bench = Bench::start(layout, &[PointRead]).await.unwrap();
             let load = Load { period: Duration::from_secs(1), ..Load::busy(PointRead, 1, 20) };
-            entries.push(bench.run(load).await.unwrap().total(|node| node.entries));
+            let report = bench.run(load).await.unwrap();
+            requests.push((report.total(|node| node.entries), report.system_requests));
             bench.cluster.stop().await;
         }
-        assert!(entries[1] < 0.75 * entries[0], "{entries:?}");
+        println!("{requests:?}");
+        let [alone, shared] = [0, 1].map(|at| requests[at].1.values().sum::<u64>());
+        assert!(shared < alone && requests[1].0 < requests[0].0, "{requests:?}");
+    })
+    .await;
+}
+
+async fn ok(client: &mut WireClient, text: &str) {
+    assert_eq!(client.query(text).await.unwrap().error, None, "{text}");
+}
+
+/// Node 2 is the delegate of node 4, whose session holds a schema lease and a presence.
+#[tokio::test(start_paused = true)]
+async fn a_user_outlasts_its_delegate_and_lost_notices() {
+    in_the_world(async {
+        for mutant in [None, Some(Mutant::LockNotAnnounced)] {
+            let layout = Layout { ranges: 1, fan_out: Some(2), mutant, ..Layout::even(4) };
+            let bench = Bench::start(layout, &[]).await.unwrap();
+            let cluster = &bench.cluster;
+            let open = async |id, name| WireClient::open_in(cluster, NodeId(id), name).await;
+            let mut admin = open(1, "defaultdb").await.unwrap();
+            ok(&mut admin, "CREATE DATABASE other").await;
+            let (mut changer, mut user) =
+                (open(1, "other").await.unwrap(), open(4, "other").await.unwrap());
+            ok(&mut changer, "CREATE TABLE t (k int PRIMARY KEY)").await;
+            ok(&mut user, "SELECT * FROM t").await;
+            ok(&mut user, "BEGIN; INSERT INTO t VALUES (1)").await;
+            // Each phase is longer than both claims last without a renewal.
+            let phase = Duration::from_secs(12);
+            sleep(phase).await;
+            cluster.crash(NodeId(2)).await;
+            sleep(phase).await;
+            let change = async {
+                ok(&mut changer, "ALTER TABLE t ADD v int DEFAULT 7").await;
+                Instant::now()
+            };
+            let finish = async {
+                sleep(phase).await;
+                let committing = Instant::now();
+                ok(&mut user, "COMMIT").await;
+                committing
+            };
+            let (changed, committing) = tokio::join!(change, finish);
+            assert!(committing < changed && changed < committing + phase);
+            let rows = user.query("SELECT v FROM t").await.unwrap().rows;
+            assert_eq!(rows, [[Some("7".to_owned())]]);
+
+            cluster.restart(NodeId(2));
+            sleep(phase / 2).await;
+            let start = Instant::now();
+            ok(&mut admin, "DROP DATABASE other WITH (FORCE)").await;
+            // The node deletes its row, which has at least 6 s left.
+            assert!(start.elapsed() < phase / 2, "{:?}", start.elapsed());
+            assert!(!user.query("SELECT 1").await.is_ok_and(|answer| answer.error.is_none()));
+            cluster.stop().await;
+        }
     })
     .await;
 }

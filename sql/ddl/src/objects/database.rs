@@ -12,7 +12,7 @@ use sql_parse::{
 };
 use sql_rows::{OrSql, row};
 use sql_schema::databases::{self, MAX_DATABASES};
-use sql_schema::presence::{is_unused, is_unused_now};
+use sql_schema::presence::{announce_eviction, is_unused, is_unused_now};
 use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
 use sql_statement::context::monitoring::prepare_eviction;
@@ -293,10 +293,14 @@ async fn wait_until_unused(
     let clock = &cx.session.engine.env.clock;
     let give_up =
         clock.monotonic() + if force { FORCED_DISCONNECT_TIMEOUT } else { DISCONNECT_TIMEOUT };
+    let mut notice_due = Duration::ZERO;
     loop {
         let evicts = force && prepare_eviction(cx, database.id).await?;
         if is_unused_now(&cx.session.engine.db, database.id, evicts).await? {
             break;
+        }
+        if evicts {
+            announce_eviction(&cx.session.engine.leases, &mut notice_due);
         }
         if clock.monotonic() >= give_up {
             let text = format!("database \"{}\" is being accessed by other users", database.name);

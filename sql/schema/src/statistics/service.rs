@@ -63,7 +63,8 @@ impl Statistics {
         let Some(refresher) = self.refresher.get() else { return result };
         let must_load = entry.next_load <= now;
         if must_load {
-            entry.next_load = now + RELOAD;
+            // The system range then serves about as many loads for any number of nodes.
+            entry.next_load = now + self.db.reports().patrol_period(RELOAD);
         }
         let must_start = entry.is_due()
             && cache.queue.insert(table.id)

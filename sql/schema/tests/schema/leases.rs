@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::future::FutureExt;
 use sql_schema::level::Level;
 use sql_schema::store::TxnCatalog;
+use sql_schema::survey::Work;
 use sql_schema::{codec, keys};
 
 use crate::world::World;
@@ -59,6 +60,39 @@ async fn a_row_that_was_written_again_is_not_released() {
     world.here.install(&taken, Level::Structure);
     world.here.release_unused(world.id(), Level::Structure).await;
     assert_eq!(stored_lease(&world).await, None);
+}
+
+/// L11 of `sql_schema::lease`: a renewal's response arrives after a later lease was released.
+#[tokio::test(start_paused = true)]
+async fn a_lease_whose_row_was_released_before_its_response_is_not_used() {
+    let world = World::new().await;
+    let late = world.here.take(world.table.place(), None).await.unwrap().unwrap();
+    world.sleep(Duration::from_millis(10)).await;
+    world.lease(&world.here).await;
+    let schema_lock = world.close(&world.there).await;
+    assert!(world.env.clock.now() < late.end && stored_lease(&world).await.is_none());
+    world.change(&schema_lock, Duration::ZERO).await.unwrap();
+    assert!(world.here.install(&late, Level::Structure).is_none());
+    assert!(!world.has_lease(&world.here));
+    world.lease(&world.here).await;
+}
+
+/// V1 of `sql_schema::survey`.
+#[tokio::test(start_paused = true)]
+async fn a_survey_rules_out_only_work_that_it_has_recently_missed() {
+    let world = World::new().await;
+    let survey = world.here.survey();
+    let found = || [Work::SchemaLocks, Work::Jobs].map(|work| survey.may_have(work));
+    assert_eq!(found(), [true, true]);
+    let before = world.cluster.sent().len();
+    futures::join!(survey.refresh(), survey.refresh());
+    assert_eq!((found(), world.cluster.sent().len() - before), ([false, false], 1));
+    let _schema_lock = world.close(&world.there).await;
+    world.sleep(Duration::from_secs(1)).await;
+    survey.refresh().await;
+    assert_eq!(found(), [true, false]);
+    world.sleep(DURATION).await;
+    assert_eq!(found(), [true, true]);
 }
 
 /// If a node's requests are reordered, the row keeps the later expiration.

@@ -10,6 +10,7 @@ use sql_rows::OrSql;
 use sql_schema::jobs::{self, JobKey};
 use sql_schema::schedules::{self, Schedule};
 use sql_schema::store::roles_now;
+use sql_schema::survey::Work;
 use sql_values::error::SqlResult;
 use txn::db::TxnOptions;
 
@@ -52,6 +53,13 @@ pub(super) fn spawn(engine: &Arc<SqlEngine>, slots: Slots) {
             }
             let Some(engine) = weak.upgrade() else { return };
             period = engine.db.reports().patrol_period(PATROL);
+            // Without a known next run, there is usually no schedule at all.
+            if wait == Duration::MAX {
+                engine.leases.survey().refresh().await;
+                if !engine.leases.survey().may_have(Work::Schedules) {
+                    continue;
+                }
+            }
             wait = start_due(&engine, &slots, &mut deferred).await.unwrap_or(Duration::MAX);
         }
     };
