@@ -6,7 +6,7 @@ use txn::api::RequestKind;
 use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
-use super::{first, ok, rows, session, state, two_sessions, unfinalized};
+use super::{first, ok, pause, rows, session, state, two_sessions, unfinalized};
 
 const TABLE: &str = "create table h (k int primary key using hash, v int);
     insert into h select g, g % 50 from generate_series(1, 200) g";
@@ -66,5 +66,35 @@ async fn notifications_use_all_buckets_once_the_upgrade_is_finalized() {
             true => assert!(buckets.len() > 8, "{buckets:?}"),
             false => assert_eq!(buckets, BTreeSet::from([0])),
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn notifications_arrive_once_and_in_order_while_nodes_learn_of_the_buckets() {
+    let cluster = LocalCluster::with_splits(&["\u{2}z\u{8}"]);
+    let nodes = [(); 3].map(|()| unfinalized(&cluster, ClusterVersion(2)));
+    let mut senders = nodes.each_ref().map(|(engine, _)| session(engine));
+    let mut listeners = nodes.each_ref().map(|(engine, _)| session(engine));
+    for listener in &mut listeners {
+        ok(listener, "listen c").await;
+    }
+    let mut sent = Vec::new();
+    for round in 0..4 {
+        for turn in 0..18 {
+            let payloads = ["b", "a"].map(|part| format!("{round} {turn} {part}"));
+            let text = format!("notify c, '{}'; notify c, '{}'", payloads[0], payloads[1]);
+            ok(&mut senders[turn % 3], &text).await;
+            sent.extend(payloads);
+            // Some commits share a batch, and each round outlasts a narrowing of the feed.
+            pause(if turn % 3 == 0 { 300 } else { 1 }).await;
+        }
+        if let Some((_, version)) = nodes.get(round) {
+            version.activate(ClusterVersion::NEWEST);
+        }
+    }
+    pause(1_000).await;
+    for listener in &mut listeners {
+        let received = std::iter::from_fn(|| listener.next_notification());
+        assert_eq!(received.map(|it| it.payload).collect::<Vec<_>>(), sent);
     }
 }

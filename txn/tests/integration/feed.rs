@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "plays the outside world, on tokio's paused clock")]
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,15 +62,20 @@ async fn client(cluster: Arc<LocalCluster>, rng: TestRng) {
 
 /// Follows a feed, resubscribing at random. Returns whether it always matched a scan at the
 /// resolved timestamp.
-async fn follow(cluster: &Arc<LocalCluster>, rng: &TestRng, behind: Duration) -> bool {
+async fn follow(
+    cluster: &Arc<LocalCluster>,
+    rng: &TestRng,
+    behind: Duration,
+    spans: Vec<Range<Bytes>>,
+) -> bool {
     let (db, options) = (db(cluster), FeedOptions { behind });
     let span = key(0)..key(20);
     let mut state = State::new();
-    let mut feed = db.subscribe(span.clone(), Timestamp::ZERO, options);
+    let mut feed = db.subscribe_spans(spans.clone(), Timestamp::ZERO, options);
     let mut last = (0, Bytes::new());
     for _ in 0..40 {
         if rng.below(4) == 0 {
-            feed = db.subscribe(span.clone(), feed.resolved(), options);
+            feed = db.subscribe_spans(spans.clone(), feed.resolved(), options);
         }
         let before = feed.resolved();
         let batch = feed.next().await.expect("nothing is collected");
@@ -88,7 +94,8 @@ async fn follow(cluster: &Arc<LocalCluster>, rng: &TestRng, behind: Duration) ->
         let mut reader =
             db.begin(TxnOptions { as_of: Some(batch.resolved), ..TxnOptions::default() });
         let rows = reader.scan(span.start.clone(), span.end.clone(), 99).await.expect("read");
-        let found: State = rows.into_iter().map(|row| (row.key, row.value)).collect();
+        let mut found: State = rows.into_iter().map(|row| (row.key, row.value)).collect();
+        found.retain(|key, _| spans.iter().any(|span| span.contains(key)));
         if found != state {
             return false;
         }
@@ -119,7 +126,9 @@ async fn run(seed: u64, mutant: Option<Mutant>) -> bool {
         }
     });
     let behind = Duration::from_millis([0, 0, 30][rng.below(3) as usize]);
-    let is_right = follow(&cluster, &rng, behind).await;
+    let bounds: &[(u64, u64)] = if seed < 20 { &[(0, 20)] } else { &[(0, 2), (3, 6), (8, 11)] };
+    let spans = bounds.iter().map(|(start, end)| key(*start)..key(*end)).collect();
+    let is_right = follow(&cluster, &rng, behind, spans).await;
     faults.await.expect("no panic");
     for client in clients {
         client.await.expect("no panic");
@@ -129,7 +138,8 @@ async fn run(seed: u64, mutant: Option<Mutant>) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn feed_matches_reads() {
-    for seed in 0..20 {
+    // The later seeds follow several spans.
+    for seed in 0..30 {
         assert!(run(seed, None).await, "seed {seed}");
     }
 }
@@ -174,6 +184,26 @@ async fn large_commits_come_in_parts() {
         assert_eq!(resolved, if commits == 1 { 1 } else { batches });
     }
     assert!(from < cluster.env.clock.now());
+}
+
+#[tokio::test(start_paused = true)]
+async fn several_spans_take_one_long_poll_and_a_large_commit_comes_in_key_order() {
+    let cluster = LocalCluster::new();
+    let db = db(&cluster);
+    let spans = vec![key(0)..key(4), key(5)..key(8), key(9)..key(12)];
+    let mut feed = db.subscribe_spans(spans, cluster.env.clock.now(), FeedOptions::default());
+    assert_eq!(feed.next().await.unwrap().changes, []);
+    // An idle second has four polls.
+    assert_eq!(cluster.sent().len(), 4);
+    let mut txn = db.begin(TxnOptions::default());
+    (0..12).for_each(|n| txn.put(key(n), vec![b'x'; 2 << 20].into()).unwrap());
+    let (at, mut keys, mut batches) = (txn.commit().await.unwrap(), Vec::new(), 0);
+    while feed.resolved() < at {
+        keys.extend(feed.next().await.unwrap().changes.into_iter().map(|change| change.key));
+        batches += 1;
+    }
+    assert_eq!(keys, [0, 1, 2, 3, 5, 6, 7, 9, 10, 11].map(key));
+    assert!(batches > 1, "{batches}");
 }
 
 #[tokio::test(start_paused = true)]
