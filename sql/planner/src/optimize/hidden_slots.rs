@@ -3,7 +3,7 @@
 
 use sql_plan::{Expr, JoinKind, Node, node};
 use sql_values::stack::grow_stack;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 
 use super::take;
 
@@ -14,7 +14,7 @@ pub(super) type Wanted<'w> = &'w dyn Fn(&node::Scan, bool) -> Vec<usize>;
 #[derive(Clone, Copy, Default)]
 struct Above {
     is_nullable: bool,
-    /// The inputs of an Append must keep one layout, so they get no further slots.
+    /// Other tables yield their rows in the same slots.
     is_appended: bool,
 }
 
@@ -48,14 +48,7 @@ fn expose_below(node: &mut Node, above: Above, wanted: Wanted<'_>) -> Vec<usize>
             expose_below(input, above, wanted)
         }
         Node::Project(project) => through_projection(project, above, wanted),
-        Node::Append(append) => {
-            let above = Above { is_appended: true, ..above };
-            let inputs = append.inputs.iter_mut();
-            let mut slots: Vec<_> = inputs.flat_map(|it| expose_below(it, above, wanted)).collect();
-            slots.sort_unstable();
-            slots.dedup();
-            slots
-        }
+        Node::Append(append) => through_append(append, above, wanted),
         Node::Join(_) | Node::Apply(_) => through_join(node, above, wanted),
         _ => Vec::new(),
     })
@@ -65,7 +58,7 @@ fn through_projection(project: &mut node::Project, above: Above, wanted: Wanted<
     let node::Project { input, exprs } = project;
     let mut slots = Vec::new();
     for below in expose_below(input, above, wanted) {
-        if !above.is_appended && copy_of(exprs, below).is_none() {
+        if copy_of(exprs, below).is_none() {
             exprs.push(Expr::Slot(below, input.types()[below]));
         }
         slots.extend(copy_of(exprs, below));
@@ -76,6 +69,40 @@ fn through_projection(project: &mut node::Project, above: Above, wanted: Wanted<
     {
         slots.extend(oid_of(exprs, scan));
     }
+    slots
+}
+
+/// The inputs share their new slots as far as the types agree, and have NULL in the others.
+fn through_append(append: &mut node::Append, above: Above, wanted: Wanted<'_>) -> Vec<usize> {
+    let Some(width) = append.inputs.first().map(|input| input.types().len()) else {
+        return Vec::new();
+    };
+    let mut added: Vec<SqlType> = Vec::new();
+    let (mut slots, mut places) = (Vec::new(), Vec::new());
+    for input in &mut append.inputs {
+        let own = expose_below(input, Above { is_appended: true, ..above }, wanted);
+        // The place in `added` of each new slot of this input.
+        let mut taken: Vec<usize> = Vec::new();
+        for ty in input.types().into_iter().skip(width) {
+            let free = (0..added.len()).find(|at| added[*at] == ty && !taken.contains(at));
+            taken.push(free.unwrap_or(added.len()));
+            added.extend(free.is_none().then_some(ty));
+        }
+        let moved = |slot: usize| slot.checked_sub(width).map_or(slot, |new| width + taken[new]);
+        slots.extend(own.into_iter().map(moved));
+        places.push(taken);
+    }
+    for (input, taken) in append.inputs.iter_mut().zip(places).filter(|_| !added.is_empty()) {
+        let kept = input.types().into_iter().take(width).enumerate();
+        let mut exprs: Vec<Expr> = kept.map(|(slot, ty)| Expr::Slot(slot, ty)).collect();
+        for (at, ty) in added.iter().copied().enumerate() {
+            let own = taken.iter().position(|place| *place == at);
+            exprs.push(own.map_or(Expr::Const(Datum::Null, ty), |new| Expr::Slot(width + new, ty)));
+        }
+        *input = Node::Project(node::Project { input: Box::new(take(input)), exprs });
+    }
+    slots.sort_unstable();
+    slots.dedup();
     slots
 }
 
