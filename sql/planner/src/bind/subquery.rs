@@ -9,6 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType};
 use sqlparser::ast;
 
+use super::lock::with_boundary;
 use super::{Binder, LocatedExpr};
 
 impl Binder<'_> {
@@ -154,6 +155,9 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let (plan, columns) = self.bind_inner_query(query)?;
+        // A correlated subquery may become a join, which tests its conditions again.
+        let locks_first = !query.locks.is_empty() && !plan.is_correlated();
+        let plan = if locks_first { with_boundary(plan) } else { plan };
         let width = match &input.0 {
             // Only a row constructor is expanded; a whole-row reference is one value.
             Expr::Row(parts, None) => parts.len(),

@@ -43,6 +43,7 @@ fn kind_of_output(node: &Node, slot: usize) -> Option<KeyKind> {
         | Node::Distinct(_)
         | Node::Window(_)
         | Node::LockRows(_)
+        | Node::LockSources(_)
         | Node::Join(_)
         | Node::Apply(_) => kind_of_input(node, slot),
         _ => None,

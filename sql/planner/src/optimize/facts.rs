@@ -333,6 +333,7 @@ fn slot_never_null(slot: usize, node: &Node) -> bool {
         Node::Filter(node::Filter { input, .. })
         | Node::Sort(node::Sort { input, .. })
         | Node::Limit(node::Limit { input, .. })
+        | Node::LockSources(node::LockSources { input, .. })
         | Node::Distinct(node::Distinct { input, .. }) => slot_never_null(slot, input),
         Node::Project(node::Project { input, exprs }) => match exprs.get(slot) {
             Some(Expr::Slot(inner, _)) => slot_never_null(*inner, input),
