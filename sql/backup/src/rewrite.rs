@@ -335,7 +335,7 @@ impl Rewriter {
     }
 
     fn family(&mut self, family: &mut Family) -> SqlResult<()> {
-        let Family { parents, is_partition: _, children, partitioning } = family;
+        let Family { parents, is_partition: _, children, partitioning, departures: _ } = family;
         self.each(parents.iter_mut().map(|parent| &mut parent.0));
         let mut types = Vec::new();
         if let Some(Partitioning { strategy: _, key }) = partitioning {
@@ -348,7 +348,7 @@ impl Rewriter {
                 }
             }
         }
-        for Child { table: TableId(table), bound } in children {
+        for Child { table: TableId(table), bound, is_leaving: _ } in children {
             self.id(table);
             match bound {
                 Some(Bound::List(values)) => {

@@ -411,6 +411,21 @@ pub(crate) async fn convert_to(
     convert(cx, &users, new).await
 }
 
+/// Returns the descriptors that [`convert_to`] would change.
+pub(crate) async fn changed_by(
+    cx: &mut StatementContext<'_>,
+    new: UserType,
+    word: &str,
+) -> SqlResult<Vec<TableId>> {
+    let mut found = Vec::new();
+    for user in mentioning(&mut Catalog::of(cx), word).await? {
+        if !user.is_unbound && rebind(cx, &user, Some(new)).await?.differs {
+            found.push(user.id);
+        }
+    }
+    Ok(found)
+}
+
 async fn convert(
     cx: &mut StatementContext<'_>,
     users: &[Descriptor],

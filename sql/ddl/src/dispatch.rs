@@ -53,7 +53,11 @@ pub fn changes_schemas(change: &Ddl) -> bool {
 }
 
 /// Does what precedes every schema change.
-async fn begin(cx: &mut StatementContext<'_>, change: &Ddl, name: &str) -> SqlResult<()> {
+pub(crate) async fn begin(
+    cx: &mut StatementContext<'_>,
+    change: &Ddl,
+    name: &str,
+) -> SqlResult<()> {
     loads::apply_all(cx).await?;
     // As in PostgreSQL, maintenance counts as no write.
     if !matches!(change, Ddl::Reindex(_) | Ddl::Cluster(_)) {

@@ -1,9 +1,11 @@
 //! Which transactions a schema change has to wait for.
 
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
-use sql_parse::{AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, Name, Refresh};
+use sql_parse::{
+    AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, DetachMode, Name, Refresh,
+};
 use sql_schema::level::Level;
-use sql_statement::context::StatementContext;
+use sql_statement::context::{StatementContext, monitoring};
 use sql_values::error::SqlResult;
 use txn::db::{Isolation, Txn};
 use txn::version::Gate;
@@ -38,7 +40,7 @@ pub(crate) async fn of(cx: &mut StatementContext<'_>, change: &Ddl) -> SqlResult
 
 /// Returns whether all nodes know which changes the weaker levels permit. An earlier release would
 /// read a new index at a snapshot in which it is empty.
-fn has_narrow_levels(txn: &Txn) -> bool {
+pub(crate) fn has_narrow_levels(txn: &Txn) -> bool {
     txn.version().is_active(Gate::ScopedLocks)
 }
 
@@ -46,6 +48,32 @@ fn has_narrow_levels(txn: &Txn) -> bool {
 pub(crate) fn narrow_to(catalog: &mut Catalog<'_>, level: Level) -> Level {
     let level = if has_narrow_levels(catalog.txn) { level } else { Level::Structure };
     catalog.store.set_change_level(level)
+}
+
+/// Locks objects at a level without making their users queue behind a long transaction. It is for
+/// changes that block nobody in PostgreSQL. The caller has checked its privileges.
+pub(crate) async fn lock_when_unused(
+    cx: &mut StatementContext<'_>,
+    ids: &[TableId],
+    level: Level,
+) -> SqlResult<()> {
+    let (engine, pid) = (cx.session.engine.clone(), cx.session.connection_id);
+    let only_writers = level != Level::Structure;
+    let users = Box::new(move |id| monitoring::users_of(engine.clone(), id, only_writers, pid));
+    cx.open.catalog.lock_when_unused(&mut cx.open.txn, cx.schema_locks, ids, level, users).await
+}
+
+/// Like [`lock_when_unused`], for one object at the statement's level. Until all nodes can find
+/// the deadlocks of such a wait, the caller's ordinary lock applies.
+pub(crate) async fn lock_one_when_unused(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+) -> SqlResult<()> {
+    let level = cx.open.catalog.change_level();
+    match level != Level::Privileges && has_narrow_levels(&cx.open.txn) {
+        true => Box::pin(lock_when_unused(cx, &[id], level)).await,
+        false => Ok(()),
+    }
 }
 
 /// Locks a type for a change that its users need not wait for, and makes the statement's further
@@ -81,7 +109,10 @@ fn is_passive(action: &AlterAction) -> bool {
 
 async fn of_alter_table(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlResult<Level> {
     let actions = alter.actions.as_slice();
-    if actions.iter().all(|action| matches!(action, AlterAction::EnableTriggers { .. })) {
+    let sets_rules = |action: &AlterAction| {
+        matches!(action, AlterAction::EnableTriggers { .. }) || adds_foreign_key(action)
+    };
+    if actions.iter().all(sets_rules) {
         return Ok(Level::Writes);
     }
     let open = &*cx.open;
@@ -92,7 +123,21 @@ async fn of_alter_table(cx: &mut StatementContext<'_>, alter: &AlterTable) -> Sq
         [AlterAction::ValidateConstraint(_)] if validates_freely => Level::Privileges,
         [AlterAction::ValidateConstraint(_)] => Level::Writes,
         [AlterAction::Attach { .. }] => of_attach(cx, &alter.name).await?,
+        [AlterAction::Detach(_, DetachMode::Concurrently | DetachMode::Finalize)] => {
+            // The users of the parent no longer see a partition that is leaving.
+            let parent = cx.find_table(&alter.name).await?;
+            match parent.and_then(|parent| parent.family.leaving()) {
+                Some(_) => Level::Privileges,
+                None => Level::Structure,
+            }
+        }
         // ALTER INDEX is parsed as ALTER TABLE.
+        [AlterAction::Options { options, .. }]
+            if options.iter().all(|(name, _)| name != "zone")
+                && cx.find_table(&alter.name).await?.is_none() =>
+        {
+            Level::Privileges
+        }
         [AlterAction::Rename(_)] if cx.find_table(&alter.name).await?.is_none() => {
             Level::Privileges
         }
@@ -152,15 +197,10 @@ async fn has_complete_indexes(cx: &mut StatementContext<'_>, root: &Table) -> Sq
     Ok(true)
 }
 
-/// A new partition narrows the constraint of a default partition, whose writers therefore count as
-/// writers of the parent.
+/// `partition::attach` locks the new partition and a default one at their own levels.
 async fn of_attach(cx: &mut StatementContext<'_>, parent: &Name) -> SqlResult<Level> {
     let parent = cx.find_table(parent).await?.filter(|it| it.is_partitioned() && !it.is_unbound);
-    Ok(match parent.map(|parent| parent.family.default_partition()) {
-        Some(None) => Level::Privileges,
-        Some(Some(_)) => Level::Writes,
-        None => Level::Structure,
-    })
+    Ok(if parent.is_some() { Level::Privileges } else { Level::Structure })
 }
 
 async fn of_refresh(cx: &mut StatementContext<'_>, refresh: &Refresh) -> SqlResult<Level> {

@@ -12,6 +12,7 @@ use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
 use crate::errors::undefined_object;
+use crate::level;
 
 /// Returns a database's owner and ACL.
 async fn rights_of_database(
@@ -110,15 +111,21 @@ pub(crate) async fn begin_change_of_routine(
     group: TableId,
     oid: u32,
 ) -> SqlResult<Descriptor> {
-    let locked = cx.begin_checked_change(group, |cx, group| match group.routine(oid) {
+    let check = |cx: &StatementContext<'_>, group: &Descriptor| match group.routine(oid) {
         Some(_) => {
             let what = format!("function {}", group.routine_name());
             cx.check_owner(&group.rights.of_routine(oid), &what)
         }
         // The caller reports that it has been dropped.
         None => Ok(()),
-    });
-    locked.await
+    };
+    if let Some(committed) = cx.before_lock(group).await? {
+        check(cx, &committed)?;
+    }
+    level::lock_one_when_unused(cx, group).await?;
+    let locked = cx.follow_object_change(group).await?;
+    check(cx, &locked)?;
+    Ok(locked)
 }
 
 /// Fails with 42501 unless the current role may become `role`.

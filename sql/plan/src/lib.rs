@@ -62,6 +62,8 @@ pub struct Plan {
     pub parameters: Vec<SqlType>,
     /// Tables (with the versions bound against) that must not have changed when it runs.
     pub tables: Vec<(TableId, u64)>,
+    /// Those of `tables`, in ascending order, whose children matter only for routing inserted rows.
+    pub only_filled: Vec<TableId>,
     /// Private, so that other crates can add requirements but not remove them.
     required_privileges: Vec<RequiredPrivilege>,
     /// The policies in the plan. Only roles with the same policies may run it.
@@ -137,6 +139,7 @@ impl Plan {
     pub fn absorb(&mut self, mut other: Plan) -> Node {
         self.ctes.append(&mut other.ctes);
         self.tables.append(&mut other.tables);
+        self.only_filled.clear();
         self.required_privileges.append(&mut other.required_privileges);
         self.row_security.append(&mut other.row_security);
         self.looks_up = self.looks_up.max(other.looks_up);
@@ -151,6 +154,7 @@ impl Plan {
             columns: Vec::new(),
             parameters: Vec::new(),
             tables: Vec::new(),
+            only_filled: Vec::new(),
             required_privileges,
             ctes: Vec::new(),
             writes: false,

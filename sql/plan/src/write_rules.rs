@@ -14,8 +14,9 @@ pub struct WriteRules {
     pub checks: Vec<(String, Expr)>,
     /// The partition constraint, for a direct write to a partition.
     pub partition: Option<Expr>,
-    /// The ancestors whose default partition is written. A new partition of one changes the constraint.
-    pub default_of: Vec<TableId>,
+    /// The ancestors whose default partition is written, each with the generation of its children. A
+    /// new partition of one changes the constraint.
+    pub default_of: Vec<(TableId, usize)>,
     /// WITH CHECK OPTION conditions, with the view names.
     pub demands: Vec<(String, Expr)>,
     /// Row security checks. Those of the statement's target also cover its leaves.

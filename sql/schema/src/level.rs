@@ -31,7 +31,7 @@ pub enum Level {
     Writes = 1,
     /// Privileges, roles, and what a running statement can do without: the names of schemas,
     /// indexes, types and functions, storage parameters, whether a constraint is validated,
-    /// function bodies, enum labels, and further children (`store::children`).
+    /// function bodies, enum labels, and children that join or leave (`store::children`).
     Privileges = 2,
 }
 
@@ -109,6 +109,7 @@ impl Level {
         let indexes = expected.indexes.iter_mut().zip(&new.indexes);
         for (index, new) in indexes.chain(expected.building.iter_mut().zip(&new.building)) {
             index.name.clone_from(&new.name);
+            index.options.clone_from(&new.options);
         }
         for (check, new) in expected.checks.iter_mut().zip(&new.checks) {
             check.validated = new.validated;
@@ -118,10 +119,9 @@ impl Level {
         }
         renew_types(&mut expected, new);
         let kept: BTreeSet<_> = new.family.children.iter().map(|child| child.table).collect();
-        let keeps_all = old.family.children.iter().all(|child| kept.contains(&child.table));
-        // A new partition narrows the constraint of a default one, which writers check.
-        if keeps_all && (self == Level::Writes || !narrows_default(old, new)) {
+        if old.family.present().all(|child| kept.contains(&child.table)) {
             expected.family.children.clone_from(&new.family.children);
+            expected.family.departures = new.family.departures;
         }
         if self == Level::Writes {
             // Index expressions and predicates become hidden columns.
@@ -150,11 +150,6 @@ impl Level {
         }
         expected
     }
-}
-
-fn narrows_default(old: &TableDescriptor, new: &TableDescriptor) -> bool {
-    old.family.default_partition().is_some()
-        && new.family.children.len() > old.family.children.len()
 }
 
 /// Returns `old` with the definitions of `new` that differ only in the names after object IDs.
@@ -199,9 +194,9 @@ pub fn keeps_interfaces(old: &[RoutineDescriptor], new: &[RoutineDescriptor]) ->
     old.len() <= new.len() && old.iter().zip(new).all(is_kept)
 }
 
-/// Returns the number of partitions or inheritance children.
-pub(crate) fn child_count(descriptor: &Descriptor) -> usize {
-    descriptor.relation().map_or(0, |table| table.family.children.len())
+/// Identifies a table's partitions or inheritance children. It is zero if there are none.
+pub(crate) fn generation(descriptor: &Descriptor) -> usize {
+    descriptor.relation().map_or(0, |table| table.family.generation())
 }
 
 /// Returns the domains in the types of a table's columns.
@@ -219,9 +214,9 @@ pub(crate) fn differ_in_domains(one: &Descriptor, other: &Descriptor) -> bool {
 
 /// Whether a query may use either version of a table at any snapshot at which one of them is valid.
 pub(crate) fn reads_alike(one: &Descriptor, other: &Descriptor) -> bool {
-    // Without a change of the structure, indexes and children can only be added. Older rows may
-    // violate a newer domain, and a copy between columns of one domain checks nothing.
-    child_count(one) == child_count(other)
+    // Without a change of the structure, indexes are only added and the generation only rises.
+    // Older rows may violate a newer domain, and a copy between its columns checks nothing.
+    generation(one) == generation(other)
         && (Level::Writes.agrees(one, other)
             || Level::Structure.agrees(one, other)
                 && one.indexes().len() == other.indexes().len()

@@ -19,6 +19,7 @@ use sql_plan::{Node, OutputColumn, Plan, node};
 use sql_rows::Row;
 use sql_statement::clock_literals;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
+use sql_statement::context::reached::has_leaves;
 use sql_statement::context::transaction::State;
 use sql_statement::context::{StatementContext, paused, snapshots};
 use sql_statement::cursors::Rest;
@@ -420,6 +421,22 @@ pub(super) async fn plan_of(
     Ok(plan)
 }
 
+/// Like [`plan_of`], and acquires only the partitions that a run with these parameters writes.
+pub(super) async fn plan_for_values(
+    session: &mut Session,
+    prepared: &Prepared,
+    query: &Query,
+    params: &[Datum],
+) -> SqlResult<Arc<Plan>> {
+    let mut cx = session.statement_context()?;
+    cx.defer_leaves();
+    let plan = plan_of(&mut cx, prepared, query).await?;
+    match has_leaves(&plan) && !cx.acquire_leaves(&plan, params).await? {
+        true => Box::pin(plan_of(&mut cx, prepared, query)).await,
+        false => Ok(plan),
+    }
+}
+
 impl Session {
     /// Determines a statement's parameter and result types.
     pub(super) async fn prepare(
@@ -492,6 +509,7 @@ impl Session {
         types: &[SqlType],
     ) -> SqlResult<Arc<Plan>> {
         self.read_catalog_ahead(&(query, text, types), |cx, (query, text, types)| {
+            cx.defer_leaves();
             Box::pin(cx.plan_ahead(query, text, types))
         })
         .await
@@ -608,7 +626,7 @@ impl Session {
         query: &Query,
         params: &mut Vec<Datum>,
     ) -> SqlResult<Arc<Plan>> {
-        let plan = plan_of(&mut self.statement_context()?, prepared, query).await?;
+        let plan = plan_for_values(self, prepared, query, params).await?;
         check_same(prepared, query, &plan)?;
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);

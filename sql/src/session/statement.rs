@@ -5,6 +5,7 @@ use sql_exec::sink::ResultSink;
 use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_rows::OrSql;
 use sql_schema::store::{self, schema_exists};
+use sql_statement::context::reached::has_leaves;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::context::{SessionContext, StatementContext, loads, nested, paused, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -293,6 +294,7 @@ impl Session {
                 let change = called.as_ref().map_or(change, |(change, _)| change);
                 if let Some(what) = sql_ddl::runs_alone(change) {
                     self.forbid_transaction(what)?;
+                    Box::pin(self.commit_first_step(change, sink)).await?;
                 }
                 self.read_ahead().await?;
                 if self.running.changes_schema {
@@ -344,6 +346,24 @@ impl Session {
         Ok(Step::Done)
     }
 
+    /// Runs the first transaction of a schema change that needs two. A retry runs it again.
+    async fn commit_first_step(
+        &mut self,
+        change: &Ddl,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<()> {
+        if !sql_ddl::has_first_step(change) {
+            return Ok(());
+        }
+        self.ensure_open();
+        self.state.validate_reads(true);
+        sql_ddl::run_first_step(&mut self.statement_context()?, change).await?;
+        self.finish_implicit(sink).await?;
+        self.begin_statement(None).await?;
+        self.running.changes_schema = true;
+        Ok(())
+    }
+
     /// Applies the transaction's pending loads: all of them if it `commits`, and otherwise those
     /// that are due after a statement.
     pub(super) async fn apply_loads(&mut self, commits: bool) -> SqlResult<()> {
@@ -373,7 +393,15 @@ impl Session {
     ) -> SqlResult<String> {
         self.ensure_open();
         self.set_alone(last);
-        let plan = self.statement_context()?.plan(query, text, types).await?;
+        let plan = {
+            let mut cx = self.statement_context()?;
+            cx.defer_leaves();
+            let plan = cx.plan(query, text, types).await?;
+            match has_leaves(&plan) && !cx.acquire_leaves(&plan, params).await? {
+                true => cx.plan(query, text, types).await?,
+                false => plan,
+            }
+        };
         let positioned = current_of::with_position(&self.portals, query, &plan, params)?;
         let params = positioned.as_deref().unwrap_or(params);
         if plan.parameters.len() > params.len() {
@@ -416,7 +444,7 @@ impl Session {
         let Some(Statement::Query(query)) = prepared.statement() else {
             return Err(SqlError::unsupported("EXECUTE of this statement"));
         };
-        let plan = portal::plan_of(&mut self.statement_context()?, &prepared, query).await?;
+        let plan = portal::plan_for_values(self, &prepared, query, &arguments.values).await?;
         check_same(&prepared, query, &plan)?;
         // CALL takes no snapshot of its own.
         if !arguments.may_have_written() || query.kind == QueryKind::Call {

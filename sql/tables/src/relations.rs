@@ -622,8 +622,10 @@ fn part_of(values: &mut Vec<(&str, Datum)>, parent: Option<u32>) {
 fn inherits(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let tables = table.family.parents.iter().zip(1..).map(|(id, at)| (table.id.0, id.0, at));
     let indexes = table.indexes.iter().filter_map(|index| Some((index.oid, index.parent?, 1)));
+    let is_leaving = rows.parents(table).iter().any(|it| it.family.leaving() == Some(table.id));
     for (child, parent, number) in tables.chain(indexes) {
         rows.add(&[
+            ("inhdetachpending", Datum::Bool(is_leaving && child == table.id.0)),
             ("inhrelid", Datum::Oid(child)),
             ("inhparent", Datum::Oid(parent)),
             ("inhseqno", Datum::Int4(number)),

@@ -24,6 +24,8 @@ pub struct Family {
     pub children: Vec<Child>,
     /// How its rows are divided among partitions.
     pub partitioning: Option<Partitioning>,
+    /// How many partitions have ever begun to leave.
+    pub departures: u32,
 }
 
 /// A partition or inheritance child.
@@ -33,6 +35,8 @@ pub struct Child {
     pub table: TableId,
     /// The partition bound, or `None` for an inheritance child.
     pub bound: Option<Bound>,
+    /// DETACH CONCURRENTLY has begun, so queries and writes of the parent omit the partition.
+    pub is_leaving: bool,
 }
 
 /// A partitioning scheme.
@@ -350,6 +354,22 @@ impl Family {
         }
     }
 
+    /// Identifies the children that queries see. It rises when one joins or begins to leave, and
+    /// falls only in a change that waits for all users of the parent.
+    pub fn generation(&self) -> usize {
+        self.present().count() + 2 * self.departures as usize
+    }
+
+    /// Returns the children that queries see.
+    pub fn present(&self) -> impl Iterator<Item = &Child> {
+        self.children.iter().filter(|child| !child.is_leaving)
+    }
+
+    /// Returns the partition whose concurrent detach is pending. There is at most one.
+    pub fn leaving(&self) -> Option<TableId> {
+        self.children.iter().find(|child| child.is_leaving).map(|child| child.table)
+    }
+
     /// The default partition.
     pub fn default_partition(&self) -> Option<TableId> {
         let mut children = self.children.iter();
@@ -373,7 +393,8 @@ mod tests {
     fn family(strategy: Strategy, parts: usize, bounds: Vec<Bound>) -> Family {
         let part = |number| KeyPart { of: KeySource::Column(ColumnId(number)), ty: SqlType::Int4 };
         let key = (1..=parts as u16).map(part).collect();
-        let child = |(bound, id)| Child { table: TableId(id), bound: Some(bound) };
+        let child =
+            |(bound, id)| Child { table: TableId(id), bound: Some(bound), is_leaving: false };
         Family {
             children: bounds.into_iter().zip(1..).map(child).collect(),
             partitioning: Some(Partitioning { strategy, key }),

@@ -281,7 +281,15 @@ pub async fn validate_batch(
 
 /// Acquires the schema lock of the job's table. Returns `None` if the table was dropped.
 async fn change_for(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<Option<Table>> {
-    match cx.follow_change(job.place().id).await {
+    let (id, mut locked) = (job.place().id, Ok(()));
+    if cx.open.catalog.change_level() == Level::Writes {
+        locked = crate::level::lock_one_when_unused(cx, id).await;
+    }
+    let table = match locked {
+        Ok(()) => cx.follow_change(id).await,
+        Err(error) => Err(error),
+    };
+    match table {
         Err(error) if error.state == SqlState::UNDEFINED_TABLE => Ok(None),
         table => table.map(Some),
     }

@@ -360,6 +360,9 @@ impl Build {
         } else {
             Level::Structure
         };
+        if level == Level::Writes {
+            Box::pin(level::lock_when_unused(cx, &[self.table.id], level)).await?;
+        }
         let open = &mut *cx.open;
         let locks = &mut *cx.schema_locks;
         let old = open.catalog.keep_others_from(&mut open.txn, locks, self.table.id, level).await?;

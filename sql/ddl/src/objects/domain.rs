@@ -151,6 +151,7 @@ async fn alter_domain(
         alter.action,
         AlterDomainAction::Rename(_)
             | AlterDomainAction::SetSchema(_)
+            | AlterDomainAction::Owner(_)
             | AlterDomainAction::Default(_)
             | AlterDomainAction::Drop { .. }
             | AlterDomainAction::RenameConstraint(..)

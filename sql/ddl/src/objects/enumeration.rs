@@ -14,7 +14,7 @@ use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
 use crate::errors::{duplicate_object, invalid_value, notice, undefined_type, wrong_type};
-use crate::{definition, level, lookup, relocate};
+use crate::{definition, level, lookup, relocate, type_users};
 
 /// Longest label, in bytes.
 const MAX_LABEL: usize = 63;
@@ -105,6 +105,7 @@ async fn alter_type(
     let found = lookup::find_type(cx, &alter.name).await?;
     let found = found.ok_or_else(|| undefined_type(&alter.name))?;
     if let AlterTypeAction::Owner(to) = action {
+        level::narrow_to(&mut Catalog::of(cx), Level::Privileges);
         owner::give_to(cx, found.id, to).await?;
         return Ok(Vec::new());
     }
@@ -188,6 +189,12 @@ async fn alter_type(
     if let AlterTypeAction::RenameValue { from, .. } = action {
         // Stored definitions spell a label, so they and the type must change together for all users.
         let passive = cx.open.catalog.set_change_level(Level::Structure);
+        let mut ids = definition::changed_by(cx, ty, from).await?;
+        if !ids.is_empty() && level::has_narrow_levels(&cx.open.txn) {
+            let users = type_users::users_of_type(&mut Catalog::of(cx), ty).await?;
+            ids.extend(users.iter().map(|(user, _)| user.id).chain([old.id]));
+            Box::pin(level::lock_when_unused(cx, &ids, Level::Structure)).await?;
+        }
         if definition::convert_to(cx, ty, from).await? {
             cx.follow_object_change(old.id).await?;
         } else {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use sql_catalog::descriptor::definition::ObjectRef;
+use sql_catalog::descriptor::definition::{ObjectRef, references};
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::routine::{
     BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor, group_name,
@@ -572,12 +572,13 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         }
         return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
     };
-    // Callers need not wait for another volatility, other settings or another name.
+    // Callers need not wait for another volatility, other settings, name or owner.
     let is_compatible = !group.is_unbound
         && match &alter.action {
             AlterRoutineAction::Options(it) => it.strict.is_none() && it.others.is_empty(),
-            AlterRoutineAction::Rename(_) | AlterRoutineAction::SetSchema(_) => true,
-            AlterRoutineAction::Owner(_) => false,
+            AlterRoutineAction::Rename(_)
+            | AlterRoutineAction::SetSchema(_)
+            | AlterRoutineAction::Owner(_) => true,
         };
     let wanted = if is_compatible { Level::Privileges } else { Level::Structure };
     let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
@@ -622,6 +623,8 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         return Box::pin(rename_group(cx, &old, &schema, &name)).await;
     }
     // Move the function to the descriptor for its new name. Its callers know only the old one.
+    let moved = Callable { group: old.id.0, oid };
+    Box::pin(lock_for_move(cx, moved, target.as_ref().map(|target| target.id))).await?;
     cx.follow_object_change(old.id).await?;
     let mut routine = table.overloads_mut()?.remove(at);
     bodies::rename_function(cx, &mut routine, old.routine_name(), &name).await?;
@@ -665,7 +668,7 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
     let [from, to] =
         [old.id, TableId(id)].map(|descriptor| ObjectRef { descriptor, routine: Some(oid) });
     definition::follow_rename(cx, from, to, &name).await?;
-    follow_move(cx, Callable { group: old.id.0, oid }, id).await
+    follow_move(cx, moved, id).await
 }
 
 /// Renames the descriptor of a function without overloads. References to it stay valid.
@@ -688,33 +691,54 @@ async fn rename_group(
     Ok(())
 }
 
+/// Locks all that changes when a function moves to the descriptor `target`, or to a new one.
+async fn lock_for_move(
+    cx: &mut StatementContext<'_>,
+    moved: Callable,
+    target: Option<TableId>,
+) -> SqlResult<()> {
+    if !level::has_narrow_levels(&cx.open.txn) {
+        return Ok(());
+    }
+    Catalog::of(cx).search_dependents().await?;
+    let function = ObjectRef { descriptor: TableId(moved.group), routine: Some(moved.oid) };
+    let calls = |user: &&Descriptor| {
+        user.definitions().iter().any(|(_, text)| references(text).contains(&function))
+            || followed(user, moved, 0) != **user
+    };
+    let users = cx.open.catalog.known().filter(calls).map(|user| user.id);
+    let ids: Vec<TableId> = users.chain([function.descriptor]).chain(target).collect();
+    level::lock_when_unused(cx, &ids, Level::Structure).await
+}
+
+/// Returns a descriptor whose triggers, aggregates and casts find a function in another `group`.
+fn followed(user: &Descriptor, moved: Callable, group: u32) -> Descriptor {
+    let mut user = user.clone();
+    let made = user.routines_mut().iter_mut().filter_map(|routine| routine.aggregate.as_mut());
+    let parts = made.flat_map(|made| [&mut made.step].into_iter().chain(&mut made.end));
+    let follow = |known: &mut Callable| {
+        if *known == moved {
+            known.group = group;
+        }
+    };
+    parts.for_each(follow);
+    if let Some(table) = user.relation_mut() {
+        table.triggers.iter_mut().map(|trigger| &mut trigger.function).for_each(follow);
+    }
+    if let Some(ObjectDefinition::Cast(cast)) = user.definition_mut()
+        && let sql_catalog::descriptor::cast::Conversion::Function(function) = &mut cast.conversion
+    {
+        follow(function);
+    }
+    user
+}
+
 /// Updates triggers and aggregates after their function moves to another descriptor.
 async fn follow_move(cx: &mut StatementContext<'_>, moved: Callable, group: u32) -> SqlResult<()> {
-    let followed = |table: &Descriptor| {
-        let mut table = table.clone();
-        let made = table.routines_mut().iter_mut().filter_map(|routine| routine.aggregate.as_mut());
-        let parts = made.flat_map(|made| [&mut made.step].into_iter().chain(&mut made.end));
-        let follow = |known: &mut Callable| {
-            if *known == moved {
-                known.group = group;
-            }
-        };
-        parts.for_each(follow);
-        if let Some(table) = table.relation_mut() {
-            table.triggers.iter_mut().map(|trigger| &mut trigger.function).for_each(follow);
-        }
-        if let Some(ObjectDefinition::Cast(cast)) = table.definition_mut()
-            && let sql_catalog::descriptor::cast::Conversion::Function(function) =
-                &mut cast.conversion
-        {
-            follow(function);
-        }
-        table
-    };
-    let users = cx.open.catalog.known().filter(|table| followed(table) != **table);
+    let users = cx.open.catalog.known().filter(|table| followed(table, moved, group) != **table);
     for user in users.map(|user| user.id).collect::<Vec<_>>() {
         let old = cx.follow_object_change(user).await?;
-        Catalog::of(cx).update(&old, followed(&old))?;
+        Catalog::of(cx).update(&old, followed(&old, moved, group))?;
     }
     Ok(())
 }
@@ -733,6 +757,7 @@ async fn drop_routines(
         match if lacks_type { None } else { found? } {
             Some((group, oid)) => {
                 cx.check_may_drop(&ObjectAddress::Routine(group.clone(), oid)).await?;
+                level::lock_one_when_unused(cx, group.id).await?;
                 let group = cx.begin_object_change(group.id).await?;
                 dropped.push(ObjectAddress::Routine(group, oid));
             }

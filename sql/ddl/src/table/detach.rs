@@ -1,21 +1,26 @@
 //! DETACH PARTITION.
 //!
-//! CONCURRENTLY is one transaction too, so no partition is ever left pending. It differs in how it
-//! waits for the table's users, and in the check constraint that it leaves.
+//! CONCURRENTLY is two transactions, and neither blocks the parent's users (G5 of
+//! `sql_schema::store::children`). If the second does not commit, the partition stays hidden until
+//! FINALIZE or another DETACH. Before cluster version 3 there is only the second, which then needs
+//! a moment without users.
 
 use sql_catalog::descriptor::family::Bound;
 use sql_catalog::partition;
 use sql_parse::{AlterAction, AlterTable, ConstraintKind, ConstraintSpec, DetachMode, Name};
-use sql_statement::context::{StatementContext, monitoring};
+use sql_schema::level::Level;
+use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::{constraint, propagate, trigger};
+use super::partition::check_none_leaving;
+use super::{constraint, online, propagate, trigger};
 use crate::catalog::Catalog;
 use crate::change::Table;
+use crate::level;
 use crate::recursion::Propagate;
 
 /// Returns the partition that a statement detaches concurrently, if it does.
-pub(super) fn concurrently(alter: &AlterTable) -> Option<&Name> {
+pub(crate) fn concurrently(alter: &AlterTable) -> Option<&Name> {
     match alter.actions.as_slice() {
         [AlterAction::Detach(name, DetachMode::Concurrently)] => Some(name),
         _ => None,
@@ -42,31 +47,76 @@ async fn find(
         );
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text));
     }
-    if mode == DetachMode::Finalize {
+    if mode == DetachMode::Finalize && parent.family.leaving() != Some(child.id) {
         let text = format!("cannot complete detaching partition \"{}\"", child.name);
         return Err(not_ready(text).detail("There's no pending concurrent detach."));
     }
     Ok(child)
 }
 
-/// Takes the schema locks of a concurrent DETACH, without making the tables' users queue for long.
+/// Fails with 23503 if the partition's rows are referenced through its parent. The referencing
+/// tables are kept from writers, whose rows would otherwise invalidate the search.
+async fn check_not_referred(
+    cx: &mut StatementContext<'_>,
+    parent: &Table,
+    child: &Table,
+) -> SqlResult<()> {
+    if !cx.open.catalog.has_exclusive_use(parent.id) {
+        for reference in &parent.references {
+            Box::pin(level::lock_when_unused(cx, &[reference.table], Level::Writes)).await?;
+        }
+    }
+    propagate::check_not_referred(cx, child).await
+}
+
+/// Runs the first transaction of DETACH CONCURRENTLY, which hides the partition from new plans.
+pub(crate) async fn hide(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlResult<()> {
+    // The second transaction reports any other kind of relation.
+    let found = cx.find_table(&alter.name).await?;
+    let found = found.filter(|table| table.is_partitioned() && !table.is_unbound);
+    let (Some(found), Some(name)) = (found, concurrently(alter)) else { return Ok(()) };
+    if !level::has_narrow_levels(&cx.open.txn) {
+        return Ok(());
+    }
+    cx.open.catalog.set_change_level(Level::Privileges);
+    let parent = cx.begin_change(found.id).await?;
+    online::check_no_validation(cx, parent.id).await?;
+    let child = find(cx, &parent, name, DetachMode::Concurrently).await?;
+    cx.check_owns(&child)?;
+    if parent.family.leaving() == Some(child.id) {
+        return Ok(());
+    }
+    check_none_leaving(cx, &parent).await?;
+    check_not_referred(cx, &parent, &child).await?;
+    let mut table = (*parent).clone();
+    table.family.children.iter_mut().for_each(|it| it.is_leaving = it.table == child.id);
+    table.family.departures += 1;
+    Catalog::of(cx).update(&parent, table)
+}
+
+/// Takes the schema locks of DETACH CONCURRENTLY or FINALIZE, without making users queue for long.
 pub(super) async fn lock_when_unused(
     cx: &mut StatementContext<'_>,
     parent: &Table,
-    name: &Name,
+    alter: &AlterTable,
 ) -> SqlResult<()> {
+    let [AlterAction::Detach(name, mode @ (DetachMode::Concurrently | DetachMode::Finalize))] =
+        alter.actions.as_slice()
+    else {
+        return Ok(());
+    };
     cx.check_owns(parent)?;
-    let child = find(cx, parent, name, DetachMode::Concurrently).await?;
+    let child = find(cx, parent, name, *mode).await?;
     cx.check_owns(&child)?;
-    let mut ids = vec![parent.id, child.id];
+    let is_visible = parent.family.leaving() != Some(child.id);
+    let mut ids = Vec::from_iter(is_visible.then_some(parent.id));
+    ids.push(child.id);
+    ids.extend(Catalog::of(cx).tables_below(child.id).await?);
+    level::lock_when_unused(cx, &ids, Level::Structure).await?;
     for key in child.foreign_keys.iter().filter(|key| key.parent.is_some()) {
-        if !ids.contains(&key.target) {
-            ids.push(key.target);
-        }
+        level::lock_when_unused(cx, &[key.target], Level::Writes).await?;
     }
-    let (engine, tables, pid) = (cx.session.engine.clone(), ids.clone(), cx.session.connection_id);
-    let users = Box::new(move || monitoring::users_of(engine.clone(), tables.clone(), pid));
-    cx.open.catalog.lock_when_unused(&mut cx.open.txn, cx.schema_locks, &ids, users).await
+    Ok(())
 }
 
 /// Runs DETACH PARTITION, which leaves a standalone table.
@@ -77,11 +127,12 @@ pub(super) async fn detach(
     mode: DetachMode,
 ) -> SqlResult<()> {
     let child = find(cx, parent, name, mode).await?;
-    propagate::check_not_referred(cx, &child).await?;
+    check_not_referred(cx, parent, &child).await?;
     let old = cx.begin_change(parent.id).await?;
     let mut table = (*old).clone();
     table.family.children.retain(|other| other.table != child.id);
     Catalog::of(cx).update(&old, table)?;
+    let outer = cx.open.catalog.set_change_level(Level::Structure);
     let old = cx.begin_change(child.id).await?;
     let mut table = (*old).clone();
     table.family.parents.clear();
@@ -92,9 +143,10 @@ pub(super) async fn detach(
     Catalog::of(cx).update(&old, table)?;
     trigger::detach_triggers(cx, child.id).await?;
     propagate::detach_foreign_keys(cx, child.id).await?;
-    if mode == DetachMode::Concurrently {
+    if matches!(mode, DetachMode::Concurrently | DetachMode::Finalize) {
         Box::pin(keep_bound(cx, parent, &child)).await?;
     }
+    cx.open.catalog.set_change_level(outer);
     Ok(())
 }
 

@@ -82,7 +82,10 @@ async fn truncate(cx: &mut StatementContext<'_>, truncate: &Truncate) -> SqlResu
         let below = if *only { Vec::new() } else { Catalog::of(cx).tables_below(table.id).await? };
         let mut all = vec![table];
         for id in below {
-            all.extend(Catalog::of(cx).table_by_id(id).await?);
+            // A partition that is being detached no longer holds rows of its parent.
+            if all.iter().any(|above| above.family.present().any(|child| child.table == id)) {
+                all.extend(Catalog::of(cx).table_by_id(id).await?);
+            }
         }
         for table in all {
             if !tables.iter().any(|known| known.id == table.id) {

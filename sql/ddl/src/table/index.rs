@@ -101,6 +101,10 @@ pub(super) async fn create_index(
     }
     let drains_readers = cx.open.catalog.change_level() == Level::Structure
         && !cx.open.catalog.has_exclusive_use(found.id);
+    if create.concurrently {
+        cx.check_owns(&found)?;
+        level::lock_one_when_unused(cx, found.id).await?;
+    }
     let before = cx.begin_change(found.id).await?;
     create_on(cx, found.id, create, Default::default()).await?;
     if drains_readers && level::may_extend_rows(&cx.open.txn, &before) {
@@ -368,6 +372,10 @@ async fn drop_indexes(cx: &mut StatementContext<'_>, drop: &Drop) -> SqlResult<D
             notices.push(notice(format!("{text}, skipping")));
             continue;
         };
+        if drop.concurrently {
+            cx.check_owns(&found)?;
+            level::lock_one_when_unused(cx, found.id).await?;
+        }
         let old = cx.begin_change(found.id).await?;
         let index = old.maintained().find(|known| known.id == index.id);
         let index = index.ok_or_else(|| undefined_object(name.name.clone()))?;

@@ -314,13 +314,10 @@ pub(super) async fn enter_child(
     let held = cx.open.catalog.locked_level(parent);
     let held = held.filter(|held| *held > Level::Structure && !old.has_family());
     if held.is_some() {
-        let open = &mut *cx.open;
-        open.catalog
-            .begin_change_at(&mut open.txn, cx.schema_locks, parent, Level::Structure)
-            .await?;
+        Box::pin(level::lock_when_unused(cx, &[parent], Level::Structure)).await?;
     }
     let mut table = (*old).clone();
-    table.family.children.push(Child { table: child, bound: None });
+    table.family.children.push(Child { table: child, bound: None, is_leaving: false });
     Catalog::of(cx).update(&old, table)?;
     if let Some(held) = held {
         let open = &mut *cx.open;

@@ -7,7 +7,7 @@ mod column_type;
 mod constraint;
 mod counterpart;
 pub(crate) mod create;
-mod detach;
+pub(crate) mod detach;
 pub(crate) mod drop;
 mod exclusion;
 pub(crate) mod foreign_key;

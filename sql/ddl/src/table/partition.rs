@@ -17,6 +17,7 @@ use sql_parse::{
 };
 use sql_planner::bind::{self, Environment};
 use sql_schema::level::Level;
+use sql_schema::store::concurrent_change;
 use sql_statement::context::{StatementContext, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -365,6 +366,10 @@ pub(super) async fn enter_partition(
     bound: Bound,
 ) -> SqlResult<()> {
     let old = cx.begin_change(parent).await?;
+    if bound == Bound::Default {
+        // It would receive the rows that the leaving partition's bound still claims.
+        check_none_leaving(cx, &old).await?;
+    }
     // The default partition must hold no row within the new bound.
     if let Some(default) = old.family.default_partition()
         && let Some(condition) = partition::condition(&old, &bound)
@@ -382,7 +387,7 @@ pub(super) async fn enter_partition(
         }
     }
     let mut table = (*old).clone();
-    table.family.children.push(Child { table: child, bound: Some(bound) });
+    table.family.children.push(Child { table: child, bound: Some(bound), is_leaving: false });
     if let Some(by) = table.family.partitioning.clone() {
         table.family.children.sort_by(|a, b| match (&a.bound, &b.bound) {
             (Some(a), Some(b)) => by.order(a, b),
@@ -396,6 +401,38 @@ pub(super) async fn enter_partition(
     table.family.is_partition = true;
     Catalog::of(cx).update(&old, table)?;
     cx.propagate_to_child(parent, child, &mut Vec::new()).await
+}
+
+/// Fails with 55000 if a concurrent detach of one of the table's partitions is pending.
+pub(super) async fn check_none_leaving(
+    cx: &mut StatementContext<'_>,
+    parent: &Table,
+) -> SqlResult<()> {
+    let Some(leaving) = parent.family.leaving() else { return Ok(()) };
+    let leaving = Catalog::of(cx).table_by_id(leaving).await?;
+    let text = format!(
+        "partition \"{}\" already pending detach in partitioned table \"{}.{}\"",
+        leaving.as_ref().map_or("", |table| table.name.as_str()),
+        parent.schema,
+        parent.name
+    );
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text).hint(
+        "Use ALTER TABLE ... DETACH PARTITION ... FINALIZE to complete the pending detach operation.",
+    ))
+}
+
+/// Keeps writers from a default partition that is about to become narrower, and from its own
+/// partitions. New versions stop the writers that have no lease (G4 of `store::children`).
+async fn narrow_default(cx: &mut StatementContext<'_>, default: TableId) -> SqlResult<()> {
+    let outer = cx.open.catalog.set_change_level(Level::Writes);
+    let mut pending = vec![default];
+    while let Some(id) = pending.pop() {
+        let old = cx.follow_change(id).await?;
+        pending.extend(old.family.children.iter().map(|child| child.table));
+        Catalog::of(cx).update(&old, (*old).clone())?;
+    }
+    cx.open.catalog.set_change_level(outer);
+    Ok(())
 }
 
 /// Keeps all users from a table and its partitions, whatever the level of the parent's change.
@@ -416,8 +453,8 @@ async fn begin_change_of_new_partition(
 
 /// Fails with 23514 if a row of `child` lies outside its new bound or the bound of an ancestor.
 ///
-/// DDL counts as a writer of the ancestors that it loads, so none of them can gain a partition
-/// that narrows a default bound before this transaction ends.
+/// DDL counts as a writer of the ancestors that it loads, so none that is a default partition can
+/// become narrower before this transaction ends.
 async fn check_rows_fit(
     cx: &mut StatementContext<'_>,
     parent: &Table,
@@ -428,6 +465,12 @@ async fn check_rows_fit(
     let mut below = parent.clone();
     while let Some(above) = Catalog::of(cx).parents(&below).await?.pop() {
         let bound = above.family.bound_of(below.id);
+        if bound == Some(&Bound::Default) {
+            let (open, known) = (&mut *cx.open, above.family.generation());
+            if !open.catalog.keeps_default_bound(&mut open.txn, above.id, known).await? {
+                return Err(concurrent_change());
+            }
+        }
         conditions.extend(bound.and_then(|bound| partition::condition(&above, bound)));
         below = above;
     }
@@ -458,13 +501,14 @@ pub(super) async fn attach(
         );
         return Err(wrong_type(text).detail("This operation is not supported for tables."));
     }
-    if parent.family.default_partition().is_some() {
-        // The default partition may be newer than the choice of the statement's level.
-        let (open, locks) = (&mut *cx.open, &mut *cx.schema_locks);
-        open.catalog.begin_change_at(&mut open.txn, locks, parent.id, Level::Writes).await?;
-    }
     let child = cx.stored_table(name).await?;
     let child = begin_change_of_new_partition(cx, child.id).await?;
+    // Otherwise the parent's lock already keeps all users away.
+    if let Some(default) = parent.family.default_partition()
+        && !cx.open.catalog.has_exclusive_use(parent.id)
+    {
+        narrow_default(cx, default).await?;
+    }
     rows::check_no_index_build(&child)?;
     online::check_no_validation(cx, child.id).await?;
     let name = &child.name;

@@ -9,6 +9,7 @@ use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescri
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{ConstraintKind, Name};
+use sql_schema::level::Level;
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -291,12 +292,14 @@ pub(super) async fn detach_foreign_keys(
             }
             Catalog::of(cx).update(&old, table)?;
         }
+        let outer = cx.open.catalog.set_change_level(Level::Writes);
         let old = cx.follow_change(key.target).await?;
         let mut target = (*old).clone();
         let (oid, columns) = (key.oid, key.target_columns.clone());
         target.references.push(ReferenceDescriptor { oid, table: id, columns });
         Catalog::of(cx).update(&old, target)?;
         cx.propagate_write_rules_below(key.target).await?;
+        cx.open.catalog.set_change_level(outer);
     }
     Ok(())
 }

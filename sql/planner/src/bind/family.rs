@@ -12,7 +12,7 @@ use sql_catalog::partition;
 use sql_parse as parse;
 use sql_plan::node::{self, Choice};
 use sql_plan::{Expr, Node, RowLock};
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 use super::level::{Clause, Level};
@@ -92,15 +92,53 @@ impl Family {
     }
 }
 
+/// The ancestors in whose default partition a table lies, with the generations of their children.
+type DefaultOf = Vec<(TableId, usize)>;
+
+/// Returns a table without the partition that is leaving it.
+fn without_leaving(table: &Arc<TableDescriptor>) -> Arc<TableDescriptor> {
+    let mut table = table.clone();
+    if table.family.leaving().is_some() {
+        Arc::make_mut(&mut table).family.children.retain(|child| !child.is_leaving);
+    }
+    table
+}
+
+/// The error for a parent whose version still lists a partition that has left.
+fn partition_has_left() -> SqlError {
+    let text = "could not serialize access due to a concurrent schema change";
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
+        .hint("The transaction might succeed if retried.")
+}
+
 impl Binder<'_> {
+    /// Expands the target of an INSERT, which routes rows to partitions, even with ONLY, and never
+    /// to inheritance children.
+    pub(super) fn expand_for_insert(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+    ) -> SqlResult<Option<Family>> {
+        if !table.is_partitioned() {
+            self.resolver.filled.push(table.id);
+            return Ok(None);
+        }
+        let first = self.resolver.expanded.len();
+        let family = self.expand_hierarchy(table)?;
+        let partitions = self.resolver.expanded.split_off(first);
+        self.resolver.filled.extend(partitions);
+        Ok(family)
+    }
+
     /// Expands a table's hierarchy, if it has one. Requests all missing descriptors before failing.
     pub(super) fn expand_hierarchy(
         &mut self,
         table: &Arc<TableDescriptor>,
     ) -> SqlResult<Option<Family>> {
+        self.resolver.expanded.push(table.id);
         if !table.has_family() {
             return Ok(None);
         }
+        let table = &without_leaving(table);
         let mut members: Vec<Family> = Vec::new();
         let mut is_whole = true;
         if table.is_partitioned() {
@@ -109,6 +147,9 @@ impl Binder<'_> {
                     is_whole = false;
                     continue;
                 };
+                if !child.family.parents.contains(&table.id) {
+                    return Err(partition_has_left());
+                }
                 self.resolver.depend(&child);
                 let child = table::with_xmin(&self.hidden_columns, child);
                 let below = self.deeper(|binder| binder.expand_hierarchy(&child))?;
@@ -131,11 +172,14 @@ impl Binder<'_> {
             }
             for child in all.into_iter().skip(1) {
                 self.resolver.depend(&child);
+                self.resolver.expanded.push(child.id);
                 members.push(Family { table: child, members: Vec::new() });
             }
         }
-        if !is_whole {
-            return Err(SqlError::internal("partition or child table not found"));
+        if !is_whole && table.is_partitioned() {
+            return Err(partition_has_left());
+        } else if !is_whole {
+            return Err(SqlError::internal("child table not found"));
         }
         Ok(Some(Family { table: table.clone(), members }))
     }
@@ -145,7 +189,7 @@ impl Binder<'_> {
     pub(super) fn partition_condition(
         &mut self,
         table: &Arc<TableDescriptor>,
-    ) -> SqlResult<(Option<Expr>, Vec<TableId>)> {
+    ) -> SqlResult<(Option<Expr>, DefaultOf)> {
         let (mut conditions, mut default_of) = (Vec::new(), Vec::new());
         let mut child = table.clone();
         while child.family.is_partition {
@@ -155,8 +199,9 @@ impl Binder<'_> {
             let parent =
                 parent.ok_or_else(|| SqlError::internal("parent of partition not found"))?;
             self.resolver.depend(&parent);
-            default_of
-                .extend((parent.family.default_partition() == Some(child.id)).then_some(parent.id));
+            if parent.family.default_partition() == Some(child.id) {
+                default_of.push((parent.id, parent.family.generation()));
+            }
             let bound = parent.family.bound_of(child.id);
             if let Some(text) = bound.and_then(|bound| partition::condition(&parent, bound)) {
                 let expression = parse::parse_expression(&text)?;

@@ -235,6 +235,10 @@ pub(crate) struct Resolver<'a> {
     ranks_user_casts: bool,
     /// See [`Plan::tables`].
     tables: Vec<(TableId, u64)>,
+    /// The tables whose rows are read together with those of their children.
+    expanded: Vec<TableId>,
+    /// The targets of INSERT, and their partitions.
+    filled: Vec<TableId>,
     /// See [`Plan::looks_up`].
     looks_up: CatalogPreload,
 }
@@ -340,6 +344,8 @@ impl<'a> Binder<'a> {
                 ignores_user_casts: Cell::new(false),
                 ranks_user_casts: false,
                 tables: Vec::new(),
+                expanded: Vec::new(),
+                filled: Vec::new(),
                 looks_up: CatalogPreload::Nothing,
             },
             origin: Origin {
@@ -428,6 +434,11 @@ impl<'a> Binder<'a> {
         let mut plan = Plan::new(root, self.access.required_privileges);
         (plan.columns, plan.parameters, plan.tables) =
             (columns, self.parameters.types, self.resolver.tables);
+        let (mut expanded, mut filled) = (self.resolver.expanded, self.resolver.filled);
+        expanded.sort_unstable();
+        filled.retain(|id| expanded.binary_search(id).is_err());
+        filled.sort_unstable();
+        plan.only_filled = filled;
         (plan.row_security, plan.ctes) = (self.access.policies.applied, self.subplans.ctes);
         (plan.writes, plan.looks_up) = (self.access.writes, self.resolver.looks_up);
         Ok(plan)

@@ -394,9 +394,11 @@ impl Binder<'_> {
         write: Write,
         is_only: bool,
     ) -> SqlResult<Option<Family>> {
-        // INSERT routes rows to partitions, even with ONLY, and never to inheritance children.
-        let reaches_below = if write == Write::Insert { table.is_partitioned() } else { !is_only };
-        if reaches_below { self.expand_hierarchy(table) } else { Ok(None) }
+        match write {
+            Write::Insert => self.expand_for_insert(table),
+            _ if is_only => Ok(None),
+            _ => self.expand_hierarchy(table),
+        }
     }
 
     /// Resolves a DML target.

@@ -28,6 +28,8 @@ pub(super) struct Relatives {
     /// Non-empty for a partitioned table.
     #[prost(message, repeated, tag = "5")]
     key: Vec<Part>,
+    #[prost(uint32, tag = "740")]
+    departures: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -37,6 +39,8 @@ struct StoredChild {
     /// Set for partitions.
     #[prost(message, optional, tag = "2")]
     bound: Option<StoredBound>,
+    #[prost(bool, tag = "741")]
+    is_leaving: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -122,6 +126,7 @@ pub(super) fn encode_family(family: &Family) -> Option<Relatives> {
     let below = |child: &Child| StoredChild {
         table: child.table.0,
         bound: child.bound.as_ref().map(encode_bound),
+        is_leaving: child.is_leaving,
     };
     Some(Relatives {
         parents: family.parents.iter().map(|id| id.0).collect(),
@@ -129,6 +134,7 @@ pub(super) fn encode_family(family: &Family) -> Option<Relatives> {
         children: family.children.iter().map(below).collect(),
         strategy: partitioning.map_or(0, |by| number_of(&STRATEGIES, &by.strategy)),
         key: partitioning.iter().flat_map(|by| &by.key).map(part).collect(),
+        departures: family.departures,
     })
 }
 
@@ -174,7 +180,7 @@ pub(super) fn decode_family(family: Option<Relatives>) -> SqlResult<Family> {
     let types: Vec<SqlType> = key.iter().map(|part| part.ty).collect();
     let child = |below: StoredChild| {
         let bound = below.bound.map(|bound| decode_bound(&bound, &types)).transpose()?;
-        Ok(Child { table: TableId(below.table), bound })
+        Ok(Child { table: TableId(below.table), bound, is_leaving: below.is_leaving })
     };
     let strategy = numbered(&STRATEGIES, family.strategy)?;
     Ok(Family {
@@ -182,5 +188,6 @@ pub(super) fn decode_family(family: Option<Relatives>) -> SqlResult<Family> {
         is_partition: family.is_partition,
         children: family.children.into_iter().map(child).collect::<SqlResult<_>>()?,
         partitioning: (!key.is_empty()).then_some(Partitioning { strategy, key }),
+        departures: family.departures,
     })
 }

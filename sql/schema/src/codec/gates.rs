@@ -43,6 +43,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         gate: Gate::SystemSplits,
         is_needed: |table| table.sequence().is_some_and(|sequence| sequence.is_with_data),
     },
+    GatedVersion {
+        byte: 22,
+        gate: Gate::ScopedLocks,
+        is_needed: |table| table.relation().is_some_and(|it| it.family.departures > 0),
+    },
     GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: has_newer_settings },
     GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: reads_newer_catalog },
     GatedVersion {

@@ -24,7 +24,7 @@ use txn::version::{Gate, NodeVersion};
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
 use crate::deadlock::{Holder, SessionWaits, Waiter};
 use crate::lease_state::Lease;
-use crate::level::{Level, child_count, differ_in_domains, reads_alike};
+use crate::level::{Level, differ_in_domains, generation, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
 use crate::table_lock::TableLocks;
@@ -246,7 +246,7 @@ impl TxnCatalog {
         let cached = self.leases.by_id_with_privileges(self.place(id), Level::Structure);
         let cached = cached.filter(|(lease, _)| lease.start <= txn.read_ts());
         let Some((lease, has_privileges)) = cached else { return false };
-        let (version, is_childless) = (lease.table.version, child_count(&lease.table) == 0);
+        let (version, is_childless) = (lease.table.version, generation(&lease.table) == 0);
         self.adopt(txn, lease, Some(version));
         // `refresh_privileges` would find this very version (U3). A schema change may wait first.
         if has_privileges
@@ -489,7 +489,7 @@ impl TxnCatalog {
         let (mut current, mut stays_childless) = (None, false);
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
             current = self.leases.by_id(self.place(id), Level::Privileges).map(|it| it.table);
-            stays_childless = current.as_ref().is_some_and(|table| child_count(table) == 0);
+            stays_childless = current.as_ref().is_some_and(|table| generation(table) == 0);
             if current.is_none() {
                 current = Box::pin(self.read_committed_descriptor(id)).await?;
             }

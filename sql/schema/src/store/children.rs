@@ -1,16 +1,22 @@
-//! Lets a table gain partitions or inheritance children without blocking its users.
+//! Lets a table gain or lose children without blocking its users.
 //!
 //! Such a change has level `Privileges`, so no transaction's lease vouches for the list of
 //! children. A query that missed a child would miss its rows.
 //!
 //! - G1. Before a plan runs, its list is compared with the one at the read timestamp. Under a
-//!   `Structure` lease the list only grows, so its length identifies it.
-//! - G2. A change that extends the list also writes a marker key, which a query of all children adds
-//!   to its read set. The read timestamp therefore cannot pass such a change unnoticed.
+//!   `Structure` lease the list's generation only rises, and so identifies it.
+//! - G2. A change that raises the generation also writes a marker key, which a query of all
+//!   children adds to its read set. The read timestamp therefore cannot pass the change unnoticed.
 //! - G3. The markers of all tables would send every refresh to the catalog's range. A first child
 //!   therefore drains the table's users once, and then lowers its schema lock. A transaction is
 //!   exempt from G1 and G2 if, while it held its lease, its node had a `Privileges` lease on a
 //!   version without children: no such change can have been past its drain then.
+//! - G4. A new partition narrows the default one, so the change drains the writers of that
+//!   partition and its descendants, and gives them new versions. A statement that may put a row
+//!   there first becomes such a writer, and then compares its parent with the committed one.
+//! - G5. A partition leaves in two transactions. The first marks it, which raises the generation and
+//!   hides it from new plans. Older plans hold a lease on the partition itself, so the second drains
+//!   only that. A plan of an older parent that finds the partition gone fails with 40001.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +28,7 @@ use txn::db::{Txn, TxnOptions};
 use super::acquire::decoded;
 use super::{TxnCatalog, Used, concurrent_change};
 use crate::keys;
-use crate::level::{Level, child_count};
+use crate::level::{Level, generation};
 
 /// Whether the table may have gained a child since the transaction acquired it.
 fn is_exposed(used: &Used) -> bool {
@@ -32,9 +38,9 @@ fn is_exposed(used: &Used) -> bool {
     used.lease.is_some() && used.table.relation().is_some_and(|table| may_grow(table))
 }
 
-/// Writes the marker if a change has extended the list of children (G2).
+/// Writes the marker if a change has raised the generation (G2).
 pub(super) fn mark_growth(txn: &mut Txn, old: &Descriptor, new: &Descriptor) -> SqlResult<()> {
-    match child_count(new) > child_count(old) {
+    match generation(new) > generation(old) {
         true => txn.delete(keys::children(old.id)).or_sql(),
         false => Ok(()),
     }
@@ -54,14 +60,14 @@ impl TxnCatalog {
         may_miss_children
     }
 
-    /// Fails with 40001 if one of a plan's tables has more children in the snapshot (G1, G2).
+    /// Fails with 40001 if one of a plan's tables has other children in the snapshot (G1, G2).
     #[txn::boxed]
     pub async fn check_children(&self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
         let used_by_plan: BTreeSet<TableId> = tables.iter().map(|(id, _)| *id).collect();
         for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
             let Some(table) = used.table.relation().filter(|_| is_exposed(used)) else { continue };
             let read_ts = txn.read_ts();
-            let is_known = |other: &Descriptor| child_count(other) <= table.family.children.len();
+            let is_known = |other: &Descriptor| generation(other) <= table.family.generation();
             // No change can commit at or below `read_ts` once the lease's release has to follow it.
             let cached = self.leases.by_id(table.place(), Level::Privileges);
             if cached.as_ref().is_some_and(|it| read_ts < it.end && is_known(&it.table)) {
@@ -77,11 +83,36 @@ impl TxnCatalog {
                 }
             }
             // A write to one partition needs only its own bound, which a new sibling leaves alone.
-            if table.family.children.iter().all(|child| used_by_plan.contains(&child.table)) {
+            if table.family.present().all(|child| used_by_plan.contains(&child.table)) {
                 let marker = keys::children(table.id);
                 txn.track_read((marker.clone(), sql_rows::row::after(&marker)));
             }
         }
         Ok(())
+    }
+
+    /// Makes the statement look for a newer list of children after a change that it waited for.
+    pub fn recheck_children(&mut self) {
+        let is_parent = |used: &&mut Used| used.table.relation().is_some_and(|it| it.has_family());
+        self.used.values_mut().filter(is_parent).for_each(|used| used.is_stale = true);
+    }
+
+    /// Returns whether `parent` has no partition beyond those of generation `known` (G4). If it has,
+    /// tries to advance to a snapshot with them. The caller is a writer of the default partition.
+    #[txn::boxed]
+    pub async fn keeps_default_bound(
+        &mut self,
+        txn: &mut Txn,
+        parent: TableId,
+        known: usize,
+    ) -> SqlResult<bool> {
+        if self.changing.contains(&parent)
+            || self.committed_descriptor(parent).await?.is_some_and(|it| generation(&it) == known)
+        {
+            return Ok(true);
+        }
+        txn.try_catch_up().await.or_sql()?;
+        self.recheck_children();
+        Ok(false)
     }
 }

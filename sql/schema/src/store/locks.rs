@@ -7,48 +7,50 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Header, Object, TableId};
-use sql_rows::OrSql;
+use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{Txn, TxnError, TxnOptions};
+use txn::version::Gate;
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
+use crate::deadlock::{Detector, Waiter};
 use crate::lease_state::Lease;
-use crate::level::{Level, child_count};
+use crate::level::{Level, generation};
 use crate::schema_lock::{SchemaLockGuard, WaitOptions};
 use crate::{codec, keys};
 
-/// How long [`TxnCatalog::lock_when_unused`] makes new users queue, and then lets them pass. Idle
-/// nodes need about half of the first.
+/// How long the first attempt of [`TxnCatalog::lock_when_unused`] makes new users queue. Idle nodes
+/// need about half of it.
 const BRIEF_WAIT: Duration = Duration::from_millis(400);
+/// The pause after an attempt that no session explains, as when a dead node has a lease.
 const BETWEEN_WAITS: Duration = Duration::from_millis(1_600);
-/// Every so many attempts wait longer, to outlast overlapping transactions and to find deadlocks.
+/// Every so many of those attempts wait longer, to outlast slow nodes.
 const LONG_WAIT: Duration = Duration::from_secs(3);
-const LONG_WAIT_PERIOD: u32 = 10;
+const LONG_WAIT_PERIOD: u32 = 5;
+/// How often the users are listed between attempts.
+const USERS_POLL: Duration = Duration::from_millis(250);
 
 /// A transaction's session and start time.
 type User = (i32, Option<i64>);
-/// Lists the transactions that use some tables, on all nodes.
-type ListUsers = Box<dyn Fn() -> BoxFuture<'static, Vec<User>> + Send + Sync>;
+/// Lists the other transactions, on all nodes, for which a change of a table has to wait.
+type ListUsers = Box<dyn Fn(TableId) -> BoxFuture<'static, Vec<User>> + Send + Sync>;
 
-/// Chooses the limits of the long attempts of [`TxnCatalog::lock_when_unused`].
-struct LongWaits {
-    /// The users at the last attempt that found none of the earlier ones.
-    awaited: Vec<User>,
-    longest: Duration,
+/// Chooses how long the attempts of [`TxnCatalog::lock_when_unused`] make new users queue.
+struct Patience {
+    /// The limit after known users have ended.
+    after_users: Duration,
+    unexplained: u32,
 }
 
-impl LongWaits {
-    fn next(&mut self, users: Vec<User>) -> Duration {
-        // One transaction may stay open for hours, and a longer wait would only delay the others.
-        if self.awaited.iter().any(|user| users.contains(user)) {
-            return LONG_WAIT;
+impl Patience {
+    fn next(&mut self, had_users: bool) -> Duration {
+        if had_users {
+            // If transactions overlap, only an attempt that outlasts one of them can succeed.
+            self.after_users = self.after_users.saturating_mul(2);
+            return self.after_users;
         }
-        // The transactions end but overlap, so only a wait that outlasts one of them can succeed.
-        if !self.awaited.is_empty() {
-            self.longest = self.longest.saturating_mul(2);
-        }
-        self.awaited = users;
-        self.longest
+        self.unexplained += 1;
+        if self.unexplained.is_multiple_of(LONG_WAIT_PERIOD) { LONG_WAIT } else { BRIEF_WAIT }
     }
 }
 
@@ -117,7 +119,7 @@ impl TxnCatalog {
         // A change takes the list of children from the locked version.
         let has_only_grown = |before: &Descriptor| {
             Level::Writes.agrees(before, &table)
-                && child_count(before) < child_count(&table)
+                && generation(before) < generation(&table)
                 && (&before.schema, &before.rights) == (&table.schema, &table.rights)
         };
         if before.is_some_and(|(it, known)| !known.agrees(&it, &table) && !has_only_grown(&it)) {
@@ -126,57 +128,109 @@ impl TxnCatalog {
         Ok(table)
     }
 
-    /// Takes the schema locks of tables in brief attempts, so that new users do not queue behind a
-    /// long transaction. The caller has checked its privileges, and has not accessed their rows.
+    /// Begins changes for which PostgreSQL makes nobody queue. It takes the schema locks in brief
+    /// attempts, and waits for long transactions without them. The caller has checked its
+    /// privileges, and must read the descriptors again.
     #[txn::boxed]
     pub async fn lock_when_unused(
         &mut self,
         txn: &mut Txn,
         schema_locks: &mut SchemaLocks,
         ids: &[TableId],
+        level: Level,
         list_users: ListUsers,
     ) -> SqlResult<()> {
-        // A restarted statement still has its locks.
-        if !schema_locks.is_empty() {
-            return Ok(());
-        }
+        let ids: Vec<TableId> =
+            ids.iter().copied().filter(|id| !self.excludes(*id, level)).collect();
         ids.iter().for_each(|id| self.do_without_lease(txn, *id));
         let leases = self.leases.clone();
-        let (clock, mut attempts) = (&leases.env().clock, 0);
+        let clock = &leases.env().clock;
         let give_up = self.lock_timeout.map(|limit| clock.monotonic().saturating_add(limit));
-        let mut long_waits = LongWaits { awaited: Vec::new(), longest: LONG_WAIT };
-        'attempts: loop {
-            attempts += 1;
-            let patience = match attempts % LONG_WAIT_PERIOD {
-                0 => long_waits.next(list_users().await),
-                _ => BRIEF_WAIT,
+        let left = || give_up.map_or(Duration::MAX, |end| end.saturating_sub(clock.monotonic()));
+        let mut patience = Patience { after_users: BRIEF_WAIT, unexplained: 0 };
+        let mut limit = BRIEF_WAIT;
+        while let Some((busy, timeout)) =
+            self.try_locks(txn, schema_locks, &ids, level, limit.min(left())).await?
+        {
+            // Others may wait for what the transaction still holds.
+            let waiter = Waiter {
+                table: busy.0,
+                drains: Some(level.into()),
+                is_unlocked: true,
+                ..self.wait_options(txn).waiter
             };
-            for id in ids {
-                let left = give_up.map_or(patience, |end| end.saturating_sub(clock.monotonic()));
-                let mut options =
-                    WaitOptions { limit: Some(patience.min(left)), ..self.wait_options(txn) };
-                options.waiter.can_requeue = schema_locks.is_empty();
-                let closing =
-                    SchemaLockGuard::close(&leases, *id, Level::Structure, options, Vec::new());
-                let error = match closing.await {
-                    Ok(schema_lock) => {
-                        schema_locks.0.insert(*id, schema_lock);
-                        self.set_schema_locks(schema_locks);
-                        continue;
-                    }
-                    Err(error) => error,
-                };
-                schema_locks.clear();
-                self.set_schema_locks(schema_locks);
-                let left = give_up.map(|end| end.saturating_sub(clock.monotonic()));
-                if error.state != SqlState::LOCK_NOT_AVAILABLE || left == Some(Duration::ZERO) {
-                    return Err(error);
+            let mut detector = Detector::new(&leases, waiter);
+            let mut awaited = list_users(busy).await;
+            let had_users = !awaited.is_empty();
+            let pause = if had_users { Duration::ZERO } else { BETWEEN_WAITS };
+            let not_before = clock.monotonic() + pause;
+            while !awaited.is_empty() || clock.monotonic() < not_before {
+                clock.sleep(USERS_POLL.min(left())).await;
+                if left().is_zero() {
+                    return Err(timeout);
                 }
-                clock.sleep(left.map_or(BETWEEN_WAITS, |left| left.min(BETWEEN_WAITS))).await;
-                continue 'attempts;
+                if txn.version().is_active(Gate::ScopedLocks) && detector.poll().await.is_some() {
+                    let detail = format!("A user of relation {} waits for the change.", busy.0);
+                    return Err(from_txn(TxnError::Deadlock { detail }));
+                }
+                if had_users {
+                    let users = list_users(busy).await;
+                    awaited.retain(|user| users.contains(user));
+                }
             }
-            return Ok(());
+            limit = patience.next(had_users);
         }
+        for id in ids {
+            self.begin_change_at(txn, schema_locks, id, level).await?;
+        }
+        Ok(())
+    }
+
+    /// Shuts each schema lock within `limit`. Otherwise puts them back as they were, and returns
+    /// the table that stayed in use, with the timeout error.
+    async fn try_locks(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        ids: &[TableId],
+        level: Level,
+        limit: Duration,
+    ) -> SqlResult<Option<(TableId, SqlError)>> {
+        let (leases, mut before) = (self.leases.clone(), Vec::new());
+        let mut failure = None;
+        // A schema lock from an earlier attempt of the statement may have expired.
+        schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
+        for id in ids {
+            self.set_schema_locks(schema_locks);
+            let mut options = WaitOptions { limit: Some(limit), ..self.wait_options(txn) };
+            options.waiter.can_requeue = schema_locks.is_empty();
+            before.push((*id, schema_locks.0.get(id).map(SchemaLockGuard::level)));
+            let shut = match schema_locks.0.entry(*id) {
+                Entry::Occupied(held) => held.into_mut().raise(level, options).await,
+                Entry::Vacant(place) => {
+                    let closing = SchemaLockGuard::close(&leases, *id, level, options, Vec::new());
+                    closing.await.map(|schema_lock| _ = place.insert(schema_lock))
+                }
+            };
+            match shut {
+                Ok(()) => continue,
+                Err(error) if error.state != SqlState::LOCK_NOT_AVAILABLE => return Err(error),
+                Err(timeout) => failure = Some((*id, timeout)),
+            }
+            break;
+        }
+        if failure.is_none() {
+            before.clear();
+        }
+        for (id, held) in before {
+            match (held, schema_locks.0.get_mut(&id)) {
+                (Some(held), Some(schema_lock)) if held > level => schema_lock.lower(held).await?,
+                (Some(_), _) => {}
+                (None, _) => drop(schema_locks.0.remove(&id)),
+            }
+        }
+        self.set_schema_locks(schema_locks);
+        Ok(failure)
     }
 
     /// Returns the level at which the transaction holds a table's schema lock.
@@ -301,18 +355,5 @@ impl TxnCatalog {
             txn.catch_up().await.or_sql()?;
         }
         Ok(table)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_transactions_that_end_make_a_wait_longer() {
-        let mut waits = LongWaits { awaited: Vec::new(), longest: LONG_WAIT };
-        let seen = [[1, 2], [2, 3], [3, 4], [5, 6], [5, 7], [5, 8], [9, 10]];
-        let limits = seen.map(|starts| waits.next(starts.map(|at| (1, Some(at))).to_vec()));
-        assert_eq!(limits.map(|limit| limit.as_secs()), [3, 3, 6, 12, 3, 3, 24]);
     }
 }

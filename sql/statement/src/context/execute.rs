@@ -23,13 +23,13 @@ use sql_values::types::Datum;
 use txn::db::{StatementSnapshot, Txn};
 
 use super::exemption::Exemption;
-use super::plan_writes::{inserted, needing_children, verb, writes_itself, written_tables};
+use super::plan_writes::{inserted, needing_children, verb, writes_itself};
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
 use super::session_view::SessionView;
 use super::snapshots::{self, SnapshotSource};
 use super::{
-    RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted,
+    RunMode, RunResult, StatementContext, descriptors, loads, reached, requirements, restricted,
     system_tables,
 };
 use crate::boxed::pin_in_place;
@@ -152,7 +152,9 @@ impl StatementContext<'_> {
             open.record_temporary_use(plan.tables.iter().map(|(id, _)| *id));
         }
         if plan.writes {
-            open.catalog.rely_on(&mut open.txn, &plan.tables, &written_tables(plan)).await?;
+            // Each row of a COPY has its own parameters.
+            let known = if is_copy { &[][..] } else { params };
+            reached::begin_writes(&mut open.catalog, &mut open.txn, plan, known).await?;
             open.record_on_commit(plan.tables.iter().map(|(id, _)| *id));
         }
         let snapshot = match &mut mode {

@@ -26,6 +26,7 @@ mod plan_cache;
 mod plan_writes;
 mod planning;
 pub mod prepared;
+pub mod reached;
 mod redact;
 mod requirements;
 pub mod restricted;
@@ -194,6 +195,8 @@ pub struct StatementContext<'a> {
     pub(crate) calls: Depth,
     /// Set by [`exemption::exempt`]. Derived contexts do not inherit it.
     pub(crate) exemption: Exemption,
+    /// Set by [`Self::defer_leaves`]. Derived contexts do not inherit it.
+    pub(crate) defers_leaves: bool,
 }
 
 impl<'a> StatementContext<'a> {
@@ -212,6 +215,7 @@ impl<'a> StatementContext<'a> {
             arguments: None,
             calls: Depth::default(),
             exemption: Exemption::None,
+            defers_leaves: false,
         }
     }
 
@@ -230,6 +234,7 @@ impl<'a> StatementContext<'a> {
             arguments: None,
             calls: self.calls,
             exemption: Exemption::None,
+            defers_leaves: false,
         }
     }
 

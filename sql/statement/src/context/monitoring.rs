@@ -55,18 +55,23 @@ pub(super) async fn gather(session: &SessionContext<'_>, request: Request) -> Ar
     Arc::new(snapshot)
 }
 
-/// Returns the process ID and start time of each transaction that holds a lock on one of the tables.
-/// Omits the session `own_pid`, and the nodes that do not answer.
+/// Returns the process ID and start time of each transaction that uses a table, or with
+/// `only_writers` that writes or changes it. Omits the session `own_pid`, and the nodes that do not
+/// answer.
 pub fn users_of(
     engine: Arc<SqlEngine>,
-    tables: Vec<TableId>,
+    table: TableId,
+    only_writers: bool,
     own_pid: i32,
 ) -> BoxFuture<'static, Vec<(i32, Option<i64>)>> {
     Box::pin(async move {
         let request = Request { sessions: true, locks: true, ..Request::default() };
         let snapshot = engine.monitor.gather(request).await;
-        let held =
-            snapshot.locks.iter().filter(|it| it.granted && tables.contains(&TableId(it.table)));
+        let held = snapshot.locks.iter().filter(|lock| {
+            let is_read = lock.mode == "AccessShareLock";
+            let is_of_table = lock.kind == "relation" && lock.table == table.0;
+            lock.granted && is_of_table && !(only_writers && is_read)
+        });
         let holders: Vec<i32> = held.map(|lock| lock.pid).filter(|pid| *pid != own_pid).collect();
         let users = snapshot.sessions.iter().filter(|session| holders.contains(&session.pid));
         users.map(|session| (session.pid, session.transaction)).collect::<Vec<_>>()

@@ -14,7 +14,7 @@ use sql_values::types::SqlType;
 use txn::Mutant;
 
 use super::names::has_names;
-use super::plan_writes::written_tables;
+use super::reached::Reached;
 use super::transaction::OpenTxn;
 use super::{StatementContext, descriptors, plan_cache};
 use crate::boxed::pin_in_place;
@@ -127,13 +127,25 @@ impl StatementContext<'_> {
                 return Ok(false);
             }
         }
-        let written = written_tables(plan);
+        let written = match self.defers_leaves {
+            true => Reached::targets(plan),
+            false => Reached::by(plan, &[]),
+        };
+        self.acquire_tables(plan, &written).await
+    }
+
+    /// Acquires a plan's tables, the `written` ones as a writer. Returns whether they are current.
+    pub(super) async fn acquire_tables(
+        &mut self,
+        plan: &Plan,
+        written: &Reached,
+    ) -> SqlResult<bool> {
         for (id, version) in &plan.tables {
             if id.0 < FIRST_USER_OID {
                 continue;
             }
             let OpenTxn { txn, catalog, .. } = &mut *self.open;
-            let table = match written.contains(id) {
+            let table = match written.tables.contains(id) {
                 true => catalog.descriptor_for_writes(txn, *id).await?,
                 false => catalog.descriptor_by_id(txn, *id).await?,
             };
@@ -142,10 +154,14 @@ impl StatementContext<'_> {
                     || self.session.engine.env.mutation(Mutant::PlanOfOldSchema)
             };
             if !table.as_deref().is_some_and(is_same) {
+                if written.tables.contains(id) {
+                    // A default partition changes when its parent gains another one.
+                    self.open.catalog.recheck_children();
+                }
                 return Ok(false);
             }
         }
-        Ok(true)
+        written.keeps_defaults(&mut self.open.catalog, &mut self.open.txn).await
     }
 
     /// Binds a query.

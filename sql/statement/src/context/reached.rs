@@ -1,0 +1,265 @@
+//! Finds the tables that a statement writes, so that it waits for no change of another partition.
+//!
+//! The analysis uses only constants and parameters. Where they do not decide, every partition
+//! counts as written.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::family::KeyRestriction;
+use sql_plan::node::Choice;
+use sql_plan::{Expr, Leaves, Node, Part, PartitionRouting, Plan, node};
+use sql_schema::store::{TxnCatalog, concurrent_change};
+use sql_values::error::SqlResult;
+use sql_values::stack::grow_stack;
+use sql_values::types::{Datum, Zone};
+use txn::db::Txn;
+
+use super::StatementContext;
+
+/// What a plan itself may write. Its functions and triggers have their own plans.
+#[derive(Default)]
+pub(super) struct Reached {
+    /// The targets, and the partitions or children that their rows may lie in.
+    pub(super) tables: BTreeSet<TableId>,
+    /// The tables whose default partition may gain a row, with the generation of their children.
+    defaults_of: Vec<(TableId, usize)>,
+}
+
+impl Reached {
+    /// Analyzes a run with these parameters. One that is missing may have any value.
+    pub(super) fn by(plan: &Plan, params: &[Datum]) -> Self {
+        let mut found = Reached::default();
+        each_write(plan, &mut |node, target, leaves| {
+            found.tables.insert(target);
+            if let Node::Insert(node::Insert { rules, .. })
+            | Node::Update(node::Update { rules, .. })
+            | Node::Merge(node::Merge { rules, .. }) = node
+            {
+                found.defaults_of.extend(&rules.default_of);
+            }
+            if let Some(leaves) = leaves {
+                found.add_leaves(plan, node, leaves, params);
+            }
+        });
+        found
+    }
+
+    /// Returns only the tables that the plan names as targets.
+    pub(super) fn targets(plan: &Plan) -> Self {
+        let mut found = Reached::default();
+        each_write(plan, &mut |_, target, _| _ = found.tables.insert(target));
+        found
+    }
+
+    fn add_leaves(&mut self, plan: &Plan, node: &Node, leaves: &Leaves, params: &[Datum]) {
+        match (node, &leaves.division) {
+            (Node::Insert(insert), Some(routing)) => {
+                for row in 0..distinct_rows(&insert.input) {
+                    let value = |expr: &Expr| value_in(&insert.input, row, expr, params);
+                    if !self.route(routing, leaves, &value) {
+                        return self.add_all(routing, leaves);
+                    }
+                }
+            }
+            (_, Some(routing)) => self.add_all(routing, leaves),
+            (
+                Node::Update(node::Update { input, .. }) | Node::Delete(node::Delete { input, .. }),
+                None,
+            ) => {
+                // No row moves, so each one is written where a scan has found it.
+                for root in plan.ctes.iter().chain([&**input]) {
+                    self.add_scanned(root, leaves, params);
+                }
+            }
+            (_, None) => self.tables.extend(leaves.all.iter().map(|leaf| leaf.table.id)),
+        }
+    }
+
+    /// Adds the partition of one row. Returns false if `value` does not know its key.
+    fn route(
+        &mut self,
+        mut routing: &PartitionRouting,
+        leaves: &Leaves,
+        value: &dyn Fn(&Expr) -> Option<Datum>,
+    ) -> bool {
+        loop {
+            let Some(key) = routing.key.iter().map(value).collect::<Option<Vec<_>>>() else {
+                return false;
+            };
+            let family = &routing.table.family;
+            // The statement fails on a row without a partition.
+            let Some(at) = family.place(&key) else { return true };
+            if family.default_partition() == Some(family.children[at].table) {
+                self.add_default(routing);
+            }
+            match &routing.parts[at] {
+                Part::Division(below) => routing = below,
+                Part::Leaf(at) => {
+                    self.tables.insert(leaves.all[*at].table.id);
+                    return true;
+                }
+            }
+        }
+    }
+
+    fn add_default(&mut self, routing: &PartitionRouting) {
+        let parent = (routing.table.id, routing.table.family.generation());
+        if !self.defaults_of.contains(&parent) {
+            self.defaults_of.push(parent);
+        }
+    }
+
+    fn add_all(&mut self, routing: &PartitionRouting, leaves: &Leaves) {
+        if routing.table.family.default_partition().is_some() {
+            self.add_default(routing);
+        }
+        for part in &routing.parts {
+            match part {
+                Part::Division(below) => grow_stack(|| self.add_all(below, leaves)),
+                Part::Leaf(at) => _ = self.tables.insert(leaves.all[*at].table.id),
+            }
+        }
+    }
+
+    fn add_scanned(&mut self, node: &Node, leaves: &Leaves, params: &[Datum]) {
+        if let Node::Scan(scan) = node
+            && leaves.find(scan.table.id.0).is_some()
+        {
+            self.tables.insert(scan.table.id);
+        }
+        if let Node::Append(node::Append { inputs, choice: Some(choice) }) = node
+            && let Some(asked) = restrictions(choice, params)
+        {
+            for (input, at) in inputs.iter().zip(&choice.places) {
+                if asked.iter().any(|asked| choice.table.family.may_have(*at, asked)) {
+                    grow_stack(|| self.add_scanned(input, leaves, params));
+                }
+            }
+            return;
+        }
+        grow_stack(|| node.inputs(&mut |input, _| self.add_scanned(input, leaves, params)));
+    }
+
+    /// Returns whether no default partition has become narrower than the plan assumes (G4 of
+    /// `sql_schema::store::children`). The transaction must be a writer of `tables` by now.
+    pub(super) async fn keeps_defaults(
+        &self,
+        catalog: &mut TxnCatalog,
+        txn: &mut Txn,
+    ) -> SqlResult<bool> {
+        for (parent, generation) in &self.defaults_of {
+            if !catalog.keeps_default_bound(txn, *parent, *generation).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Makes the transaction a writer of what a run of the plan reaches. Fails with 40001 if the plan
+/// is outdated.
+pub(super) async fn begin_writes(
+    catalog: &mut TxnCatalog,
+    txn: &mut Txn,
+    plan: &Plan,
+    params: &[Datum],
+) -> SqlResult<()> {
+    let reached = Reached::by(plan, params);
+    catalog.rely_on(txn, &plan.tables, &reached.tables).await?;
+    if reached.keeps_defaults(catalog, txn).await? { Ok(()) } else { Err(concurrent_change()) }
+}
+
+/// Visits each writing node, with its target and leaves.
+fn each_write(plan: &Plan, visit: &mut dyn FnMut(&Node, TableId, Option<&Leaves>)) {
+    fn descend(node: &Node, visit: &mut dyn FnMut(&Node, TableId, Option<&Leaves>)) {
+        if let Node::Insert(node::Insert { table, leaves, .. })
+        | Node::Update(node::Update { table, leaves, .. })
+        | Node::Delete(node::Delete { table, leaves, .. })
+        | Node::Merge(node::Merge { table, leaves, .. }) = node
+        {
+            visit(node, table.id, leaves.as_deref());
+        }
+        grow_stack(|| node.inputs(&mut |input, _| descend(input, visit)));
+    }
+    if plan.writes {
+        plan.ctes.iter().chain([&plan.root]).for_each(|root| descend(root, visit));
+    }
+}
+
+/// Returns whether [`StatementContext::acquire_leaves`] has anything to do for the plan.
+pub fn has_leaves(plan: &Plan) -> bool {
+    let mut found = false;
+    each_write(plan, &mut |node, _, leaves| {
+        found |= leaves.is_some()
+            || matches!(node, Node::Insert(node::Insert { rules, .. })
+                | Node::Update(node::Update { rules, .. })
+                | Node::Merge(node::Merge { rules, .. }) if !rules.default_of.is_empty());
+    });
+    found
+}
+
+/// Returns the number of rows that [`value_in`] can tell apart.
+fn distinct_rows(mut node: &Node) -> usize {
+    while let Node::Project(project) = node {
+        node = &project.input;
+    }
+    if let Node::Values(values) = node { values.rows.len() } else { 1 }
+}
+
+/// Evaluates an expression over a row of `node`, if that amounts to a constant or a parameter.
+fn value_in<'p>(
+    mut node: &'p Node,
+    row: usize,
+    mut expr: &'p Expr,
+    params: &[Datum],
+) -> Option<Datum> {
+    while let Expr::Slot(at, _) = expr {
+        match node {
+            Node::Project(project) => (expr, node) = (project.exprs.get(*at)?, &*project.input),
+            Node::Values(values) => return known(values.rows.get(row)?.get(*at)?, params),
+            _ => return None,
+        }
+    }
+    known(expr, params)
+}
+
+fn known(expr: &Expr, params: &[Datum]) -> Option<Datum> {
+    match expr {
+        Expr::Const(value, _) => Some(value.clone()),
+        Expr::Param(at, _) => params.get(*at).cloned(),
+        _ => None,
+    }
+}
+
+/// Returns the keys by which the executor will prune an Append, if they are known.
+fn restrictions(choice: &Choice, params: &[Datum]) -> Option<Vec<KeyRestriction>> {
+    // Several spans may each expand an array, and only the executor accounts for that memory.
+    let [span] = choice.spans.as_slice() else { return None };
+    let values = span.exprs().into_iter().map(|it| known(it, params)).collect::<Option<_>>()?;
+    let needs_zone = Cell::new(false);
+    let zone = || {
+        needs_zone.set(true);
+        Zone::UTC
+    };
+    let ranges = span.ranges(values, &choice.key_types(), &zone);
+    (!needs_zone.get()).then(|| ranges.into_iter().map(KeyRestriction::from).collect())
+}
+
+impl StatementContext<'_> {
+    /// Makes planning in this context acquire only the targets of writes, because the parameters
+    /// decide about their partitions. [`Self::acquire_leaves`] should precede the execution, which
+    /// can only fail after a change that it has had to wait for.
+    pub fn defer_leaves(&mut self) {
+        self.defers_leaves = true;
+    }
+
+    /// Acquires the partitions that a run with these parameters writes. Returns false if the
+    /// statement must be planned again.
+    #[txn::boxed]
+    pub async fn acquire_leaves(&mut self, plan: &Plan, params: &[Datum]) -> SqlResult<bool> {
+        self.defers_leaves = false;
+        self.acquire_tables(plan, &Reached::by(plan, params)).await
+    }
+}
