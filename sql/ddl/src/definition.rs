@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{
-    ObjectRef, Site, map_provided, map_references, type_reference,
+    ObjectRef, Site, map_provided, map_references, references, type_reference,
 };
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::view::ViewDescriptor;
@@ -16,6 +16,7 @@ use sql_catalog::function::ParamType;
 use sql_catalog::system;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, BoundDefinition, ConstantMode, Usage};
+use sql_schema::level::agree_outside_strings;
 use sql_schema::links;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
@@ -411,19 +412,50 @@ pub(crate) async fn convert_to(
     convert(cx, &users, new).await
 }
 
-/// Returns the descriptors that [`convert_to`] would change.
-pub(crate) async fn changed_by(
+/// Returns the descriptors that [`convert_to`] would change for a renamed label of `new`, and whether
+/// all their users can keep the older version meanwhile.
+pub(crate) async fn spelling(
     cx: &mut StatementContext<'_>,
     new: UserType,
-    word: &str,
-) -> SqlResult<Vec<TableId>> {
-    let mut found = Vec::new();
-    for user in mentioning(&mut Catalog::of(cx), word).await? {
-        if !user.is_unbound && rebind(cx, &user, Some(new)).await?.differs {
+    label: &str,
+) -> SqlResult<(Vec<TableId>, bool)> {
+    let (mut found, mut admits_users) = (Vec::new(), true);
+    for user in mentioning(&mut Catalog::of(cx), label).await? {
+        if user.is_unbound {
+            admits_users = false;
+            continue;
+        }
+        let converted = rebind(cx, &user, Some(new)).await?;
+        if converted.differs {
             found.push(user.id);
+            admits_users &= spells_own_copy(&user, &converted.table, new.oid());
         }
     }
-    Ok(found)
+    Ok((found, admits_users))
+}
+
+/// Returns whether each definition that differs takes its labels from the table's own copy of the
+/// enum `oid`. Every version of the descriptor is then consistent by itself.
+fn spells_own_copy(old: &Descriptor, new: &Descriptor, oid: u32) -> bool {
+    let Some(table) = old.relation().filter(|table| table.view().is_none()) else { return false };
+    let has_copy = table.columns.iter().any(|column| column.ty.holds(oid));
+    // Queries match the hidden columns of a parent and its children by their text.
+    let is_alone = !table.has_family() && table.family.parents.is_empty();
+    let mut pairs = old.definitions().into_iter().zip(new.definitions());
+    table.building.is_empty()
+        && table.layout.transition.is_none()
+        && pairs.all(|((site, before), (_, after))| {
+            let is_own = match site {
+                Site::Default(at) => table.columns[at].ty.holds(oid),
+                Site::Check(_) | Site::Trigger(_) => has_copy,
+                Site::Generated(_) => has_copy && is_alone,
+                _ => false,
+            };
+            before == after
+                || is_own
+                    && agree_outside_strings(before, after)
+                    && references(before).iter().all(|it| it.descriptor == TableId(oid))
+        })
 }
 
 async fn convert(

@@ -152,12 +152,23 @@ impl Level {
     }
 }
 
-/// Returns `old` with the definitions of `new` that differ only in the names after object IDs.
+/// Returns whether two definitions have the same text outside their string constants.
+pub fn agree_outside_strings(one: &str, other: &str) -> bool {
+    let outside = |text: &str| text.split('\'').step_by(2).collect::<String>();
+    outside(one) == outside(other)
+}
+
+/// Returns `old` with the definitions of `new` that differ only in the names after object IDs or, in
+/// a table with an enum, in constants that may be its labels.
 fn with_labels_of(new: &Descriptor, old: &Descriptor) -> Descriptor {
     let unlabelled = |text| map_references(text, |object, _| Some(object.qualifier()));
     let mut relabelled = old.clone();
+    let mut types = old.columns().iter().flat_map(|column| column.ty.user_types());
+    let has_labels = types.any(|ty| matches!(ty, UserType::Enum(_)));
+    let agree =
+        |one: &str, other: &str| one == other || has_labels && agree_outside_strings(one, other);
     for ((site, before), (_, after)) in old.definitions().into_iter().zip(new.definitions()) {
-        if before != after && unlabelled(before) == unlabelled(after) {
+        if before != after && agree(&unlabelled(before), &unlabelled(after)) {
             // After a failure the definitions differ, and the change is refused.
             let _ = relabelled.set_definition(site, after.to_owned());
         }

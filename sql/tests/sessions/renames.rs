@@ -87,14 +87,40 @@ async fn a_new_definition_does_not_keep_an_outdated_label_or_name() {
     }
 }
 
+/// The labels trade places, so a text that is read with the wrong version means another value.
 #[tokio::test(start_paused = true)]
-async fn a_label_in_a_stored_definition_is_renamed_behind_its_users() {
-    let setup = "create type mood as enum ('sad'); create table t (m mood default 'sad')";
+async fn an_open_transaction_follows_the_labels_in_a_table_definition() {
+    let setup = "create type mood as enum ('sad', 'glad');
+        create table t (id int, m mood default 'sad', k mood default 'sad'::mood
+            check (k <> 'glad'::mood), is_sad bool generated always as (m = 'sad') stored);
+        create index on t (id) where m = 'sad'::mood";
+    let swap =
+        "alter type mood rename value 'sad' to 'x'; alter type mood rename value 'glad' to 'sad';
+        alter type mood rename value 'x' to 'glad'";
+    let insert = "insert into t (id) values (1) returning m, k, is_sad";
+    for level in LEVELS {
+        let [changer, user] = &mut *pair(setup).await;
+        ok(user, &format!("begin isolation level {level}; {insert}")).await;
+        assert_eq!(outcome(changer, &format!("begin; {swap}"), 5_000).await, "00000", "{level}");
+        assert_eq!(first(user, insert).await, "sad,sad,t", "{level}");
+        ok(changer, "commit").await;
+        assert_eq!(first(user, insert).await, "glad,glad,t", "{level}");
+        ok(user, "commit; set enable_seqscan = off").await;
+        assert_eq!(first(user, "select count(*) from t where id = 1 and m = 'glad'").await, "3");
+        assert_eq!(state(user, "insert into t (k) values ('sad')").await, "23514");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_label_in_a_view_is_renamed_behind_its_users() {
+    let setup = "create type mood as enum ('sad'); create table t (m mood default 'sad');
+        create view v as select m from t where m = 'sad'";
     let [changer, user] = &mut *pair(setup).await;
     let rename = "alter type mood rename value 'sad' to 'low'";
     ok(user, "begin; select from t").await;
     assert_eq!(outcome(changer, rename, LONG).await, "waits");
     ok(user, "commit").await;
     ok(changer, rename).await;
-    assert_eq!(first(user, "insert into t default values returning m").await, "low");
+    ok(user, "insert into t default values").await;
+    assert_eq!(first(user, "select m from v").await, "low");
 }

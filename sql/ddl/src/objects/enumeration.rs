@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use sql_catalog::descriptor::TableId;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
 use sql_schema::level::Level;
@@ -187,20 +188,35 @@ async fn alter_type(
     }
     let ty = UserType::Enum(ty.kept()?);
     if let AlterTypeAction::RenameValue { from, .. } = action {
-        // Stored definitions spell a label, so they and the type must change together for all users.
-        let passive = cx.open.catalog.set_change_level(Level::Structure);
-        let mut ids = definition::changed_by(cx, ty, from).await?;
-        if !ids.is_empty() && level::has_narrow_levels(&cx.open.txn) {
-            let users = type_users::users_of_type(&mut Catalog::of(cx), ty).await?;
-            ids.extend(users.iter().map(|(user, _)| user.id).chain([old.id]));
-            Box::pin(level::lock_when_unused(cx, &ids, Level::Structure)).await?;
-        }
-        if definition::convert_to(cx, ty, from).await? {
-            cx.follow_object_change(old.id).await?;
-        } else {
-            cx.open.catalog.set_change_level(passive);
-        }
+        Box::pin(respell(cx, old.id, ty, from)).await?;
     }
     definition::put_type(cx, &old, ty).await?;
     Ok(Vec::new())
+}
+
+/// Gives the stored definitions that contain a renamed label its new text.
+async fn respell(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+    ty: UserType,
+    label: &str,
+) -> SqlResult<()> {
+    let (mut ids, admits_users) = definition::spelling(cx, ty, label).await?;
+    if admits_users {
+        return definition::convert_to(cx, ty, label).await.map(drop);
+    }
+    // A view, for one, reads its labels with another descriptor's copy of the type. All of them
+    // must then change together for every user.
+    let passive = cx.open.catalog.set_change_level(Level::Structure);
+    if !ids.is_empty() && level::has_narrow_levels(&cx.open.txn) {
+        let users = type_users::users_of_type(&mut Catalog::of(cx), ty).await?;
+        ids.extend(users.iter().map(|(user, _)| user.id).chain([id]));
+        Box::pin(level::lock_when_unused(cx, &ids, Level::Structure)).await?;
+    }
+    if definition::convert_to(cx, ty, label).await? {
+        cx.follow_object_change(id).await?;
+    } else {
+        cx.open.catalog.set_change_level(passive);
+    }
+    Ok(())
 }

@@ -1,5 +1,6 @@
 //! Expressions.
 
+use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::system;
 use sql_parse::{name, types};
 use sql_plan::Expr;
@@ -259,7 +260,11 @@ impl Binder<'_> {
         self.qualify_type(ty, &found);
         let ty = match found.relation() {
             Some(table) => system::type_of_rows(table)?,
-            None => found.user_type().ok_or_else(|| named.undefined())?.ty(),
+            None => {
+                let ty = found.user_type().ok_or_else(|| named.undefined())?;
+                let is_bound = schema.and_then(ObjectRef::parse).is_some();
+                if is_bound { self.enum_of_table(ty).ty() } else { ty.ty() }
+            }
         };
         let ty = if named.is_array { ty.array() } else { Some(ty) };
         ty.ok_or_else(|| named.undefined())

@@ -92,7 +92,7 @@ use sql_parse::{Edits, Expression, MAX_NESTING, Name, Query, QueryKind, too_comp
 use sql_plan::{Expr, Node, OutputColumn, Plan, RequiredPrivilege, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
-use sql_values::types::SqlType;
+use sql_values::types::{SqlType, UserType};
 use sqlparser::ast;
 
 use level::{Clause, Level, Levels};
@@ -257,6 +257,8 @@ pub(crate) struct Origin {
     named: Names,
     /// Text edits that expand `*` and qualify column names.
     spelled: Edits,
+    /// The column's type, while its stored default is bound.
+    default_type: Option<SqlType>,
     /// Present while a definition is bound for storage.
     recorder: Option<Box<definition::Recorder>>,
 }
@@ -355,6 +357,7 @@ impl<'a> Binder<'a> {
                 inlining: Vec::new(),
                 named: Vec::new(),
                 spelled: Edits::new(),
+                default_type: None,
                 recorder: None,
             },
             parameters: Parameters { types: parameters.to_vec(), arguments },
@@ -555,6 +558,7 @@ impl<'a> Binder<'a> {
         // The statement's source map does not apply to stored text.
         let source_map =
             std::mem::replace(&mut self.origin.source_map, expression.source_map.clone());
+        let outer = std::mem::replace(&mut self.origin.default_type, table.is_none().then_some(ty));
         let result = self.within(Level::new(scope, clause), |binder| {
             let expr = binder.expr(&expression.ast)?;
             match table {
@@ -562,8 +566,21 @@ impl<'a> Binder<'a> {
                 None => binder.assign(expr, "default", ty, None),
             }
         });
-        self.origin.source_map = source_map;
+        (self.origin.source_map, self.origin.default_type) = (source_map, outer);
         Ok(result?.0)
+    }
+
+    /// Returns the version of an enum that a table's stored expression means: the table's own copy,
+    /// if there is one. A label is renamed in both at once, but a statement may see the descriptors
+    /// of the table and of the type on different sides of that change.
+    fn enum_of_table(&self, named: UserType) -> UserType {
+        let is_own = self.levels.is_in_stored_clause() && self.origin.inlining.is_empty();
+        let (UserType::Enum(_), Some(level), true) = (named, self.levels.last(), is_own) else {
+            return named;
+        };
+        let columns = level.scope.entries.iter().map(|entry| entry.expr.ty());
+        let mut copies = columns.chain(self.origin.default_type).flat_map(SqlType::user_types);
+        copies.find(|copy| copy.oid() == named.oid()).unwrap_or(named)
     }
 }
 
