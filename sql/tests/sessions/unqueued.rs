@@ -74,21 +74,24 @@ async fn a_change_outlasts_overlapping_transactions() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cycle_through_a_change_that_waits_without_its_lock_is_a_deadlock() {
-    for (held, wanted) in [
-        ("lock u", "select from u"),
-        ("update u set n = 2", "update u set n = 3"),
-        ("select pg_advisory_xact_lock(1)", "select pg_advisory_xact_lock(1)"),
+    let heir = ("select from t", "create table heir () inherits (t)");
+    let function = ("alter function f(bool) stable", "drop function f(bool)");
+    for (held, wanted, (obstacle, change)) in [
+        ("lock u", "select from u", heir),
+        ("update u set n = 2", "update u set n = 3", heir),
+        ("select pg_advisory_xact_lock(1)", "select pg_advisory_xact_lock(1)", heir),
+        ("lock u", "select from u", function),
     ] {
         let [changer, user, _] = &mut *sessions().await;
         ok(changer, "insert into u values (1)").await;
         ok(changer, &format!("begin isolation level read committed; {held}")).await;
-        ok(user, "begin isolation level read committed; select from t").await;
+        ok(user, &format!("begin isolation level read committed; {obstacle}")).await;
         let run = async |session: &mut Session, text: &str| {
             let end = outcome(session, text, 5_000).await;
             ok(session, "rollback").await;
             end
         };
-        let change = Box::pin(run(changer, "create table heir () inherits (t)"));
+        let change = Box::pin(run(changer, change));
         let mut ends: [&str; 2] = tokio::join!(change, Box::pin(run(user, wanted))).into();
         ends.sort_unstable();
         assert_eq!(ends, ["00000", "40P01"], "{held}");

@@ -152,14 +152,11 @@ impl TxnCatalog {
         while let Some((busy, timeout)) =
             self.try_locks(txn, schema_locks, &ids, level, limit.min(left())).await?
         {
-            // Others may wait for what the transaction still holds.
-            let waiter = Waiter {
-                table: busy.0,
-                drains: Some(level.into()),
-                is_unlocked: true,
-                ..self.wait_options(txn).waiter
-            };
-            let mut detector = Detector::new(&leases, waiter);
+            // The users, or the owner of the schema lock, may wait for what this transaction holds.
+            let own = Waiter { table: busy.0, is_unlocked: true, ..self.wait_options(txn).waiter };
+            let mut behind_owner = Detector::new(&leases, own.clone());
+            let mut behind_users =
+                Detector::new(&leases, Waiter { drains: Some(level.into()), ..own });
             let mut awaited = list_users(busy).await;
             let had_users = !awaited.is_empty();
             let pause = if had_users { Duration::ZERO } else { BETWEEN_WAITS };
@@ -169,7 +166,9 @@ impl TxnCatalog {
                 if left().is_zero() {
                     return Err(timeout);
                 }
-                if txn.version().is_active(Gate::ScopedLocks) && detector.poll().await.is_some() {
+                if txn.version().is_active(Gate::ScopedLocks)
+                    && (behind_users.poll().await.is_some() || behind_owner.poll().await.is_some())
+                {
                     let detail = format!("A user of relation {} waits for the change.", busy.0);
                     return Err(from_txn(TxnError::Deadlock { detail }));
                 }
