@@ -18,8 +18,8 @@ use crate::context::{ExecContext, Run, Shared};
 use crate::eval::Evaluator;
 use crate::op::open_subplan;
 use crate::pushdown::{
-    Returning, RowStatement, changed_leaves, insert_program, is_pure, on_leaf, single_insert,
-    takes_insert,
+    Returning, RowStatement, changed_leaves, insert_program, inserts_nextval, is_pure, on_leaf,
+    single_insert, takes_insert,
 };
 use crate::spans::{self, Keys};
 use crate::write::{self, WriteResult};
@@ -58,7 +58,7 @@ impl DeferredRow {
     /// For a plan that [may fit](Self::may_fit), returns whether it takes values from sequences. The
     /// ordinary path takes new ones after a declined call.
     pub fn draws_values(plan: &Plan) -> bool {
-        matches!(&plan.root, Node::Insert(insert) if insert.input.is_volatile())
+        inserts_nextval(&plan.root)
     }
 
     /// Makes the statement the transaction's commit. Returns `None`, without effect, if it must run

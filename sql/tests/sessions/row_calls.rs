@@ -418,3 +418,21 @@ async fn a_partitioned_table_takes_calls_with_the_ordinary_results() {
     }
     assert_eq!(histories[0], histories[1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_insert_with_a_generated_uuid_or_without_a_key_is_one_request() {
+    let cluster = LocalCluster::new();
+    let mut client = session(&gateway(&cluster));
+    ok(&mut client, "create table u (id uuid primary key default gen_random_uuid(), v int)").await;
+    ok(&mut client, "create table log (v int)").await;
+    for (table, key, uses_call) in [("u", "id", true), ("log", "ctid", false)] {
+        ok(&mut client, &format!("insert into {table} (v) values (0)")).await;
+        let before = cluster.sent().len();
+        let insert = format!("insert into {table} (v) values (1) returning {key}");
+        let returned = first(&mut client, &insert).await;
+        let sent = cluster.sent().split_off(before);
+        assert!(sent.len() == 1 && is_call(&sent[0]) == uses_call, "{sent:?}");
+        let stored = first(&mut client, &format!("select {key} from {table} where v = 1")).await;
+        assert_eq!(stored, returned);
+    }
+}

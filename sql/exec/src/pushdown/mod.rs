@@ -34,7 +34,7 @@ pub use processor::scan_processor;
 pub(crate) use reduction::Reduction;
 pub(crate) use row_leaf::{changed_leaves, on_leaf};
 pub(crate) use row_statement::{
-    Returning, RowStatement, insert_program, is_pure, single_insert, takes_insert,
+    Returning, RowStatement, insert_program, inserts_nextval, is_pure, single_insert, takes_insert,
 };
 pub(crate) use scan::{PushedScan, Step};
 pub(crate) use split::SplitAggregate;

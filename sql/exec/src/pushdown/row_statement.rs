@@ -144,7 +144,7 @@ impl<'p> RowStatement<'p> {
 
 /// Returns a single-row INSERT that satisfies R1, if the leaf that receives its row does
 /// ([`takes_insert`]). The gateway evaluates all of it, and again if the call is declined, so its
-/// only volatile expressions may be values of sequences.
+/// only volatile expressions may be values of sequences and new UUIDs.
 pub(crate) fn single_insert(root: &Node) -> Option<&node::Insert> {
     let Node::Insert(insert @ node::Insert { table, input, rules, on_conflict: None, .. }) = root
     else {
@@ -158,7 +158,16 @@ pub(crate) fn single_insert(root: &Node) -> Option<&node::Insert> {
         None => inserts_one_entry(table, rules),
     };
     root.exprs(&mut |expr| fits = fits && is_pure(expr));
-    (fits && row.iter().all(|value| is_pure(value) || is_nextval(value))).then_some(insert)
+    // A hidden row ID is not checked for duplicates, so the ordinary INSERT is one call already.
+    let has_key = !table.columns.iter().any(|column| column.is_row_id());
+    let may_repeat = |it: &Expr| is_pure(it) || is_nextval(it) || has_key && is_new_uuid(it);
+    (fits && row.iter().all(may_repeat)).then_some(insert)
+}
+
+/// Returns whether a plan is a [`single_insert`] that takes a value from a sequence.
+pub(crate) fn inserts_nextval(root: &Node) -> bool {
+    let Node::Insert(insert) = root else { return false };
+    matches!(&*insert.input, Node::Values(values) if values.rows.iter().flatten().any(is_nextval))
 }
 
 /// Returns whether an INSERT into a leaf satisfies R1.
@@ -182,6 +191,14 @@ fn inserts_one_entry(table: &TableDescriptor, rules: &WriteRules) -> bool {
 /// Returns whether an expression can be evaluated again without any effect.
 pub(crate) fn is_pure(expr: &Expr) -> bool {
     !expr.waits() && !expr.is_volatile()
+}
+
+/// Returns whether an expression generates a UUID. Nobody can notice a discarded one.
+fn is_new_uuid(expr: &Expr) -> bool {
+    let Expr::Call { function, args, .. } = expr else { return false };
+    function.built_in().is_some()
+        && args.is_empty()
+        && matches!(&*function.name, "gen_random_uuid" | "uuidv4" | "uuidv7")
 }
 
 /// Returns whether an expression is a possibly cast `nextval` of a given sequence.
