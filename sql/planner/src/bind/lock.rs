@@ -142,32 +142,28 @@ fn waits_for_locks(node: &Node) -> bool {
     }
 }
 
-/// Calls `see` with each item of FROM. The items within a join that has an alias are not visible.
-pub(super) fn each_item(from: &[ast::TableWithJoins], see: &mut dyn FnMut(&TableFactor)) {
-    for tables in from {
-        let joined = tables.joins.iter().map(|join| &join.relation);
-        for item in std::iter::once(&tables.relation).chain(joined) {
-            match item {
-                TableFactor::NestedJoin { table_with_joins, alias: None } => {
-                    grow_stack(|| each_item(std::slice::from_ref(&**table_with_joins), see));
-                }
-                item => see(item),
-            }
+/// Returns whether FROM has a subquery of this name, or a table that a join's alias hides.
+/// `is_hidden` says whether such a join encloses `from`.
+fn has_other_item(from: &[ast::TableWithJoins], wanted: &str, is_hidden: bool) -> bool {
+    let is_wanted = |item: &TableFactor| match item {
+        TableFactor::Derived { alias, .. } => subquery_name(alias.as_ref()) == wanted,
+        TableFactor::Table { name: table, alias, args: None, .. } if is_hidden => {
+            let own = alias.as_ref().map(|it| &it.name).or_else(|| table.0.last()?.as_ident());
+            own.is_some_and(|own| name::fold(own) == wanted)
         }
-    }
+        TableFactor::NestedJoin { table_with_joins, alias } => {
+            let within = std::slice::from_ref(&**table_with_joins);
+            grow_stack(|| has_other_item(within, wanted, is_hidden || alias.is_some()))
+        }
+        _ => false,
+    };
+    from.iter().any(|tables| {
+        is_wanted(&tables.relation) || tables.joins.iter().any(|join| is_wanted(&join.relation))
+    })
 }
 
-/// Returns whether FROM has a subquery of this name, which is empty for one without an alias.
-pub(super) fn has_subquery(from: &[ast::TableWithJoins], wanted: &str) -> bool {
-    let mut found = false;
-    each_item(from, &mut |item| {
-        found |= matches!(item, TableFactor::Derived { alias, .. }
-            if subquery_name(alias.as_ref()) == wanted);
-    });
-    found
-}
-
-fn subquery_name(alias: Option<&ast::TableAlias>) -> String {
+/// Returns the name by which OF knows a subquery, which is empty if it has no alias.
+pub(super) fn subquery_name(alias: Option<&ast::TableAlias>) -> String {
     alias.map(|alias| name::fold(&alias.name)).unwrap_or_default()
 }
 
@@ -186,7 +182,7 @@ pub(super) fn check_locks(
         match scope.items.iter().find(|item| item.name == of) {
             Some(item) if item.table.is_some() => {}
             // Earlier releases cannot bind it.
-            Some(_) if has_subquery(from, &of) => origin.record_newer_write(),
+            _ if has_other_item(from, &of, false) => origin.record_newer_write(),
             Some(_) => {
                 let error =
                     SqlError::unsupported(format!("{what} of a FROM item that is not a table"));

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The rule applies to queries with a locking clause, and to the target of UPDATE, DELETE and
-//! MERGE. A query's rows are thus locked in the order of its ORDER BY. The lock of a subquery's
+//! MERGE. A query's rows are thus locked after its ORDER BY has sorted them. The lock of a subquery's
 //! own clause stops at that subquery's [boundary](LockSources::boundary), below the outer joins.
 
 use sql_plan::node::{self, LockSource, LockSources, MergeAction, MergeClause};

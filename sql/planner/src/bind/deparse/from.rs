@@ -15,6 +15,7 @@ use sqlparser::ast::{
 use super::{CLAUSE, ITEM, JOIN, LINE, Printer, identifiers, unknown};
 use crate::bind::join::common_names;
 use crate::bind::level::{Clause, Level};
+use crate::bind::lock::subquery_name;
 use crate::bind::scope::Scope;
 
 impl Printer<'_, '_> {
@@ -138,6 +139,7 @@ impl Printer<'_, '_> {
                     level.closed = before;
                 }
                 let query = query?;
+                self.lockable.push((subquery_name(alias.as_ref()), name.clone()));
                 let word = if *lateral { "LATERAL " } else { "" };
                 Ok(match alias {
                     Some(alias) => format!("{word}({query}){}", shown_alias(&name, alias)),
@@ -203,6 +205,7 @@ impl Printer<'_, '_> {
                 quoted_identifier(&written.name) + &table_alias(&written.name, &shown, alias)
             );
         };
+        self.lockable.push((item.name.clone(), shown.clone()));
         let table = self.binder.table(&written)?;
         let text = format!("{only}{}", self.relation(&table)?);
         let names = |table: &TableDescriptor| -> Vec<String> {

@@ -150,6 +150,8 @@ struct Printer<'b, 'a> {
     format: TextFormat,
     /// The column types of the set operation that the current SELECT is an operand of.
     result_types: Vec<SqlType>,
+    /// The written and the printed name of each table and subquery in the current FROM.
+    lockable: Vec<(String, String)>,
 }
 
 fn unknown(what: impl std::fmt::Display) -> SqlError {
@@ -221,6 +223,7 @@ impl<'b, 'a> Printer<'b, 'a> {
             has_logic_key: false,
             twins: list::Twins::default(),
             result_types: Vec::new(),
+            lockable: Vec::new(),
         }
     }
 

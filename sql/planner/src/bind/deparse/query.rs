@@ -11,7 +11,7 @@ use super::from::keep_column_names;
 use super::list::{Twins, has_logic_key, output_expression};
 use super::{CLAUSE, Fragment, ITEM, Printer, Shape, identifiers, own_name, unknown};
 use crate::bind::level::{Clause, Level};
-use crate::bind::lock::{Locking, each_item, has_subquery, shown};
+use crate::bind::lock::{Locking, shown};
 use crate::bind::scope::Scope;
 use crate::bind::with::pop_with;
 
@@ -345,6 +345,7 @@ impl Printer<'_, '_> {
         let next = std::mem::take(&mut self.next);
         let outer = self.has_logic_key;
         let twins = std::mem::take(&mut self.twins);
+        let lockable = std::mem::take(&mut self.lockable);
         let level = Level::new(scope, Clause::Select);
         let printed = self.at(level, |printer| {
             printer.binder.define_windows(&select.named_window)?;
@@ -352,6 +353,7 @@ impl Printer<'_, '_> {
         });
         self.has_logic_key = outer;
         self.twins = twins;
+        self.lockable = lockable;
         self.next = next;
         printed
     }
@@ -423,51 +425,30 @@ impl Printer<'_, '_> {
             }
             text.push_str(&windows.join(", "));
         }
-        match self.table_locks(&select.from, tail.locks)? {
-            Some(locks) => {
-                self.tail(&Tail { locks: &[], ..*tail }, text, key)?;
-                for lock in locks {
-                    text.push_str(&self.line(&lock, -CLAUSE, CLAUSE, 0));
-                }
-                Ok(())
-            }
-            None => self.tail(tail, text, key),
+        self.tail(&Tail { locks: &[], ..*tail }, text, key)?;
+        for lock in self.table_locks(tail.locks)? {
+            text.push_str(&self.line(&lock, -CLAUSE, CLAUSE, 0));
         }
+        Ok(())
     }
 
     /// Returns one locking clause for each locked table or subquery of the current SELECT, as
-    /// PostgreSQL prints them. Returns `None` if a join's alias hides tables that OF would name.
-    fn table_locks(
-        &self,
-        from: &[ast::TableWithJoins],
-        clauses: &[ast::LockClause],
-    ) -> SqlResult<Option<Vec<String>>> {
-        let (Some(level), Some((_, names))) = (self.binder.levels.last(), self.seen.last()) else {
-            return Ok(None);
-        };
-        let items = &level.scope.items;
-        let mut hides_tables = false;
-        each_item(from, &mut |item| {
-            hides_tables |= matches!(item, ast::TableFactor::NestedJoin { .. });
-        });
-        if clauses.is_empty() || hides_tables {
-            return Ok(None);
-        }
+    /// PostgreSQL prints them.
+    fn table_locks(&self, clauses: &[ast::LockClause]) -> SqlResult<Vec<String>> {
         let locking = Locking::new(&self.binder.origin.source_map, clauses)?;
         let mut locked = Vec::new();
-        for (item, name) in items.iter().zip(names) {
-            let is_lockable = item.table.is_some() || has_subquery(from, &item.name);
-            let Some(lock) = locking.of(&item.name).filter(|_| is_lockable) else { continue };
+        for (written, name) in &self.lockable {
+            let Some(lock) = locking.of(written) else { continue };
             let policy = match lock.policy {
                 WaitPolicy::Block => "",
                 WaitPolicy::Error => " NOWAIT",
                 WaitPolicy::Skip => " SKIP LOCKED",
             };
             let clause = format!(" {} OF {}{policy}", shown(lock), quoted_identifier(name));
-            locked.push((locking.first_for(&item.name), clause));
+            locked.push((locking.first_for(written), clause));
         }
         locked.sort_by_key(|(first, _)| *first);
-        Ok(Some(locked.into_iter().map(|(_, clause)| clause).collect()))
+        Ok(locked.into_iter().map(|(_, clause)| clause).collect())
     }
 
     /// Prints a set operation or one of its operands.
