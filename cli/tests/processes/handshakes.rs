@@ -20,7 +20,7 @@ use crate::http::tls_config;
 use crate::secure::SecureCluster;
 
 const SSL_REQUEST: &[u8] = b"\0\0\0\x08\x04\xd2\x16\x2f";
-/// Far longer than the node's startup timeout.
+/// Far longer than the login timeout of the slow handshakes.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Allows for the allocator's caches. In the long run, a leak of 1 KiB per handshake exceeds it.
 const GROWTH_KIB: u64 = 8 << 10;
@@ -145,11 +145,19 @@ async fn malformed_and_slow_handshakes_cause_no_panic_and_no_memory_growth() {
     let cluster = SecureCluster::temporary(1);
     cluster.sql(0, "SELECT 1");
     let (port, slow) = (Port::of(&cluster), usize::min(count / 20, 200));
+    // This client gets the default timeout, and must outlast those that get a shorter one.
+    let patient = port.after_ssl_request().await;
+    cluster.sql(0, "SET CLUSTER SETTING login.timeout = '10s'");
     // Warm up to the same number of open connections.
     drop(futures::future::join_all((0..slow).map(|_| port.encrypted())).await);
     port.flood(count / 5, 0).await;
     let before = cluster.node(0).memory_kib("RssAnon");
-    port.flood(count, slow).await;
+    let resume = async {
+        port.misbehave(2, true).await;
+        let response = send(port.encrypt(patient).await, &startup("ann"), false).await;
+        assert!(response.contains("SCRAM-SHA-256"), "{response}");
+    };
+    futures::future::join(port.flood(count, slow), resume).await;
     let after = cluster.node(0).memory_kib("RssAnon");
     eprintln!("{count} handshakes: {before} KiB before, {after} KiB after");
     assert!(after <= before + GROWTH_KIB);

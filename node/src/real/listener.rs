@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kv::env::{Env, TaskScope};
-use sql::cluster_settings::MAX_CONNECTIONS;
+use sql::cluster_settings::{LOGIN_TIMEOUT, MAX_CONNECTIONS};
 use sql::session::Addresses;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -25,6 +25,8 @@ use crate::scope::ScopeHandle;
 
 /// After a failure to accept (no file descriptors left, mostly) the next attempt waits this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// As in PostgreSQL. On a busy machine, a new JVM needs tens of seconds for its first handshake.
+const DEFAULT_LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// When a secure port has no socket left, handshakes older than this are closed to make room.
 const CROWDED_TIMEOUT: Duration = Duration::from_secs(3);
 /// Polling interval while shutdown waits for sessions.
@@ -60,6 +62,7 @@ impl<F: SessionFactory> SqlListener<F> {
         let sockets = Arc::new(Semaphore::new(limits.sessions + files.sql_handshakes));
         let (work, crowded) = (env.tasks.clone(), Arc::default());
         let db = node.db().clone();
+        LOGIN_TIMEOUT.show_default(db.settings(), DEFAULT_LOGIN_TIMEOUT.as_millis());
         let acceptor = Acceptor { server: server.clone(), tasks, work, sockets, tls, db, crowded };
         acceptor.tasks.clone().spawn("sql.listen", Box::pin(acceptor.accept(listener, files)));
         Ok(SqlListener { server, env, address })
@@ -218,7 +221,7 @@ fn resize(permits: &Semaphore, size: &mut usize, wanted: usize) {
 /// A session, and the serial number of its client's certificate.
 type Greeted<S> = (Established<ClientStream, S>, Option<Serial>);
 
-/// Negotiates TLS and logs the client in, within one startup timeout.
+/// Negotiates TLS and logs the client in, within one login timeout.
 async fn handshake<F: SessionFactory>(
     server: &Server<F>,
     io: TcpStream,
@@ -228,11 +231,13 @@ async fn handshake<F: SessionFactory>(
     let ends = io.peer_addr().ok().zip(io.local_addr().ok());
     let addresses = ends.map(|(client, server)| Addresses { client, server });
     let (socket, begun) = (ClientSocket::new(io), Instant::now());
+    let limit = LOGIN_TIMEOUT.duration(&db.settings().values()).unwrap_or(DEFAULT_LOGIN_TIMEOUT);
     let (stream, arrival) = match tls {
         None => (ClientStream::Left(socket), Arrival::default()),
         Some(tls) => {
             let negotiate = Box::pin(sql_tls::negotiate(socket, tls));
-            let negotiated = tokio::time::timeout(server.limits().startup, negotiate).await.ok()?;
+            let negotiated = tokio::time::timeout(limit, negotiate).await;
+            let negotiated = negotiated.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
             negotiated.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).ok()?
         }
     };
@@ -242,6 +247,7 @@ async fn handshake<F: SessionFactory>(
         let revocations = Revocations { db, list: tls.revoked().clone() };
         is_revoked = revocations.current().await.has_certificate(serial);
     }
-    let arrival = Arrival { addresses, elapsed: begun.elapsed(), is_revoked, ..arrival };
+    let time_left = tls.map(|_| limit.saturating_sub(begun.elapsed()));
+    let arrival = Arrival { addresses, time_left, is_revoked, ..arrival };
     Some((server.greet(stream, arrival).await?, certificate))
 }

@@ -38,8 +38,13 @@ pub struct Arrival {
     pub is_revoked: bool,
     /// Bytes that the listener has already read. Empty if the connection is encrypted.
     pub received: BytesMut,
-    /// The part of the startup timeout that is already spent.
-    pub elapsed: Duration,
+    /// What TLS has left of the login timeout, on a secure port.
+    pub time_left: Option<Duration>,
+}
+
+/// The error of a login that took too long.
+pub(super) fn timed_out() -> SqlError {
+    SqlError::new(SqlState::QUERY_CANCELED, "canceling authentication due to timeout")
 }
 
 /// The audit record of a login, filled in as it proceeds.
@@ -52,13 +57,15 @@ impl Attempt {
     }
 }
 
-/// Runs the exchange that the rules require, up to but excluding AuthenticationOk.
+/// Runs the exchange that the rules require, up to but excluding AuthenticationOk. Reading the
+/// roles may take `limit`, so that a client of a node without a quorum soon tries another.
 pub(super) async fn authenticate<T: AsyncRead + AsyncWrite + Unpin + Send>(
     authenticator: &Authenticator,
     wire: &mut Wire<T>,
     arrival: &Arrival,
     startup: &Startup,
     attempt: &mut Attempt,
+    (clock, limit): (&Clock, Duration),
 ) -> Result<(), End> {
     let connection = Connection {
         role: &startup.user,
@@ -73,7 +80,8 @@ pub(super) async fn authenticate<T: AsyncRead + AsyncWrite + Unpin + Send>(
         let text = "the client certificate has been revoked";
         return Err(End::Fatal(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, text)));
     }
-    let required = authenticator.requirement(&connection, arrival.certified_role.as_deref()).await;
+    let required = authenticator.requirement(&connection, arrival.certified_role.as_deref());
+    let required = clock.timeout(limit, required).await.unwrap_or_else(|| Err(timed_out()));
     let required = required.inspect_err(|error| attempt.note("reason", &error.message));
     let credential = match required.map_err(End::Fatal)? {
         Requirement::Password(credential) => credential,

@@ -61,7 +61,8 @@ pub struct Limits {
     pub sessions: usize,
     /// Further sessions, which only superusers may open.
     pub reserved: usize,
-    /// Timeout for the startup handshake.
+    /// Timeout for each of a login's waits for the cluster, and for the whole startup unless the
+    /// listener gives [`Arrival::time_left`].
     pub startup: Duration,
 }
 
@@ -120,11 +121,6 @@ impl<F: SessionFactory> Server<F> {
         &self.factory
     }
 
-    /// Returns the server's bounds.
-    pub fn limits(&self) -> Limits {
-        self.limits
-    }
-
     /// Returns the ordinary session slots, for a listener that changes their number.
     pub(crate) fn slots(&self) -> &Semaphore {
         &self.sessions
@@ -168,7 +164,7 @@ impl<F: SessionFactory> Server<F> {
     {
         let mut wire = Wire::with_input(io, std::mem::take(&mut arrival.received));
         let mut attempt = Attempt::default();
-        let limit = self.limits.startup.saturating_sub(arrival.elapsed);
+        let limit = arrival.time_left.unwrap_or(self.limits.startup);
         let welcome = Box::pin(self.welcome(&mut wire, &arrival, &mut attempt));
         let welcomed = self.clock.timeout(limit, welcome).await;
         let end = match welcomed {
@@ -197,10 +193,7 @@ impl<F: SessionFactory> Server<F> {
                 return None;
             }
             Some(Err(end)) => end,
-            None if self.authenticator.is_some() => {
-                let what = "canceling authentication due to timeout";
-                End::Fatal(SqlError::new(SqlState::QUERY_CANCELED, what))
-            }
+            None if self.authenticator.is_some() => End::Fatal(login::timed_out()),
             None => {
                 let what = "timed out waiting for the startup packet";
                 End::Fatal(SqlError::new(SqlState::PROTOCOL_VIOLATION, what))

@@ -5,7 +5,7 @@ use sql::session::TxnStatus;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::login::{Arrival, Attempt, authenticate};
+use super::login::{Arrival, Attempt, authenticate, timed_out};
 use super::{End, Server, violation};
 use crate::pg::cancel::{KEY_BYTES, LONG_KEY_BYTES, Registration};
 use crate::pg::codec::backend;
@@ -39,8 +39,9 @@ impl<F: SessionFactory> Server<F> {
         let mut startup = read_parameters(&parameters).map_err(End::Fatal)?;
         attempt.note("user", &startup.user);
         attempt.note("database", startup.database_name());
+        let (clock, limit) = (&self.clock, self.limits.startup);
         if let Some(authenticator) = &self.authenticator {
-            authenticate(authenticator, wire, arrival, &startup, attempt).await?;
+            authenticate(authenticator, wire, arrival, &startup, attempt, (clock, limit)).await?;
         }
         let ordinary = self.sessions.clone().try_acquire_owned();
         startup.has_reserved_slot = ordinary.is_err();
@@ -50,7 +51,8 @@ impl<F: SessionFactory> Server<F> {
         let key_bytes = if agreed >= 2 { LONG_KEY_BYTES } else { KEY_BYTES };
         let registration = self.cancels.register(key_bytes);
         startup.number = registration.pid;
-        let session = self.factory.open(startup).await.map_err(End::Fatal)?;
+        let opened = clock.timeout(limit, self.factory.open(startup)).await;
+        let session = opened.unwrap_or_else(|| Err(timed_out())).map_err(End::Fatal)?;
         let out = &mut wire.writer.out;
         backend::authentication_ok(out);
         for (name, value) in session.parameters() {

@@ -46,6 +46,8 @@ node_settings! {
     JWT_KEYS = "jwt.keys", Kind::Text, "The issuer's public keys, as a JSON Web Key Set";
     LOG_LEVEL = "log.level", Kind::OneOf(&["off", "error", "warn", "info", "debug", "trace"]),
         "The least severe messages that nodes log";
+    LOGIN_TIMEOUT = "login.timeout", Kind::Amount(Unit::Seconds, 5),
+        "The time in which a client of a secure port must complete TLS and its login";
     MAX_CONNECTIONS = "max_connections", Kind::Integer(1, 40_000),
         "Sessions per node beyond which only superusers can connect";
     DEAD_AFTER = "node.dead_after", Kind::Amount(Unit::Seconds, 2),
