@@ -21,9 +21,21 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Option<Sta
             if control.is_none() {
                 cursor.index -= 1;
             }
-            return Ok(control.map(Statement::Control));
+            return Ok(control.map(statement_of));
         }
     };
     cursor.finish()?;
     Ok(Some(statement))
+}
+
+/// Classifies VACUUM FULL as a schema change, because it may rewrite tables.
+fn statement_of(control: control::Control) -> Statement {
+    use crate::ddl::{Cluster, Ddl, FullVacuum};
+    match control {
+        control::Control::Vacuum(vacuum) if vacuum.is_full => {
+            let vacuum = Some(FullVacuum { analyze: vacuum.analyze, tables: vacuum.tables });
+            Statement::Ddl(Ddl::Cluster(Cluster { table: None, index: None, vacuum }))
+        }
+        control => Statement::Control(control),
+    }
 }

@@ -1,11 +1,12 @@
-//! CLUSTER, CLUSTER ON and REPLICA IDENTITY, which mark one of a table's indexes.
+//! CLUSTER, CLUSTER ON and REPLICA IDENTITY, which mark one of a table's indexes, and VACUUM FULL.
 
 use sql_catalog::descriptor::method::IndexMethod;
-use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor};
-use sql_parse::Cluster;
-use sql_statement::context::{StatementContext, undefined};
+use sql_catalog::descriptor::{ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId};
+use sql_parse::{Cluster, FullVacuum};
+use sql_statement::context::{StatementContext, statistics, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
+use super::reindex::{computed_indexes, renew_computed_indexes};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
 use crate::columns::column_name;
@@ -14,10 +15,16 @@ use crate::errors::{invalid_table, not_supported, undefined_object};
 impl Run for Cluster {
     const NAME: &str = "CLUSTER";
 
-    /// Only marks the index, because rows are always stored in the order of their primary key.
+    /// Moves no rows, because they are always stored in the order of their primary key.
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        if let Some(vacuum) = &self.vacuum {
+            return Box::pin(vacuum_full(cx, vacuum)).await;
+        }
         let done = (Self::NAME.into(), Vec::new());
-        let Some(name) = &self.table else { return Ok(done) };
+        let Some(name) = &self.table else {
+            let tables = tables_to_renew(cx, true).await?;
+            return Box::pin(renew_computed_indexes(cx, tables)).await.map(|()| done);
+        };
         let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
         cx.check_owns(&table)?;
         match &self.index {
@@ -32,8 +39,42 @@ impl Run for Cluster {
             // Earlier releases did not record the index, so a table without one is no error.
             _ => {}
         }
-        Ok(done)
+        Box::pin(renew_computed_indexes(cx, vec![table.id])).await.map(|()| done)
     }
+
+    fn runs_alone(&self) -> Option<&'static str> {
+        self.vacuum.as_ref().map(|_| "VACUUM")
+    }
+}
+
+async fn vacuum_full(cx: &mut StatementContext<'_>, vacuum: &FullVacuum) -> SqlResult<Done> {
+    let mut tables = Vec::new();
+    for (name, _) in &vacuum.tables {
+        tables.push(cx.find_table(name).await?.ok_or_else(|| undefined(name))?.id);
+    }
+    if tables.is_empty() {
+        tables = tables_to_renew(cx, false).await?;
+    }
+    // This comes first, while the transaction has written nothing and can use another one.
+    let warnings = match vacuum.analyze {
+        true => Box::pin(statistics::analyze(cx, &vacuum.tables)).await?,
+        false => Vec::new(),
+    };
+    Box::pin(renew_computed_indexes(cx, tables)).await?;
+    Ok(("VACUUM".into(), warnings))
+}
+
+/// Lists the database's tables that have an index with an expression or a predicate.
+async fn tables_to_renew(
+    cx: &mut StatementContext<'_>,
+    only_clustered: bool,
+) -> SqlResult<Vec<TableId>> {
+    Catalog::of(cx).browse().await?;
+    let tables = cx.open.catalog.known().filter_map(Descriptor::relation).filter(|table| {
+        let is_chosen = !only_clustered || table.clustered_index.is_some();
+        is_chosen && !table.is_temporary() && !computed_indexes(table).is_empty()
+    });
+    Ok(tables.map(|table| table.id).collect())
 }
 
 fn named<'t>(table: &'t TableDescriptor, name: &str) -> SqlResult<&'t IndexDescriptor> {

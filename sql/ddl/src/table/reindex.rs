@@ -34,11 +34,7 @@ impl Run for Reindex {
         let compares_first = self.runs_alone().is_some() || cx.open.read_only;
         for (id, indexes) in Box::pin(select(cx, &self.target)).await? {
             let Some(table) = Catalog::of(cx).table_by_id(id).await? else { continue };
-            // Index expressions run as the table's owner, and leave nothing in the session.
-            let restriction = Restriction::begin(cx, table.rights.own.owner).await?;
-            let mut as_owner = cx.as_role(Some(restriction.role()));
-            Box::pin(reindex(&mut as_owner, &table, &indexes, compares_first)).await?;
-            restriction.finish(cx)?;
+            Box::pin(reindex_as_owner(cx, &table, &indexes, compares_first)).await?;
         }
         Ok((Self::NAME.into(), Vec::new()))
     }
@@ -52,6 +48,50 @@ impl Run for Reindex {
             ReindexTarget::System(_) => Some("REINDEX SYSTEM"),
         }
     }
+}
+
+/// Does what remains of CLUSTER and VACUUM FULL here: it rebuilds the indexes whose expressions or
+/// predicates now give other results. It skips the tables that the current role does not own.
+pub(super) async fn renew_computed_indexes(
+    cx: &mut StatementContext<'_>,
+    mut tables: Vec<TableId>,
+) -> SqlResult<()> {
+    while let Some(id) = tables.pop() {
+        let Some(table) = Catalog::of(cx).table_by_id(id).await? else { continue };
+        if cx.check_owns(&table).is_err() {
+            continue;
+        }
+        if table.is_partitioned() {
+            tables.extend(table.family.children.iter().map(|child| child.table));
+        }
+        let indexes = computed_indexes(&table);
+        if !indexes.is_empty() {
+            Box::pin(reindex_as_owner(cx, &table, &indexes, true)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the OIDs of the indexes that have an expression or a predicate.
+pub(super) fn computed_indexes(table: &Table) -> Vec<u32> {
+    let computing = table.columns.iter().filter_map(|column| table.index_computing(column.id));
+    let mut oids: Vec<u32> = computing.map(|index| index.oid).collect();
+    oids.dedup();
+    oids
+}
+
+/// Runs the index expressions as the table's owner, so that they leave nothing in the session.
+async fn reindex_as_owner(
+    cx: &mut StatementContext<'_>,
+    table: &Table,
+    indexes: &[u32],
+    compares_first: bool,
+) -> SqlResult<()> {
+    let restriction = Restriction::begin(cx, table.rights.own.owner).await?;
+    let mut as_owner = cx.as_role(Some(restriction.role()));
+    Box::pin(reindex(&mut as_owner, table, indexes, compares_first)).await?;
+    restriction.finish(cx)?;
+    Ok(())
 }
 
 /// Checks the current role's right to the target, and lists its indexes.

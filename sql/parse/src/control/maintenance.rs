@@ -12,6 +12,8 @@ use crate::ddl::reindex::options;
 pub struct Vacuum {
     /// Gather statistics too.
     pub analyze: bool,
+    /// FULL. Such a statement runs as a [`Cluster`](crate::Cluster).
+    pub(crate) is_full: bool,
     /// The tables, each with the columns to analyze. No columns means all.
     pub tables: Vec<(Name, Vec<String>)>,
 }
@@ -19,10 +21,12 @@ pub struct Vacuum {
 impl Vacuum {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
         let known = "analyse analyze disable_page_skipping freeze full index_cleanup parallel \
-            process_toast skip_locked truncate verbose";
+            process_toast skip_locked truncate verbose buffer_usage_limit only_database_stats \
+            process_main skip_database_stats";
         let options = options(cursor, "VACUUM", known)?;
         let mut analyze = options.iter().any(|name| name == "analyze" || name == "analyse");
-        for word in ["full", "freeze", "verbose"] {
+        let is_full = cursor.eat("full") || options.iter().any(|name| name == "full");
+        for word in ["freeze", "verbose"] {
             cursor.eat(word);
         }
         analyze |= cursor.eat("analyze") || cursor.eat("analyse");
@@ -31,7 +35,7 @@ impl Vacuum {
             let text = "ANALYZE option must be specified when a column list is provided";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
-        Ok(Some(Vacuum { analyze, tables }))
+        Ok(Some(Vacuum { analyze, is_full, tables }))
     }
 }
 
@@ -44,7 +48,7 @@ pub struct Analyze {
 
 impl Analyze {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
-        options(cursor, "ANALYZE", "skip_locked verbose")?;
+        options(cursor, "ANALYZE", "buffer_usage_limit skip_locked verbose")?;
         cursor.eat("verbose");
         Ok(Some(Analyze { tables: maintained(cursor)? }))
     }

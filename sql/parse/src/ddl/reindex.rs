@@ -48,13 +48,24 @@ impl Reindex {
     }
 }
 
-/// CLUSTER.
+/// CLUSTER or VACUUM FULL, which both rebuild indexes.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// The table. `None` means all tables.
     pub table: Option<Name>,
     /// The index, if one is named.
     pub index: Option<String>,
+    /// Set for VACUUM FULL, which has neither `table` nor `index`.
+    pub vacuum: Option<FullVacuum>,
+}
+
+/// The arguments of VACUUM FULL.
+#[derive(Clone, Debug)]
+pub struct FullVacuum {
+    /// Gather statistics too.
+    pub analyze: bool,
+    /// The tables, each with the columns to analyze. No tables means all.
+    pub tables: Vec<(Name, Vec<String>)>,
 }
 
 impl Cluster {
@@ -62,7 +73,7 @@ impl Cluster {
         options(cursor, "CLUSTER", "verbose")?;
         cursor.eat("verbose");
         if cursor.at_end() {
-            return Ok(Some(Cluster { table: None, index: None }));
+            return Ok(Some(Cluster { table: None, index: None, vacuum: None }));
         }
         let first = cursor.name()?;
         let (table, index) = match () {
@@ -70,7 +81,7 @@ impl Cluster {
             () if cursor.eat("on") => (cursor.name()?, Some(first.name)),
             () => (first, None),
         };
-        Ok(Some(Cluster { table: Some(table), index }))
+        Ok(Some(Cluster { table: Some(table), index, vacuum: None }))
     }
 }
 
