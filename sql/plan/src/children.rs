@@ -11,7 +11,7 @@ macro_rules! children {
             /// plan.
             pub fn $parts<'e>(&'e $($mut)? self, visit: &mut dyn FnMut(&'e $($mut)? Expr)) {
                 match self {
-                    Expr::Const(..) | Expr::Slot(..) | Expr::Outer { .. } | Expr::Param(..) => {}
+                    Expr::Const(..) | Expr::Slot(..) | Expr::Outer { .. } | Expr::Param(..) | Expr::Operand(_) => {}
                     Expr::Call { args: parts, .. }
                     | Expr::Extreme { args: parts, .. }
                     | Expr::And(parts)
@@ -26,7 +26,7 @@ macro_rules! children {
                     | Expr::Elements(input)
                     | Expr::Guarded(input, _)
                     | Expr::Checked { input, .. } => visit(input),
-                    Expr::IsDistinct { sides, .. } => {
+                    Expr::IsDistinct { sides, .. } | Expr::WithOperand(sides) => {
                         let (left, right) = &$($mut)? **sides;
                         visit(left);
                         visit(right);

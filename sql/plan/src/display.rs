@@ -197,6 +197,10 @@ impl ExprFormatter {
                 }
                 text + " end"
             }
+            Expr::WithOperand(parts) => {
+                format!("({} where operand = {})", self.expr(&parts.1), self.expr(&parts.0))
+            }
+            Expr::Operand(_) => "operand".to_owned(),
             Expr::Coalesce(parts, _) => format!("coalesce({})", self.list(parts)),
             Expr::Extreme { args, beats, .. } => {
                 let greatest = self.operators.get(&beats.oid) == Some(&">");

@@ -67,6 +67,11 @@ pub enum Expr {
         /// The type of all results.
         ty: SqlType,
     },
+    /// Computes the first expression once, and then the second, which reads that value as
+    /// [`Expr::Operand`]. Copies of a volatile expression would each have their own value.
+    WithOperand(Box<(Expr, Expr)>),
+    /// The value of the nearest enclosing [`Expr::WithOperand`], which no subquery separates from it.
+    Operand(SqlType),
     /// COALESCE: the first value that is not NULL.
     Coalesce(Vec<Expr>, SqlType),
     /// GREATEST or LEAST. Ignores NULLs and returns the first of equal values.
@@ -236,6 +241,7 @@ impl Expr {
             | Expr::Slot(_, ty)
             | Expr::Outer { ty, .. }
             | Expr::Param(_, ty)
+            | Expr::Operand(ty)
             | Expr::Call { ty, .. }
             | Expr::Cast { ty, .. }
             | Expr::Case { ty, .. }
@@ -254,6 +260,7 @@ impl Expr {
             | Expr::Quantified { .. }
             | Expr::InList { .. } => SqlType::Bool,
             Expr::Row(..) => SqlType::Record,
+            Expr::WithOperand(parts) => parts.1.ty(),
             Expr::Elements(input) | Expr::Guarded(input, _) => input.ty(),
             Expr::Slice(array, _) | Expr::Changed { array, .. } => array.ty(),
         }

@@ -67,6 +67,7 @@ impl Expr {
                 args.iter().any(|arg| is_written_by_settings(arg.ty()))
             }
             Expr::Call { function, .. } => function.volatility != Volatility::Immutable,
+            Expr::Operand(_) => true,
             Expr::Cast { input, .. } if matches!(**input, Expr::Const(..)) => false,
             Expr::Cast { input, ty, .. } => match (input.ty().is_text(), ty.is_text()) {
                 (false, true) => is_written_by_settings(input.ty()),
@@ -91,6 +92,8 @@ impl Expr {
     pub fn is_volatile(&self) -> bool {
         self.any(&mut |part| match part {
             Expr::Call { function, .. } => function.volatility == Volatility::Volatile,
+            // It reads no slot, but must not be taken for a constant.
+            Expr::Operand(_) => true,
             _ => false,
         })
     }

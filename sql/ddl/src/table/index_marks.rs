@@ -1,7 +1,9 @@
 //! CLUSTER, CLUSTER ON and REPLICA IDENTITY, which mark one of a table's indexes, and VACUUM FULL.
 
 use sql_catalog::descriptor::method::IndexMethod;
-use sql_catalog::descriptor::{ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
+};
 use sql_parse::{Cluster, FullVacuum};
 use sql_statement::context::{StatementContext, statistics, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -67,12 +67,15 @@ pub(crate) struct Evaluator<'a> {
     evaluated: Option<&'a RefCell<Vec<(usize, Datum)>>>,
     /// The statement's hashed IN lists.
     pub(crate) sets: Option<&'a LookupCache<ValueSet>>,
+    /// The value of [`Expr::Operand`].
+    operand: Option<&'a Datum>,
 }
 
 impl<'a> Evaluator<'a> {
     /// Evaluates expressions that never wait ([`Expr::waits`]).
     pub(crate) fn new(ctx: &'a ExecContext<'a>, outer: &'a [Row]) -> Self {
-        Evaluator { ctx, outer, answers: ResultCache::none(), evaluated: None, sets: None }
+        let answers = ResultCache::none();
+        Evaluator { ctx, outer, answers, evaluated: None, sets: None, operand: None }
     }
 
     /// Evaluates an expression that never waits.
@@ -135,6 +138,14 @@ impl<'a> Evaluator<'a> {
             Expr::Case { branches, otherwise, .. } => {
                 self.case(branches, otherwise.as_deref(), row)
             }
+            Expr::WithOperand(parts) => {
+                let operand = self.eval(&parts.0, row)?;
+                Evaluator { operand: Some(&operand), ..*self }.eval(&parts.1, row)
+            }
+            Expr::Operand(_) => match self.operand {
+                Some(operand) => Ok(operand.clone()),
+                None => Err(SqlError::internal("an operand outside its expression").into()),
+            },
             Expr::Coalesce(parts, _) => self.coalesce(parts, row),
             Expr::Extreme { args, beats, .. } => self.extreme(args, beats, row),
             Expr::Quantified { .. } | Expr::InList { .. }

@@ -115,6 +115,7 @@ impl Run<'_> {
             answers,
             evaluated: Some(&evaluated),
             sets: Some(&self.shared.value_sets),
+            operand: None,
         };
         let mut value = None;
         if self.ctx.routines.has_changed_settings() {

@@ -475,7 +475,8 @@ impl Binder<'_> {
             );
         };
         let (value, place) = left;
-        let value = self.settle_like(value, &right.0, place)?;
+        let mut value = self.settle_like(value, &right.0, place)?;
+        let shared = super::operand::SharedOperand::take(&mut value);
         let own = value.ty();
         let has_modifier = own.underlying() == own && own.base() != own;
         let modified = has_modifier.then(|| self.budget.copy(&value)).transpose()?;
@@ -508,7 +509,8 @@ impl Binder<'_> {
         };
         let ty = value.ty();
         let null = Expr::Const(Datum::Null, ty);
-        Ok(Expr::Case { branches: vec![(same, null)], otherwise: Some(Box::new(value)), ty })
+        let (branches, otherwise) = (vec![(same, null)], Some(Box::new(value)));
+        Ok(shared.around(Expr::Case { branches, otherwise, ty }))
     }
 
     /// Gives an untyped expression the base type of `other`, whose constraints and modifier do not

@@ -528,6 +528,7 @@ pub(super) fn relabelled(expr: Expr, to: SqlType) -> Expr {
         Expr::Outer { level, slot, .. } => Expr::Outer { level, slot, ty: to },
         Expr::Const(value, _) => Expr::Const(value, to),
         Expr::Case { branches, otherwise, .. } => Expr::Case { branches, otherwise, ty: to },
+        Expr::WithOperand(parts) => Expr::WithOperand(Box::new((parts.0, relabelled(parts.1, to)))),
         Expr::Coalesce(parts, _) => Expr::Coalesce(parts, to),
         Expr::Subquery { kind: kind @ sql_plan::SubqueryKind::Scalar, plan, .. } => {
             Expr::Subquery { kind, plan, ty: to }

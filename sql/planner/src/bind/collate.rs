@@ -284,6 +284,7 @@ fn is_from_name(expr: &Expr) -> bool {
         | Expr::Coalesce(args, _)
         | Expr::Extreme { args, .. }
         | Expr::Array(args, _) => args.iter().collect(),
+        Expr::WithOperand(parts) => vec![&parts.1],
         Expr::Case { branches, otherwise, .. } => {
             branches.iter().map(|(_, result)| result).chain(otherwise.as_deref()).collect()
         }

@@ -6,6 +6,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 use super::access::{field_at, row_fields};
+use super::operand::SharedOperand;
 use super::{Binder, LocatedExpr};
 
 /// Returns whether a CASE is a nullable whole-row reference (`scope::whole_row`), which is NULL
@@ -109,16 +110,18 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let strict = name.trim_end_matches('=').to_owned();
         let mut result: Option<Expr> = None;
-        for (left, right) in pairs.into_iter().rev() {
+        for (mut left, mut right) in pairs.into_iter().rev() {
             let Some(rest) = result.take() else {
                 result = Some(self.compare_or_call(name, left, right, position)?);
                 continue;
             };
+            let side = if left.0.is_volatile() { &mut left.0 } else { &mut right.0 };
+            let shared = SharedOperand::take(side);
             let (one, other) =
                 (self.budget.copy_located(&left)?, self.budget.copy_located(&right)?);
             let before = self.compare_or_call(&strict, one, other, position)?;
             let same = self.compare_or_call("=", left, right, position)?;
-            result = Some(Expr::Or(vec![before, Expr::And(vec![same, rest])]));
+            result = Some(shared.around(Expr::Or(vec![before, Expr::And(vec![same, rest])])));
         }
         result.ok_or_else(|| {
             SqlError::new(SqlState::SYNTAX_ERROR, "cannot compare rows of zero length")
@@ -199,13 +202,14 @@ impl Binder<'_> {
                 self.bind_null_test(*row, negated)?
             }
             // A row IS NULL if all fields are NULL, and IS NOT NULL if none is.
-            expr if matches!(expr.ty().underlying(), SqlType::Composite(_)) => {
+            mut expr if matches!(expr.ty().underlying(), SqlType::Composite(_)) => {
                 let fields = row_fields(&self.levels, &expr).unwrap_or_default();
+                let shared = SharedOperand::take(&mut expr);
                 let mut tests = Vec::with_capacity(fields.len());
                 for (at, (_, ty)) in fields.into_iter().enumerate() {
                     tests.push(one(field_at(&mut self.budget, &expr, at, ty)?));
                 }
-                Expr::And(tests)
+                shared.around(Expr::And(tests))
             }
             expr => one(self.settle(expr, None)?),
         })

@@ -9,6 +9,7 @@ use sql_values::types::{Bits, Datum, Numeric, SqlType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
+use super::operand::SharedOperand;
 use super::resolve::operator_name;
 
 impl Binder<'_> {
@@ -308,7 +309,9 @@ impl Binder<'_> {
         conditions: &[ast::CaseWhen],
         otherwise: Option<&ast::Expr>,
     ) -> SqlResult<Expr> {
-        let operand = operand.map(|operand| self.located(operand)).transpose()?;
+        let mut operand = operand.map(|operand| self.located(operand)).transpose()?;
+        let shared =
+            operand.as_mut().map(|(value, _)| SharedOperand::take(value)).unwrap_or_default();
         let mut whens = Vec::new();
         let (mut results, mut places) = (Vec::new(), Vec::new());
         for branch in conditions {
@@ -335,7 +338,7 @@ impl Binder<'_> {
         let mut results = results.into_iter();
         let otherwise = results.next().filter(|_| otherwise.is_some()).map(Box::new);
         let branches = whens.into_iter().zip(results).collect();
-        Ok(Expr::Case { branches, otherwise, ty })
+        Ok(shared.around(Expr::Case { branches, otherwise, ty }))
     }
 
     /// Binds an ARRAY constructor. An enclosing cast supplies the element type.

@@ -218,6 +218,10 @@ fn count(part: &Expr, uses: &mut [usize]) {
 
 /// Returns whether each argument is used once, or is safe to drop or duplicate (L1).
 fn may_replace(args: &[Expr], uses: &[usize]) -> bool {
+    // The body could hide an operand with one of its own, or move it into a subquery.
+    if args.iter().any(|arg| arg.any(&mut |part| matches!(part, Expr::Operand(_)))) {
+        return false;
+    }
     args.iter().zip(uses).all(|(arg, uses)| {
         *uses == 1 || !arg.is_volatile() && (*uses == 0 || arg.size() <= SMALL && !arg.waits())
     })

@@ -45,6 +45,7 @@ mod literals;
 mod lock;
 mod merge;
 mod merge_action;
+mod operand;
 mod order_limit;
 mod ordered_set;
 mod output;

@@ -257,8 +257,20 @@ impl Binder<'_> {
             }
             _ => array,
         };
+        self.quantified_array(&name, input, (array, place), all, position)
+    }
+
+    /// `x op ANY (array)`, `x op ALL (array)`, for an array of known type.
+    pub(super) fn quantified_array(
+        &mut self,
+        name: &str,
+        input: LocatedExpr,
+        (array, place): LocatedExpr,
+        all: bool,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
         let operands = vec![input, (array, place)];
-        let name = super::extension::plain_operator(&name, &operands).to_owned();
+        let name = super::extension::plain_operator(name, &operands).to_owned();
         let (operands, _) = self.collated_operands(&name, operands, true)?;
         let rules = super::collate::operator_rules(&name, &operands);
         let Ok([input, (array, _)]) = <[LocatedExpr; 2]>::try_from(operands) else {

@@ -181,6 +181,17 @@ impl Binder<'_> {
             let kind = SubqueryKind::In { input: Box::new(input), equals };
             return Ok(Expr::Subquery { kind, plan: Box::new(plan), ty: SqlType::Bool });
         }
+        // Inside the subquery, a volatile operand would be computed for each of its rows instead of
+        // for each outer row.
+        if let [column] = columns.as_slice()
+            && input.0.ty() != SqlType::Record
+            && input.0.is_volatile()
+            && !matches!(column.ty.underlying(), SqlType::Array(_))
+            && let Some(ty) = column.ty.array()
+        {
+            let array = Expr::Subquery { kind: SubqueryKind::Array, plan: Box::new(plan), ty };
+            return self.quantified_array(name, input, (array, None), all, position);
+        }
         // The comparison runs inside the subquery, one correlation level deeper.
         let (mut left, place) = input;
         left.lift(1);

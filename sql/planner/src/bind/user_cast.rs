@@ -200,19 +200,20 @@ impl Binder<'_> {
     }
 
     /// Replaces the parts of a value that have a cast to `json` with their JSON form.
-    fn with_json_casts(&mut self, value: Expr, position: Option<u32>) -> SqlResult<Expr> {
+    fn with_json_casts(&mut self, mut value: Expr, position: Option<u32>) -> SqlResult<Expr> {
         let ty = value.ty();
         if let Some(callable) = json_function(&mut self.resolver, ty) {
+            let shared = super::operand::SharedOperand::take(&mut value);
             let null = (
                 Expr::IsNull(Box::new(self.budget.copy(&value)?)),
                 Expr::Const(Datum::Null, SqlType::Json),
             );
             let json = self.call_cast_function(callable, (value, position), SqlType::Json, true)?;
-            return Ok(Expr::Case {
+            return Ok(shared.around(Expr::Case {
                 branches: vec![null],
                 otherwise: Some(Box::new(json)),
                 ty: SqlType::Json,
-            });
+            }));
         }
         if let Expr::Row(parts, names) = value {
             let parts =

@@ -190,6 +190,11 @@ impl<'p> ExprPrinter<'p> {
                 }
                 text + " END"
             }
+            Expr::WithOperand(parts) => {
+                let (operand, body) = (self.expr(&parts.0, row), self.expr(&parts.1, row));
+                format!("({body} WHERE OPERAND = {operand})")
+            }
+            Expr::Operand(_) => "OPERAND".to_owned(),
             Expr::Coalesce(parts, _) => format!("COALESCE({})", self.list(parts, row)),
             Expr::Extreme { args, beats, .. } => match self.operators.get(&beats.oid).copied() {
                 Some(">") => format!("GREATEST({})", self.list(args, row)),

@@ -80,7 +80,11 @@ impl Printer<'_, '_> {
                 false => right,
             });
             match constraint {
-                JoinConstraint::None => {}
+                JoinConstraint::None if word == " CROSS JOIN " => {}
+                // Earlier releases accepted a join without a condition, and its dump must restore.
+                JoinConstraint::None => {
+                    text.push_str(&format!(" ON {}", self.enclosed("true".into())))
+                }
                 JoinConstraint::On(on) => {
                     let on = self.seeing(first..self.next, |printer| printer.expr(on))?;
                     text.push_str(" ON ");
