@@ -42,7 +42,7 @@ pub(super) struct Scale {
     /// Split each table into this many ranges.
     #[arg(long, default_value_t = 24, value_parser = value_parser!(u64).range(1..=1_000))]
     pub split: u64,
-    /// Transactions per second that each node's clients start.
+    /// Statements per second that each node's clients send. A TPC-B transaction has seven.
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub rate: u32,
     /// Seconds of load before each measurement, in which leases and replicas can move.

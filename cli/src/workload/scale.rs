@@ -12,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::connection::{Connection, Server, is_retryable};
+use super::connection::{Connection, Rows, Server, is_retryable};
 use super::oltp;
 use super::options::{Kind, Operation, Scale, ScaleWorkload, Target, scaled};
 use super::processes::Processes;
@@ -22,6 +22,13 @@ const CLIENTS_PER_NODE: u32 = 4;
 const BRANCHES: u64 = 100;
 /// The most buckets that a hash-sharded key can have.
 const BUCKETS_MAX: u64 = 128;
+/// The statements of a TPC-B transaction, with BEGIN and COMMIT.
+const TPCB_STATEMENTS: u32 = 7;
+/// A cluster that achieves less than this share of the requested rate has saturated the machine.
+const MIN_RATE_SHARE: f64 = 0.95;
+/// Placement has settled if no lease or replica has moved for this long.
+const CALM: Duration = Duration::from_secs(5);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 /// Lets every node issue its own serial values.
 const SETTINGS: &str = "SET sequence_node_cache = 1000; SET default_row_id = random";
 
@@ -37,6 +44,7 @@ struct Data {
 struct Cost {
     busiest_micros: f64,
     rate_per_node: f64,
+    is_saturated: bool,
 }
 
 /// Measures all sizes and prints the report.
@@ -58,12 +66,13 @@ pub(super) async fn run(options: &Scale) -> anyhow::Result<()> {
     for (index, workload) in options.workloads.iter().enumerate() {
         let name = name_of(*workload);
         for (size, of_size) in options.sizes.iter().zip(&costs) {
-            let Cost { busiest_micros: micros, rate_per_node: rate } = of_size[index];
+            let Cost { busiest_micros: micros, rate_per_node: rate, is_saturated } = of_size[index];
             let capacity = costs[0][index].busiest_micros / micros;
-            text += &format!("{name:<14}{size:>6}{micros:>12.1}{capacity:>10.2}{rate:>15.1}\n");
+            text += &format!("{name:<14}{size:>6}{micros:>12.1}{capacity:>10.2}{rate:>15.1}");
+            text += if is_saturated { "  not comparable: lower --rate\n" } else { "\n" };
             rows.push(json!({
                 "workload": name, "nodes": size, "busiest_cpu_us": micros,
-                "capacity": capacity, "rate_per_node": rate,
+                "capacity": capacity, "rate_per_node": rate, "saturated": is_saturated,
             }));
         }
     }
@@ -106,6 +115,26 @@ async fn load(db: &mut Connection, data: Data, ranges: u64) -> anyhow::Result<()
     Ok(())
 }
 
+/// Waits until leases and replicas have stopped moving. The moves that follow a load take up to a
+/// minute, and only clusters would pay for them.
+async fn settle(db: &mut Connection) -> anyhow::Result<()> {
+    let (deadline, mut before) = (Instant::now() + SETTLE_TIMEOUT, Rows::new());
+    while Instant::now() < deadline {
+        let mut placement = db.query("SHOW RANGES").await?;
+        for range in &mut placement {
+            // Keep the leaseholder, the replicas and the voters, which are the last columns.
+            range.drain(..range.len().saturating_sub(3));
+        }
+        if placement == before {
+            return Ok(());
+        }
+        before = placement;
+        sleep(CALM).await;
+    }
+    eprintln!("leases or replicas still move after {} s", SETTLE_TIMEOUT.as_secs());
+    Ok(())
+}
+
 async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     let nodes = Processes::start(size, options.ports_from).await?;
     let target = Target {
@@ -118,33 +147,41 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     let server = Server::list(&target, SETTINGS).remove(0);
     let data =
         Data { scale: options.scale * f64::from(size), branches: BRANCHES * u64::from(size) };
-    load(&mut server.connect().await?, data, options.split).await?;
+    let mut db = server.connect().await?;
+    load(&mut db, data, options.split).await?;
     let mut clients = Vec::new();
     for number in 0..size * CLIENTS_PER_NODE {
         clients.push((server.connect_client(number).await?, Rng::with_seed(number.into())));
     }
-    let period = Duration::from_secs(CLIENTS_PER_NODE.into()) / options.rate;
     let mut costs = Vec::new();
     for &workload in &options.workloads {
         eprintln!("{size} nodes: {}", name_of(workload));
+        if size > 1 && options.warm_up > 0 {
+            settle(&mut db).await?;
+        }
+        let statements = if matches!(workload, ScaleWorkload::Tpcb) { TPCB_STATEMENTS } else { 1 };
+        let period = Duration::from_secs((CLIENTS_PER_NODE * statements).into()) / options.rate;
         let job = job_of(workload, &nodes);
         match job {
             Some(_) => sleep(Duration::from_secs(options.warm_up.into())).await,
             None => _ = round(&mut clients, workload, data, period, options.warm_up).await?,
         }
         let (before, start) = (nodes.cpu_seconds()?, Instant::now());
-        let count = match job {
+        let count = match &job {
             Some(statement) => {
-                clients[0].0.query(&statement).await?;
+                db.query(statement).await?;
                 scaled(oltp::ROWS, data.scale) as f64
             }
             None => round(&mut clients, workload, data, period, options.seconds).await? as f64,
         };
         ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
         let used = nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old);
+        let rate_per_node = count / start.elapsed().as_secs_f64() / f64::from(size);
+        let requested = f64::from(options.rate) / f64::from(statements);
         costs.push(Cost {
             busiest_micros: used.fold(0.0, f64::max) * 1e6 / count,
-            rate_per_node: count / start.elapsed().as_secs_f64() / f64::from(size),
+            rate_per_node,
+            is_saturated: job.is_none() && rate_per_node < MIN_RATE_SHARE * requested,
         });
     }
     Ok(costs)

@@ -88,6 +88,14 @@ fn scale_relates_each_size_to_the_first() {
 }
 
 #[test]
+fn scale_marks_a_rate_that_it_cannot_reach() {
+    let line = "workload scale --sizes 1 --scale 0.01 --split 1 --warm-up 0 --seconds 1 \
+        --workloads update --rate 1000000";
+    let output = run(&line.split(' ').collect::<Vec<_>>());
+    assert!(text(&output.stdout).contains("not comparable"), "{}", text(&output.stderr));
+}
+
+#[test]
 fn scale_reports_jobs_per_row() {
     let line = "workload scale --sizes 1 --scale 0.2 --split 2 --warm-up 0 --json \
         --workloads backup,index-build";

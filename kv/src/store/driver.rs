@@ -22,8 +22,8 @@
 //!   ready tasks' proposals share its turn, messages and fsync. With no ready tasks, this adds no
 //!   delay.
 //! - D7. A commit on several ranges makes its proposals from one task, where inline turns would
-//!   sync them one after another. They yield as in D6. A background proposal waits up to
-//!   [`BACKGROUND_DELAY`] for another proposal's turn.
+//!   sync them one after another. They yield as in D6, and the first to resume runs one turn for
+//!   all. A background proposal waits up to [`BACKGROUND_DELAY`] for another proposal's turn.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -55,7 +55,7 @@ pub(super) const CROWD: usize = 3;
 const CALM_TURNS: u32 = 8;
 /// Longest fsync acceptable on a session thread.
 const BRIEF: Duration = Duration::from_millis(1);
-/// How long a background proposal waits before it wakes the loop (D7).
+/// How long a background proposal waits before it starts a turn (D7).
 pub(super) const BACKGROUND_DELAY: Duration = Duration::from_millis(3);
 /// Maximum buffered apply tasks (D5).
 const GATHERED_MAX: usize = 64;

@@ -607,12 +607,18 @@ impl StoreHandle {
         // Background work waits briefly to share the turn and the sync of another proposal. The
         // guard wakes the loop if none came, even if this future is dropped.
         if proposers.is_none() {
-            let _turn = WakeGuard(self);
+            let turn = WakeGuard(self);
             early = self.env.clock.timeout(BACKGROUND_DELAY, &mut result).await;
-        } else if urgency == Urgency::Grouped || Arc::strong_count(&self.proposers) > CROWD + 1 {
+            turn.take_inline();
+        } else if Arc::strong_count(&self.proposers) > CROWD + 1 {
             // Yield so that other proposals can share the turn (D6 of `store::driver`).
             let _turn = WakeGuard(self);
             self.env.tasks.give_way().await;
+        } else if urgency == Urgency::Grouped {
+            // The commit's first proposal to resume runs one turn for all (D7 of `store::driver`).
+            let turn = WakeGuard(self);
+            self.env.tasks.give_way().await;
+            turn.take_inline();
         } else {
             self.take_turn();
         }
@@ -789,9 +795,22 @@ fn batch_command(
 /// Wakes the consensus loop on drop if inputs remain queued.
 struct WakeGuard<'h>(&'h StoreHandle);
 
+impl WakeGuard<'_> {
+    fn has_inputs(&self) -> bool {
+        self.0.inputs.capacity() < self.0.inputs.max_capacity()
+    }
+
+    /// Runs the turn on this thread if the driver allows it, which saves the loop's wakeup.
+    fn take_inline(self) {
+        if self.has_inputs() {
+            self.0.take_turn();
+        }
+    }
+}
+
 impl Drop for WakeGuard<'_> {
     fn drop(&mut self) {
-        if self.0.inputs.capacity() < self.0.inputs.max_capacity() {
+        if self.has_inputs() {
             self.0.shared.wake.notify_one();
         }
     }

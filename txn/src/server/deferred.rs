@@ -17,7 +17,8 @@
 //! - D3. No request waits out the delay. A push *demands* the commit of the record, and a wait for
 //!   a key also demands that key's resolution. Demanded requests run at once. A leaseholder that
 //!   has agreed pushes at once for its first waiter, which takes the demand to the record.
-//! - D4. A deferred request runs within the delay limit, even if its gateway has gone.
+//! - D4. A deferred request runs within the delay limit, even if its gateway has gone. Only the
+//!   deletion of a record, which blocks nothing, may wait longer.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -52,6 +53,11 @@ const MAX_REQUEST_BYTES: usize = 16 << 10;
 const MAX_CARRIER_BYTES: usize = 1 << 20;
 /// Transactions whose agreement or demand is remembered.
 const MAX_TXNS: usize = 10_000;
+/// No request waits for the deletion of a record. On a range with few writes, the deletion therefore
+/// waits for this many of the range's last intervals between writes.
+const COLLECTION_INTERVALS: u32 = 4;
+/// The longest such wait, as a multiple of the delay limit.
+const MAX_COLLECTION_LIMITS: u32 = 20;
 /// Slots for the times of recent writes. Ranges that share a slot only seem busier than they are.
 const SLOTS: u64 = 1_024;
 
@@ -185,6 +191,22 @@ impl DeferredCleanup {
         micros(now) < self.slot(range)[1].load(Ordering::Relaxed)
     }
 
+    /// Returns how long the deletion of a record may wait on a range that is not busy. Most ranges of
+    /// a large table are not, however loaded their node is.
+    fn collection_delay(&self, range: RangeId, now: Duration) -> Option<Duration> {
+        let [last, before] = self.slot(range).each_ref().map(|it| it.load(Ordering::Relaxed));
+        let interval = Duration::from_micros(last.saturating_sub(before));
+        let longest = self.limit * MAX_COLLECTION_LIMITS;
+        // Leave half of the queue to busy ranges, where each place saves more entries.
+        let has_room = self.count.load(Ordering::Relaxed) < MAX_DEFERRED / 2;
+        if before == 0 || interval > longest || !has_room {
+            return None;
+        }
+        let written = Duration::from_micros(last).saturating_sub(self.limit);
+        let end = written + (interval * COLLECTION_INTERVALS).min(longest);
+        end.checked_sub(now).filter(|delay| !delay.is_zero())
+    }
+
     /// Returns whether no request is deferred.
     pub(super) fn is_empty(&self) -> bool {
         self.count.load(Ordering::SeqCst) == 0
@@ -267,10 +289,10 @@ impl ServerState {
             for deferred in self.deferred.demand(&push.pushee.id, None).1 {
                 self.run_deferred(deferred).await;
             }
-        } else if let Some((number, answered)) = self.defer(range, request) {
+        } else if let Some((number, answered, delay)) = self.defer(range, request) {
             let now = self.env.clock.now().raw();
             let guard = CancelGuard { server: self, number };
-            let answer = self.env.clock.timeout(self.deferred.limit, answered).await;
+            let answer = self.env.clock.timeout(delay, answered).await;
             self.deferred.take(1, &|it| it.number == number);
             drop(guard);
             if let Some(Ok(responses)) = answer {
@@ -313,12 +335,13 @@ impl ServerState {
             && !request.requests.iter().any(is_awaited)
     }
 
-    /// Queues a cleanup request if a carrier is likely and no request waits for it.
+    /// Queues a cleanup request if a carrier is likely and no request waits for it. Also returns
+    /// the longest wait.
     fn defer(
         &self,
         range: RangeId,
         request: &Arc<BatchRequest>,
-    ) -> Option<(u64, oneshot::Receiver<Vec<Response>>)> {
+    ) -> Option<(u64, oneshot::Receiver<Vec<Response>>, Duration)> {
         let kind = sole_kind(request)?;
         let (record, keys) = match kind {
             RequestKind::Recover(it) if it.committed => (Some(&it.txn_id), &it.resolve[..]),
@@ -326,10 +349,13 @@ impl ServerState {
             RequestKind::CollectTxn(_) => (None, &[][..]),
             _ => return None,
         };
-        if !self.deferred.is_busy(range, self.env.clock.monotonic())
-            || request.encoded_len() > MAX_REQUEST_BYTES
-            || command::plan(request).is_err()
-        {
+        let now = self.env.clock.monotonic();
+        let delay = match kind {
+            _ if self.deferred.is_busy(range, now) => self.deferred.limit,
+            RequestKind::CollectTxn(_) => self.deferred.collection_delay(range, now)?,
+            _ => return None,
+        };
+        if request.encoded_len() > MAX_REQUEST_BYTES || command::plan(request).is_err() {
             return None;
         }
         if let RequestKind::Resolve(resolve) = kind {
@@ -341,7 +367,7 @@ impl ServerState {
         if keys.iter().any(|key| self.is_awaited(key)) {
             self.deferred.take(1, &|it| it.number == number);
         }
-        Some((number, answered))
+        Some((number, answered, delay))
     }
 
     /// Demands the cleanup of a transaction that blocks `key` (D3). Returns whether it may be

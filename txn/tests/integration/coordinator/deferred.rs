@@ -59,6 +59,20 @@ async fn a_commit_costs_one_entry_for_each_busy_range() {
     assert_eq!((leftovers(&cluster), cluster.count(Space::Data)), (0, 2 + 2 * 50));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_range_with_few_writes_defers_only_the_deletion_of_records() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let (db, entries) = (db(&cluster), || cluster.held()[0].applied_index);
+    for n in 0..20 {
+        sleep(Duration::from_millis(300)).await;
+        set(&db, &[&format!("a{n}"), &format!("z{n}")]).await;
+        assert_eq!(cluster.count(Space::Lock), 0);
+    }
+    assert_eq!((entries(), leftovers(&cluster)), (5 + 4 * 19, 1));
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(leftovers(&cluster), 0);
+}
+
 /// The second node knows nothing of the record, so its waiter must push at once.
 #[tokio::test(start_paused = true)]
 async fn no_request_waits_for_deferred_cleanup() {
