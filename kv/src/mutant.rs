@@ -239,6 +239,9 @@ mutants! {
     CarriedChangesDropped "carried-changes-dropped" Keys 10;
     /// A carried request is answered before its carrier commits (breaks D2 of `server::deferred`).
     CarriedAnsweredEarly "carried-answered-early" Keys 10;
+    /// A reader without an anchor stays out of the wait-for graph (breaks N3 of `coordinator::wait`).
+    /// Seeds seldom form such a cycle: see `sql/tests/sessions/wait_cycles.rs`.
+    ReaderOutsideWaitGraph "reader-outside-wait-graph" Nowhere 0;
     /// A push treats a committed transaction as aborted (breaks I1 of `command::push_txn`).
     CommittedTakenForAborted "committed-taken-for-aborted" Keys 10;
     /// A heartbeat creates a record after that is forbidden (breaks I1 of `server::records`).

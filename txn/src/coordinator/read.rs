@@ -535,6 +535,7 @@ impl Txn {
             }
             if wait.note(&answer.response, self.sender.env.clock.monotonic()) {
                 wait.turn();
+                self.enter_wait_graph(&mut wait);
                 // The operation timeout detects a range that does not answer. This one has
                 // answered, so a lock wait must not use it up.
                 deadline = self.op_deadline();

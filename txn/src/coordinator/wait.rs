@@ -8,16 +8,22 @@
 //! - N1. `Waiting` guarantees that this delivery had and will have no effect, so even a
 //!   non-idempotent batch may be resent.
 //! - N2. `lock_timeout` applies per key, from when the request began to wait for it.
+//! - N3. A waiting transaction is in the wait-for graph whenever others can wait for it. One that
+//!   has only read has no anchor, but its session may hold advisory locks, schema locks or leases.
+//!   Its read then waits as a *stand-in*, which has an anchor and an ID of its own. A push that
+//!   finds the stand-in aborted therefore says nothing about the transaction's later writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::mutant::Mutant;
 
 use super::Txn;
 use super::error::TxnError;
 use super::sender::{Sender, request};
+use super::state::new_id;
 use crate::api::{BatchRequest, BatchResponse, ErrorKind, RequestKind, Ticket, TxnMeta, Wait};
 
 /// Lets a layer with waits of its own take part in deadlock detection.
@@ -47,6 +53,8 @@ pub(super) struct LockWait {
     /// Queue position and start of the wait for each key, from the previous round.
     last: BTreeMap<Bytes, (u64, Duration)>,
     next: BTreeMap<Bytes, (u64, Duration)>,
+    /// The ID and anchor under which the operation waits, if not the transaction's (N3).
+    stand_in: Option<(Bytes, Bytes)>,
 }
 
 impl LockWait {
@@ -91,8 +99,17 @@ impl LockWait {
         }
     }
 
+    /// Returns the transaction as the wait-for graph knows it during this operation.
+    fn waiter(&self, txn: TxnMeta) -> TxnMeta {
+        match self.stand_in.clone() {
+            Some((id, anchor)) => TxnMeta { id, anchor, ..txn },
+            None => txn,
+        }
+    }
+
     /// Adds the wait limit and queue tickets to a batch.
-    pub(super) fn complete(&self, batch: BatchRequest, longest: Duration) -> BatchRequest {
+    pub(super) fn complete(&self, mut batch: BatchRequest, longest: Duration) -> BatchRequest {
+        batch.txn = batch.txn.take().map(|txn| self.waiter(txn));
         let ticket = |(key, (number, _)): (&Bytes, &(u64, Duration))| Ticket {
             key: key.clone(),
             number: *number,
@@ -105,7 +122,8 @@ impl LockWait {
 
 /// Reports an edge from `waiter` to `holder` to the wait-for graph.
 pub(crate) fn report_wait(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
-    // A transaction without an anchor holds no lock, so it cannot be part of a cycle.
+    // No lock wait leads to a transaction without an anchor. Those that wait for it through another
+    // layer are reported as waiting for the next anchored one (N3).
     if waiter.anchor.is_empty() || holder.anchor.is_empty() {
         return;
     }
@@ -131,14 +149,28 @@ impl Txn {
         // Only a transaction that waits can be in a cycle. Reports expire, so each round repeats
         // them.
         if !wait.last.is_empty() {
+            let waiter = wait.waiter(self.state.meta.clone());
             if let Some(owner) = &self.waits.session {
-                report_wait(&self.sender, owner, &self.state.meta);
+                report_wait(&self.sender, owner, &waiter);
             }
             if let Some(observer) = &self.waits.observer {
-                observer.is_waiting(&self.state.meta);
+                observer.is_waiting(&waiter);
             }
         }
         wait.budget(&self.sender, self.waits.timeout, self.deadline)
+    }
+
+    /// Gives a plain read that has begun to wait a place in the wait-for graph, if it needs one (N3).
+    pub(super) fn enter_wait_graph(&self, wait: &mut LockWait) {
+        let may_block_others = self.waits.session.is_some() || self.waits.observer.is_some();
+        if may_block_others
+            && self.state.meta.anchor.is_empty()
+            && wait.stand_in.is_none()
+            && let Some(key) = wait.last.keys().find(|key| !key.is_empty()).cloned()
+            && !self.mutation(Mutant::ReaderOutsideWaitGraph)
+        {
+            wait.stand_in = Some((new_id(&self.sender.env), key));
+        }
     }
 
     /// Sets the observer of this transaction's lock waits.

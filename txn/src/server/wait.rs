@@ -14,7 +14,7 @@
 //! - I3. Every wait ends with a wakeup, a resolution, a deadlock error or the batch's wait limit.
 //! - I4. A local cycle is broken immediately. A cycle across nodes is broken by its members'
 //!   reports and pushes, within [`LAST_ROUND`] and a few messages. A transaction without an anchor
-//!   holds no locks and is not in the graph.
+//!   holds no locks and is not in the graph (but see N3 of `coordinator::wait`).
 //! - I5. A waiter that learns that a holder has finished resolves its locks even after the wait
 //!   limit. Otherwise they would stay forever if a push takes longer than that limit.
 
