@@ -1,4 +1,4 @@
-//! The global allocator: mimalloc, except for very large buffers.
+//! The global allocator: mimalloc, except for very large buffers and recently freed small blocks.
 //!
 //! mimalloc grows a buffer by copying it, and keeps the freed copy for about a second. A growing
 //! aggregate would thus occupy up to three times the memory that `--sql-memory` counts. The system
@@ -6,48 +6,81 @@
 //!
 //! This is a separate crate because all others forbid unsafe code.
 
+mod recent;
+
 use std::alloc::{GlobalAlloc, Layout, System};
 
 use libmimalloc_sys as mi;
 
+use crate::recent::Class;
+
 /// From this size on, glibc gives each allocation a mapping of its own.
 const LARGE_BYTES: usize = 32 << 20;
 
-/// The alignment that `malloc` gives to every block of at least this size.
-const MALLOC_ALIGNMENT: usize = 16;
-
-/// mimalloc. The `mimalloc` crate always calls the aligned functions, which take twice as long.
+/// mimalloc, with each thread's recently freed blocks in front of it.
 struct MiMalloc;
 
+/// Reallocates by copying.
+///
+/// # Safety
+///
+/// As for [`GlobalAlloc::realloc`].
 #[inline]
-fn malloc_aligns(align: usize, size: usize) -> bool {
-    align <= MALLOC_ALIGNMENT && align <= size
+unsafe fn moved(from: &impl GlobalAlloc, block: *mut u8, old: Layout, new: Layout) -> *mut u8 {
+    // SAFETY: the new block is distinct from the old one, and both have room for the copied bytes.
+    unsafe {
+        let moved = from.alloc(new);
+        if !moved.is_null() {
+            std::ptr::copy_nonoverlapping(block, moved, old.size().min(new.size()));
+            from.dealloc(block, old);
+        }
+        moved
+    }
 }
 
-// SAFETY: mimalloc's functions accept any size, and each branch returns a block with the layout's
-// alignment. `mi_free` and the reallocating functions accept a block from any of them.
+// SAFETY: a block whose layout has a class always comes from `Class::take`, and keeps that class
+// until it is freed. mimalloc's aligned functions accept every other layout, and `mi_free` accepts
+// a block from any of them.
 unsafe impl GlobalAlloc for MiMalloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match malloc_aligns(layout.align(), layout.size()) {
-            true => unsafe { mi::mi_malloc(layout.size()).cast() },
-            false => unsafe { mi::mi_malloc_aligned(layout.size(), layout.align()).cast() },
+        match Class::of(layout) {
+            Some(class) => class.take(),
+            None => unsafe { mi::mi_malloc_aligned(layout.size(), layout.align()).cast() },
         }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        unsafe { mi::mi_zalloc_aligned(layout.size(), layout.align()).cast() }
+        let Some(class) = Class::of(layout) else {
+            return unsafe { mi::mi_zalloc_aligned(layout.size(), layout.align()).cast() };
+        };
+        let block = class.take();
+        if !block.is_null() {
+            unsafe { block.write_bytes(0, layout.size()) };
+        }
+        block
     }
 
     #[inline]
-    unsafe fn dealloc(&self, block: *mut u8, _: Layout) {
-        unsafe { mi::mi_free(block.cast()) }
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        match Class::of(layout) {
+            Some(class) => unsafe { class.give_back(block) },
+            None => unsafe { mi::mi_free(block.cast()) },
+        }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        unsafe { mi::mi_realloc_aligned(block.cast(), size, layout.align()).cast() }
+        // SAFETY: the caller guarantees that `size` is valid for this alignment.
+        let new = unsafe { Layout::from_size_align_unchecked(size, layout.align()) };
+        match (Class::of(layout), Class::of(new)) {
+            (None, None) => unsafe {
+                mi::mi_realloc_aligned(block.cast(), size, layout.align()).cast()
+            },
+            (before, after) if before == after => block,
+            _ => unsafe { moved(self, block, layout, new) },
+        }
     }
 }
 
@@ -82,15 +115,9 @@ unsafe impl GlobalAlloc for Allocator {
         if (layout.size() < LARGE_BYTES) == (size < LARGE_BYTES) {
             return unsafe { for_size(size).realloc(block, layout, size) };
         }
-        // SAFETY: the caller guarantees that `size` is valid for this alignment. The new block is
-        // distinct from the old one, and both have room for the copied bytes.
+        // SAFETY: the caller guarantees that `size` is valid for this alignment.
         unsafe {
-            let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
-            if !moved.is_null() {
-                std::ptr::copy_nonoverlapping(block, moved, layout.size().min(size));
-                self.dealloc(block, layout);
-            }
-            moved
+            moved(self, block, layout, Layout::from_size_align_unchecked(size, layout.align()))
         }
     }
 }
@@ -114,6 +141,30 @@ mod tests {
                     unsafe { ALLOCATOR.dealloc(block, layout) };
                 }
             }
+        }
+    }
+
+    #[test]
+    fn buffers_that_grow_and_shrink_never_overlap() {
+        let sizes = || (1..9_000).step_by(7).chain((1..9_000).rev().step_by(11));
+        let mut buffers = [Vec::new(), Vec::new(), Vec::new()];
+        for size in sizes() {
+            for (buffer, byte) in buffers.iter_mut().zip(1u8..) {
+                buffer.reserve_exact(size - buffer.len().min(size));
+                buffer.resize(size, byte);
+                buffer.shrink_to_fit();
+            }
+            for (buffer, byte) in buffers.iter().zip(1u8..) {
+                assert_eq!(*buffer, vec![byte; size]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_reused_block_is_zeroed_on_request() {
+        for size in [1, 8, 9, 100, 1_025, 8_192, 8_193] {
+            drop(std::hint::black_box(vec![0xffu8; size]));
+            assert!(std::hint::black_box(vec![0u8; size]).iter().all(|byte| *byte == 0));
         }
     }
 
