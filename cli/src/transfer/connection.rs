@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use anyhow::{anyhow, bail};
 
-use super::convert::Kind;
+use super::convert::{Kind, Precision};
 use super::options::Server;
 use super::target::Target;
 use crate::client::{self, Client, Config, Event, Failure, Parameter};
@@ -38,8 +38,7 @@ const SETTINGS: &str = "SET DateStyle = 'ISO, YMD'; SET IntervalStyle = 'postgre
 pub(super) struct TableColumn {
     pub name: String,
     pub kind: Kind,
-    /// See [`super::convert::Conversion::scale`].
-    pub scale: Option<i32>,
+    pub precision: Option<Precision>,
     pub target: Target,
     pub is_generated: bool,
 }
@@ -138,8 +137,13 @@ pub(super) async fn table_columns(
             oid::MONEY => Some(2),
             _ => None,
         };
+        let precision = match base {
+            oid::FLOAT4 => Some(Precision::Real),
+            oid::FLOAT8 => Some(Precision::Double),
+            _ => scale.map(Precision::Places),
+        };
         let (target, is_generated) = (Target::of_type(type_name), !generated.is_empty());
-        columns.push(TableColumn { name: name.clone(), kind, scale, target, is_generated });
+        columns.push(TableColumn { name: name.clone(), kind, precision, target, is_generated });
     }
     Ok(Some(columns))
 }

@@ -41,8 +41,16 @@ pub(super) struct Conversion {
     pub kind: Kind,
     pub mark: DecimalMark,
     pub order: DateOrder,
-    /// The decimal places that the column keeps, of a number or of a second.
-    pub scale: Option<i32>,
+    pub precision: Option<Precision>,
+}
+
+/// The digits that a column keeps.
+#[derive(Clone, Copy)]
+pub(super) enum Precision {
+    /// Decimal places, of a number or of a second.
+    Places(i32),
+    Real,
+    Double,
 }
 
 /// What a column does to a value that it accepts.
@@ -59,7 +67,7 @@ type Written = anyhow::Result<Option<Change>>;
 impl Conversion {
     /// Returns the conversion for values in SQL's own notation.
     pub(super) fn standard(kind: Kind) -> Self {
-        Conversion { kind, mark: DecimalMark::Point, order: DateOrder::Ymd, scale: None }
+        Conversion { kind, mark: DecimalMark::Point, order: DateOrder::Ymd, precision: None }
     }
 
     /// Appends a value, and returns how the column will change it.
@@ -95,7 +103,12 @@ impl Conversion {
             Kind::Integer => number.without_zero_fraction().write(out),
             _ => number.write(out),
         }
-        Ok(self.scale.filter(|scale| number.exceeds_scale(*scale)).map(|_| Change::Rounded))
+        let is_rounded = self.precision.is_some_and(|precision| match precision {
+            Precision::Places(scale) => number.exceeds_scale(scale),
+            Precision::Real => number.exceeds_float(f32::DIGITS, |text| text.parse::<f32>().ok().map(f64::from)),
+            Precision::Double => number.exceeds_float(f64::DIGITS, |text| text.parse().ok()),
+        });
+        Ok(is_rounded.then_some(Change::Rounded))
     }
 
     fn write_date(self, text: &str, out: &mut String) -> Written {
@@ -148,7 +161,7 @@ impl Conversion {
     }
 
     fn change_of_time(self, fraction: &str, zone: &str) -> Option<Change> {
-        if self.scale.is_some_and(|scale| fraction.len() as i32 > scale) {
+        if matches!(self.precision, Some(Precision::Places(scale)) if fraction.len() as i32 > scale) {
             return Some(Change::Rounded);
         }
         (self.kind != Kind::TimestampTz && !zone.is_empty()).then_some(Change::ZoneDropped)

@@ -91,6 +91,20 @@ impl<'t> Number<'t> {
         digits().rev().take(usize::try_from(dropped).unwrap_or(0)).any(|digit| digit != '0')
     }
 
+    /// Returns whether the float that `parse` makes has other digits. It keeps `safe` digits always.
+    pub(super) fn exceeds_float(&self, safe: u32, parse: fn(&str) -> Option<f64>) -> bool {
+        if self.whole.len() + self.fraction.len() <= safe as usize {
+            return false;
+        }
+        let all = self.whole.chars().filter(char::is_ascii_digit).chain(self.fraction.chars());
+        let all: String = all.collect();
+        let digits = all.trim_matches('0');
+        parse(&self.to_sql()).is_some_and(|value| {
+            let kept = format!("{:.*e}", digits.len().saturating_sub(1), value.abs());
+            !kept.replace('.', "").starts_with(digits)
+        })
+    }
+
     pub(super) fn fits_bigint(&self) -> bool {
         self.fraction.is_empty()
             && self.exponent.is_empty()

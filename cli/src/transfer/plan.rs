@@ -183,7 +183,7 @@ fn map_to_table(
     for (index, heading) in wanted {
         let as_created = || known.find(&NewNames::default().take(heading.trim(), index));
         let found = known.find(&heading).or_else(as_created).map(|at| &table[at]);
-        let Some(TableColumn { name, kind, scale, target, is_generated }) = found else {
+        let Some(TableColumn { name, kind, precision, target, is_generated }) = found else {
             let (number, heading, known) = (index + 1, shown(&heading), known.names());
             if skips_unknown {
                 eprintln!("note: skipped column {number}, {heading}, which the table lacks");
@@ -199,7 +199,7 @@ fn map_to_table(
         if *is_generated {
             eprintln!("note: skipped column {}, which the table generates", shown(name));
         } else {
-            let conversion = Conversion { scale: *scale, ..Conversion::standard(*kind) };
+            let conversion = Conversion { precision: *precision, ..Conversion::standard(*kind) };
             mappings.push(Mapping {
                 index,
                 name: name.clone(),

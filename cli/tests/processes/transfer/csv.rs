@@ -149,6 +149,12 @@ fn what_a_column_would_lose_is_refused_or_counted() {
     ] {
         assert!(notes.contains(note), "{note}: {notes}");
     }
+    fixture.node.sql("CREATE TABLE f (r real, d float8)");
+    let file = b"r,d\n0.10000000,0.30000000000000004\n16777216,0.1\n16777217,9007199254740993\n";
+    let notes = fixture.notes("f", file, "");
+    for column in ["r", "d"] {
+        assert!(notes.contains(&format!("{column:?} rounds 1 value, first on line 4")), "{notes}");
+    }
 }
 
 #[test]
