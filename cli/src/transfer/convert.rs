@@ -105,7 +105,9 @@ impl Conversion {
         }
         let is_rounded = self.precision.is_some_and(|precision| match precision {
             Precision::Places(scale) => number.exceeds_scale(scale),
-            Precision::Real => number.exceeds_float(f32::DIGITS, |text| text.parse::<f32>().ok().map(f64::from)),
+            Precision::Real => {
+                number.exceeds_float(f32::DIGITS, |text| text.parse::<f32>().ok().map(f64::from))
+            }
             Precision::Double => number.exceeds_float(f64::DIGITS, |text| text.parse().ok()),
         });
         Ok(is_rounded.then_some(Change::Rounded))
@@ -161,7 +163,8 @@ impl Conversion {
     }
 
     fn change_of_time(self, fraction: &str, zone: &str) -> Option<Change> {
-        if matches!(self.precision, Some(Precision::Places(scale)) if fraction.len() as i32 > scale) {
+        if matches!(self.precision, Some(Precision::Places(scale)) if fraction.len() as i32 > scale)
+        {
             return Some(Change::Rounded);
         }
         (self.kind != Kind::TimestampTz && !zone.is_empty()).then_some(Change::ZoneDropped)

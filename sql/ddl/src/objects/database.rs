@@ -68,7 +68,9 @@ async fn prepare(
                 rights::check_may_become(&cx.current_role, new.first_owner, &spec)?;
             }
             ("encoding", Some(name)) => check_encoding(name)?,
-            ("locale" | "lc_collate" | "icu_locale", Some(name)) if !orders_by_bytes(name) => {
+            ("locale" | "lc_collate" | "icu_locale" | "builtin_locale", Some(name))
+                if !orders_by_bytes(name) =>
+            {
                 notices = vec![ignored_locale(name)];
             }
             ("tablespace", Some(name)) if name != "pg_default" => {
@@ -80,7 +82,7 @@ async fn prepare(
             (
                 "owner" | "template" | "encoding" | "locale" | "lc_collate" | "lc_ctype"
                 | "icu_locale" | "locale_provider" | "collation_version" | "tablespace"
-                | "strategy" | "oid",
+                | "builtin_locale" | "strategy" | "oid",
                 _,
             ) => {}
             _ => apply(&mut new, option)?,

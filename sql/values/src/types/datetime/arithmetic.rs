@@ -458,6 +458,7 @@ fn of_interval(wanted: Field, interval: Interval) -> SqlResult<Option<Numeric>> 
         Field::Minute => Numeric::from(interval.micros / MINUTE % 60),
         Field::Hour => Numeric::from(interval.micros / HOUR),
         Field::Day => Numeric::from(interval.days),
+        Field::Week => Numeric::from(interval.days / 7),
         Field::Month => Numeric::from(months),
         Field::Quarter => Numeric::from(months / 3 + 1),
         Field::Year => Numeric::from(years),

@@ -75,7 +75,7 @@ pub(super) fn word(word: &str) -> Option<Word> {
         "tomorrow" => Word::Day(Special::Day(1)),
         "yesterday" => Word::Day(Special::Day(-1)),
         "epoch" => Word::Day(Special::Epoch),
-        "infinity" => Word::Day(Special::Infinity(true)),
+        "infinity" | "+infinity" => Word::Day(Special::Infinity(true)),
         "-infinity" => Word::Day(Special::Infinity(false)),
         "allballs" => Word::AllBalls,
         "am" => Word::Afternoon(false),
