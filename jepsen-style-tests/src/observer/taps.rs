@@ -231,7 +231,7 @@ impl Transport for Tapped<dyn Transport> {
             if let Some(ResponseBody::Support(answer)) = &response.body {
                 store_liveness::received(&mut observer.model(), node, to, *answer);
             }
-            if let Some(path) = path {
+            if let (Some(path), Some(ResponseBody::Payload(_))) = (path, &response.body) {
                 observer.reach(to, path);
             }
             Ok(response)
