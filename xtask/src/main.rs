@@ -5,6 +5,7 @@
 mod applications;
 mod bench;
 mod external;
+mod hot_functions;
 mod lint;
 mod package;
 mod parallel_reads;
@@ -32,6 +33,7 @@ fn main() -> ExitCode {
         "applications" => run_applications(task, &args[1..]).map_err(|error| error.to_string()),
         "parallel-reads" => run_recipes(task).map_err(|error| error.to_string()),
         "bench" => run_benchmarks(task, &args[1..]).map_err(|error| error.to_string()),
+        "hot-functions" => hot_functions::write(&workspace_root(), &args[1..]),
         "suites" => {
             suites::run(&args[1..], || Ok(run(task, &[])?)).map_err(|error| error.to_string())
         }
