@@ -188,6 +188,14 @@ async fn a_cycle_through_a_transaction_that_has_only_read_is_broken() {
     // The rollback gives up the lease, so the change does not wait for it.
     let undo = "begin; savepoint s; insert into t values (2, 0); select from t; rollback to s";
     let cases = [
+        // The name is looked up in a separate transaction.
+        (
+            "begin; create table v (); select from t",
+            "begin isolation level read committed; select from u",
+            "select from v",
+            "alter table u add x int",
+            "40P01",
+        ),
         // A lone statement restarts unseen.
         (undo, "select", "alter table t drop column n", "select from t", "00000"),
         (write, "begin; select from u", "select from t", "alter table u add x int", "40P01"),

@@ -160,9 +160,8 @@ impl TxnCatalog {
     /// intents, or it could wait for the transaction itself.
     async fn committed_name(&self, schema: &str, name: &str) -> SqlResult<Option<Object>> {
         let started = self.leases.env().clock.monotonic();
-        let mut beside = self.leases.db().begin(TxnOptions::default());
+        let mut beside = self.begin_beside(TxnOptions::default());
         if !self.has_written_names {
-            beside.set_lock_timeout(self.lock_timeout);
             let found = find_name(&mut beside, self.database, schema, name).await?;
             if found.is_none() {
                 self.note_absent(schema, name, started);
@@ -341,6 +340,16 @@ impl TxnCatalog {
     pub(super) fn note_held(&self, txn: &mut Txn, lease: &Lease) {
         self.holder.holdings().leases.insert(lease.table.id.0, lease.level.into());
         txn.observe_lock_waits(self.holder.clone());
+    }
+
+    /// Begins a separate transaction for catalog reads. Its waits count as this one's for those who
+    /// wait for its leases, schema locks or advisory locks.
+    pub(super) fn begin_beside(&self, options: TxnOptions) -> Txn {
+        let mut beside = self.leases.db().begin(options);
+        beside.set_lock_timeout(self.lock_timeout);
+        beside.observe_lock_waits(self.holder.clone());
+        beside.belongs_to(self.holder.session().clone());
+        beside
     }
 
     /// Returns the link between the session's advisory locks and the deadlock detector.
@@ -553,8 +562,7 @@ impl TxnCatalog {
     }
 
     pub(super) async fn read_committed_descriptor(&self, id: TableId) -> Found {
-        let mut beside = self.leases.db().begin(TxnOptions::default());
-        beside.set_lock_timeout(self.lock_timeout);
+        let mut beside = self.begin_beside(TxnOptions::default());
         let table = decoded(
             beside.peek(keys::descriptor(self.database, id)).await,
             self.leases.db().version(),

@@ -75,8 +75,7 @@ impl TxnCatalog {
             } else {
                 drop(cached);
                 let options = TxnOptions { as_of: Some(read_ts), ..TxnOptions::default() };
-                let mut beside = self.leases.db().begin(options);
-                beside.set_lock_timeout(self.lock_timeout);
+                let mut beside = self.begin_beside(options);
                 let read = beside.get(keys::descriptor(self.database, table.id)).await;
                 if decoded(read, txn.version())?.is_some_and(|seen| !is_known(&seen)) {
                     return Err(concurrent_change());

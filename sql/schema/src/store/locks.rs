@@ -301,10 +301,7 @@ impl TxnCatalog {
 
     /// Starts a separate transaction for catalog reads, unless this one has uncommitted changes.
     fn beside(&self) -> Option<Txn> {
-        let mut txn =
-            (!self.is_changing()).then(|| self.leases.db().begin(TxnOptions::default()))?;
-        txn.set_lock_timeout(self.lock_timeout);
-        Some(txn)
+        (!self.is_changing()).then(|| self.begin_beside(TxnOptions::default()))
     }
 
     /// Resolves a name in the current catalog.
