@@ -32,6 +32,7 @@ fn main() {
 }
 
 /// Writes a linker script and returns the argument that names it, if the linker accepts it.
+#[expect(clippy::disallowed_methods, reason = "a build script is not simulated")]
 fn link_order() -> Option<String> {
     let directory = PathBuf::from(env::var_os("OUT_DIR")?);
     let script = directory.join("hot-functions.ld");

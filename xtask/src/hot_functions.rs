@@ -1,5 +1,7 @@
 //! Writes `cli/hot-functions.txt`, the functions that a release build links next to each other.
 
+#![expect(clippy::disallowed_methods, reason = "the list is a real file")]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;

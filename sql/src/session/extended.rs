@@ -63,9 +63,11 @@ impl Session {
     }
 
     async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
-        // This message may open the transaction, whose `now()` must not be the last statement's.
-        self.running.started = self.engine.now();
         let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
+        // Neither a new transaction's `now()` nor a value's 'now' may be the last statement's time.
+        if matches!(self.state, State::Idle) || !parameters::ignore_time(&prepared.types) {
+            self.running.started = self.engine.now();
+        }
         if let Some(statement) = prepared.statement() {
             self.check_not_failed(statement)?;
         }

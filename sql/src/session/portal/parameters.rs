@@ -234,15 +234,18 @@ fn binary_elements(array: &[u8]) -> usize {
     header.skip(2).step_by(2).take(dimensions).fold(1, usize::saturating_mul).min(words.len())
 }
 
+/// True if reading values of `types` depends on neither the time nor the time zone.
+pub(in crate::session) fn ignore_time(types: &[SqlType]) -> bool {
+    let is_plain = |form| {
+        matches!(form, Form::Bool | Form::Int2 | Form::Int4 | Form::Int8 | Form::Text | Form::Uuid)
+    };
+    // A domain's constraints may read the time.
+    types.iter().all(|ty| is_plain(ty.form()) && !matches!(ty.uncollated(), SqlType::Domain(_)))
+}
+
 /// Returns the format for parsing values of `types`. Looks up the time zone only if it can matter.
 pub(in crate::session) fn text_format(session: &Session, types: &[SqlType]) -> TextFormat {
-    let ignores_time = |ty: &SqlType| {
-        matches!(
-            ty.form(),
-            Form::Bool | Form::Int2 | Form::Int4 | Form::Int8 | Form::Text | Form::Uuid
-        )
-    };
-    match types.iter().all(ignores_time) {
+    match ignore_time(types) {
         true => TextFormat::UTC.with_style(session.settings.present().style),
         false => session.text_format(),
     }
