@@ -131,7 +131,6 @@ impl Checker {
 
     fn pre_visit_select(&mut self, select: &ast::Select) -> Checked {
         unlabelled_stars(&select.projection)?;
-        select.from.iter().try_for_each(conditioned)?;
         let mut joins = select.from.iter().flat_map(|table| &table.joins);
         refuse(&[
             (joins.any(|join| join.global), "global"),
@@ -160,9 +159,7 @@ impl Checker {
                 let error = || SqlError::unsupported("OFFSET directly after TABLESAMPLE");
                 sample.offset.as_ref().map_or(PASSED, |_| ControlFlow::Break(error()))
             }
-            TableFactor::Derived { alias, .. } => untyped(alias.as_ref()),
-            TableFactor::NestedJoin { table_with_joins, alias, .. } => {
-                conditioned(table_with_joins)?;
+            TableFactor::Derived { alias, .. } | TableFactor::NestedJoin { alias, .. } => {
                 untyped(alias.as_ref())
             }
             _ => PASSED,
@@ -191,21 +188,6 @@ fn writes(query: &ast::Query) -> bool {
         *query.body,
         SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
     )
-}
-
-/// Refuses a join whose condition was forgotten, which would pair all rows.
-fn conditioned(table: &ast::TableWithJoins) -> Checked {
-    use ast::JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
-    let lacks_condition = |join: &ast::Join| {
-        matches!(&join.join_operator,
-            Join(on) | Inner(on) | Left(on) | LeftOuter(on) | Right(on) | RightOuter(on)
-            | FullOuter(on) if matches!(on, ast::JoinConstraint::None))
-    };
-    if !table.joins.iter().any(lacks_condition) {
-        return PASSED;
-    }
-    let error = SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: JOIN needs ON or USING");
-    ControlFlow::Break(error.hint("To pair all rows, write CROSS JOIN."))
 }
 
 /// Only a qualified star may have a label.
