@@ -306,6 +306,8 @@ mutants! {
     /// A schema change does not call the holders of leases (breaks N1 of `sql_schema::lock_notices`).
     /// That only delays it: see the test `a_schema_change_calls_the_nodes_that_seldom_poll`.
     LockNotAnnounced "lock-not-announced" Nowhere 0;
+    /// Breaks G4 of `sql_schema::store::children`: a writer trusts its bound of a default partition.
+    DefaultBoundUnchecked "default-bound-unchecked" Nowhere 0;
     /// A delegate renews a claim whose row has changed (breaks R1 of `sql_schema::renewals`). Seeds
     /// seldom delay a renewal past a release, so a test in that module covers this.
     RenewalUnchecked "renewal-unchecked" Nowhere 0;

@@ -1,7 +1,10 @@
 //! The users of a partitioned table while a partition joins or leaves it.
 
+use txn::Mutant;
+use txn_testing::LocalCluster;
+
 use super::lock_levels::{LONG, pair};
-use super::{first, ok, outcome, pause, state};
+use super::{engine, first, ok, outcome, pause, session, state};
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
 
@@ -71,16 +74,22 @@ async fn a_row_that_waited_for_the_default_partition_goes_to_the_new_one() {
 /// The writer's snapshot cannot advance, so it still routes the row to the default partition.
 #[tokio::test(start_paused = true)]
 async fn an_old_snapshot_puts_no_row_of_a_new_partition_into_the_default_one() {
-    for level in &LEVELS[1..] {
-        for write in ["insert into t values (2, 0)", "execute add(2)"] {
-            let [changer, user] = &mut *pair(WITH_DEFAULT).await;
-            ok(user, PREPARE).await;
-            ok(user, &format!("begin isolation level {level}; select from log; execute add(1)"))
-                .await;
-            pause(600).await;
-            ok(changer, &format!("insert into log values (1); {ATTACH}")).await;
-            assert_eq!(state(user, write).await, "40001", "{level}: {write}");
-        }
+    let mutated = LocalCluster::with_mutant(Mutant::DefaultBoundUnchecked);
+    for (cluster, level, write, end) in [
+        (LocalCluster::new(), "serializable", "insert into t values (2, 0)", "40001"),
+        (LocalCluster::new(), "repeatable read", "insert into t values (2, 0)", "40001"),
+        (LocalCluster::new(), "repeatable read", "execute add(2)", "40001"),
+        (mutated, "repeatable read", "execute add(2)", "00000"),
+    ] {
+        let [changer, user] = &mut *Box::new([(); 2].map(|()| session(&engine(&cluster))));
+        ok(user, &format!("{WITH_DEFAULT}; {PREPARE}")).await;
+        ok(user, &format!("begin isolation level {level}; select from log; execute add(1)")).await;
+        pause(600).await;
+        ok(changer, &format!("insert into log values (1); {ATTACH}")).await;
+        let found = outcome(user, &format!("{write}; commit"), 5_000).await;
+        assert_eq!(found, end, "{level}: {write}");
+        let misplaced = first(changer, "select exists (select from rest where id = 2)").await;
+        assert_eq!(misplaced == "t", end == "00000");
     }
 }
 
@@ -110,9 +119,8 @@ const DETACH: &str = "alter table t detach partition b concurrently";
 
 #[tokio::test(start_paused = true)]
 async fn a_concurrent_detach_makes_no_user_of_the_parent_wait() {
-    let cluster = txn_testing::LocalCluster::new();
-    let [changer, holder, user] =
-        &mut *Box::new([(); 3].map(|()| super::session(&super::engine(&cluster))));
+    let cluster = LocalCluster::new();
+    let [changer, holder, user] = &mut *Box::new([(); 3].map(|()| session(&engine(&cluster))));
     ok(changer, &format!("{PLAIN}; {ATTACH}")).await;
     ok(holder, "begin isolation level read committed; update t set n = 7").await;
     ok(user, "select from t").await;
@@ -133,8 +141,8 @@ async fn a_concurrent_detach_makes_no_user_of_the_parent_wait() {
 /// The table is never without users.
 #[tokio::test(start_paused = true)]
 async fn a_concurrent_detach_waits_only_for_the_transactions_before_it() {
-    let node = super::engine(&txn_testing::LocalCluster::new());
-    let [changer, users @ ..] = &mut *Box::new([(); 5].map(|()| super::session(&node)));
+    let node = engine(&LocalCluster::new());
+    let [changer, users @ ..] = &mut *Box::new([(); 5].map(|()| session(&node)));
     ok(changer, &format!("{PLAIN}; {ATTACH}")).await;
     let has_ended = &std::cell::Cell::new(false);
     let readers = users.iter_mut().zip(0..).map(|(user, number)| async move {

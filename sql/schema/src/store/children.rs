@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
+use txn::Mutant;
 use txn::db::{Txn, TxnOptions};
 
 use super::acquire::decoded;
@@ -107,6 +108,7 @@ impl TxnCatalog {
     ) -> SqlResult<bool> {
         if self.changing.contains(&parent)
             || self.committed_descriptor(parent).await?.is_some_and(|it| generation(&it) == known)
+            || self.leases.env().mutation(Mutant::DefaultBoundUnchecked)
         {
             return Ok(true);
         }
