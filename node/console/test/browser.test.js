@@ -287,6 +287,8 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
   });
 
   await t.test('logs in and shows every page without a majority', async () => {
+    // The workload's shells exit when their statements fail, which would leave no session to show.
+    await cluster.connect(0)('SELECT 1');
     cluster.nodes[1].process.kill('SIGKILL');
     await press('Log out');
     await logIn('root', cluster.password);
