@@ -39,6 +39,8 @@ const BUCKETS_MAX: u64 = 128;
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Time for a write's cleanup, which belongs to its cost.
 const CLEANUP: Duration = Duration::from_millis(200);
+/// The deletion of a transaction's record can wait this much longer.
+const RECORD_DELETION: Duration = Duration::from_secs(2);
 const SYNC_LATENCY: Duration = Duration::from_millis(1);
 
 /// A kind of transaction.
@@ -279,6 +281,10 @@ impl Bench {
         let _open = try_join_all((0..).zip(clients).map(run)).await?;
         if load.operation != Operation::PointRead {
             sleep(CLEANUP).await;
+            let deadline = Instant::now() + RECORD_DELETION;
+            while self.stores_any(Space::RangeLocal) && Instant::now() < deadline {
+                sleep(CLEANUP / 4).await;
+            }
         }
         let transactions = u64::from(load.each) * u64::from(count);
         Ok(Report { transactions, ..before.growth(&self.cluster) })
@@ -316,7 +322,11 @@ impl Bench {
 
     /// Returns true if some node stores an intent on a table's row.
     pub fn has_intents(&self) -> bool {
-        let span = engine_span(Space::Lock, &[DATA_PREFIX], KEYSPACE_END);
+        self.stores_any(Space::Lock)
+    }
+
+    fn stores_any(&self, space: Space) -> bool {
+        let span = engine_span(space, &[DATA_PREFIX], KEYSPACE_END);
         self.cluster.ids().into_iter().filter_map(|id| self.cluster.engine(id)).any(|engine| {
             let snapshot = engine.snapshot();
             snapshot.scan(span.clone()).next().is_some()
