@@ -36,8 +36,7 @@ fn main() {
 fn link_order() -> Option<String> {
     let directory = PathBuf::from(env::var_os("OUT_DIR")?);
     let script = directory.join("hot-functions.ld");
-    // A function's jump tables are in a read-only section with its name.
-    std::fs::write(&script, hot_section(".rodata") + &hot_section(".text")).ok()?;
+    std::fs::write(&script, linker_script()).ok()?;
     let argument = format!("-T{}", script.to_str()?);
     // lld and GNU ld can insert a section into their default layout, but gold and mold cannot.
     let source = directory.join("probe.rs");
@@ -51,20 +50,20 @@ fn link_order() -> Option<String> {
     linked.status.success().then_some(argument)
 }
 
-/// Returns the script that collects the hot functions' parts of a section, group by group.
-fn hot_section(section: &str) -> String {
-    let mut script = format!("SECTIONS {{ {section}.hot : {{\n");
+/// Returns the script that collects the hot functions in a section of their own, group by group.
+fn linker_script() -> String {
+    let mut script = String::from("SECTIONS { .text.hot : {\n");
     // The first paragraph is a comment.
     for group in HOT_FUNCTIONS.split("\n\n").skip(1) {
         script += "*(\n";
         for name in group.lines() {
             // The list omits the hash that follows this marker.
             let hash = if name.ends_with("17h") { "*" } else { "" };
-            script += &format!("{section}.{name}{hash}\n");
+            script += &format!(".text.{name}{hash}\n");
         }
         script += ")\n";
     }
-    script + &format!("}} }} INSERT BEFORE {section};\n")
+    script + "} } INSERT BEFORE .text;\n"
 }
 
 fn checked_out_commit() -> Option<String> {
