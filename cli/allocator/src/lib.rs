@@ -85,6 +85,8 @@ unsafe impl GlobalAlloc for MiMalloc {
 }
 
 /// Chooses an allocator by the size of the allocation.
+///
+/// Debug builds do not inline its methods, which an unoptimized binary would compile unoptimized.
 pub struct Allocator;
 
 #[inline]
@@ -95,22 +97,22 @@ fn for_size(bytes: usize) -> &'static dyn GlobalAlloc {
 // SAFETY: callers pass a block's current size, so each block returns to the allocator that made it.
 // All other requirements pass from the caller to that allocator unchanged.
 unsafe impl GlobalAlloc for Allocator {
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         unsafe { for_size(layout.size()).alloc(layout) }
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         unsafe { for_size(layout.size()).alloc_zeroed(layout) }
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         unsafe { for_size(layout.size()).dealloc(block, layout) }
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         if (layout.size() < LARGE_BYTES) == (size < LARGE_BYTES) {
             return unsafe { for_size(size).realloc(block, layout, size) };
