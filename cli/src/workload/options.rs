@@ -42,9 +42,10 @@ pub(super) struct Scale {
     /// Split each table into this many ranges.
     #[arg(long, default_value_t = 24, value_parser = value_parser!(u64).range(1..=1_000))]
     pub split: u64,
-    /// Statements per second that each node's clients send. A TPC-B transaction has seven.
-    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000_000))]
-    pub rate: u32,
+    /// Statements per second that each node's clients send. A TPC-B transaction has seven. Give one
+    /// rate for all workloads, or one for each.
+    #[arg(long, default_value = "100", value_delimiter = ',', value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub rate: Vec<u32>,
     /// Seconds of load before each measurement, in which leases and replicas can move.
     #[arg(long, default_value_t = 60)]
     pub warm_up: u32,

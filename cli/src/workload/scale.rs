@@ -49,6 +49,11 @@ struct Cost {
 
 /// Measures all sizes and prints the report.
 pub(super) async fn run(options: &Scale) -> anyhow::Result<()> {
+    let (rates, workloads) = (options.rate.len(), options.workloads.len());
+    ensure!(
+        rates == 1 || rates == workloads,
+        "--rate has {rates} values for {workloads} workloads"
+    );
     let (mut terminate, mut interrupt) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut costs = Vec::new();
@@ -154,13 +159,13 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         clients.push((server.connect_client(number).await?, Rng::with_seed(number.into())));
     }
     let mut costs = Vec::new();
-    for &workload in &options.workloads {
+    for (&workload, &rate) in options.workloads.iter().zip(options.rate.iter().cycle()) {
         eprintln!("{size} nodes: {}", name_of(workload));
         if size > 1 && options.warm_up > 0 {
             settle(&mut db).await?;
         }
         let statements = if matches!(workload, ScaleWorkload::Tpcb) { TPCB_STATEMENTS } else { 1 };
-        let period = Duration::from_secs((CLIENTS_PER_NODE * statements).into()) / options.rate;
+        let period = Duration::from_secs((CLIENTS_PER_NODE * statements).into()) / rate;
         let job = job_of(workload, &nodes);
         match job {
             Some(_) => sleep(Duration::from_secs(options.warm_up.into())).await,
@@ -177,7 +182,7 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
         let used = nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old);
         let rate_per_node = count / start.elapsed().as_secs_f64() / f64::from(size);
-        let requested = f64::from(options.rate) / f64::from(statements);
+        let requested = f64::from(rate) / f64::from(statements);
         costs.push(Cost {
             busiest_micros: used.fold(0.0, f64::max) * 1e6 / count,
             rate_per_node,

@@ -90,9 +90,11 @@ fn scale_relates_each_size_to_the_first() {
 #[test]
 fn scale_marks_a_rate_that_it_cannot_reach() {
     let line = "workload scale --sizes 1 --scale 0.01 --split 1 --warm-up 0 --seconds 1 \
-        --workloads update --rate 1000000";
+        --workloads point-read,update --rate 10,1000000";
     let output = run(&line.split(' ').collect::<Vec<_>>());
-    assert!(text(&output.stdout).contains("not comparable"), "{}", text(&output.stderr));
+    let report = text(&output.stdout);
+    let update = report.lines().find(|line| line.starts_with("update"));
+    assert!(update.is_some_and(|line| line.contains("not comparable")), "{}", text(&output.stderr));
 }
 
 #[test]

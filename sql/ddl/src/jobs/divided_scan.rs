@@ -34,8 +34,9 @@ use crate::{computed, ingestion, rows, xmin};
 
 /// The most ranges that a staged index gets in advance. Each takes a split and a scatter.
 const MAX_PREPARED_RANGES: usize = 32;
-/// The rows from the start of each part whose entries choose the bounds of those ranges.
+/// The rows from the start of each span whose entries choose the bounds of those ranges.
 const SAMPLED_ROWS: usize = 64;
+const MAX_SAMPLED_SPANS: usize = 128;
 
 /// Works on the parts of a build, on the coordinator or on a helper.
 struct Builder<'a, 'c> {
@@ -130,8 +131,11 @@ impl<'a, 'c> Builder<'a, 'c> {
         let mut txn = pages::snapshot(&engine.db, self.at);
         let indexes = table.maintained().filter(|index| self.staged.contains(&index.id));
         let mut samples: Vec<_> = indexes.map(|index| (index, Vec::new())).collect();
-        for part in parts {
-            let Some(span) = part.spans.get(part.spans.len() / 2) else { continue };
+        // A part's spans lie far apart. If the index follows the primary key, one sample for each
+        // part would give ranges of very different sizes.
+        let mut spans: Vec<_> = parts.iter().flat_map(|part| &part.spans).collect();
+        spans.sort_unstable_by_key(|span| &span.start);
+        for span in spans.iter().step_by(spans.len().div_ceil(MAX_SAMPLED_SPANS).max(1)) {
             let mut pages = Pages::with_first(span.range(), SAMPLED_ROWS);
             let Some(page) = pages.next(&mut txn).await? else { continue };
             for row in self.rows_of(&page).await? {
