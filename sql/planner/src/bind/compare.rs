@@ -115,8 +115,7 @@ impl Binder<'_> {
                 result = Some(self.compare_or_call(name, left, right, position)?);
                 continue;
             };
-            let side = if left.0.is_volatile() { &mut left.0 } else { &mut right.0 };
-            let shared = SharedOperand::take(side);
+            let shared = SharedOperand::take_both(&mut left.0, &mut right.0);
             let (one, other) =
                 (self.budget.copy_located(&left)?, self.budget.copy_located(&right)?);
             let before = self.compare_or_call(&strict, one, other, position)?;

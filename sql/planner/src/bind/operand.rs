@@ -20,6 +20,20 @@ impl SharedOperand {
         SharedOperand(is_shared.then(|| std::mem::replace(operand, Expr::Operand(ty))))
     }
 
+    /// Like [`SharedOperand::take`], for both sides of a comparison.
+    pub(super) fn take_both(left: &mut Expr, right: &mut Expr) -> SharedOperand {
+        match (SharedOperand::take(left).0, SharedOperand::take(right).0) {
+            (Some(one), Some(other)) => {
+                // An expression has one operand, so the two become the fields of a row.
+                for (at, side) in [left, right].into_iter().enumerate() {
+                    *side = Expr::Field(Box::new(Expr::Operand(SqlType::Record)), at, side.ty());
+                }
+                SharedOperand(Some(Expr::Row(vec![one, other], None)))
+            }
+            (one, other) => SharedOperand(one.or(other)),
+        }
+    }
+
     /// Computes the operand before the expression that reads it.
     pub(super) fn around(self, body: Expr) -> Expr {
         match self.0 {
