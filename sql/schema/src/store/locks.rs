@@ -36,13 +36,13 @@ type User = (i32, Option<i64>);
 type ListUsers = Box<dyn Fn(TableId) -> BoxFuture<'static, Vec<User>> + Send + Sync>;
 
 /// Chooses how long the attempts of [`TxnCatalog::lock_when_unused`] make new users queue.
-struct Patience {
+struct AttemptLimits {
     /// The limit after known users have ended.
     after_users: Duration,
     unexplained: u32,
 }
 
-impl Patience {
+impl AttemptLimits {
     fn next(&mut self, had_users: bool) -> Duration {
         if had_users {
             // If transactions overlap, only an attempt that outlasts one of them can succeed.
@@ -147,7 +147,7 @@ impl TxnCatalog {
         let clock = &leases.env().clock;
         let give_up = self.lock_timeout.map(|limit| clock.monotonic().saturating_add(limit));
         let left = || give_up.map_or(Duration::MAX, |end| end.saturating_sub(clock.monotonic()));
-        let mut patience = Patience { after_users: BRIEF_WAIT, unexplained: 0 };
+        let mut limits = AttemptLimits { after_users: BRIEF_WAIT, unexplained: 0 };
         let mut limit = BRIEF_WAIT;
         while let Some((busy, timeout)) =
             self.try_locks(txn, schema_locks, &ids, level, limit.min(left())).await?
@@ -177,7 +177,7 @@ impl TxnCatalog {
                     awaited.retain(|user| users.contains(user));
                 }
             }
-            limit = patience.next(had_users);
+            limit = limits.next(had_users);
         }
         for id in ids {
             self.begin_change_at(txn, schema_locks, id, level).await?;
