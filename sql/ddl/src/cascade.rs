@@ -499,9 +499,8 @@ async fn leave_family(
             propagate::check_not_referred(cx, table).await?;
         }
         let old = cx.follow_change(parent).await?;
-        let mut parent = (*old).clone();
-        parent.family.children.retain(|child| child.table != table.id);
-        Catalog::of(cx).update(&old, parent)?;
+        Catalog::of(cx)
+            .edit(&old, |it| it.family.children.retain(|child| child.table != table.id))?;
     }
     for child in &table.family.children {
         if !goes(child.table) {

@@ -112,6 +112,17 @@ impl<'a> Catalog<'a> {
         self.store.create(self.txn, new)
     }
 
+    /// Writes the next version of a table, which `change` makes of a copy.
+    pub(crate) fn edit(
+        &mut self,
+        old: &Table,
+        change: impl FnOnce(&mut TableDescriptor),
+    ) -> SqlResult<()> {
+        let mut new = (**old).clone();
+        change(&mut new);
+        self.update(old, new)
+    }
+
     /// Writes a descriptor's next version in this transaction.
     pub(crate) fn update(
         &mut self,

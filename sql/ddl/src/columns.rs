@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
-use sql_parse::ColumnSpec;
+use sql_parse::{ColumnSpec, ConstraintKind, ConstraintSpec};
 use sql_plan::Expr;
 use sql_planner::bind;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -94,4 +94,19 @@ pub(crate) fn columns_in(expr: &Expr, table: &TableDescriptor) -> Vec<ColumnId> 
         false
     });
     found
+}
+
+/// Returns a constraint without options.
+pub(crate) fn plain_constraint(name: Option<&str>, kind: ConstraintKind) -> ConstraintSpec {
+    ConstraintSpec {
+        name: name.map(str::to_owned),
+        kind,
+        deferrable: None,
+        not_valid: false,
+        nulls_equal: false,
+        buckets: 0,
+        include: Vec::new(),
+        options: Vec::new(),
+        no_inherit: false,
+    }
 }

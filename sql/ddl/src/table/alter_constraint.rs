@@ -13,7 +13,7 @@ use super::online::{self, of_check};
 use super::{exclusion, foreign_key, index};
 use crate::catalog::Catalog;
 use crate::change::Table;
-use crate::columns::column_name;
+use crate::columns::{column_name, plain_constraint};
 use crate::errors::{check_conflict, duplicate_constraint, notice, undefined_object};
 use crate::ingestion;
 use crate::object_address::{ObjectAddress, Part};
@@ -190,15 +190,10 @@ pub(super) async fn adopt_index(
         index::remove_index(cx, old, found.id).await?;
         let old = cx.begin_change(old.id).await?;
         let constraint = ConstraintSpec {
-            name: Some(name.to_owned()),
-            kind: ConstraintKind::PrimaryKey(columns.clone()),
-            deferrable: None,
-            not_valid: false,
-            nulls_equal: false,
             buckets: found.buckets,
             include: found.include.iter().map(|id| column_name(&old, *id).to_owned()).collect(),
             options: found.options.clone(),
-            no_inherit: false,
+            ..plain_constraint(Some(name), ConstraintKind::PrimaryKey(columns.clone()))
         };
         return add_primary_key(cx, &old, &constraint, &columns).await;
     }

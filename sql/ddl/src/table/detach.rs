@@ -7,7 +7,7 @@
 
 use sql_catalog::descriptor::family::Bound;
 use sql_catalog::partition;
-use sql_parse::{AlterAction, AlterTable, ConstraintKind, ConstraintSpec, DetachMode, Name};
+use sql_parse::{AlterAction, AlterTable, ConstraintKind, DetachMode, Name};
 use sql_schema::level::Level;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -16,6 +16,7 @@ use super::partition::check_none_leaving;
 use super::{constraint, online, propagate, trigger};
 use crate::catalog::Catalog;
 use crate::change::Table;
+use crate::columns::plain_constraint;
 use crate::level;
 use crate::recursion::Propagate;
 
@@ -129,9 +130,7 @@ pub(super) async fn detach(
     let child = find(cx, parent, name, mode).await?;
     check_not_referred(cx, parent, &child).await?;
     let old = cx.begin_change(parent.id).await?;
-    let mut table = (*old).clone();
-    table.family.children.retain(|other| other.table != child.id);
-    Catalog::of(cx).update(&old, table)?;
+    Catalog::of(cx).edit(&old, |it| it.family.children.retain(|other| other.table != child.id))?;
     let outer = cx.open.catalog.set_change_level(Level::Structure);
     let old = cx.begin_change(child.id).await?;
     let mut table = (*old).clone();
@@ -157,17 +156,8 @@ async fn keep_bound(cx: &mut StatementContext<'_>, parent: &Table, child: &Table
     let Some(condition) = bound.and_then(|bound| partition::condition(parent, bound)) else {
         return Ok(());
     };
-    let spec = ConstraintSpec {
-        name: None,
-        kind: ConstraintKind::Check { column: None, expr: sql_parse::as_copied(&condition) },
-        deferrable: None,
-        not_valid: false,
-        nulls_equal: false,
-        buckets: 0,
-        include: Vec::new(),
-        options: Vec::new(),
-        no_inherit: false,
-    };
+    let expr = sql_parse::as_copied(&condition);
+    let spec = plain_constraint(None, ConstraintKind::Check { column: None, expr });
     let old = cx.begin_change(child.id).await?;
     let mut table = (*old).clone();
     constraint::add_constraint(cx, &mut table, &spec).await?;

@@ -426,27 +426,19 @@ pub(crate) async fn remove_foreign_key(
     // Remove its copies and back-references from partitions.
     for part in Catalog::of(cx).tables_below(table).await?.into_iter().filter(|id| !goes(*id)) {
         let old = cx.follow_change(part).await?;
-        let mut part = (*old).clone();
-        part.foreign_keys.retain(|key| key.parent != Some(oid));
-        Catalog::of(cx).update(&old, part)?;
+        Catalog::of(cx).edit(&old, |it| it.foreign_keys.retain(|key| key.parent != Some(oid)))?;
     }
     for part in Catalog::of(cx).tables_below(target).await?.into_iter().filter(|id| !goes(*id)) {
         let old = cx.follow_change(part).await?;
-        let mut part = (*old).clone();
-        part.references.retain(|reference| reference.oid != oid);
-        Catalog::of(cx).update(&old, part)?;
+        Catalog::of(cx).edit(&old, |it| it.references.retain(|reference| reference.oid != oid))?;
     }
     if !goes(target) {
         let old = cx.follow_change(target).await?;
-        let mut target = (*old).clone();
-        target.references.retain(|reference| reference.oid != oid);
-        Catalog::of(cx).update(&old, target)?;
+        Catalog::of(cx).edit(&old, |it| it.references.retain(|reference| reference.oid != oid))?;
     }
     if !goes(table) {
         let old = cx.follow_change(table).await?;
-        let mut table = (*old).clone();
-        table.foreign_keys.retain(|key| key.oid != oid);
-        Catalog::of(cx).update(&old, table)?;
+        Catalog::of(cx).edit(&old, |it| it.foreign_keys.retain(|key| key.oid != oid))?;
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use sql_values::types::SqlType;
 use super::key;
 use crate::catalog::Catalog;
 use crate::change::Table;
-use crate::columns::{column, plain_spec};
+use crate::columns::{column, plain_constraint, plain_spec};
 use crate::errors::{
     duplicate_object, invalid_table, not_supported, notice, type_mismatch, wrong_type,
 };
@@ -88,16 +88,9 @@ pub(super) fn columns_of(table: &TableDescriptor) -> Vec<ColumnSpec> {
 
 /// Returns the checks that children inherit.
 pub(super) fn checks_of(table: &TableDescriptor) -> impl Iterator<Item = ConstraintSpec> + '_ {
-    table.checks.iter().filter(|check| !check.no_inherit).map(|check| ConstraintSpec {
-        name: Some(check.name.clone()),
-        kind: ConstraintKind::Check { column: None, expr: check.expr.clone() },
-        deferrable: None,
-        not_valid: !check.validated,
-        nulls_equal: false,
-        buckets: 0,
-        include: Vec::new(),
-        options: Vec::new(),
-        no_inherit: false,
+    table.checks.iter().filter(|check| !check.no_inherit).map(|check| {
+        let kind = ConstraintKind::Check { column: None, expr: check.expr.clone() };
+        ConstraintSpec { not_valid: !check.validated, ..plain_constraint(Some(&check.name), kind) }
     })
 }
 
@@ -365,9 +358,7 @@ pub(super) async fn disinherit(
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text));
     }
     let old = cx.begin_change(parent.id).await?;
-    let mut table = (*old).clone();
-    table.family.children.retain(|other| other.table != child.id);
-    Catalog::of(cx).update(&old, table)?;
+    Catalog::of(cx).edit(&old, |it| it.family.children.retain(|other| other.table != child.id))?;
     leave_parents(cx, child.id, &[parent.id]).await
 }
 

@@ -21,7 +21,7 @@ use super::counterpart::is_like;
 use super::index;
 use crate::catalog::Catalog;
 use crate::change::Table;
-use crate::columns::{column_name, plain_spec};
+use crate::columns::{column_name, plain_constraint, plain_spec};
 
 /// A source relation and its LIKE clause.
 pub(super) type LikeSource<'l> = (Table, &'l Like);
@@ -36,21 +36,6 @@ fn options_of(sequence: &SequenceDescriptor) -> Vec<SequenceOption> {
         SequenceOption::Cache(sequence.cache),
         SequenceOption::Cycle(sequence.cycle),
     ]
-}
-
-fn constraint(name: Option<&str>, kind: ConstraintKind) -> ConstraintSpec {
-    let name = name.map(str::to_owned);
-    ConstraintSpec {
-        name,
-        kind,
-        deferrable: None,
-        not_valid: false,
-        nulls_equal: false,
-        buckets: 0,
-        include: Vec::new(),
-        options: Vec::new(),
-        no_inherit: false,
-    }
 }
 
 /// Copies a key constraint without its name.
@@ -72,7 +57,7 @@ pub(super) fn key_of(table: &TableDescriptor, index: &IndexDescriptor) -> Constr
         buckets: index.buckets,
         include: index.include.iter().map(|id| column_name(table, *id).to_owned()).collect(),
         options: index.options.clone(),
-        ..constraint(None, kind)
+        ..plain_constraint(None, kind)
     }
 }
 
@@ -103,7 +88,10 @@ pub(super) async fn with_likes<'l>(
                     let (column, expr) = (None, check.expr.clone());
                     ConstraintSpec {
                         no_inherit: check.no_inherit,
-                        ..constraint(Some(&check.name), ConstraintKind::Check { column, expr })
+                        ..plain_constraint(
+                            Some(&check.name),
+                            ConstraintKind::Check { column, expr },
+                        )
                     }
                 });
                 constraints.extend(checks);
