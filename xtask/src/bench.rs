@@ -240,7 +240,7 @@ fn divided_jobs(options: &Options, _: &Path) -> Result<()> {
     let scale = format!("--scale={}", (4.0 * options.scale).max(0.01));
     println!("\n== divided-jobs: the ratio of CPU times is the inverse of the capacity");
     let jobs = "--workloads=backup,index-build";
-    let args = ["scale", "--sizes=1,6", jobs, "--split=36", "--warm-up=10", &scale];
+    let args = ["scale", "--sizes=1,6", jobs, "--split=36", &scale];
     // The client starts the nodes from its own binary, so `--client` does not apply.
     run_workload(Command::new(options.binary.clone().unwrap_or_else(default_binary)), &args)
 }

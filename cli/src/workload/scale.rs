@@ -29,6 +29,10 @@ const MIN_RATE_SHARE: f64 = 0.95;
 /// Placement has settled if no lease or replica has moved for this long.
 const CALM: Duration = Duration::from_secs(5);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Longer than the engine waits after a bulk load before it compacts.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3);
+/// The share of a core below which a node counts as idle.
+const IDLE_SHARE: f64 = 0.03;
 /// Lets every node issue its own serial values.
 const SETTINGS: &str = "SET sequence_node_cache = 1000; SET default_row_id = random";
 
@@ -140,6 +144,25 @@ async fn settle(db: &mut Connection) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Waits until the nodes have finished their background work, such as compactions.
+async fn wait_until_idle(nodes: &Processes) -> anyhow::Result<()> {
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    while Instant::now() < deadline {
+        let before = nodes.cpu_seconds()?;
+        sleep(IDLE_INTERVAL).await;
+        if busiest_since(nodes, before)? < IDLE_SHARE * IDLE_INTERVAL.as_secs_f64() {
+            return Ok(());
+        }
+    }
+    eprintln!("a node is still busy after {} s", SETTLE_TIMEOUT.as_secs());
+    Ok(())
+}
+
+/// Returns the most CPU seconds that a node has used since the reading `before`.
+fn busiest_since(nodes: &Processes, before: Vec<f64>) -> anyhow::Result<f64> {
+    Ok(nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old).fold(0.0, f64::max))
+}
+
 async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     let nodes = Processes::start(size, options.ports_from).await?;
     let target = Target {
@@ -168,7 +191,8 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         let period = Duration::from_secs((CLIENTS_PER_NODE * statements).into()) / rate;
         let job = job_of(workload, &nodes);
         match job {
-            Some(_) => sleep(Duration::from_secs(options.warm_up.into())).await,
+            Some(_) if options.warm_up == 0 => {}
+            Some(_) => wait_until_idle(&nodes).await?,
             None => _ = round(&mut clients, workload, data, period, options.warm_up).await?,
         }
         let (before, start) = (nodes.cpu_seconds()?, Instant::now());
@@ -180,11 +204,14 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
             None => round(&mut clients, workload, data, period, options.seconds).await? as f64,
         };
         ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
-        let used = nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old);
         let rate_per_node = count / start.elapsed().as_secs_f64() / f64::from(size);
         let requested = f64::from(rate) / f64::from(statements);
+        // The compactions that a job leaves behind belong to its cost.
+        if job.is_some() && options.warm_up > 0 {
+            wait_until_idle(&nodes).await?;
+        }
         costs.push(Cost {
-            busiest_micros: used.fold(0.0, f64::max) * 1e6 / count,
+            busiest_micros: busiest_since(&nodes, before)? * 1e6 / count,
             rate_per_node,
             is_saturated: job.is_none() && rate_per_node < MIN_RATE_SHARE * requested,
         });
