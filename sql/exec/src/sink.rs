@@ -34,8 +34,15 @@ pub fn check_row_size(
 /// [`ResultSink::discard`] and retry the statement after a serialization failure. Once any output
 /// has been sent, it may not.
 pub trait ResultSink: Send {
+    /// Returns the sink that this one adapts, if any. By default `columns`, `complete`, `suspended`,
+    /// `empty`, `notice`, `parameter`, `discard` and `ready` pass to it, or else do nothing.
+    fn wrapped(&mut self) -> Option<&mut dyn ResultSink> {
+        None
+    }
     /// Describes the result columns.
-    fn columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()>;
+    fn columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()> {
+        self.wrapped().map_or(Ok(()), |sink| sink.columns(columns))
+    }
     /// Describes the columns of a BINARY cursor, which default to binary format.
     fn binary_columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()> {
         self.columns(columns)
@@ -48,13 +55,21 @@ pub trait ResultSink: Send {
     /// Adds a result row.
     fn row(&mut self, row: &[Datum]) -> SqlResult<()>;
     /// The statement is done; the tag is CommandComplete's (`INSERT 0 1`).
-    fn complete(&mut self, tag: &str) -> SqlResult<()>;
+    fn complete(&mut self, tag: &str) -> SqlResult<()> {
+        self.wrapped().map_or(Ok(()), |sink| sink.complete(tag))
+    }
     /// Reports that the portal reached its row limit and has more rows.
-    fn suspended(&mut self) -> SqlResult<()>;
+    fn suspended(&mut self) -> SqlResult<()> {
+        self.wrapped().map_or(Ok(()), |sink| sink.suspended())
+    }
     /// Reports an empty query string.
-    fn empty(&mut self) -> SqlResult<()>;
+    fn empty(&mut self) -> SqlResult<()> {
+        self.wrapped().map_or(Ok(()), |sink| sink.empty())
+    }
     /// A notice.
-    fn notice(&mut self, notice: Notice) -> SqlResult<()>;
+    fn notice(&mut self, notice: Notice) -> SqlResult<()> {
+        self.wrapped().map_or(Ok(()), |sink| sink.notice(notice))
+    }
     /// Sets the text output style. Called before each statement.
     fn text_style(&mut self, style: TextStyle) {
         let _ = style;
@@ -64,7 +79,9 @@ pub trait ResultSink: Send {
         let _ = bytes;
     }
     /// Reports the new value of a setting (ParameterStatus).
-    fn parameter(&mut self, name: &str, value: &str) -> SqlResult<()>;
+    fn parameter(&mut self, name: &str, value: &str) -> SqlResult<()> {
+        self.wrapped().map_or(Ok(()), |sink| sink.parameter(name, value))
+    }
     /// Starts a COPY TO STDOUT.
     fn copy_out(&mut self, columns: usize, is_binary: bool) -> SqlResult<()> {
         let _ = (columns, is_binary);
@@ -82,7 +99,11 @@ pub trait ResultSink: Send {
     /// True if none of the current statement's output has been sent.
     fn can_discard(&self) -> bool;
     /// Discards the current statement's output.
-    fn discard(&mut self);
+    fn discard(&mut self) {
+        if let Some(sink) = self.wrapped() {
+            sink.discard();
+        }
+    }
     /// Sets a mark. Later output can be discarded together, even across statements.
     fn mark(&mut self) {}
     /// True if no output after the mark has been sent.
@@ -97,5 +118,10 @@ pub trait ResultSink: Send {
     }
     /// Applies backpressure: waits until the sink accepts more rows. Fails if the connection is
     /// closed.
-    fn ready(&mut self) -> futures::future::BoxFuture<'_, SqlResult<()>>;
+    fn ready(&mut self) -> futures::future::BoxFuture<'_, SqlResult<()>> {
+        match self.wrapped() {
+            Some(sink) => sink.ready(),
+            None => Box::pin(std::future::ready(Ok(()))),
+        }
+    }
 }

@@ -1,8 +1,6 @@
 //! A result sink that buffers rows.
 
-use futures::future::BoxFuture;
-use sql_exec::sink::{Notice, ResultSink};
-use sql_plan::OutputColumn;
+use sql_exec::sink::ResultSink;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, TextStyle};
@@ -18,9 +16,8 @@ pub(super) struct Buffer<'a> {
 }
 
 impl ResultSink for Buffer<'_> {
-    fn columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()> {
-        // The client's sink uses this call to determine which columns are binary.
-        self.sink.columns(columns)
+    fn wrapped(&mut self) -> Option<&mut dyn ResultSink> {
+        Some(&mut *self.sink)
     }
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         self.rows.push(row.to_vec());
@@ -40,17 +37,11 @@ impl ResultSink for Buffer<'_> {
     fn empty(&mut self) -> SqlResult<()> {
         Ok(())
     }
-    fn notice(&mut self, notice: Notice) -> SqlResult<()> {
-        self.sink.notice(notice)
-    }
     fn text_style(&mut self, style: TextStyle) {
         self.sink.text_style(style);
     }
     fn row_limit(&mut self, bytes: usize) {
         self.sink.row_limit(bytes);
-    }
-    fn parameter(&mut self, name: &str, value: &str) -> SqlResult<()> {
-        self.sink.parameter(name, value)
     }
     fn is_binary(&self, column: usize) -> bool {
         self.sink.is_binary(column)
@@ -61,8 +52,5 @@ impl ResultSink for Buffer<'_> {
     fn discard(&mut self) {
         self.rows = RowBuffer::default();
         self.sink.discard();
-    }
-    fn ready(&mut self) -> BoxFuture<'_, SqlResult<()>> {
-        self.sink.ready()
     }
 }

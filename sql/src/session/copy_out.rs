@@ -1,8 +1,7 @@
 //! COPY TO STDOUT: a query's rows as lines, or in binary form.
 
 use bytes::BytesMut;
-use futures::future::BoxFuture;
-use sql_exec::sink::{Notice, ResultSink};
+use sql_exec::sink::ResultSink;
 use sql_parse::{Copy, CopyHeader, CopySource};
 use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -196,6 +195,9 @@ fn write_csv(line: &mut String, text: &str, always: bool, dialect: &Dialect) {
 }
 
 impl ResultSink for Lines<'_> {
+    fn wrapped(&mut self) -> Option<&mut dyn ResultSink> {
+        Some(&mut *self.sink)
+    }
     fn columns(&mut self, _: &[OutputColumn]) -> SqlResult<()> {
         Ok(())
     }
@@ -214,31 +216,10 @@ impl ResultSink for Lines<'_> {
         }
         self.line(row)
     }
-    fn complete(&mut self, tag: &str) -> SqlResult<()> {
-        self.sink.complete(tag)
-    }
-    fn suspended(&mut self) -> SqlResult<()> {
-        self.sink.suspended()
-    }
-    fn empty(&mut self) -> SqlResult<()> {
-        self.sink.empty()
-    }
-    fn notice(&mut self, notice: Notice) -> SqlResult<()> {
-        self.sink.notice(notice)
-    }
-    fn parameter(&mut self, name: &str, value: &str) -> SqlResult<()> {
-        self.sink.parameter(name, value)
-    }
     fn can_discard(&self) -> bool {
         self.sink.can_discard()
     }
     fn is_full(&self) -> bool {
         self.sink.is_full()
-    }
-    fn discard(&mut self) {
-        self.sink.discard();
-    }
-    fn ready(&mut self) -> BoxFuture<'_, SqlResult<()>> {
-        self.sink.ready()
     }
 }

@@ -1,10 +1,8 @@
 //! Result sinks that resolve OIDs to names or collect rows internally.
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use sql_catalog::function::EvalContext;
 use sql_exec::ExecContext;
-use sql_exec::sink::{Notice, ResultSink};
+use sql_exec::sink::ResultSink;
 use sql_functions as func;
 use sql_plan::{OutputColumn, Plan};
 use sql_rows::Row;
@@ -78,28 +76,13 @@ pub(crate) struct Named<'a> {
 }
 
 impl ResultSink for Named<'_> {
-    fn columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()> {
-        self.sink.columns(columns)
+    fn wrapped(&mut self) -> Option<&mut dyn ResultSink> {
+        Some(&mut *self.sink)
     }
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         let mut row = row.to_vec();
         append_current_names(&mut row, &self.plan.columns, self.context)?;
         send_row(self.sink, &self.plan.columns, &row)
-    }
-    fn complete(&mut self, tag: &str) -> SqlResult<()> {
-        self.sink.complete(tag)
-    }
-    fn suspended(&mut self) -> SqlResult<()> {
-        self.sink.suspended()
-    }
-    fn empty(&mut self) -> SqlResult<()> {
-        self.sink.empty()
-    }
-    fn notice(&mut self, notice: Notice) -> SqlResult<()> {
-        self.sink.notice(notice)
-    }
-    fn parameter(&mut self, name: &str, value: &str) -> SqlResult<()> {
-        self.sink.parameter(name, value)
     }
     fn can_discard(&self) -> bool {
         self.sink.can_discard()
@@ -110,12 +93,6 @@ impl ResultSink for Named<'_> {
     fn is_full(&self) -> bool {
         self.sink.is_full()
     }
-    fn discard(&mut self) {
-        self.sink.discard();
-    }
-    fn ready(&mut self) -> BoxFuture<'_, SqlResult<()>> {
-        self.sink.ready()
-    }
 }
 
 /// A sink that collects an internal query's rows.
@@ -123,26 +100,8 @@ impl ResultSink for Named<'_> {
 pub struct Collected(pub Vec<Row>);
 
 impl ResultSink for Collected {
-    fn columns(&mut self, _: &[OutputColumn]) -> SqlResult<()> {
-        Ok(())
-    }
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         self.0.push(row.to_vec());
-        Ok(())
-    }
-    fn complete(&mut self, _: &str) -> SqlResult<()> {
-        Ok(())
-    }
-    fn suspended(&mut self) -> SqlResult<()> {
-        Ok(())
-    }
-    fn empty(&mut self) -> SqlResult<()> {
-        Ok(())
-    }
-    fn notice(&mut self, _: Notice) -> SqlResult<()> {
-        Ok(())
-    }
-    fn parameter(&mut self, _: &str, _: &str) -> SqlResult<()> {
         Ok(())
     }
     fn can_discard(&self) -> bool {
@@ -150,8 +109,5 @@ impl ResultSink for Collected {
     }
     fn discard(&mut self) {
         self.0.clear();
-    }
-    fn ready(&mut self) -> BoxFuture<'_, SqlResult<()>> {
-        async { Ok(()) }.boxed()
     }
 }

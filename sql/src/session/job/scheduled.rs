@@ -7,10 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
-use sql_exec::sink::{Notice, ResultSink};
-use sql_plan::OutputColumn;
+use sql_exec::sink::ResultSink;
 use sql_rows::OrSql;
 use sql_schema::jobs::{self, Job, JobKey, ScheduledRun, StartedJob, Status, Task};
 use sql_schema::{databases, schedules};
@@ -254,9 +252,6 @@ async fn expire(engine: &Arc<SqlEngine>, mut job: Job, table: TableId) -> SqlRes
 struct RowCount(u64);
 
 impl ResultSink for RowCount {
-    fn columns(&mut self, _: &[OutputColumn]) -> SqlResult<()> {
-        Ok(())
-    }
     fn row(&mut self, _: &[Datum]) -> SqlResult<()> {
         Ok(())
     }
@@ -264,23 +259,7 @@ impl ResultSink for RowCount {
         self.0 = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0);
         Ok(())
     }
-    fn suspended(&mut self) -> SqlResult<()> {
-        Ok(())
-    }
-    fn empty(&mut self) -> SqlResult<()> {
-        Ok(())
-    }
-    fn notice(&mut self, _: Notice) -> SqlResult<()> {
-        Ok(())
-    }
-    fn parameter(&mut self, _: &str, _: &str) -> SqlResult<()> {
-        Ok(())
-    }
     fn can_discard(&self) -> bool {
         true
-    }
-    fn discard(&mut self) {}
-    fn ready(&mut self) -> BoxFuture<'_, SqlResult<()>> {
-        Box::pin(std::future::ready(Ok(())))
     }
 }
