@@ -176,7 +176,30 @@ pub struct EvalContext<'a> {
     pub memory: &'a Pool,
 }
 
-impl EvalContext<'_> {
+impl<'a> EvalContext<'a> {
+    /// Returns a context without a session or a clock.
+    pub fn detached(
+        functions: &'static Registry,
+        catalog: &'a dyn CatalogView,
+        interrupt: &'a Interrupt,
+        memory: &'a Pool,
+    ) -> Self {
+        EvalContext {
+            statement_time: 0,
+            transaction_time: 0,
+            clock: &|| 0,
+            random: &|| 0,
+            time_zone: "UTC",
+            style: TextStyle::DEFAULT,
+            catalog,
+            functions,
+            session: &NoSession,
+            backend_pid: 0,
+            interrupt,
+            memory,
+        }
+    }
+
     /// Accounts for work in a long loop. Fails if the statement was cancelled.
     pub fn spend(&self, units: usize) -> SqlResult<()> {
         self.interrupt.spend(u32::try_from(units).unwrap_or(u32::MAX / 2))

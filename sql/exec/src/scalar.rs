@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
-use sql_catalog::function::{EvalContext, NoSession, Registry};
+use sql_catalog::function::{EvalContext, Registry};
 use sql_catalog::{CatalogPreload, CatalogView};
 use sql_plan::{Expr, Node, Plan};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
-use sql_values::types::{Datum, SqlType, TextStyle};
+use sql_values::types::{Datum, SqlType};
 
 use crate::changes::ChangeLog;
 use crate::context::ExecContext;
@@ -52,20 +52,7 @@ pub fn detached_context<'a>(
     interrupt: &'a Interrupt,
     memory: &'a Pool,
 ) -> EvalContext<'a> {
-    EvalContext {
-        statement_time: 0,
-        transaction_time: 0,
-        clock: &|| 0,
-        random: &|| 0,
-        time_zone: "UTC",
-        style: TextStyle::DEFAULT,
-        catalog: &NoCatalog,
-        functions,
-        session: &NoSession,
-        backend_pid: 0,
-        interrupt,
-        memory,
-    }
+    EvalContext::detached(functions, &NoCatalog, interrupt, memory)
 }
 
 /// Fails every lookup, so that an expression that needs the catalog is left to a session.

@@ -12,6 +12,7 @@ use txn::rows::{Rows, RowsBuilder};
 
 use crate::batch::{Batch, FULL_BYTES};
 use crate::context::{Prefetched, Run};
+use crate::lineage::address;
 use crate::read::{self, EntryDecoder, FIRST_LOOKUPS, Keys, ReadMode};
 
 /// The most outer rows in a group.
@@ -60,10 +61,6 @@ pub(super) fn scan_of<'n>(mut plan: &'n Node, run: &Run<'_>) -> Option<&'n Node>
 pub(super) fn rows(scan: &node::Scan, keys: &[Keys], run: &Run<'_>) -> Option<Rows> {
     let [Keys::Span(start, end)] = keys else { return None };
     run.shared.prefetched.get(&address(scan))?.rows.get(&(start.clone(), end.clone())).cloned()
-}
-
-fn address(scan: &node::Scan) -> usize {
-    std::ptr::from_ref(scan).addr()
 }
 
 /// Replaces the prefetched rows of a scan with those for `outer`.

@@ -12,6 +12,20 @@ use super::level::{Levels, SETS, WINDOWS};
 use super::scope::Field;
 use super::{Binder, Budget, LocatedExpr, geometric_element};
 
+/// Splits off a column's name: in `schema.table.column[index]`, the parts before the subscript.
+pub(super) fn leading_name<'c>(
+    root: &ast::Expr,
+    mut chain: &'c [AccessExpr],
+) -> (Vec<ast::Ident>, &'c [AccessExpr]) {
+    let ast::Expr::Identifier(first) = root else { return (Vec::new(), chain) };
+    let mut idents = vec![first.clone()];
+    while let [AccessExpr::Dot(ast::Expr::Identifier(field)), rest @ ..] = chain {
+        idents.push(field.clone());
+        chain = rest;
+    }
+    (idents, chain)
+}
+
 impl Binder<'_> {
     /// Binds a chain such as `value[index].field`.
     pub(super) fn bind_access(
@@ -20,18 +34,7 @@ impl Binder<'_> {
         chain: &[AccessExpr],
     ) -> SqlResult<Expr> {
         let position = self.pos(root);
-        // `schema.table.column[index]`: the dots before the first subscript are a column's name.
-        let mut idents = match root {
-            ast::Expr::Identifier(ident) => vec![ident.clone()],
-            _ => Vec::new(),
-        };
-        let mut chain = chain;
-        while let ([AccessExpr::Dot(ast::Expr::Identifier(field)), rest @ ..], false) =
-            (chain, idents.is_empty())
-        {
-            idents.push(field.clone());
-            chain = rest;
-        }
+        let (idents, mut chain) = leading_name(root, chain);
         let mut expr = match chain.first() {
             _ if idents.len() > 1 => self.compound(&idents)?,
             Some(AccessExpr::Dot(_)) => self.row_operand(root)?,

@@ -62,7 +62,7 @@ pub(crate) fn constant_cast(
     catalog: &dyn sql_catalog::CatalogView,
 ) -> SqlResult<Datum> {
     let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
-    let context = context(functions, catalog, &interrupt, &memory);
+    let context = EvalContext::detached(functions, catalog, &interrupt, &memory);
     context.cast(value, SqlType::Text, ty, true)
 }
 
@@ -74,30 +74,7 @@ pub(crate) fn object_name(
     catalog: &dyn sql_catalog::CatalogView,
 ) -> SqlResult<String> {
     let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
-    context(functions, catalog, &interrupt, &memory).output(ty, &Datum::Oid(oid))
-}
-
-/// Returns an evaluation context with a catalog but no session or clock.
-fn context<'a>(
-    functions: &'static Functions,
-    catalog: &'a dyn sql_catalog::CatalogView,
-    interrupt: &'a Interrupt,
-    memory: &'a Pool,
-) -> EvalContext<'a> {
-    EvalContext {
-        statement_time: 0,
-        transaction_time: 0,
-        clock: &|| 0,
-        random: &|| 0,
-        time_zone: "UTC",
-        style: sql_values::types::TextStyle::DEFAULT,
-        catalog,
-        functions,
-        session: &NoSession,
-        backend_pid: 0,
-        interrupt,
-        memory,
-    }
+    EvalContext::detached(functions, catalog, &interrupt, &memory).output(ty, &Datum::Oid(oid))
 }
 
 /// Folds a constant call or cast. The optimizer knows which expressions are reachable, so it may
@@ -125,7 +102,7 @@ pub(crate) fn fold_call(
             let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
             let session = &NoticeDetector::default();
             let context =
-                EvalContext { session, ..context(functions, catalog, &interrupt, &memory) };
+                EvalContext { session, ..EvalContext::detached(functions, catalog, &interrupt, &memory) };
             match body(&context, &values) {
                 Ok(_) if session.0.load(Ordering::Relaxed) => expr,
                 Ok(value) if is_small(&value) => Expr::Const(value, *ty),

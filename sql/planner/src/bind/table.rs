@@ -25,30 +25,13 @@ pub(crate) fn columns(table: &TableDescriptor) -> Vec<Column> {
 impl Item {
     /// A table under its own name.
     pub(crate) fn of(table: &Arc<TableDescriptor>) -> Self {
-        Item {
-            name: table.name.clone(),
-            schema: Some(table.schema.clone()),
-            table: Some(table.clone()),
-            real: None,
-            nullable: false,
-            witness: None,
-            oid: None,
-            is_scalar: false,
-        }
+        let (schema, name) = (Some(table.schema.clone()), table.name.clone());
+        Item { schema, table: Some(table.clone()), ..Item::derived(name) }
     }
 
     /// A table under another name.
     pub(crate) fn aliased(table: &Arc<TableDescriptor>, alias: String) -> Self {
-        Item {
-            name: alias,
-            schema: None,
-            table: Some(table.clone()),
-            real: Some(table.name.clone()),
-            nullable: false,
-            witness: None,
-            oid: None,
-            is_scalar: false,
-        }
+        Item { table: Some(table.clone()), real: Some(table.name.clone()), ..Item::derived(alias) }
     }
 
     /// Creates an item without a table, such as a subquery.

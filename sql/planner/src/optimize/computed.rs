@@ -9,7 +9,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::{Facts, conjuncts};
-use crate::bind::{self, Environment};
+use crate::bind;
 
 /// The use of a hidden column.
 #[derive(Clone, Copy, PartialEq)]
@@ -38,14 +38,7 @@ fn computed(
         if is_due || !column.is_some_and(|column| column.hidden && column.generated.is_some()) {
             continue;
         }
-        let Facts { functions, catalog, .. } = *facts;
-        let environment = Environment {
-            catalog,
-            functions,
-            parameters: &[],
-            arguments: None,
-            keeps_calls: false,
-        };
+        let environment = facts.environment();
         let bind = || bind::indexed(table, *id, &environment);
         let bound = facts.indexed.borrow_mut().entry((table.id, *id)).or_insert_with(bind).clone();
         let Some((mut expr, is_users)) = bound else { continue };

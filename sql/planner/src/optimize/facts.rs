@@ -83,6 +83,12 @@ fn hides_rows(plan: &Plan, catalog: &dyn CatalogView) -> bool {
 }
 
 impl<'a> Facts<'a> {
+    /// Returns the environment in which a table's stored expressions are bound.
+    pub(crate) fn environment(&self) -> Environment<'_> {
+        let Facts { functions, catalog, .. } = *self;
+        Environment { catalog, functions, parameters: &[], arguments: None, keeps_calls: false }
+    }
+
     pub(super) fn new(
         plan: &Plan,
         functions: &'static Functions,
@@ -123,9 +129,7 @@ impl<'a> Facts<'a> {
         if self.hides_rows {
             return None;
         }
-        let Facts { functions, catalog, .. } = *self;
-        let environment =
-            Environment { catalog, functions, parameters: &[], arguments: None, keeps_calls: true };
+        let environment = Environment { keeps_calls: true, ..self.environment() };
         let parsed = sql_parse::parse_expression(text).ok()?;
         let mut expr = bind_any(&parsed, &Arc::new(table.clone()), &environment).ok()?;
         expr.map_slots(&mut |at, ty| Expr::Slot(table.columns[at].id.0.into(), ty));

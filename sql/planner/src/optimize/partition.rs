@@ -9,7 +9,7 @@ use sql_values::types::{SqlType, Zone};
 
 use super::constraint::KeyColumn;
 use super::facts::Facts;
-use crate::bind::{self, Environment};
+use crate::bind;
 
 /// The first placeholder slot for partition key expressions.
 const EXPRESSIONS: usize = 1 << 30;
@@ -78,16 +78,8 @@ fn spans_of(choice: &Choice, parts: &[Expr], facts: &Facts<'_>) -> Option<Vec<In
         slots.push(match &part.of {
             KeySource::Column(id) => table.position(*id)?,
             KeySource::Expression(text) => {
-                let Facts { functions, catalog, .. } = *facts;
-                let environment = Environment {
-                    catalog,
-                    functions,
-                    parameters: &[],
-                    arguments: None,
-                    keeps_calls: false,
-                };
                 let text = sql_parse::parse_expression(text).ok()?;
-                let known = bind::bind_any(&text, table, &environment).ok()?;
+                let known = bind::bind_any(&text, table, &facts.environment()).ok()?;
                 let slot = EXPRESSIONS + number;
                 for expr in &mut parts {
                     expr.change(0, &mut |part, depth| {

@@ -78,45 +78,18 @@ fn passing_through(mut node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) 
 
 fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
     match node {
-        Node::Scan(node::Scan {
-            table,
-            index,
-            spans,
-            columns,
-            mut filter,
-            lock,
-            looks,
-            limit,
-            reverse,
-            mut search,
-            implies_predicate,
-        }) => {
+        Node::Scan(mut scan) => {
             let mut needed = wanted.clone();
-            filter.iter().for_each(|filter| add(filter, &mut needed));
-            let (columns, moved) = keep(columns, &needed);
-            filter.iter_mut().for_each(|filter| renumber(filter, &moved));
-            if let (Some(search), Some(filter)) = (&mut search, &filter) {
+            scan.filter.iter().for_each(|filter| add(filter, &mut needed));
+            let (columns, moved) = keep(scan.columns, &needed);
+            scan.filter.iter_mut().for_each(|filter| renumber(filter, &moved));
+            if let (Some(search), Some(filter)) = (&mut scan.search, &scan.filter) {
                 let slots = wanted.iter().filter_map(|slot| moved.get(*slot).copied().flatten());
                 let is_implied =
-                    super::search::implies(&search.condition, filter, (&table, &columns));
+                    super::search::implies(&search.condition, filter, (&scan.table, &columns));
                 search.output = is_implied.then(|| slots.map(|slot| columns[slot]).collect());
             }
-            (
-                Node::Scan(node::Scan {
-                    table,
-                    index,
-                    spans,
-                    columns,
-                    filter,
-                    lock,
-                    looks,
-                    limit,
-                    reverse,
-                    search,
-                    implies_predicate,
-                }),
-                moved,
-            )
+            (Node::Scan(node::Scan { columns, ..scan }), moved)
         }
         node @ Node::LockSources(_) => passing_through(node, wanted),
         Node::LockRows(mut rows) => {

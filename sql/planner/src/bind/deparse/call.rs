@@ -16,6 +16,7 @@ use sqlparser::ast::{
 };
 
 use super::{Enclosing, Fragment, Printer, Shape, unknown};
+use crate::bind::access::leading_name;
 use crate::bind::call::{function_name, is_form};
 use crate::bind::candidates::{CallArguments, origin};
 use crate::bind::overloads::{Signature, is_hidden};
@@ -600,17 +601,7 @@ impl Printer<'_, '_> {
         chain: &[AccessExpr],
     ) -> SqlResult<Fragment> {
         let ty = self.binder.expr(whole)?.ty();
-        let mut idents = match root {
-            ast::Expr::Identifier(ident) => vec![ident.clone()],
-            _ => Vec::new(),
-        };
-        let mut chain = chain;
-        while let ([AccessExpr::Dot(ast::Expr::Identifier(field)), rest @ ..], false) =
-            (chain, idents.is_empty())
-        {
-            idents.push(field.clone());
-            chain = rest;
-        }
+        let (idents, mut chain) = leading_name(root, chain);
         let root = match idents.len() > 1 {
             true => self.expr(&ast::Expr::CompoundIdentifier(idents))?,
             false => self.expr(root)?,
