@@ -22,7 +22,7 @@ impl SourceMap {
     }
 }
 
-fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
+pub(super) fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
     matches!(token.map(|t| &t.token),
         Some(Token::Word(Word { keyword: k, quote_style: None, .. })) if *k == keyword)
 }

@@ -4,16 +4,12 @@
 //! passed in parameters after the client's.
 
 use sqlparser::keywords::Keyword;
-use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::clause::CurrentOf;
+use super::conflict::is;
 use super::name::fold_text;
 use super::source_map::SourceMap;
-
-fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
-    matches!(token.map(|t| &t.token),
-        Some(Token::Word(Word { keyword: k, quote_style: None, .. })) if *k == keyword)
-}
 
 /// The number of a parameter.
 fn parameter(token: &TokenWithSpan) -> Option<usize> {

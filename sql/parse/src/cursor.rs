@@ -17,6 +17,22 @@ pub(crate) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
+    /// Consumes the current token and appends it to `kept`. `depth` counts the open parentheses.
+    pub(crate) fn keep(
+        &mut self,
+        token: &TokenWithSpan,
+        kept: &mut Vec<TokenWithSpan>,
+        depth: &mut usize,
+    ) {
+        match token.token {
+            Token::LParen => *depth += 1,
+            Token::RParen => *depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        kept.push(token.clone());
+        self.index += 1;
+    }
+
     /// Returns the remaining tokens.
     pub(crate) fn rest(&self) -> &'a [TokenWithSpan] {
         self.tokens.get(self.index..).unwrap_or(&[])

@@ -33,16 +33,18 @@ pub(super) fn counted<T>(
     added
 }
 
+/// Returns the name, if it has one, and the value that a row adds.
+fn member(is_object: bool, args: &[Datum]) -> SqlResult<Option<(Option<&Datum>, &Datum)>> {
+    match args {
+        [name, _] if is_object && name.is_null() => Err(no_name()),
+        [name, value] if is_object => Ok(Some((Some(name), value))),
+        _ => Ok(args.first().map(|value| (None, value))),
+    }
+}
+
 impl Accumulator for Text {
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
-        let (name, value) = match (self.is_object, args) {
-            (true, [name, value]) => (Some(name), value),
-            (_, [value, ..]) => (None, value),
-            _ => return Ok(()),
-        };
-        if name.is_some_and(Datum::is_null) {
-            return Err(no_name());
-        }
+        let Some((name, value)) = member(self.is_object, args)? else { return Ok(()) };
         if self.out.len() > MAX_VALUE_LEN {
             return ctx.reserve(usize::MAX);
         }
@@ -79,14 +81,7 @@ impl Accumulator for Text {
 
 impl Accumulator for Value {
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
-        let (name, value) = match (self.is_object, args) {
-            (true, [name, value]) => (Some(name), value),
-            (_, [value, ..]) => (None, value),
-            _ => return Ok(()),
-        };
-        if name.is_some_and(Datum::is_null) {
-            return Err(no_name());
-        }
+        let Some((name, value)) = member(self.is_object, args)? else { return Ok(()) };
         let writer = self.writer.get_or_insert_with(|| {
             let mut writer = Writer::default();
             if self.is_object {

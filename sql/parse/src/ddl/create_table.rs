@@ -138,13 +138,7 @@ fn without_not_null(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Vec<N
             }
             continue;
         }
-        kept.push(token.clone());
-        rest.index += 1;
-        match token.token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth = depth.saturating_sub(1),
-            _ => {}
-        }
+        rest.keep(token, &mut kept, &mut depth);
     }
     Ok((kept, columns))
 }
@@ -167,13 +161,7 @@ fn without_own_clauses(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Pa
         if depth == 1 && may_be_invalid && rest.eat("not valid") {
             continue;
         }
-        kept.push(token.clone());
-        rest.index += 1;
-        match token.token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth = depth.saturating_sub(1),
-            _ => {}
-        }
+        rest.keep(token, &mut kept, &mut depth);
         if depth == 1 && matches!(token.token, Token::LParen | Token::Comma) {
             let kind = if rest.is("constraint") { 2 } else { 0 };
             may_be_invalid = rest.is_at(kind, "check") || rest.is_at(kind, "foreign");

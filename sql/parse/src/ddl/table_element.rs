@@ -96,13 +96,7 @@ pub(super) fn plain(
             start = Some(rest.index);
             continue;
         }
-        kept.push(token.clone());
-        rest.index += 1;
-        match token.token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth = depth.saturating_sub(1),
-            _ => {}
-        }
+        rest.keep(token, &mut kept, &mut depth);
         if depth == element_depth && matches!(token.token, Token::LParen | Token::Comma) {
             (start, is_enforceable) = ((element_depth == 1).then_some(rest.index), false);
         }

@@ -86,21 +86,21 @@ impl Reader<'_> {
     fn declared(&mut self) -> SqlResult<Declared> {
         let line = self.line();
         let name = self.expect_name()?;
+        let plain = |kind| Declared {
+            name: name.clone(),
+            kind,
+            is_array: false,
+            is_constant: false,
+            not_null: false,
+            default: None,
+            collation: None,
+            line,
+        };
         if self.eat("alias for") {
             let of = self.until(&[]);
             self.expect(";")?;
             let kind = DeclaredKind::Alias(of);
-            let (is_constant, not_null) = (false, false);
-            return Ok(Declared {
-                name,
-                kind,
-                is_array: false,
-                is_constant,
-                not_null,
-                default: None,
-                collation: None,
-                line,
-            });
+            return Ok(plain(kind));
         }
         let scrolls = !self.is("no");
         if self.eat("cursor") || self.eat("no scroll cursor") || self.eat("scroll cursor") {
@@ -124,17 +124,7 @@ impl Reader<'_> {
                 scrolls,
             });
             self.expect(";")?;
-            let (is_constant, not_null) = (false, false);
-            return Ok(Declared {
-                name,
-                kind,
-                is_array: false,
-                is_constant,
-                not_null,
-                default: None,
-                collation: None,
-                line,
-            });
+            return Ok(plain(kind));
         }
         let is_constant = self.eat("constant");
         let kind = self.kind()?;

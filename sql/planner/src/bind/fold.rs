@@ -101,8 +101,10 @@ pub(crate) fn fold_call(
             }
             let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
             let session = &NoticeDetector::default();
-            let context =
-                EvalContext { session, ..EvalContext::detached(functions, catalog, &interrupt, &memory) };
+            let context = EvalContext {
+                session,
+                ..EvalContext::detached(functions, catalog, &interrupt, &memory)
+            };
             match body(&context, &values) {
                 Ok(_) if session.0.load(Ordering::Relaxed) => expr,
                 Ok(value) if is_small(&value) => Expr::Const(value, *ty),

@@ -318,6 +318,11 @@ impl StatementContext<'_> {
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text))
     }
 
+    /// Accounts for changes that are kept until the commit.
+    fn hold_deferred(&mut self, changes: &ConstraintChanges) -> SqlResult<()> {
+        self.open.call_state.hold_deferred(&self.session.engine.memory, changes.uncharged())
+    }
+
     async fn look_at(&mut self, queued: Arc<ConstraintChanges>) -> SqlResult<()> {
         let AffectedConstraint { side, oid, table } = queued.concern;
         // A dropped table needs no check.
@@ -330,9 +335,7 @@ impl StatementContext<'_> {
                 return Ok(());
             };
             if self.open.constraints.is_deferred(oid, index.deferral) {
-                self.open
-                    .call_state
-                    .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                self.hold_deferred(&queued)?;
                 self.open.constraints.later.push(queued);
                 return Ok(());
             }
@@ -340,9 +343,7 @@ impl StatementContext<'_> {
             if index.is_exclusion() {
                 let commits_next = self.open.alone && !self.calls.is_nested();
                 if ExclusionCheck::is_provisional(commits_next, &self.open.txn) {
-                    self.open
-                        .call_state
-                        .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                    self.hold_deferred(&queued)?;
                     self.open.constraints.unconfirmed.push((table.clone(), queued.clone()));
                 }
                 let (pool, interrupt) = (&self.memory(), self.session.interrupt);
@@ -367,9 +368,7 @@ impl StatementContext<'_> {
         let is_deferred = self.open.constraints.is_deferred(oid, link.key.deferral);
         if side == Side::Referring {
             if is_deferred {
-                self.open
-                    .call_state
-                    .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                self.hold_deferred(&queued)?;
                 self.open.constraints.later.push(queued);
                 return Ok(());
             }
@@ -381,9 +380,7 @@ impl StatementContext<'_> {
                 continue;
             };
             if action == ReferentialAction::NoAction && is_deferred {
-                self.open
-                    .call_state
-                    .hold_deferred(&self.session.engine.memory, queued.uncharged())?;
+                self.hold_deferred(&queued)?;
                 self.open.constraints.later.push(Arc::new(part));
                 continue;
             }

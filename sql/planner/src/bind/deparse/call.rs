@@ -601,7 +601,7 @@ impl Printer<'_, '_> {
         chain: &[AccessExpr],
     ) -> SqlResult<Fragment> {
         let ty = self.binder.expr(whole)?.ty();
-        let (idents, mut chain) = leading_name(root, chain);
+        let (idents, chain) = leading_name(root, chain);
         let root = match idents.len() > 1 {
             true => self.expr(&ast::Expr::CompoundIdentifier(idents))?,
             false => self.expr(root)?,
