@@ -79,12 +79,14 @@ fn digit(marks: i64, token: u64) -> usize {
     ((marks >> (2 * (token % DIGITS))) & 3) as usize
 }
 
+/// A statement's token, and how many marks it may have left (T1).
+type Outcome = (u64, RangeInclusive<usize>);
+
 /// The workload.
 #[derive(Clone)]
 pub(super) struct Tally {
     cluster: Rc<Cluster>,
-    /// Each statement's token, and how many marks it may have left (T1).
-    outcomes: Rc<RefCell<Vec<(u64, RangeInclusive<usize>)>>>,
+    outcomes: Rc<RefCell<Vec<Outcome>>>,
 }
 
 impl Tally {

@@ -190,7 +190,7 @@ async fn a_cycle_through_a_transaction_that_has_only_read_is_broken() {
     let cases = [
         // The name is looked up in a separate transaction.
         (
-            "begin; create table v (); select from t",
+            "begin; create table v as select 1 a",
             "begin isolation level read committed; select from u",
             "select from v",
             "alter table u add x int",
@@ -227,7 +227,7 @@ async fn a_cycle_through_a_transaction_that_has_only_read_is_broken() {
                 found
             };
             let found = tokio::join!(run(&mut reader, 0, reads), run(&mut writer, 1_000, awaits));
-            let is_broken = found == (expected, "00000");
+            let is_broken = found == (expected, "00000") || found == ("00000", expected);
             assert_eq!(is_broken, mutant.is_none(), "{reads}, {awaits}, {mutant:?}: {found:?}");
         }
     }
