@@ -19,7 +19,9 @@ const USE: &str = "insert into t (n) select f('x'::text) where not exists (selec
 async fn sessions() -> Box<[Session; 3]> {
     let cluster = LocalCluster::new();
     let (here, there) = (engine(&cluster), engine(&cluster));
-    let mut all = Box::new([session(&here), session(&here), session(&there)]);
+    // A change finds the open transactions in `pg_locks`, which lists only those of connections.
+    let places = [(&here, 1), (&here, 2), (&there, 3)];
+    let mut all = Box::new(places.map(|(node, id)| session(node).with_connection_id(id)));
     ok(&mut all[0], SETUP).await;
     all
 }
