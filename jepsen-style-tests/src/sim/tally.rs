@@ -30,13 +30,13 @@ const CLIENTS: u64 = 3;
 const TICK: Duration = Duration::from_millis(500);
 /// The base-4 digits of a row. Two bits also show a statement that took effect twice.
 const DIGITS: u64 = 30;
-/// The rows of `tally` and of `score_old`, which last for a seed's first minute.
+/// The rows of `notch` and of `score_old`, which last for a seed's first minute.
 const ROWS: u64 = 12;
 /// Time limit for the final check after healing.
 const FINAL_CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
 const TABLES: [&str; 5] = [
-    "CREATE TABLE IF NOT EXISTS tally (id INT PRIMARY KEY, marks BIGINT NOT NULL)",
+    "CREATE TABLE IF NOT EXISTS notch (id INT PRIMARY KEY, marks BIGINT NOT NULL)",
     "CREATE TABLE IF NOT EXISTS stub (id BIGSERIAL PRIMARY KEY, token INT NOT NULL)",
     "CREATE TABLE IF NOT EXISTS score (id INT PRIMARY KEY, marks BIGINT NOT NULL) \
      PARTITION BY RANGE (id)",
@@ -98,7 +98,7 @@ impl Tally {
                 "INSERT INTO {table} SELECT generate_series(0, {last}), 0 ON CONFLICT DO NOTHING"
             )
         };
-        let texts = TABLES.map(str::to_owned).into_iter().chain(["tally", "score"].map(fill));
+        let texts = TABLES.map(str::to_owned).into_iter().chain(["notch", "score"].map(fill));
         let statements = texts.map(|text| (text, Vec::new())).collect();
         let rng = SeedRng::stream(cluster.seed, "tally load", 0);
         let mut link = sql_client::load(cluster.clone(), rng, statements).await?;
@@ -159,7 +159,7 @@ impl Tally {
         let rng = SeedRng::stream(self.cluster.seed, "tally check", 0);
         let client = SqlClient::new("tally".into(), self.cluster.clone(), rng);
         let (deadline, mut last) = (Instant::now() + FINAL_CHECK_TIMEOUT, None);
-        let text = "SELECT 0::bigint, id::bigint, marks FROM tally \
+        let text = "SELECT 0::bigint, id::bigint, marks FROM notch \
                     UNION ALL SELECT 1, id, marks FROM score UNION ALL SELECT 2, token, 0 FROM stub";
         while Instant::now() < deadline {
             sleep(Duration::from_millis(100)).await;
@@ -205,13 +205,13 @@ impl Tally {
 async fn mark(link: &mut Link, token: u64) -> Result<(), AttemptError> {
     let (row, own) = (token / DIGITS, 1_i64 << (2 * (token % DIGITS)));
     let table = match Kind::of(token) {
-        Kind::Update => "tally",
+        Kind::Update => "notch",
         Kind::UpdateThroughParent => "score",
         Kind::JoinedUpdate => {
             // The first statement of a transaction could restart instead of checking again.
             let text = format!(
-                "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT marks FROM tally WHERE id = {row}; \
-                 UPDATE tally SET marks = marks + due FROM (SELECT {own}::bigint AS due OFFSET 0) d \
+                "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT marks FROM notch WHERE id = {row}; \
+                 UPDATE notch SET marks = marks + due FROM (SELECT {own}::bigint AS due OFFSET 0) d \
                  WHERE id BETWEEN {row} AND {row}; COMMIT"
             );
             return link.run_block(&text).await;
