@@ -41,13 +41,13 @@ impl Interpreter<'_, '_> {
             };
             Ok(only)
         })?;
-        let only = self.with_first_time(only);
+        let only = self.with_first_time(only)?;
         self.parsed.insert(text.to_owned(), only.clone());
         Ok(only)
     }
 
     /// Makes literals such as `'now'` stand for the time of the statement's first run in the session.
-    fn with_first_time(&self, mut parsed: Arc<Parsed>) -> Arc<Parsed> {
+    fn with_first_time(&self, mut parsed: Arc<Parsed>) -> SqlResult<Arc<Parsed>> {
         // An expression that is only a literal is text, which each execution converts.
         let is_bare =
             parsed.text.strip_prefix("SELECT ").is_some_and(clock_literals::is_bare_literal);
@@ -55,12 +55,16 @@ impl Interpreter<'_, '_> {
             && clock_literals::may_be_in(&parsed.text)
             && let Some(key) = self.clock_key(&parsed)
         {
-            let session = &self.cx.session;
-            let search_path = &session.settings.present().search_path;
-            let time = session.resources.first_runs.time_of(key, self.cx.open.started, search_path);
-            clock_literals::fix(Arc::make_mut(&mut parsed), time);
+            clock_literals::fix(Arc::make_mut(&mut parsed), self.first_time(key)?);
         }
-        parsed
+        Ok(parsed)
+    }
+
+    /// Returns the time of a statement's first run under the search path that is now in effect.
+    fn first_time(&self, key: u64) -> SqlResult<i64> {
+        let changed = self.cx.open.assignments.current()?;
+        let path = &changed.as_deref().unwrap_or(self.cx.session.settings).present().search_path;
+        Ok(self.cx.session.resources.first_runs.time_of(key, self.cx.open.started, path))
     }
 
     /// Returns the key in [`FirstRuns`] of a statement, unless it belongs to a DO block.
@@ -81,15 +85,13 @@ impl Interpreter<'_, '_> {
     pub(super) async fn current(&mut self, text: &str) -> SqlResult<Arc<Parsed>> {
         let parsed = self.parsed(text)?;
         let Some(key) = self.fixed_clock_key(&parsed) else { return Ok(parsed) };
-        let (first_runs, settings) =
-            (&self.cx.session.resources.first_runs, &self.cx.session.settings);
-        let time = first_runs.time_of(key, self.cx.open.started, &settings.present().search_path);
+        let time = self.first_time(key)?;
         if matches!(&parsed.statement, Statement::Query(it) if it.source_map.literal_time != Some(time))
         {
             self.parsed.remove(text);
             return self.parsed(text);
         }
-        let tables = first_runs.tables_of(key);
+        let tables = self.cx.session.resources.first_runs.tables_of(key);
         for (id, version) in tables {
             if id.0 < FIRST_USER_OID {
                 continue;
