@@ -108,9 +108,8 @@ async fn delegates_renew_schema_leases_in_few_requests() {
             requests.push((report.total(|node| node.entries), report.system_requests));
             bench.cluster.stop().await;
         }
-        println!("{requests:?}");
         let [alone, shared] = [0, 1].map(|at| requests[at].1.values().sum::<u64>());
-        assert!(shared < alone && requests[1].0 < requests[0].0, "{requests:?}");
+        assert!(shared * 5 < alone * 4 && requests[1].0 < requests[0].0, "{requests:?}");
     })
     .await;
 }

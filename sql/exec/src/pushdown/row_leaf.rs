@@ -3,7 +3,14 @@
 //!
 //! The partition must have its parent's columns in the same order. The parent's expressions then
 //! apply to its rows unchanged.
+//!
+//! A call does not notice a partition that is attached before it commits (G2 of
+//! `sql_schema::store::children`). The row's key must therefore include the partition key. If the
+//! partition has the row, no new one can match. Otherwise the call writes nothing, which is the right
+//! result at the statement's snapshot.
 
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::family::KeySource;
 use sql_plan::{Expr, Leaves, Node, WriteRules, node};
 
 use super::row_statement::{is_pure, is_unobserved, substituted};
@@ -36,7 +43,7 @@ pub(crate) async fn on_leaf(root: &Node, run: &mut Run<'_>) -> Option<Node> {
         && leaf.places.iter().enumerate().all(|(at, place)| *place == Some(at));
     // The input's later slots are the leaf's OID and its whole row.
     let reads_columns = |expr: &Expr| expr.slots().iter().all(|slot| *slot < width);
-    let mut fits = is_alike && leaf.rules.partition.is_none();
+    let mut fits = is_alike && leaf.rules.partition.is_none() && key_selects(table, &leaf.table);
     root.exprs(&mut |expr| fits = fits && reads_columns(expr));
     if !fits {
         return None;
@@ -56,6 +63,20 @@ pub(crate) async fn on_leaf(root: &Node, run: &mut Run<'_>) -> Option<Node> {
         }
         _ => Node::Delete(node::Delete { table, input, rules, leaves: None, returning }),
     })
+}
+
+/// Returns whether `leaf` is a partition of `parent` itself, and its primary key includes the partition
+/// key. The two have their columns in the same order.
+fn key_selects(parent: &TableDescriptor, leaf: &TableDescriptor) -> bool {
+    let (Some(partitioning), Some(primary)) = (&parent.family.partitioning, leaf.primary()) else {
+        return false;
+    };
+    let is_in_key = |at: usize| primary.key.iter().any(|(id, _)| leaf.position(*id) == Some(at));
+    leaf.family.parents.contains(&parent.id)
+        && partitioning.key.iter().all(|part| match &part.of {
+            KeySource::Column(id) => parent.position(*id).is_some_and(is_in_key),
+            KeySource::Expression(_) => false,
+        })
 }
 
 /// Follows a chain to the scan that pruning leaves. Also returns its other nodes, from the top.

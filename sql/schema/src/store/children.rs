@@ -62,8 +62,15 @@ impl TxnCatalog {
     }
 
     /// Fails with 40001 if one of a plan's tables has other children in the snapshot (G1, G2).
+    ///
+    /// A row call must have no read set. Its key selects the partition, so it needs no parent's marker.
     #[txn::boxed]
-    pub async fn check_children(&self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
+    pub async fn check_children(
+        &self,
+        txn: &mut Txn,
+        tables: &[(TableId, u64)],
+        is_row_call: bool,
+    ) -> SqlResult<()> {
         let used_by_plan: BTreeSet<TableId> = tables.iter().map(|(id, _)| *id).collect();
         for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
             let Some(table) = used.table.relation().filter(|_| is_exposed(used)) else { continue };
@@ -83,7 +90,9 @@ impl TxnCatalog {
                 }
             }
             // A write to one partition needs only its own bound, which a new sibling leaves alone.
-            if table.family.present().all(|child| used_by_plan.contains(&child.table)) {
+            let is_routed = is_row_call && table.is_partitioned();
+            if !is_routed && table.family.present().all(|child| used_by_plan.contains(&child.table))
+            {
                 let marker = keys::children(table.id);
                 txn.track_read((marker.clone(), sql_rows::row::after(&marker)));
             }

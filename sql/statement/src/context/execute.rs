@@ -91,7 +91,8 @@ impl StatementContext<'_> {
         self.check_writable(plan, verb(plan))?;
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
-            self.open.catalog.check_children(&mut self.open.txn, &needing_children(plan)).await?;
+            let (tables, is_row_call) = (needing_children(plan), matches!(mode, RunMode::Defer(_)));
+            self.open.catalog.check_children(&mut self.open.txn, &tables, is_row_call).await?;
         }
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;
