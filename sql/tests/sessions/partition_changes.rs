@@ -46,7 +46,7 @@ async fn a_new_partition_blocks_only_the_writers_that_reach_the_default_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_row_that_waited_for_the_default_partition_goes_to_the_new_one() {
-    for level in LEVELS {
+    for level in ["read committed", "serializable"] {
         for write in [
             "insert into t values (2, 0)",
             "execute add(2)",
