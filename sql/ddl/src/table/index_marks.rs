@@ -22,10 +22,10 @@ impl Run for Cluster {
         if let Some(vacuum) = &self.vacuum {
             return Box::pin(vacuum_full(cx, vacuum)).await;
         }
-        let done = (Self::NAME.into(), Vec::new());
+        let done = |warnings: Vec<SqlError>| (Self::NAME.to_owned(), warnings);
         let Some(name) = &self.table else {
             let tables = tables_to_renew(cx, true).await?;
-            return Box::pin(renew_computed_indexes(cx, tables)).await.map(|()| done);
+            return Box::pin(renew_computed_indexes(cx, tables)).await.map(done);
         };
         let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
         cx.check_owns(&table)?;
@@ -41,7 +41,7 @@ impl Run for Cluster {
             // Earlier releases did not record the index, so a table without one is no error.
             _ => {}
         }
-        Box::pin(renew_computed_indexes(cx, vec![table.id])).await.map(|()| done)
+        Box::pin(renew_computed_indexes(cx, vec![table.id])).await.map(done)
     }
 
     fn runs_alone(&self) -> Option<&'static str> {
@@ -58,11 +58,11 @@ async fn vacuum_full(cx: &mut StatementContext<'_>, vacuum: &FullVacuum) -> SqlR
         tables = tables_to_renew(cx, false).await?;
     }
     // This comes first, while the transaction has written nothing and can use another one.
-    let warnings = match vacuum.analyze {
+    let mut warnings = match vacuum.analyze {
         true => Box::pin(statistics::analyze(cx, &vacuum.tables)).await?,
         false => Vec::new(),
     };
-    Box::pin(renew_computed_indexes(cx, tables)).await?;
+    warnings.extend(Box::pin(renew_computed_indexes(cx, tables)).await?);
     Ok(("VACUUM".into(), warnings))
 }
 

@@ -14,7 +14,7 @@ use sql_rows::{OrSql, row};
 use sql_statement::context::restricted::Restriction;
 use sql_statement::context::schema_change::check_unused;
 use sql_statement::context::{StatementContext, undefined};
-use sql_values::error::{SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
@@ -52,10 +52,14 @@ impl Run for Reindex {
 
 /// Does what remains of CLUSTER and VACUUM FULL here: it rebuilds the indexes whose expressions or
 /// predicates now give other results. It skips the tables that the current role does not own.
+///
+/// Returns a warning for each such index that enforces a constraint, and leaves it alone. PostgreSQL
+/// rebuilds it without checking the constraint, but an index here cannot hold duplicates.
 pub(super) async fn renew_computed_indexes(
     cx: &mut StatementContext<'_>,
     mut tables: Vec<TableId>,
-) -> SqlResult<()> {
+) -> SqlResult<Vec<SqlError>> {
+    let mut warnings = Vec::new();
     while let Some(id) = tables.pop() {
         let Some(table) = Catalog::of(cx).table_by_id(id).await? else { continue };
         if cx.check_owns(&table).is_err() {
@@ -64,12 +68,34 @@ pub(super) async fn renew_computed_indexes(
         if table.is_partitioned() {
             tables.extend(table.family.children.iter().map(|child| child.table));
         }
-        let indexes = computed_indexes(&table);
-        if !indexes.is_empty() {
-            Box::pin(reindex_as_owner(cx, &table, &indexes, true)).await?;
+        let mut plain = Vec::new();
+        for index in secondary(&table, &computed_indexes(&table)) {
+            if !index.demands_unique() && !index.is_checked_late() {
+                plain.push(index.oid);
+            } else if Box::pin(is_stale(cx, &table, index.oid)).await? {
+                let text = format!("index \"{}\" is out of date and was not rebuilt", index.name);
+                let hint = "Run REINDEX, which also checks its constraint.";
+                warnings.push(SqlError::new(SqlState::WARNING, text).hint(hint));
+            }
+        }
+        if !plain.is_empty() {
+            Box::pin(reindex_as_owner(cx, &table, &plain, true)).await?;
         }
     }
-    Ok(())
+    Ok(warnings)
+}
+
+/// Returns whether an index's expressions or predicate now give other results.
+async fn is_stale(cx: &mut StatementContext<'_>, table: &Table, index: u32) -> SqlResult<bool> {
+    let restriction = Restriction::begin(cx, table.rights.own.owner).await?;
+    let mut as_owner = cx.as_role(Some(restriction.role()));
+    // Only a warning rests on these reads, so concurrent writes must not fail the commit.
+    let relied = as_owner.open.txn.rely(false);
+    let changed = Box::pin(changed_values(&mut as_owner, table, &[index])).await;
+    as_owner.open.txn.rely(relied);
+    let is_stale = changed?.is_some();
+    restriction.finish(cx)?;
+    Ok(is_stale)
 }
 
 /// Returns the OIDs of the indexes that have an expression or a predicate.
