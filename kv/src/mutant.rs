@@ -550,8 +550,9 @@ mutants! {
     /// A scan returns results from before a refresh (breaks S2 of `coordinator::scan_stream`).
     ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
     /// A row call changes the version at its own timestamp instead of the newest (breaks
-    /// I1 of `command::modify_row`).
-    RowCallReadsSnapshot "row-call-reads-snapshot" Sql 10;
+    /// I1 of `command::modify_row`). The uncertainty interval hides this unless the call is later
+    /// than the maximum clock offset, so `sql/tests/sessions/row_calls.rs` delays one.
+    RowCallReadsSnapshot "row-call-reads-snapshot" Nowhere 0;
     /// A row call that changes nothing skips the timestamp cache (breaks
     /// I2 of `command::modify_row`).
     RowCallReadForgotten "row-call-read-forgotten" Sql 30;

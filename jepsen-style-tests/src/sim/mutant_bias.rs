@@ -69,7 +69,7 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
         // A row call commits, and its response is lost.
         Mutant::RowCallSentAgain => vec![CutOneWay, DuplicateAndReorder, SlowLinks],
         // Statements must succeed, and meet each other.
-        Mutant::RowCallReadsSnapshot | Mutant::RowCallReadForgotten | Mutant::RecheckSkipped => {
+        Mutant::RowCallReadForgotten | Mutant::RecheckSkipped => {
             vec![ClockOffset, MoveLeases]
         }
         Mutant::ToldTooSoon => vec![ClockOffset, CutOneWay, SlowLinks, Partition],
