@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use txn::rows::Rows;
 
 use crate::claim::Claims;
 use crate::keys;
@@ -20,6 +21,9 @@ const FRESH: Duration = Duration::from_millis(250);
 const VALID: Duration = Duration::from_secs(8);
 /// A survey that meets an open transaction's intent must not hold up the other kinds of work.
 const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The rows that a survey reads of each kind. More schedules than that take a request of their own.
+const ROWS: usize = 32;
 
 /// A kind of catalog row that background tasks look for.
 #[derive(Clone, Copy, PartialEq)]
@@ -60,11 +64,18 @@ pub struct Survey {
     fresh_until: tokio::sync::Mutex<Duration>,
     /// The monotonic time at which it began, and the kinds of work that had no row.
     absent: Mutex<(Duration, Vec<Work>)>,
+    /// The stored schedules, if it has read them all.
+    schedules: Mutex<Option<Rows>>,
 }
 
 impl Survey {
     pub(crate) fn new(claims: Arc<Claims>) -> Self {
-        Survey { claims, fresh_until: tokio::sync::Mutex::default(), absent: Mutex::default() }
+        Survey {
+            claims,
+            fresh_until: tokio::sync::Mutex::default(),
+            absent: Mutex::default(),
+            schedules: Mutex::default(),
+        }
     }
 
     /// Takes a survey, unless another caller has just done so.
@@ -77,15 +88,25 @@ impl Survey {
         }
         let (mut txn, kinds) = (self.claims.db.begin(self.claims.with_timeout(TIMEOUT)), spans());
         let asked = kinds.clone().map(|(_, (start, end))| start..end);
-        let pages = txn.scan_spans(&asked, 1).await.unwrap_or_default();
-        let mut absent = Vec::new();
+        let pages = txn.scan_spans(&asked, ROWS).await.unwrap_or_default();
+        let (mut absent, mut schedules) = (Vec::new(), None);
         for ((work, _), (rows, unread)) in kinds.into_iter().zip(pages) {
             if rows.is_empty() && unread.is_none() {
                 absent.push(work);
             }
+            if work == Work::Schedules && unread.is_none() {
+                schedules = Some(rows);
+            }
         }
+        *self.schedules.lock().unwrap_or_else(PoisonError::into_inner) = schedules;
         *self.absent.lock().unwrap_or_else(PoisonError::into_inner) = (began, absent);
         *fresh_until = self.claims.env.clock.monotonic() + FRESH;
+    }
+
+    /// Returns the stored values of all schedules, if the latest survey has read them.
+    pub(crate) fn schedules(&self) -> Option<Vec<Bytes>> {
+        let rows = self.schedules.lock().unwrap_or_else(PoisonError::into_inner);
+        rows.as_ref().map(|rows| rows.to_vec().into_iter().map(|row| row.value).collect())
     }
 
     /// Returns false if a recent survey has found no such work (V1).

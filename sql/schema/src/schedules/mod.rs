@@ -88,6 +88,11 @@ pub async fn all(txn: &mut Txn) -> SqlResult<Vec<Schedule>> {
     rows.iter().map(|row| codec::decode(&row.value)).collect()
 }
 
+/// Returns all schedules as a survey has just found them, unless it has failed or they are many.
+pub fn surveyed(survey: &crate::survey::Survey) -> Option<Vec<Schedule>> {
+    survey.schedules()?.iter().map(|value| codec::decode(value).ok()).collect()
+}
+
 /// Waits until no other open transaction has created a schedule for `role`.
 #[txn::boxed]
 pub async fn lock_quota(txn: &mut Txn, role: u32) -> SqlResult<()> {

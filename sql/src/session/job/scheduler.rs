@@ -10,7 +10,6 @@ use sql_rows::OrSql;
 use sql_schema::jobs::{self, JobKey};
 use sql_schema::schedules::{self, Schedule};
 use sql_schema::store::roles_now;
-use sql_schema::survey::Work;
 use sql_values::error::SqlResult;
 use txn::db::TxnOptions;
 
@@ -46,21 +45,22 @@ pub(super) fn spawn(engine: &Arc<SqlEngine>, slots: Slots) {
         let (mut wait, mut period) = (Duration::MAX, PATROL);
         loop {
             // A paced sleep shares the wakeup of other periodic work, but may be half as long again.
-            if wait > period * 3 / 2 {
+            let is_patrol = wait > period * 3 / 2;
+            if is_patrol {
                 env.clock.pace(period).await;
             } else {
                 env.clock.sleep(wait + Duration::from_millis(1 + env.rng.below(JITTER_MS))).await;
             }
             let Some(engine) = weak.upgrade() else { return };
             period = engine.db.reports().patrol_period(PATROL);
-            // Without a known next run, there is usually no schedule at all.
-            if wait == Duration::MAX {
+            let mut surveyed = None;
+            if is_patrol {
+                // The patrol for orphaned jobs shares this request.
                 engine.leases.survey().refresh().await;
-                if !engine.leases.survey().may_have(Work::Schedules) {
-                    continue;
-                }
+                surveyed = schedules::surveyed(engine.leases.survey());
             }
-            wait = start_due(&engine, &slots, &mut deferred).await.unwrap_or(Duration::MAX);
+            let started = start_due(&engine, &slots, surveyed, &mut deferred).await;
+            wait = started.unwrap_or(Duration::MAX);
         }
     };
     engine.env.tasks.spawn("scheduler", Box::pin(task));
@@ -70,9 +70,13 @@ pub(super) fn spawn(engine: &Arc<SqlEngine>, slots: Slots) {
 async fn start_due(
     engine: &Arc<SqlEngine>,
     slots: &Slots,
+    surveyed: Option<Vec<Schedule>>,
     deferred: &mut Deferred,
 ) -> SqlResult<Duration> {
-    let mut all = schedules::all(&mut engine.db.begin(TxnOptions::default())).await?;
+    let mut all = match surveyed {
+        Some(all) => all,
+        None => schedules::all(&mut engine.db.begin(TxnOptions::default())).await?,
+    };
     all.sort_by_key(|schedule| schedule.next_run);
     let (earlier, mut known_roles, mut wait) = (std::mem::take(deferred), None, Duration::MAX);
     for schedule in all {
