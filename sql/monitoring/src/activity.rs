@@ -231,6 +231,14 @@ impl ActivityEntry {
         own.transaction.get_or_insert(now);
     }
 
+    /// Records the end of a transaction. Another may follow before the session is idle, as after
+    /// `COMMIT AND CHAIN`. It gets a later start time, by which schema changes tell the two apart.
+    pub fn end_transaction(&self) {
+        let mut own = lock(&self.own);
+        let statement = own.statement.unwrap_or(0);
+        own.transaction = own.transaction.map(|start| statement.max(start + 1));
+    }
+
     /// Marks the session idle after it has responded.
     pub fn set_idle(&self, now: i64, state: ActivityState) {
         let mut own = lock(&self.own);

@@ -79,6 +79,7 @@ impl Session {
         self.retry.end_transaction(committed);
         self.audit.end_transaction(committed);
         self.recorder.end_transaction(committed);
+        self.client.activity.iter().for_each(|entry| entry.end_transaction());
         self.events.end_transaction(&self.engine.events, &self.client, committed);
         self.state = State::Idle;
         self.schema_locks.clear();
