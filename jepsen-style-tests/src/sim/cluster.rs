@@ -1,6 +1,7 @@
 //! The simulated cluster: nodes crash and restart on persistent simulated disks.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -112,6 +113,8 @@ pub struct Cluster {
     pub snapshots: Cell<u64>,
     /// The kind of each fault that the nemesis has injected.
     pub injected: RefCell<Vec<FaultKind>>,
+    /// The row IDs that clients have drawn. Seeds that share a process must not share them.
+    row_ids: RefCell<BTreeSet<u64>>,
 }
 
 impl Cluster {
@@ -196,6 +199,7 @@ impl Cluster {
             faults: RefCell::default(),
             snapshots: Cell::default(),
             injected: RefCell::default(),
+            row_ids: RefCell::default(),
         };
         for id in cluster.ids() {
             cluster.restart(id);
@@ -469,6 +473,10 @@ impl Cluster {
 }
 
 impl Servers for Cluster {
+    fn reserve_id(&self, id: u64) -> bool {
+        self.row_ids.borrow_mut().insert(id)
+    }
+
     fn nodes(&self) -> Vec<NodeId> {
         match self.growth {
             // Some of the others have not joined yet.

@@ -115,7 +115,7 @@ impl Library {
         let reader = Param::key(link.roll(READERS));
         let name = Param::key(link.roll(NAMES));
         let host = self.cluster.age().as_millis() / SEAT.as_millis();
-        let ticket = [link.roll(1 << 31), host as u64].map(Param::key).to_vec();
+        let ticket = [link.fresh_id(), host as u64].map(Param::key).to_vec();
         let (text, params) = match link.roll(19) {
             0..3 => ("INSERT INTO reader (id, name) VALUES ($1, $2)", vec![reader, name]),
             3 => ("UPDATE reader SET name = $2 WHERE id = $1", vec![reader, name]),

@@ -48,7 +48,7 @@ pub(super) async fn claim(
 }
 
 fn row(link: &Link) -> Param {
-    Param::key(link.roll(1 << 31))
+    Param::key(link.fresh_id())
 }
 
 /// Inserts a row for the key if neither table has one that counts.

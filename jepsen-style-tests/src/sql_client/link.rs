@@ -126,6 +126,16 @@ impl Link {
         self.rng.below(sides)
     }
 
+    /// Returns a random INT that no client has had, so that a duplicate key is the server's fault.
+    pub fn fresh_id(&self) -> u64 {
+        loop {
+            let id = self.rng.below(1 << 31);
+            if self.servers.reserve_id(id) {
+                return id;
+            }
+        }
+    }
+
     /// Closes the connection gracefully.
     pub fn close(mut self) {
         // Detach the task, which ends after sending Terminate.

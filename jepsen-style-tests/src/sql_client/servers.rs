@@ -1,5 +1,8 @@
 //! The SQL client's interface to its environment.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
 use futures::future::LocalBoxFuture;
 use kv::ids::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -34,6 +37,13 @@ pub trait Servers {
     /// Returns true for additional SQLSTATEs tolerated from these servers.
     fn tolerates(&self, _code: &str) -> bool {
         false
+    }
+
+    /// Reserves a row ID, and returns false if a client of these servers already has it. A process
+    /// tests one set of real servers at a time.
+    fn reserve_id(&self, id: u64) -> bool {
+        static RESERVED: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
+        RESERVED.lock().unwrap_or_else(PoisonError::into_inner).insert(id)
     }
 
     /// Reports a violation found outside the histories.
