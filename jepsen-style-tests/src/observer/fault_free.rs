@@ -25,6 +25,10 @@ const MAX_CHANGE: Duration = Duration::from_secs(20);
 /// The closed timestamp lag that an up-to-date replica may exceed, and for how many reports in a
 /// row.
 const MAX_CLOSED_LAG: (Duration, u32) = (Duration::from_secs(6), 6);
+/// Far below the operation timeout, so only its caller's deadline times out a younger transaction.
+const MAX_CALLER_DEADLINE: Duration = Duration::from_secs(2);
+/// The longest time between two evaluations for a transaction that is being served.
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(250);
 
 pub(super) const UNKNOWN_OUTCOME: &str = "40003";
 const SERIALIZATION_FAILURE: &str = "40001";
@@ -36,6 +40,8 @@ const REQUESTED_RETRIES: [&str; 4] = ["interrupted", "deadline", "deleted as a w
 /// Retries of a transaction that was considered expired. Contention does not justify them.
 const EXPIRY_RETRIES: [&str; 3] =
     ["aborted by another", "before the current lease", "has already ended"];
+/// The router's words for a deadline that has passed while every replica was reachable.
+const TIMED_OUT: [&str; 1] = ["none served the request"];
 
 const RULE: &str = "calm period";
 
@@ -54,11 +60,16 @@ pub(super) fn failed(
     if code == DEADLOCK {
         model.reach(node, Path::DeadlockBroken);
     }
-    let &mut Txn { first_seen, has_stale_read, is_contended, .. } = model.txn(id);
+    let &mut Txn { first_seen, last_evaluated, has_stale_read, is_contended, .. } = model.txn(id);
     if !is_calm(model, first_seen) || first_seen <= model.last_takeover + model.max_offset {
         return Ok(());
     }
     let mentions = |texts: &[&str]| texts.iter().any(|text| message.contains(text));
+    // A caller's deadline covers all its attempts, so it can pass while a healthy range is serving
+    // the last one. A range that leaves a request unserved is still a violation.
+    let is_cut_short = mentions(&TIMED_OUT)
+        && model.now <= first_seen + MAX_CALLER_DEADLINE
+        && model.now <= first_seen.max(last_evaluated) + MAX_ROUND_TRIP;
     let has_cause = match code {
         SERIALIZATION_FAILURE => {
             has_stale_read
@@ -66,7 +77,8 @@ pub(super) fn failed(
                 || is_contended && !mentions(&EXPIRY_RETRIES)
         }
         DEADLOCK => is_contended,
-        UNAVAILABLE | UNKNOWN_OUTCOME => false,
+        UNAVAILABLE => is_cut_short,
+        UNKNOWN_OUTCOME => false,
         _ => return Ok(()),
     };
     require!(has_cause, RULE, "transaction {id:x} failed without a conflict: {message}");
@@ -88,7 +100,8 @@ fn is_written(model: &Model, id: TxnId, span: Span<'_>, ts: u64) -> bool {
 /// Records the conflicts that the model shows for a batch, and bounds its wait.
 pub(super) fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
     let Some(meta) = &evaluated.request.txn else { return Ok(()) };
-    let id = txn_id(&meta.id);
+    let (id, now) = (txn_id(&meta.id), model.now);
+    model.txn(id).last_evaluated = now;
     let is_answered = matches!(evaluated.outcome, Outcome::Answered(_));
     for kind in evaluated.request.requests.iter().flat_map(|request| &request.kind) {
         let (start, end, locks) = match kind {

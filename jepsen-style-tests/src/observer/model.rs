@@ -229,6 +229,8 @@ pub(super) enum Fate {
 #[derive(Default)]
 pub(super) struct Txn {
     pub(super) first_seen: Duration,
+    /// When a leaseholder last evaluated one of its batches; zero if none has.
+    pub(super) last_evaluated: Duration,
     /// The step at which it began; zero if that is unknown.
     pub(super) began: u64,
     pub(super) ended: Option<Duration>,
