@@ -238,8 +238,10 @@ mutants! {
     /// A carried request's changes are left out of the command (breaks D1 of `server::deferred`).
     CarriedChangesDropped "carried-changes-dropped" Keys 10;
     /// A carried request is answered before its carrier commits (breaks D2 of `server::deferred`).
-    /// Seeds seldom refuse a carrier, so a test in `coordinator::deferred` covers this.
-    CarriedAnsweredEarly "carried-answered-early" Nowhere 0;
+    CarriedAnsweredEarly "carried-answered-early" Keys 10;
+    /// A reader without an anchor stays out of the wait-for graph (breaks N3 of `coordinator::wait`).
+    /// Seeds seldom form such a cycle: see `sql/tests/sessions/wait_cycles.rs`.
+    ReaderOutsideWaitGraph "reader-outside-wait-graph" Nowhere 0;
     /// A push treats a committed transaction as aborted (breaks I1 of `command::push_txn`).
     CommittedTakenForAborted "committed-taken-for-aborted" Keys 10;
     /// A heartbeat creates a record after that is forbidden (breaks I1 of `server::records`).
@@ -301,6 +303,14 @@ mutants! {
     /// A schema change does not wait for users of the old version (breaks
     /// L3 of `sql_schema::lease`).
     SchemaChangeDoesNotWait "schema-change-does-not-wait" Sql 30;
+    /// A schema change does not call the holders of leases (breaks N1 of `sql_schema::lock_notices`).
+    /// That only delays it: see the test `a_schema_change_calls_the_nodes_that_seldom_poll`.
+    LockNotAnnounced "lock-not-announced" Nowhere 0;
+    /// Breaks G4 of `sql_schema::store::children`: a writer trusts its bound of a default partition.
+    DefaultBoundUnchecked "default-bound-unchecked" Nowhere 0;
+    /// A delegate renews a claim whose row has changed (breaks R1 of `sql_schema::renewals`). Seeds
+    /// seldom delay a renewal past a release, so a test in that module covers this.
+    RenewalUnchecked "renewal-unchecked" Nowhere 0;
     /// An ambiguous commit is reported as retryable
     /// (breaks T4 of `sql_statement::context::transaction`).
     UnknownSaidRetry "unknown-said-retry" Sql 30;
@@ -361,7 +371,7 @@ mutants! {
     UniqueKeyUnlocked "unique-key-unlocked" Sql 60;
     /// A READ COMMITTED join writes the version that it read, although the locked row has changed
     /// (breaks N3 of `coordinator::snapshot`).
-    RecheckSkipped "recheck-skipped" Sql 200;
+    RecheckSkipped "recheck-skipped" Sql 30;
     /// Deferred constraints are not checked at commit
     /// (breaks R3 of `sql_statement::context::constraints`).
     DeferredForgotten "deferred-forgotten" Sql 60;
@@ -540,14 +550,15 @@ mutants! {
     /// A scan returns results from before a refresh (breaks S2 of `coordinator::scan_stream`).
     ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
     /// A row call changes the version at its own timestamp instead of the newest (breaks
-    /// I1 of `command::modify_row`). `sql/tests/sessions/row_calls.rs` covers this.
+    /// I1 of `command::modify_row`). The uncertainty interval hides this unless the call is later
+    /// than the maximum clock offset, so `sql/tests/sessions/row_calls.rs` delays one.
     RowCallReadsSnapshot "row-call-reads-snapshot" Nowhere 0;
     /// A row call that changes nothing skips the timestamp cache (breaks
     /// I2 of `command::modify_row`).
     RowCallReadForgotten "row-call-read-forgotten" Sql 30;
     /// A statement runs again after its row call's response was lost (breaks
-    /// R2 of `coordinator::row_call`). `sql/tests/sessions/row_calls.rs` covers this.
-    RowCallSentAgain "row-call-sent-again" Nowhere 0;
+    /// R2 of `coordinator::row_call`).
+    RowCallSentAgain "row-call-sent-again" Sql 30;
     /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
 }

@@ -10,9 +10,9 @@ use fastrand::Rng;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::connection::{Connection, Server, is_retryable};
+use super::connection::{Connection, Rows, Server, is_retryable};
 use super::oltp;
 use super::options::{Kind, Operation, Scale, ScaleWorkload, Target, scaled};
 use super::processes::Processes;
@@ -22,6 +22,17 @@ const CLIENTS_PER_NODE: u32 = 4;
 const BRANCHES: u64 = 100;
 /// The most buckets that a hash-sharded key can have.
 const BUCKETS_MAX: u64 = 128;
+/// The statements of a TPC-B transaction, with BEGIN and COMMIT.
+const TPCB_STATEMENTS: u32 = 7;
+/// A cluster that achieves less than this share of the requested rate has saturated the machine.
+const MIN_RATE_SHARE: f64 = 0.95;
+/// Placement has settled if no lease or replica has moved for this long.
+const CALM: Duration = Duration::from_secs(5);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Longer than the engine waits after a bulk load before it compacts.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3);
+/// The share of a core below which a node counts as idle.
+const IDLE_SHARE: f64 = 0.03;
 /// Lets every node issue its own serial values.
 const SETTINGS: &str = "SET sequence_node_cache = 1000; SET default_row_id = random";
 
@@ -37,10 +48,16 @@ struct Data {
 struct Cost {
     busiest_micros: f64,
     rate_per_node: f64,
+    is_saturated: bool,
 }
 
 /// Measures all sizes and prints the report.
 pub(super) async fn run(options: &Scale) -> anyhow::Result<()> {
+    let (rates, workloads) = (options.rate.len(), options.workloads.len());
+    ensure!(
+        rates == 1 || rates == workloads,
+        "--rate has {rates} values for {workloads} workloads"
+    );
     let (mut terminate, mut interrupt) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut costs = Vec::new();
@@ -58,12 +75,13 @@ pub(super) async fn run(options: &Scale) -> anyhow::Result<()> {
     for (index, workload) in options.workloads.iter().enumerate() {
         let name = name_of(*workload);
         for (size, of_size) in options.sizes.iter().zip(&costs) {
-            let Cost { busiest_micros: micros, rate_per_node: rate } = of_size[index];
+            let Cost { busiest_micros: micros, rate_per_node: rate, is_saturated } = of_size[index];
             let capacity = costs[0][index].busiest_micros / micros;
-            text += &format!("{name:<14}{size:>6}{micros:>12.0}{capacity:>10.2}{rate:>15.1}\n");
+            text += &format!("{name:<14}{size:>6}{micros:>12.1}{capacity:>10.2}{rate:>15.1}");
+            text += if is_saturated { "  not comparable: lower --rate\n" } else { "\n" };
             rows.push(json!({
                 "workload": name, "nodes": size, "busiest_cpu_us": micros,
-                "capacity": capacity, "rate_per_node": rate,
+                "capacity": capacity, "rate_per_node": rate, "saturated": is_saturated,
             }));
         }
     }
@@ -106,6 +124,45 @@ async fn load(db: &mut Connection, data: Data, ranges: u64) -> anyhow::Result<()
     Ok(())
 }
 
+/// Waits until leases and replicas have stopped moving. The moves that follow a load take up to a
+/// minute, and only clusters would pay for them.
+async fn settle(db: &mut Connection) -> anyhow::Result<()> {
+    let (deadline, mut before) = (Instant::now() + SETTLE_TIMEOUT, Rows::new());
+    while Instant::now() < deadline {
+        let mut placement = db.query("SHOW RANGES").await?;
+        for range in &mut placement {
+            // Keep the leaseholder, the replicas and the voters, which are the last columns.
+            range.drain(..range.len().saturating_sub(3));
+        }
+        if placement == before {
+            return Ok(());
+        }
+        before = placement;
+        sleep(CALM).await;
+    }
+    eprintln!("leases or replicas still move after {} s", SETTLE_TIMEOUT.as_secs());
+    Ok(())
+}
+
+/// Waits until the nodes have finished their background work, such as compactions.
+async fn wait_until_idle(nodes: &Processes) -> anyhow::Result<()> {
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    while Instant::now() < deadline {
+        let before = nodes.cpu_seconds()?;
+        sleep(IDLE_INTERVAL).await;
+        if busiest_since(nodes, before)? < IDLE_SHARE * IDLE_INTERVAL.as_secs_f64() {
+            return Ok(());
+        }
+    }
+    eprintln!("a node is still busy after {} s", SETTLE_TIMEOUT.as_secs());
+    Ok(())
+}
+
+/// Returns the most CPU seconds that a node has used since the reading `before`.
+fn busiest_since(nodes: &Processes, before: Vec<f64>) -> anyhow::Result<f64> {
+    Ok(nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old).fold(0.0, f64::max))
+}
+
 async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     let nodes = Processes::start(size, options.ports_from).await?;
     let target = Target {
@@ -118,26 +175,60 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     let server = Server::list(&target, SETTINGS).remove(0);
     let data =
         Data { scale: options.scale * f64::from(size), branches: BRANCHES * u64::from(size) };
-    load(&mut server.connect().await?, data, options.split).await?;
+    let mut db = server.connect().await?;
+    load(&mut db, data, options.split).await?;
     let mut clients = Vec::new();
     for number in 0..size * CLIENTS_PER_NODE {
         clients.push((server.connect_client(number).await?, Rng::with_seed(number.into())));
     }
-    let period = Duration::from_secs(CLIENTS_PER_NODE.into()) / options.rate;
     let mut costs = Vec::new();
-    for &workload in &options.workloads {
+    for (&workload, &rate) in options.workloads.iter().zip(options.rate.iter().cycle()) {
         eprintln!("{size} nodes: {}", name_of(workload));
-        round(&mut clients, workload, data, period, options.warm_up).await?;
+        if size > 1 && options.warm_up > 0 {
+            settle(&mut db).await?;
+        }
+        let statements = if matches!(workload, ScaleWorkload::Tpcb) { TPCB_STATEMENTS } else { 1 };
+        let period = Duration::from_secs((CLIENTS_PER_NODE * statements).into()) / rate;
+        let job = job_of(workload, &nodes);
+        match job {
+            Some(_) if options.warm_up == 0 => {}
+            Some(_) => wait_until_idle(&nodes).await?,
+            None => _ = round(&mut clients, workload, data, period, options.warm_up).await?,
+        }
         let (before, start) = (nodes.cpu_seconds()?, Instant::now());
-        let count = round(&mut clients, workload, data, period, options.seconds).await? as f64;
+        let count = match &job {
+            Some(statement) => {
+                db.query(statement).await?;
+                scaled(oltp::ROWS, data.scale) as f64
+            }
+            None => round(&mut clients, workload, data, period, options.seconds).await? as f64,
+        };
         ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
-        let used = nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old);
+        let rate_per_node = count / start.elapsed().as_secs_f64() / f64::from(size);
+        let requested = f64::from(rate) / f64::from(statements);
+        // The compactions that a job leaves behind belong to its cost.
+        if job.is_some() && options.warm_up > 0 {
+            wait_until_idle(&nodes).await?;
+        }
         costs.push(Cost {
-            busiest_micros: used.fold(0.0, f64::max) * 1e6 / count,
-            rate_per_node: count / start.elapsed().as_secs_f64() / f64::from(size),
+            busiest_micros: busiest_since(&nodes, before)? * 1e6 / count,
+            rate_per_node,
+            is_saturated: job.is_none() && rate_per_node < MIN_RATE_SHARE * requested,
         });
     }
     Ok(costs)
+}
+
+/// Returns the statement of a workload that is one job, whose cost is reported per account.
+fn job_of(workload: ScaleWorkload, nodes: &Processes) -> Option<String> {
+    match workload {
+        ScaleWorkload::Backup => {
+            let location = nodes.directory().join("backup").to_string_lossy().replace('\'', "''");
+            Some(format!("BACKUP TABLE accounts INTO '{location}'"))
+        }
+        ScaleWorkload::IndexBuild => Some("CREATE INDEX ON accounts (abalance)".to_owned()),
+        _ => None,
+    }
 }
 
 async fn transaction(
@@ -156,6 +247,7 @@ async fn transaction(
         ScaleWorkload::SerialInsert => {
             db.execute("INSERT INTO events (value) VALUES (1)", &[]).await.map(drop)
         }
+        ScaleWorkload::Backup | ScaleWorkload::IndexBuild => bail!("a job has no transactions"),
     }
 }
 

@@ -86,3 +86,26 @@ fn scale_relates_each_size_to_the_first() {
     let expected = figure(4, "busiest_cpu_us") / figure(5, "busiest_cpu_us");
     assert!((figure(5, "capacity") - expected).abs() < 1e-6, "{report}");
 }
+
+#[test]
+fn scale_marks_a_rate_that_it_cannot_reach() {
+    let line = "workload scale --sizes 1 --scale 0.01 --split 1 --warm-up 0 --seconds 1 \
+        --workloads point-read,update --rate 10,1000000";
+    let output = run(&line.split(' ').collect::<Vec<_>>());
+    let report = text(&output.stdout);
+    let update = report.lines().find(|line| line.starts_with("update"));
+    assert!(update.is_some_and(|line| line.contains("not comparable")), "{}", text(&output.stderr));
+}
+
+#[test]
+fn scale_reports_jobs_per_row() {
+    let line = "workload scale --sizes 1 --scale 0.2 --split 2 --warm-up 0 --json \
+        --workloads backup,index-build";
+    let output = run(&line.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    for (row, name) in ["backup", "index-build"].into_iter().enumerate() {
+        assert_eq!(report["results"][row]["workload"], name);
+        assert!(report["results"][row]["rate_per_node"].as_f64().unwrap() > 0.0, "{report}");
+    }
+}

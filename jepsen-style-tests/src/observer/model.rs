@@ -36,6 +36,8 @@ pub(super) struct Model {
     pub(super) sync_delay: Duration,
     pub(super) violation: Option<String>,
     pub(super) paths: PathCounts,
+    /// Key prefixes whose row calls also count as another path.
+    pub(super) counted_prefixes: Vec<(Vec<u8>, Path)>,
     pub(super) trap: Option<Trap>,
     /// The number of the current event, and its true time.
     pub(super) step: u64,
@@ -227,6 +229,8 @@ pub(super) enum Fate {
 #[derive(Default)]
 pub(super) struct Txn {
     pub(super) first_seen: Duration,
+    /// When a leaseholder last evaluated one of its batches; zero if none has.
+    pub(super) last_evaluated: Duration,
     /// The step at which it began; zero if that is unknown.
     pub(super) began: u64,
     pub(super) ended: Option<Duration>,

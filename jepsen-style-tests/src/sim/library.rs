@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::cluster::Cluster;
 use super::settings::NODES;
+use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sql_client::{AttemptError, Link, MinIsolation, Param, SqlClient};
 use crate::worker::{Failure, OP_TIMEOUT};
@@ -87,7 +88,7 @@ impl Library {
     pub(crate) fn start(&self, seed: u64, end: Instant) -> Vec<JoinHandle<()>> {
         let client = |number| {
             let rng = SeedRng::stream(seed, "library", number);
-            tokio::task::spawn_local(self.clone().work(rng, number, end))
+            spawn_client("library", self.clone().work(rng, number, end))
         };
         (0..CLIENTS).map(client).chain(counters::start(&self.cluster, seed, end)).collect()
     }
@@ -114,7 +115,7 @@ impl Library {
         let reader = Param::key(link.roll(READERS));
         let name = Param::key(link.roll(NAMES));
         let host = self.cluster.age().as_millis() / SEAT.as_millis();
-        let ticket = [link.roll(1 << 31), host as u64].map(Param::key).to_vec();
+        let ticket = [link.fresh_id(), host as u64].map(Param::key).to_vec();
         let (text, params) = match link.roll(19) {
             0..3 => ("INSERT INTO reader (id, name) VALUES ($1, $2)", vec![reader, name]),
             3 => ("UPDATE reader SET name = $2 WHERE id = $1", vec![reader, name]),

@@ -8,6 +8,7 @@ use kv::ids::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::Cluster;
+use crate::activity::Activity;
 use crate::sql_client::{Pipe, Servers};
 
 /// Protocol 3.0.
@@ -88,9 +89,14 @@ pub struct WireClient {
 impl WireClient {
     /// Opens a session; `None` if the node is down, or ends meanwhile.
     pub async fn open(cluster: &Cluster, at: NodeId) -> Option<WireClient> {
+        WireClient::open_in(cluster, at, "defaultdb").await
+    }
+
+    /// Like [`WireClient::open`], in the given database.
+    pub async fn open_in(cluster: &Cluster, at: NodeId, database: &str) -> Option<WireClient> {
         let pipe = cluster.dial(at).await?;
         let mut client = WireClient { pipe, out: Vec::new(), input: BytesMut::new() };
-        let body = b"user\0root\0database\0defaultdb\0\0";
+        let body = format!("user\0root\0database\0{database}\0\0").into_bytes();
         client.out.extend((body.len() as u32 + 8).to_be_bytes());
         client.out.extend(PROTOCOL.to_be_bytes());
         client.out.extend(body);
@@ -134,6 +140,7 @@ impl WireClient {
 
     /// Runs a text by the simple protocol.
     pub async fn query(&mut self, text: &str) -> io::Result<Responses> {
+        let _activity = Activity::begin(text.to_owned());
         self.put(b'Q', &[text.as_bytes(), b"\0"].concat());
         self.send().await?;
         self.receive(Responses::is_over).await

@@ -198,6 +198,59 @@ pub(crate) fn origins(node: &Node, slot: usize) -> Vec<Origin<'_>> {
     })
 }
 
+/// True if a volatile function computes a slot, whose value may then differ in each run.
+pub(crate) fn is_volatile(node: &Node, slot: usize) -> bool {
+    grow_stack(|| match node {
+        Node::Project(node::Project { input, exprs }) => exprs.get(slot).is_some_and(|expr| {
+            expr.is_volatile() || expr.slots().into_iter().any(|slot| is_volatile(input, slot))
+        }),
+        Node::Filter(node::Filter { input, .. }) | Node::Sort(node::Sort { input, .. }) => {
+            is_volatile(input, slot)
+        }
+        Node::Append(append) => append.inputs.iter().any(|input| is_volatile(input, slot)),
+        Node::Join(node::Join { left, right, .. })
+        | Node::Apply(node::Apply { input: left, inner: right, .. }) => {
+            match slot.checked_sub(left.types().len()) {
+                None => is_volatile(left, slot),
+                Some(slot) => is_volatile(right, slot),
+            }
+        }
+        _ => false,
+    })
+}
+
+/// Adds the scans that a node joins, each with whether it lies within an anti join, as `is_absent`
+/// says of `node` itself. Returns false if the node also has other sources of several rows.
+pub(crate) fn add_joined_scans<'n>(
+    node: &'n Node,
+    is_absent: bool,
+    found: &mut Vec<(&'n node::Scan, bool)>,
+) -> bool {
+    grow_stack(move || match node {
+        Node::Scan(scan) => {
+            found.push((scan, is_absent));
+            true
+        }
+        Node::Project(node::Project { input, .. })
+        | Node::Filter(node::Filter { input, .. })
+        | Node::Sort(node::Sort { input, .. }) => add_joined_scans(input, is_absent, found),
+        Node::Append(append) => {
+            let mut is_complete = true;
+            for input in &append.inputs {
+                is_complete &= add_joined_scans(input, is_absent, found);
+            }
+            is_complete
+        }
+        Node::Join(node::Join { kind, left, right, .. })
+        | Node::Apply(node::Apply { kind, input: left, inner: right, .. }) => {
+            let of_left = add_joined_scans(left, is_absent, found);
+            add_joined_scans(right, is_absent || *kind == JoinKind::Anti, found) && of_left
+        }
+        Node::Values(values) => values.rows.len() <= 1,
+        _ => false,
+    })
+}
+
 /// True if the node takes row locks itself.
 pub(crate) fn locks_rows(node: &Node) -> bool {
     match node {

@@ -4,9 +4,9 @@
 //! writes it as a claim (`claim`), in a transaction that also reads the descriptor and finds the
 //! table's schema lock free.
 //!
-//! A schema change revokes leases by taking the schema lock, which each node polls several times a
-//! second (`Leases::keep`), in a large cluster through a delegate. The node then admits no new users of the lease and deletes its row when
-//! the last one finishes. The change proceeds when no row remains.
+//! A schema change revokes leases by taking the schema lock and calling their nodes
+//! (`lock_notices`). A node then admits no new users of the lease and deletes its row when the last
+//! one finishes (`Leases::keep`). The change proceeds when no row remains.
 //!
 //! Leases and changes have a level (`level`). The invariants hold per level, with its epoch as the
 //! version; a change ignores unaffected leases.
@@ -35,12 +35,13 @@
 //! - L10. A released lease ends when its row is deleted, which must not precede any commit that
 //!   relied on it. The local clock does not ensure this: a commit may have been pushed ahead of it,
 //!   and the change's scan would then miss that commit's rows.
+//! - L11. A node does not use a lease whose response arrives after it has released a later one on the
+//!   table. The two shared a row, so the release has ended both.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
@@ -48,7 +49,6 @@ use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::function::Registry;
 use tokio::sync::Notify;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
-use txn::report::SharedPoll;
 use txn::{Env, Timestamp};
 
 use crate::absent_overloads::AbsentOverloads;
@@ -60,17 +60,16 @@ use crate::keys;
 use crate::lease_state::{Held, LeaseRecord, epoch_of};
 pub use crate::lease_state::{Lease, Taken};
 use crate::level::Level;
+use crate::lock_notices::{LockNotices, POLL_INTERVAL};
+use crate::renewals::Renewals;
 use crate::schema_lock_state::{HeldLock, held_lock, held_schema_locks};
 use crate::statistics::Statistics;
+use crate::survey::Survey;
 
 /// A lease in use is renewed when less is left.
 const RENEW_BELOW: Duration = Kind::SCHEMA_LEASE.renew_below();
 /// Longest that a transaction waits for a lease before it does without.
 const ACQUIRE: Duration = Duration::from_secs(1);
-/// Schema lock polling interval, roughly how long a change waits for an idle node.
-const POLL_INTERVAL: Duration = Duration::from_millis(150);
-/// The longest wait for a change of the schema locks, after which leases in use are renewed.
-const QUIET: Duration = Duration::from_secs(1);
 /// Interval between sweeps for state abandoned by dead nodes.
 const SWEEP: Duration = Duration::from_secs(5);
 /// Timeout for polling schema locks, which must not delay renewals.
@@ -91,6 +90,10 @@ struct State {
     held: Held,
     /// Tables for which a lease is being taken or renewed in the background.
     busy: BTreeSet<TableId>,
+    /// Tables whose lease awaits a shared renewal. No transaction waits for that.
+    renewing: BTreeSet<TableId>,
+    /// The unexpired ends of the leases that the node has begun to release (L11).
+    released: Vec<(TableId, Timestamp)>,
     /// The `keep` task is running.
     is_polling: bool,
     /// The latest timestamp at which a local transaction relied on a lease (L10).
@@ -130,13 +133,6 @@ async fn closed(claims: &Claims) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
     held_schema_locks(&mut claims.db.begin(claims.with_timeout(POLL_TIMEOUT))).await
 }
 
-/// Summarizes all that [`Leases::keep`] acts on.
-fn digest(locks: &[(TableId, HeldLock)]) -> Bytes {
-    let of_lock = |(id, lock): &(TableId, HeldLock)| [id.0.into(), lock.owner, lock.level as u64];
-    let bytes: Vec<u8> = locks.iter().flat_map(of_lock).flat_map(u64::to_be_bytes).collect();
-    Bytes::copy_from_slice(&xxhash_rust::xxh3::xxh3_64(&bytes).to_be_bytes())
-}
-
 /// Cleanup that a node with leases runs every [`SWEEP`].
 pub type Sweep = fn(&Arc<Leases>) -> BoxFuture<'_, ()>;
 
@@ -148,8 +144,9 @@ pub struct Leases {
     holder: u64,
     ids: Ids,
     sweep: Sweep,
-    /// Tells when the held schema locks may have changed.
-    lock_poll: SharedPoll,
+    pub(crate) lock_notices: LockNotices,
+    pub(crate) renewals: Renewals,
+    survey: Survey,
     state: Mutex<State>,
     /// Signals that a table is no longer `busy`.
     settled: Notify,
@@ -168,15 +165,13 @@ impl Leases {
         let (ids, settled) = (Ids::default(), Notify::new());
         let absent_overloads = AbsentOverloads::new(built_ins);
         let claims = Claims::new(db, env);
-        let polling = claims.clone();
-        let lock_poll =
-            SharedPoll::new(claims.db.reports(), "sql.locks", POLL_INTERVAL, move || {
-                let claims = polling.clone();
-                Box::pin(async move { Some(digest(&closed(&claims).await.ok()?)) })
-            });
+        let lock_notices = LockNotices::new(claims.db.reports().clone(), claims.env.clone());
+        let renewals = Renewals::new(&claims);
         Arc::new(Leases {
+            survey: Survey::new(claims.clone()),
             claims,
-            lock_poll,
+            lock_notices,
+            renewals,
             holder,
             ids,
             sweep,
@@ -195,6 +190,11 @@ impl Leases {
     /// Returns the node's table statistics.
     pub fn statistics(&self) -> &Arc<Statistics> {
         &self.statistics
+    }
+
+    /// Returns the node's survey of background work.
+    pub fn survey(&self) -> &Survey {
+        &self.survey
     }
 
     /// Returns the node's ID allocator.
@@ -228,14 +228,26 @@ impl Leases {
 
     /// Begins to use the cached lease on a table, if there is one at this level.
     pub fn by_id(self: &Arc<Self>, table: QualifiedTableId, level: Level) -> Option<Lease> {
-        let lease = {
+        self.by_id_with_privileges(table, level).map(|(lease, _)| lease)
+    }
+
+    /// As [`Leases::by_id`]. Also returns whether the same call would succeed at `Privileges`, in
+    /// which case the descriptor has the current privileges.
+    pub(crate) fn by_id_with_privileges(
+        self: &Arc<Self>,
+        table: QualifiedTableId,
+        level: Level,
+    ) -> Option<(Lease, bool)> {
+        let (lease, has_privileges) = {
             let held = &self.state().held;
             let cached =
                 held.cached.get(&table.id).filter(|cached| cached.shared >= Some(level))?;
             if cached.table.database != table.database && table.id != ROLES {
                 return None;
             }
-            held.begin_use(cached, level)?
+            let has_privileges = cached.shared >= Some(Level::Privileges)
+                && held.uses.contains_key(&epoch_of(&cached.table, Level::Privileges));
+            (held.begin_use(cached, level)?, has_privileges)
         };
         let now = self.env().clock.now();
         if now.saturating_add(RENEW_BELOW) >= lease.end {
@@ -243,14 +255,23 @@ impl Leases {
         }
         // Require a quarter of the renewal window, or missed deadlines would cost more than the
         // lease saves.
-        (now.saturating_add(RENEW_BELOW / 4) < lease.end).then_some(lease)
+        (now.saturating_add(RENEW_BELOW / 4) < lease.end).then_some((lease, has_privileges))
     }
 
     /// Returns the commit deadline for this version, renewing a nearly expired lease. A lapse is
     /// harmless: versions only increase, so one that is current twice was current in between.
     pub async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
+        self.extended_at(lease, self.env().clock.now()).await
+    }
+
+    /// As [`Leases::extended`], with a recent reading of the clock.
+    pub(crate) async fn extended_at(
+        self: &Arc<Self>,
+        lease: &Lease,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
         let end = self.end_of(lease);
-        let enough = self.env().clock.now().saturating_add(RENEW_BELOW / 4);
+        let enough = now.saturating_add(RENEW_BELOW / 4);
         if end.is_some_and(|end| end > enough) {
             return end;
         }
@@ -298,18 +319,61 @@ impl Leases {
     }
 
     fn in_background(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
-        if !self.state().busy.insert(table.id) {
-            return;
+        let renewable = {
+            let mut state = self.state();
+            let cached = state.held.cached.get(&table.id);
+            let renewable = cached.filter(|it| self.can_share_renewal(it, request)).cloned();
+            let is_new = match renewable {
+                Some(_) => !state.busy.contains(&table.id) && state.renewing.insert(table.id),
+                None => state.busy.insert(table.id),
+            };
+            if !is_new {
+                return;
+            }
+            renewable
+        };
+        if table.id != ROLES {
+            // This read usually ends before the lease's write, so even the first plan has statistics.
+            self.statistics.prefetch(table);
         }
-        // This read usually ends before the lease's write, so even the first plan has statistics.
-        self.statistics.prefetch(table);
         let leases = self.clone();
         let task = async move {
+            if let Some(cached) = renewable {
+                let is_renewed = leases.share_renewal(cached).await;
+                let mut state = leases.state();
+                state.renewing.remove(&table.id);
+                if is_renewed || !state.busy.insert(table.id) {
+                    return;
+                }
+            }
             leases.take_or_renew(table, request).await;
             leases.state().busy.remove(&table.id);
             leases.settled.notify_waiters();
         };
         self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
+    }
+
+    /// Returns whether extending `cached` at all levels would satisfy the request in time.
+    fn can_share_renewal(&self, cached: &Taken, request: Option<Request>) -> bool {
+        cached.shared == Some(Level::Privileges)
+            && request.is_none_or(|it| it.epoch == Some(it.level.epoch(cached.table.version)))
+            && self.renewals.accepts(cached.end)
+    }
+
+    /// Extends a cached lease at all levels, if no change has taken the schema lock (`renewals`).
+    /// Returns whether that is known to have happened.
+    async fn share_renewal(self: &Arc<Self>, cached: Taken) -> bool {
+        let (id, version) = (cached.table.id, cached.table.version);
+        let end = self.env().clock.now().saturating_add(Kind::SCHEMA_LEASE.lifetime);
+        let node = self.lock_notices.address();
+        let row = LeaseRecord { version, node, ..LeaseRecord::default() };
+        let rows = [cached.end, end].map(|end| row.with_ends(|_, _| end));
+        let (key, schema_lock) = (keys::lease(id, self.holder), keys::schema_lock(id));
+        let is_renewed = self.renewals.renew(key, rows, Some(schema_lock)).await;
+        if is_renewed {
+            drop(self.install(&Taken { end, ..cached }, Level::Privileges));
+        }
+        is_renewed
     }
 
     async fn take_or_renew(self: &Arc<Self>, table: QualifiedTableId, request: Option<Request>) {
@@ -330,6 +394,7 @@ impl Leases {
     ) -> Result<Option<Taken>, TxnError> {
         let claim =
             self.claims.claim(Kind::SCHEMA_LEASE, keys::lease(id, self.holder), self.holder);
+        let node = self.lock_notices.address();
         let found = claim.write(TxnOptions::default(), move |txn, term| {
             Box::pin(async move {
                 let schema_lock = held_lock(txn, id).await?;
@@ -352,7 +417,7 @@ impl Leases {
                 // A concurrent attempt on this node may have written a later expiration. Keep it.
                 let written: LeaseRecord =
                     codec::get(txn, term.key.clone()).await?.unwrap_or_default();
-                let record = LeaseRecord { version: table.version, ..written }
+                let record = LeaseRecord { version: table.version, node, ..written }
                     .with_ends(|at, old| if at <= level { old.max(term.until) } else { old });
                 term.put(txn, &record)?;
                 Ok(Some((table, level, shared, txn.read_ts())))
@@ -365,10 +430,14 @@ impl Leases {
         Ok(Some(Taken { table, level, start, end, shared }))
     }
 
-    /// Makes a written lease available to the node's transactions, and begins to use it.
+    /// Makes a written lease available to the node's transactions, and begins to use it. Returns
+    /// `None` if it has been released meanwhile (L11).
     pub fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
         let (lease, begin) = {
             let mut state = self.state();
+            if state.released.iter().any(|(id, end)| *id == taken.table.id && taken.end <= *end) {
+                return None;
+            }
             state.held.install(taken.clone());
             (state.held.begin_use(taken, level), !std::mem::replace(&mut state.is_polling, true))
         };
@@ -383,9 +452,9 @@ impl Leases {
         let mut swept = self.env().clock.monotonic();
         // A running sweep holds a second reference.
         let sweeping = Arc::new(());
-        let mut locks = Vec::new();
+        let (mut locks, mut read_at) = (Vec::new(), swept);
         loop {
-            let may_have_changed = self.wait_for_locks(&locks).await;
+            let may_have_changed = self.wait_for_locks(&locks, read_at).await;
             let now = self.env().clock.now();
             {
                 let mut state = self.state();
@@ -396,7 +465,8 @@ impl Leases {
                 }
             }
             if may_have_changed {
-                // On failure, retry at the next poll. At worst the change waits for expiration.
+                // On failure, retry at the next notice. At worst the change waits for expiration.
+                read_at = self.env().clock.monotonic();
                 locks = closed(&self.claims).await.unwrap_or_default();
                 for (id, schema_lock) in &locks {
                     self.release_unused(*id, schema_lock.level).await;
@@ -424,27 +494,36 @@ impl Leases {
         }
     }
 
-    /// Returns whether another node, or more than `own` local transactions, lease the table.
-    pub(crate) async fn has_other_users(&self, id: TableId, own: usize) -> Result<bool, TxnError> {
+    /// Returns whether another node, or more than `own` local transactions, lease the table. Sends
+    /// the nodes a notice if one is `due`.
+    pub(crate) async fn has_other_users(
+        &self,
+        id: TableId,
+        own: usize,
+        due: &mut Duration,
+    ) -> Result<bool, TxnError> {
         let (mut txn, (start, end)) = (self.db().begin(TxnOptions::default()), keys::leases(id));
+        let (mut nodes, mut is_leased) = (Vec::new(), false);
         for row in txn.scan(start, end, MAX_LEASES).await? {
             let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
-            if !lease.has_expired(txn.read_ts()) && row.key != keys::lease(id, self.holder) {
-                return Ok(true);
+            if !lease.has_expired(txn.read_ts()) {
+                nodes.push(lease.node);
+                is_leased |= row.key != keys::lease(id, self.holder);
             }
         }
-        Ok(self.state().held.has_other_users(id, own, txn.read_ts()))
+        self.lock_notices.send(&nodes, due);
+        Ok(is_leased || self.state().held.has_other_users(id, own, txn.read_ts()))
     }
 
-    /// Waits for the next round of [`Self::keep`]. Returns false if `locks` are still the held ones.
-    async fn wait_for_locks(&self, locks: &[(TableId, HeldLock)]) -> bool {
-        let clock = &self.env().clock;
+    /// Waits for the next round of [`Self::keep`]. Returns whether to read the schema locks, which
+    /// were `locks` at `read_at`.
+    async fn wait_for_locks(&self, locks: &[(TableId, HeldLock)], read_at: Duration) -> bool {
         // A change waits for this node, which must release each lease as soon as it is unused.
         if locks.iter().any(|(id, lock)| self.state().held.has_affected(*id, lock.level)) {
-            clock.pace(POLL_INTERVAL).await;
+            self.env().clock.pace(POLL_INTERVAL).await;
             return true;
         }
-        clock.timeout(QUIET, self.lock_poll.changed_from(&digest(locks))).await.is_some()
+        self.lock_notices.wait(read_at, &self.survey).await
     }
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones
@@ -460,12 +539,15 @@ impl Leases {
     /// Stops sharing the leases that block a change at this level, and returns the unused ones.
     pub(crate) fn withdraw(&self, table: TableId, change: Level) -> Option<Release> {
         let now = self.env().clock.now();
-        let State { held, relied_until, .. } = &mut *self.state();
+        let State { held, relied_until, released, .. } = &mut *self.state();
         held.withdraw(table, change);
         let ends =
             Level::ALL.map(|level| held.unused(table, level, now).filter(|_| level >= change));
         let release = Release { table, holder: self.holder, ends, relied_until: *relied_until };
-        ends.iter().any(Option::is_some).then_some(release)
+        let latest = ends.into_iter().flatten().max()?;
+        released.retain(|(id, end)| now < *end && (*id != table || latest < *end));
+        released.push((table, latest));
+        Some(release)
     }
 
     /// Forgets the leases of a committed release.

@@ -63,9 +63,11 @@ impl Session {
     }
 
     async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
-        // This message may open the transaction, whose `now()` must not be the last statement's.
-        self.running.started = self.engine.now();
         let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
+        // Neither a new transaction's `now()` nor a value's 'now' may be the last statement's time.
+        if matches!(self.state, State::Idle) || !parameters::ignore_time(&prepared.types) {
+            self.running.started = self.engine.now();
+        }
         if let Some(statement) = prepared.statement() {
             self.check_not_failed(statement)?;
         }
@@ -290,10 +292,10 @@ impl Session {
             _ if kind == Some(QueryKind::Call) => "CALL".into(),
             Some((plan, written)) if plan.writes => sql_exec::tag(plan, written),
             // A row call has committed, which closes the portal.
-            None if kind == Some(QueryKind::Insert) => format!("INSERT 0 {given}"),
-            None if kind == Some(QueryKind::Update) => format!("UPDATE {given}"),
-            None if kind == Some(QueryKind::Delete) => format!("DELETE {given}"),
-            _ => format!("SELECT {given}"),
+            None if kind == Some(QueryKind::Insert) => sql_exec::counted_tag("INSERT 0 ", given),
+            None if kind == Some(QueryKind::Update) => sql_exec::counted_tag("UPDATE ", given),
+            None if kind == Some(QueryKind::Delete) => sql_exec::counted_tag("DELETE ", given),
+            _ => sql_exec::counted_tag("SELECT ", given),
         };
         if last || as_of::is_single_statement(self) {
             self.finish_implicit(sink).await?;

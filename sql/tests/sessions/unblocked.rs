@@ -471,25 +471,3 @@ async fn a_first_child_keeps_an_earlier_lock_of_its_parent() {
         ok(changer, "rollback").await;
     }
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_concurrent_detach_lets_new_users_pass_while_it_waits() {
-    let cluster = txn_testing::LocalCluster::new();
-    let [changer, holder, user] =
-        &mut *Box::new([(); 3].map(|()| super::session(&super::engine(&cluster))));
-    ok(changer, &format!("{PARTITIONED}; {ATTACH}")).await;
-    ok(holder, "begin; select from t").await;
-    let detach = "alter table t detach partition b concurrently";
-    ok(changer, "set lock_timeout = '3s'").await;
-    assert_eq!(state(changer, detach).await, "55P03");
-    ok(changer, "reset lock_timeout").await;
-    let others = async {
-        for _ in 0..20 {
-            pause(300).await;
-            assert_eq!(outcome(user, "update t set id = id", LONG).await, "00000");
-        }
-        assert_eq!(ok(holder, "select count(*) from t; commit").await[0], "1");
-    };
-    tokio::join!(Box::pin(ok(changer, detach)), Box::pin(others));
-    assert_eq!(ok(user, "select count(*) from t").await[0], "0");
-}

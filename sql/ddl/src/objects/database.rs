@@ -12,7 +12,7 @@ use sql_parse::{
 };
 use sql_rows::{OrSql, row};
 use sql_schema::databases::{self, MAX_DATABASES};
-use sql_schema::presence::{is_unused, is_unused_now};
+use sql_schema::presence::{announce_eviction, is_unused, is_unused_now};
 use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
 use sql_statement::context::monitoring::prepare_eviction;
@@ -68,7 +68,9 @@ async fn prepare(
                 rights::check_may_become(&cx.current_role, new.first_owner, &spec)?;
             }
             ("encoding", Some(name)) => check_encoding(name)?,
-            ("locale" | "lc_collate" | "icu_locale", Some(name)) if !orders_by_bytes(name) => {
+            ("locale" | "lc_collate" | "icu_locale" | "builtin_locale", Some(name))
+                if !orders_by_bytes(name) =>
+            {
                 notices = vec![ignored_locale(name)];
             }
             ("tablespace", Some(name)) if name != "pg_default" => {
@@ -80,7 +82,7 @@ async fn prepare(
             (
                 "owner" | "template" | "encoding" | "locale" | "lc_collate" | "lc_ctype"
                 | "icu_locale" | "locale_provider" | "collation_version" | "tablespace"
-                | "strategy" | "oid",
+                | "builtin_locale" | "strategy" | "oid",
                 _,
             ) => {}
             _ => apply(&mut new, option)?,
@@ -293,10 +295,14 @@ async fn wait_until_unused(
     let clock = &cx.session.engine.env.clock;
     let give_up =
         clock.monotonic() + if force { FORCED_DISCONNECT_TIMEOUT } else { DISCONNECT_TIMEOUT };
+    let mut notice_due = Duration::ZERO;
     loop {
         let evicts = force && prepare_eviction(cx, database.id).await?;
         if is_unused_now(&cx.session.engine.db, database.id, evicts).await? {
             break;
+        }
+        if evicts {
+            announce_eviction(&cx.session.engine.leases, &mut notice_due);
         }
         if clock.monotonic() >= give_up {
             let text = format!("database \"{}\" is being accessed by other users", database.name);

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use sql_catalog::descriptor::TableId;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
 use sql_schema::level::Level;
@@ -14,7 +15,7 @@ use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
 use crate::errors::{duplicate_object, invalid_value, notice, undefined_type, wrong_type};
-use crate::{definition, level, lookup, relocate};
+use crate::{definition, level, lookup, relocate, type_users};
 
 /// Longest label, in bytes.
 const MAX_LABEL: usize = 63;
@@ -105,6 +106,7 @@ async fn alter_type(
     let found = lookup::find_type(cx, &alter.name).await?;
     let found = found.ok_or_else(|| undefined_type(&alter.name))?;
     if let AlterTypeAction::Owner(to) = action {
+        level::narrow_to(&mut Catalog::of(cx), Level::Privileges);
         owner::give_to(cx, found.id, to).await?;
         return Ok(Vec::new());
     }
@@ -186,14 +188,35 @@ async fn alter_type(
     }
     let ty = UserType::Enum(ty.kept()?);
     if let AlterTypeAction::RenameValue { from, .. } = action {
-        // Stored definitions spell a label, so they and the type must change together for all users.
-        let passive = cx.open.catalog.set_change_level(Level::Structure);
-        if definition::convert_to(cx, ty, from).await? {
-            cx.follow_object_change(old.id).await?;
-        } else {
-            cx.open.catalog.set_change_level(passive);
-        }
+        Box::pin(respell(cx, old.id, ty, from)).await?;
     }
     definition::put_type(cx, &old, ty).await?;
     Ok(Vec::new())
+}
+
+/// Gives the stored definitions that contain a renamed label its new text.
+async fn respell(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+    ty: UserType,
+    label: &str,
+) -> SqlResult<()> {
+    let (mut ids, admits_users) = definition::spelling(cx, ty, label).await?;
+    if admits_users {
+        return definition::convert_to(cx, ty, label).await.map(drop);
+    }
+    // A view, for one, reads its labels with another descriptor's copy of the type. All of them
+    // must then change together for every user.
+    let passive = cx.open.catalog.set_change_level(Level::Structure);
+    if !ids.is_empty() && level::has_narrow_levels(&cx.open.txn) {
+        let users = type_users::users_of_type(&mut Catalog::of(cx), ty).await?;
+        ids.extend(users.iter().map(|(user, _)| user.id).chain([id]));
+        Box::pin(level::lock_when_unused(cx, &ids, Level::Structure)).await?;
+    }
+    if definition::convert_to(cx, ty, label).await? {
+        cx.follow_object_change(id).await?;
+    } else {
+        cx.open.catalog.set_change_level(passive);
+    }
+    Ok(())
 }

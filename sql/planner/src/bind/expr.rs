@@ -1,5 +1,6 @@
 //! Expressions.
 
+use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::system;
 use sql_parse::{name, types};
 use sql_plan::Expr;
@@ -8,6 +9,7 @@ use sql_values::types::{Bits, Datum, Numeric, SqlType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
+use super::operand::SharedOperand;
 use super::resolve::operator_name;
 
 impl Binder<'_> {
@@ -259,7 +261,11 @@ impl Binder<'_> {
         self.qualify_type(ty, &found);
         let ty = match found.relation() {
             Some(table) => system::type_of_rows(table)?,
-            None => found.user_type().ok_or_else(|| named.undefined())?.ty(),
+            None => {
+                let ty = found.user_type().ok_or_else(|| named.undefined())?;
+                let is_bound = schema.and_then(ObjectRef::parse).is_some();
+                if is_bound { self.enum_of_table(ty).ty() } else { ty.ty() }
+            }
         };
         let ty = if named.is_array { ty.array() } else { Some(ty) };
         ty.ok_or_else(|| named.undefined())
@@ -303,7 +309,9 @@ impl Binder<'_> {
         conditions: &[ast::CaseWhen],
         otherwise: Option<&ast::Expr>,
     ) -> SqlResult<Expr> {
-        let operand = operand.map(|operand| self.located(operand)).transpose()?;
+        let mut operand = operand.map(|operand| self.located(operand)).transpose()?;
+        let shared =
+            operand.as_mut().map(|(value, _)| SharedOperand::take(value)).unwrap_or_default();
         let mut whens = Vec::new();
         let (mut results, mut places) = (Vec::new(), Vec::new());
         for branch in conditions {
@@ -330,7 +338,7 @@ impl Binder<'_> {
         let mut results = results.into_iter();
         let otherwise = results.next().filter(|_| otherwise.is_some()).map(Box::new);
         let branches = whens.into_iter().zip(results).collect();
-        Ok(Expr::Case { branches, otherwise, ty })
+        Ok(shared.around(Expr::Case { branches, otherwise, ty }))
     }
 
     /// Binds an ARRAY constructor. An enclosing cast supplies the element type.

@@ -45,6 +45,7 @@ mod literals;
 mod lock;
 mod merge;
 mod merge_action;
+mod operand;
 mod order_limit;
 mod ordered_set;
 mod output;
@@ -92,7 +93,7 @@ use sql_parse::{Edits, Expression, MAX_NESTING, Name, Query, QueryKind, too_comp
 use sql_plan::{Expr, Node, OutputColumn, Plan, RequiredPrivilege, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
-use sql_values::types::SqlType;
+use sql_values::types::{SqlType, UserType};
 use sqlparser::ast;
 
 use level::{Clause, Level, Levels};
@@ -235,6 +236,10 @@ pub(crate) struct Resolver<'a> {
     ranks_user_casts: bool,
     /// See [`Plan::tables`].
     tables: Vec<(TableId, u64)>,
+    /// The tables whose rows are read together with those of their children.
+    expanded: Vec<TableId>,
+    /// The targets of INSERT, and their partitions.
+    filled: Vec<TableId>,
     /// See [`Plan::looks_up`].
     looks_up: CatalogPreload,
 }
@@ -253,6 +258,8 @@ pub(crate) struct Origin {
     named: Names,
     /// Text edits that expand `*` and qualify column names.
     spelled: Edits,
+    /// The column's type, while its stored default is bound.
+    default_type: Option<SqlType>,
     /// Present while a definition is bound for storage.
     recorder: Option<Box<definition::Recorder>>,
 }
@@ -340,6 +347,8 @@ impl<'a> Binder<'a> {
                 ignores_user_casts: Cell::new(false),
                 ranks_user_casts: false,
                 tables: Vec::new(),
+                expanded: Vec::new(),
+                filled: Vec::new(),
                 looks_up: CatalogPreload::Nothing,
             },
             origin: Origin {
@@ -349,6 +358,7 @@ impl<'a> Binder<'a> {
                 inlining: Vec::new(),
                 named: Vec::new(),
                 spelled: Edits::new(),
+                default_type: None,
                 recorder: None,
             },
             parameters: Parameters { types: parameters.to_vec(), arguments },
@@ -428,6 +438,11 @@ impl<'a> Binder<'a> {
         let mut plan = Plan::new(root, self.access.required_privileges);
         (plan.columns, plan.parameters, plan.tables) =
             (columns, self.parameters.types, self.resolver.tables);
+        let (mut expanded, mut filled) = (self.resolver.expanded, self.resolver.filled);
+        expanded.sort_unstable();
+        filled.retain(|id| expanded.binary_search(id).is_err());
+        filled.sort_unstable();
+        plan.only_filled = filled;
         (plan.row_security, plan.ctes) = (self.access.policies.applied, self.subplans.ctes);
         (plan.writes, plan.looks_up) = (self.access.writes, self.resolver.looks_up);
         Ok(plan)
@@ -544,6 +559,7 @@ impl<'a> Binder<'a> {
         // The statement's source map does not apply to stored text.
         let source_map =
             std::mem::replace(&mut self.origin.source_map, expression.source_map.clone());
+        let outer = std::mem::replace(&mut self.origin.default_type, table.is_none().then_some(ty));
         let result = self.within(Level::new(scope, clause), |binder| {
             let expr = binder.expr(&expression.ast)?;
             match table {
@@ -551,8 +567,21 @@ impl<'a> Binder<'a> {
                 None => binder.assign(expr, "default", ty, None),
             }
         });
-        self.origin.source_map = source_map;
+        (self.origin.source_map, self.origin.default_type) = (source_map, outer);
         Ok(result?.0)
+    }
+
+    /// Returns the version of an enum that a table's stored expression means: the table's own copy,
+    /// if there is one. A label is renamed in both at once, but a statement may see the descriptors
+    /// of the table and of the type on different sides of that change.
+    fn enum_of_table(&self, named: UserType) -> UserType {
+        let is_own = self.levels.is_in_stored_clause() && self.origin.inlining.is_empty();
+        let (UserType::Enum(_), Some(level), true) = (named, self.levels.last(), is_own) else {
+            return named;
+        };
+        let columns = level.scope.entries.iter().map(|entry| entry.expr.ty());
+        let mut copies = columns.chain(self.origin.default_type).flat_map(SqlType::user_types);
+        copies.find(|copy| copy.oid() == named.oid()).unwrap_or(named)
     }
 }
 

@@ -9,6 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType};
 use sqlparser::ast;
 
+use super::lock::with_boundary;
 use super::{Binder, LocatedExpr};
 
 impl Binder<'_> {
@@ -154,6 +155,9 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let (plan, columns) = self.bind_inner_query(query)?;
+        // A correlated subquery may become a join, which tests its conditions again.
+        let locks_first = !query.locks.is_empty() && !plan.is_correlated();
+        let plan = if locks_first { with_boundary(plan) } else { plan };
         let width = match &input.0 {
             // Only a row constructor is expanded; a whole-row reference is one value.
             Expr::Row(parts, None) => parts.len(),
@@ -176,6 +180,17 @@ impl Binder<'_> {
             let plan = projected(plan, slot);
             let kind = SubqueryKind::In { input: Box::new(input), equals };
             return Ok(Expr::Subquery { kind, plan: Box::new(plan), ty: SqlType::Bool });
+        }
+        // Inside the subquery, a volatile operand would be computed for each of its rows instead of
+        // for each outer row.
+        if let [column] = columns.as_slice()
+            && input.0.ty() != SqlType::Record
+            && input.0.is_volatile()
+            && !matches!(column.ty.underlying(), SqlType::Array(_))
+            && let Some(ty) = column.ty.array()
+        {
+            let array = Expr::Subquery { kind: SubqueryKind::Array, plan: Box::new(plan), ty };
+            return self.quantified_array(name, input, (array, None), all, position);
         }
         // The comparison runs inside the subquery, one correlation level deeper.
         let (mut left, place) = input;

@@ -331,6 +331,7 @@ fn over_table(node: Node, table: &TableDescriptor) -> Result<(Vec<Expr>, Vec<Exp
             Ok((exprs, conditions))
         }
         Node::Limit(node::Limit { input, limit: None, offset: None, .. })
+        | Node::LockSources(node::LockSources { input, .. })
         | Node::Sort(node::Sort { input, .. }) => over_table(*input, table),
         Node::Aggregate(_) => {
             Err("Views that return aggregate functions are not automatically updatable.")
@@ -393,9 +394,11 @@ impl Binder<'_> {
         write: Write,
         is_only: bool,
     ) -> SqlResult<Option<Family>> {
-        // INSERT routes rows to partitions, even with ONLY, and never to inheritance children.
-        let reaches_below = if write == Write::Insert { table.is_partitioned() } else { !is_only };
-        if reaches_below { self.expand_hierarchy(table) } else { Ok(None) }
+        match write {
+            Write::Insert => self.expand_for_insert(table),
+            _ if is_only => Ok(None),
+            _ => self.expand_hierarchy(table),
+        }
     }
 
     /// Resolves a DML target.

@@ -10,18 +10,20 @@
 //! ```
 //!
 //! The rule applies to queries with a locking clause, and to the target of UPDATE, DELETE and
-//! MERGE. A query's rows are thus locked in the order of its ORDER BY. A scan keeps its lock if a
-//! view or subquery hides its key.
+//! MERGE. A query's rows are thus locked after its ORDER BY has sorted them. The lock of a subquery's
+//! own clause stops at that subquery's [boundary](LockSources::boundary), below the outer joins.
 
-use sql_plan::node::{self, LockSource};
+use sql_plan::node::{self, LockSource, LockSources, MergeAction, MergeClause};
 use sql_plan::{Expr, JoinKind, Node, WaitPolicy};
 use sql_values::stack::grow_stack;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
 use super::few_rows::few;
+use super::hidden_slots::{copy_of, expose, key_slots, oid_of};
 use super::late_locking::{below_projections, bound_sort};
 use super::limit::needs_reversal;
+use super::subquery::only_first;
 use super::{over_inputs, take};
 
 /// The consumer of the locked rows.
@@ -29,26 +31,61 @@ use super::{over_inputs, take};
 enum Consumer {
     Query,
     Limit,
-    /// A join within a write. A scan there that still waits for locks is the target's point lookup.
+    /// The boundary of a subquery. All locks rise to it, so that the outer joins see only rows that
+    /// have been rechecked.
+    Subquery,
+    /// A join within a write. A scan there that still waits for locks keeps its lock.
     WithinWrite,
-    /// UPDATE or DELETE.
-    Write,
-    /// MERGE often reads a whole table to write a few rows, so its scan never locks.
-    Merge,
+    /// UPDATE or DELETE, with the number of its table's columns. They come first in its input.
+    Write(usize),
+    /// MERGE often reads a whole table to write a few rows, so only a scan by key ever locks.
+    Merge {
+        width: usize,
+        /// Its WHEN clauses may leave a matched row alone, which it then does not lock.
+        is_selective: bool,
+    },
 }
 
 impl Consumer {
     fn writes(self) -> bool {
-        matches!(self, Consumer::Write | Consumer::Merge)
+        matches!(self, Consumer::Write(_)) || self.is_merge()
+    }
+
+    fn is_merge(self) -> bool {
+        matches!(self, Consumer::Merge { .. })
     }
 
     fn takes(self, policy: WaitPolicy) -> bool {
         match self {
             Consumer::Query | Consumer::Limit => true,
             Consumer::WithinWrite => policy == WaitPolicy::Skip,
-            Consumer::Write | Consumer::Merge => policy == WaitPolicy::Block,
+            Consumer::Subquery => policy != WaitPolicy::Skip,
+            Consumer::Write(_) | Consumer::Merge { .. } => policy == WaitPolicy::Block,
         }
     }
+}
+
+/// True for a node that these rules act on.
+pub(super) fn has_lock(node: &Node) -> bool {
+    matches!(node, Node::Scan(node::Scan { lock: Some(_), .. }) | Node::LockSources(_))
+}
+
+/// Removes the boundaries of the locking subqueries that nothing joins.
+pub(super) fn drop_unjoined_boundaries(node: Node) -> Node {
+    drop_boundaries(node, false)
+}
+
+fn drop_boundaries(node: Node, is_joined: bool) -> Node {
+    let is_joined = match node {
+        Node::LockSources(lock) if lock.is_boundary() && !is_joined => {
+            return drop_boundaries(*lock.input, false);
+        }
+        Node::Join(_) | Node::Apply(_) => true,
+        Node::Project(_) | Node::Filter(_) | Node::Sort(_) | Node::Append(_) => is_joined,
+        Node::Limit(ref limit) => is_joined && limit.is_barrier(),
+        _ => false,
+    };
+    over_inputs(node, &mut |input| drop_boundaries(input, is_joined))
 }
 
 /// Applies the rule, from the top down.
@@ -58,6 +95,13 @@ pub(crate) fn lift(node: Node, facts: &Facts<'_>) -> Node {
 
 /// `of_joins` is the consumer of the joins and filters at this level.
 fn lift_for(mut node: Node, of_joins: Consumer, facts: &Facts<'_>) -> Node {
+    if let Node::LockSources(lock) = &mut node
+        && lock.is_boundary()
+    {
+        let mut rows = lift_for(take(&mut lock.input), Consumer::Query, facts);
+        lift_above(&mut rows, Consumer::Subquery, facts);
+        return rows;
+    }
     let below = match &node {
         Node::Update(_) | Node::Delete(_) | Node::Merge(_) => Consumer::WithinWrite,
         Node::Limit(_) | Node::Sort(_) => Consumer::Query,
@@ -65,10 +109,11 @@ fn lift_for(mut node: Node, of_joins: Consumer, facts: &Facts<'_>) -> Node {
     };
     match &mut node {
         Node::Limit(limit) => lift_to_limit(limit, facts),
-        Node::Update(node::Update { input, .. }) | Node::Delete(node::Delete { input, .. }) => {
-            lift_above(input, Consumer::Write, facts)
+        Node::Update(node::Update { input, table, .. })
+        | Node::Delete(node::Delete { input, table, .. }) => {
+            lift_above(input, Consumer::Write(table.columns.len()), facts)
         }
-        Node::Merge(node::Merge { input, .. }) => lift_above(input, Consumer::Merge, facts),
+        Node::Merge(merge) => lift_to_merge(merge, facts),
         Node::Sort(_) => lift_above_sort(&mut node, facts),
         Node::Join(_) | Node::Apply(_) | Node::Filter(_) => lift_above(&mut node, of_joins, facts),
         _ => {}
@@ -76,16 +121,63 @@ fn lift_for(mut node: Node, of_joins: Consumer, facts: &Facts<'_>) -> Node {
     over_inputs(node, &mut |input| lift_for(input, below, facts))
 }
 
-fn unlimited(input: Node, sources: Vec<LockSource>) -> Node {
-    let (input, limit, offset, first) = (Box::new(input), None, None, None);
-    Node::LockSources(node::LockSources { input, sources, limit, offset, first })
+fn lift_above(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) {
+    lift_and_adjust(node, consumer, facts, &|_| {});
 }
 
-fn lift_above(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) {
+/// Like [`lift_above`], and lets `adjust` complete the new node.
+fn lift_and_adjust(
+    node: &mut Node,
+    consumer: Consumer,
+    facts: &Facts<'_>,
+    adjust: &dyn Fn(&mut LockSources),
+) {
+    if trace(node, consumer).is_empty() {
+        return;
+    }
+    let types = node.types();
     let sources = take_locks(node, consumer, facts);
     if !sources.is_empty() {
-        *node = unlimited(take(node), sources);
+        let mut lock = LockSources::new(take(node), sources);
+        adjust(&mut lock);
+        *node = Node::LockSources(lock);
     }
+    *node = only_first(take(node), types);
+}
+
+fn lift_to_merge(merge: &mut node::Merge, facts: &Facts<'_>) {
+    let only_if = acts_on_target(&merge.clauses);
+    let (width, is_selective) = (merge.table.columns.len(), only_if.is_some());
+    lift_and_adjust(&mut merge.input, Consumer::Merge { width, is_selective }, facts, &|lock| {
+        (lock.is_merge, lock.only_if) = (true, only_if.clone());
+    });
+}
+
+/// Returns the condition under which a MERGE updates or deletes a target row. Returns `None` if it
+/// always does, or if the condition may not be evaluated twice.
+fn acts_on_target(clauses: &[MergeClause]) -> Option<Expr> {
+    let boolean = |value: bool| Expr::Const(Datum::Bool(value), SqlType::Bool);
+    let (mut branches, mut otherwise, mut always_acts) = (Vec::new(), false, true);
+    for MergeClause { condition, action, .. } in clauses.iter().filter(|clause| clause.matched) {
+        let acts = !matches!(action, MergeAction::Nothing);
+        always_acts &= acts;
+        match condition {
+            Some(condition) if condition.is_volatile() => return None,
+            Some(condition) => branches.push((condition.clone(), boolean(acts))),
+            None => {
+                otherwise = acts;
+                break;
+            }
+        }
+    }
+    if otherwise && always_acts {
+        return None;
+    }
+    let otherwise = boolean(otherwise);
+    Some(match branches.is_empty() {
+        true => otherwise,
+        false => Expr::Case { branches, otherwise: Some(Box::new(otherwise)), ty: SqlType::Bool },
+    })
 }
 
 fn lift_above_sort(node: &mut Node, facts: &Facts<'_>) {
@@ -95,7 +187,8 @@ fn lift_above_sort(node: &mut Node, facts: &Facts<'_>) {
     let Some((mut found, exprs)) = below_projections(node, &Node::clone) else { return };
     let sources = take_locks(&mut found, Consumer::Query, facts);
     if !sources.is_empty() {
-        *node = Node::Project(node::Project { input: Box::new(unlimited(found, sources)), exprs });
+        let input = Box::new(Node::LockSources(LockSources::new(found, sources)));
+        *node = Node::Project(node::Project { input, exprs });
     }
 }
 
@@ -110,12 +203,12 @@ fn lift_to_limit(limit: &mut node::Limit, facts: &Facts<'_>) {
     }
     // A query that waits would find the same candidates again, so its sort must keep them all.
     let skips = sources.iter().all(|source| source.lock.policy == WaitPolicy::Skip);
-    let locked = Node::LockSources(node::LockSources {
-        first: if skips { bound_sort(&mut found, limit) } else { None },
-        input: Box::new(found),
-        sources,
+    let first = if skips { bound_sort(&mut found, limit) } else { None };
+    let locked = Node::LockSources(LockSources {
+        first,
         limit: limit.limit.clone(),
         offset: limit.offset.clone(),
+        ..LockSources::new(found, sources)
     });
     *limit.input = Node::Project(node::Project { input: Box::new(locked), exprs });
 }
@@ -131,9 +224,25 @@ struct Traced<'n> {
     is_appended: bool,
     /// A node in between may drop rows of the scan.
     is_filtered: bool,
+    /// A write finds the rows by a unique key, or by a lookup without a join condition.
+    is_keyed: bool,
+}
+
+/// Returns the slots of a scan that its lock needs. SKIP LOCKED compares all columns.
+fn needed_slots(scan: &node::Scan) -> Vec<usize> {
+    match scan.lock.is_some_and(|lock| lock.policy == WaitPolicy::Skip) {
+        true => (0..scan.columns.len()).collect(),
+        false => key_slots(scan),
+    }
 }
 
 impl Traced<'_> {
+    /// True if a projection omits something that the lock needs.
+    fn is_hidden(&self) -> bool {
+        self.is_appended && self.oid_slot.is_none()
+            || needed_slots(self.scan).into_iter().any(|slot| self.slots[slot].is_none())
+    }
+
     fn move_slots(&mut self, to: impl Fn(usize) -> Option<usize>) {
         for slot in self.slots.iter_mut().chain([&mut self.oid_slot]) {
             *slot = slot.and_then(&to);
@@ -142,23 +251,40 @@ impl Traced<'_> {
 }
 
 /// Removes the locks from the scans that would lock unwanted rows, and describes them over the
-/// node's slots.
+/// node's slots. The node may get further slots for that.
 fn take_locks(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) -> Vec<LockSource> {
     if trace(node, consumer).is_empty() {
         return Vec::new();
     }
-    let types = node.types();
     let is_sorted = matches!(node, Node::Sort(_));
     let is_reordered = matches!(&*node, Node::Sort(sort) if !consumer.writes()
         && few(&sort.input) != Some(1)
         && needs_reversal(&sort.input, &sort.keys, facts).is_none());
-    let take_lock = |Traced { scan, slots, oid_slot, is_appended, is_filtered }: Traced<'_>| {
+    let is_lifted = |traced: &Traced<'_>| {
         // `late_locking` handles single tables, except those with a volatile filter.
-        let is_volatile = is_sorted && scan.filter.iter().any(Expr::is_volatile);
-        let is_limited = consumer == Consumer::Limit && (is_appended || is_volatile);
-        if !(is_filtered || is_reordered || is_limited) {
+        let is_volatile = is_sorted && traced.scan.filter.iter().any(Expr::is_volatile);
+        let is_required = match consumer {
+            Consumer::Limit => traced.is_appended || is_volatile,
+            Consumer::Subquery => true,
+            Consumer::Merge { is_selective, .. } => is_selective,
+            _ => false,
+        };
+        let is_target = matches!(consumer, Consumer::Write(width) | Consumer::Merge { width, .. }
+            if traced.slots.iter().flatten().any(|slot| *slot < width));
+        (traced.is_filtered || is_reordered || is_required) && (!traced.is_keyed || is_target)
+    };
+    if trace(node, consumer).iter().any(|traced| is_lifted(traced) && traced.is_hidden()) {
+        expose(node, &|scan, _| match scan.lock {
+            Some(lock) if consumer.takes(lock.policy) => needed_slots(scan),
+            _ => Vec::new(),
+        });
+    }
+    let types = node.types();
+    let take_lock = |traced: Traced<'_>| {
+        if !is_lifted(&traced) {
             return None;
         }
+        let Traced { scan, slots, oid_slot, is_appended, is_keyed, .. } = traced;
         let lock = scan.lock?;
         let skips = lock.policy == WaitPolicy::Skip;
         let slot = |slot: Option<usize>| slot.map(|slot| Expr::Slot(slot, types[slot]));
@@ -168,13 +294,13 @@ fn take_locks(node: &mut Node, consumer: Consumer, facts: &Facts<'_>) -> Vec<Loc
         let source = LockSource {
             table: scan.table.clone(),
             lock,
-            scan_may_lock: consumer == Consumer::Write,
-            needs_recheck: !skips && !consumer.writes(),
+            scan_may_lock: matches!(consumer, Consumer::Write(_)),
+            needs_recheck: is_keyed || !skips && !consumer.writes(),
             key: key.collect::<Option<_>>()?,
             table_oid: if is_appended { Some(slot(oid_slot)?) } else { None },
             unchanged: compared.map(|id| Some((*id, column(*id)?))).collect::<Option<_>>()?,
         };
-        scan.looks = scan.lock.take().filter(|_| consumer != Consumer::Merge);
+        scan.looks = scan.lock.take().filter(|_| is_keyed || !consumer.is_merge());
         Some(source)
     };
     trace(node, consumer).into_iter().filter_map(take_lock).collect()
@@ -186,15 +312,13 @@ fn trace(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
 }
 
 fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
-    // A write locks point lookups in the scan, which saves a read.
     let writes = consumer.writes();
-    if writes && matches!(node, Node::Scan(_)) && few(node).is_some() {
-        return Vec::new();
-    }
+    let is_keyed = writes && matches!(node, Node::Scan(_)) && few(node).is_some();
     match node {
         Node::Scan(scan) if scan.lock.is_some_and(|lock| consumer.takes(lock.policy)) => {
             let slots = (0..scan.columns.len()).map(Some).collect();
-            vec![Traced { scan, slots, oid_slot: None, is_appended: false, is_filtered: false }]
+            let (is_appended, is_filtered) = (false, false);
+            vec![Traced { scan, slots, oid_slot: None, is_appended, is_filtered, is_keyed }]
         }
         Node::Sort(node::Sort { input, limit: None, .. }) => trace(input, consumer),
         Node::Project(project) => trace_project(project, consumer),
@@ -204,30 +328,39 @@ fn trace_here(node: &mut Node, consumer: Consumer) -> Vec<Traced<'_>> {
         }
         Node::Filter(filter) => trace_joined(&mut filter.input, None, consumer),
         Node::Join(node::Join { kind, left, right, .. }) => {
-            let has_right = *kind == JoinKind::Inner || writes && *kind == JoinKind::Left;
+            let is_outer = matches!(kind, JoinKind::Left | JoinKind::Full);
+            let has_right = *kind == JoinKind::Inner || writes && is_outer;
             trace_joined(left, has_right.then_some(&mut **right), consumer)
         }
-        Node::Apply(node::Apply { kind, input, inner, condition }) => {
-            // Without a condition, a write wants every row that its lookup finds.
-            let is_selective = consumer == Consumer::Write && condition.is_some();
-            let has_inner = *kind == JoinKind::Inner && (!writes || is_selective);
-            trace_joined(input, has_inner.then_some(&mut **inner), consumer)
-        }
+        Node::Apply(apply) => trace_apply(apply, consumer),
         _ => Vec::new(),
     }
+}
+
+fn trace_apply(apply: &mut node::Apply, consumer: Consumer) -> Vec<Traced<'_>> {
+    let node::Apply { kind, input, inner, condition } = apply;
+    let has_inner = *kind == JoinKind::Inner || *kind == JoinKind::Left && consumer.is_merge();
+    if !(has_inner && condition.is_none() && consumer.writes()) {
+        return trace_joined(input, has_inner.then_some(&mut **inner), consumer);
+    }
+    // This join drops no row that its lookup finds. Unless another node does, the scan keeps its
+    // lock, which saves a read.
+    let width = input.types().len();
+    let mut found = trace(inner, consumer);
+    for traced in &mut found {
+        traced.move_slots(|slot| Some(slot + width));
+        traced.is_keyed = true;
+    }
+    trace_joined(input, None, consumer).into_iter().chain(found).collect()
 }
 
 fn trace_project(project: &mut node::Project, consumer: Consumer) -> Vec<Traced<'_>> {
     let node::Project { input, exprs } = project;
     let mut all = trace(input, consumer);
     for traced in &mut all {
-        traced.move_slots(|below| {
-            exprs.iter().position(|expr| matches!(expr, Expr::Slot(slot, _) if *slot == below))
-        });
+        traced.move_slots(|below| copy_of(exprs, below));
         if traced.oid_slot.is_none() && !traced.is_appended {
-            let oid = Datum::Oid(traced.scan.table.id.0);
-            let is_oid = |expr: &Expr| matches!(expr, Expr::Const(value, _) if *value == oid);
-            traced.oid_slot = exprs.iter().position(is_oid);
+            traced.oid_slot = oid_of(exprs, traced.scan);
         }
     }
     all

@@ -24,7 +24,7 @@ use txn::version::{Gate, NodeVersion};
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
 use crate::deadlock::{Holder, SessionWaits, Waiter};
 use crate::lease_state::Lease;
-use crate::level::{Level, child_count, differ_in_domains, reads_alike};
+use crate::level::{Level, differ_in_domains, generation, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
 use crate::table_lock::TableLocks;
@@ -160,9 +160,8 @@ impl TxnCatalog {
     /// intents, or it could wait for the transaction itself.
     async fn committed_name(&self, schema: &str, name: &str) -> SqlResult<Option<Object>> {
         let started = self.leases.env().clock.monotonic();
-        let mut beside = self.leases.db().begin(TxnOptions::default());
+        let mut beside = self.begin_beside(TxnOptions::default());
         if !self.has_written_names {
-            beside.set_lock_timeout(self.lock_timeout);
             let found = find_name(&mut beside, self.database, schema, name).await?;
             if found.is_none() {
                 self.note_absent(schema, name, started);
@@ -182,14 +181,8 @@ impl TxnCatalog {
         if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
         }
-        if self.used.get(&id).is_none_or(|used| used.is_browsed) {
-            match self.cached_lease(id, Level::Structure) {
-                Some(lease) if lease.start <= txn.read_ts() => {
-                    let version = lease.table.version;
-                    self.adopt(txn, lease, Some(version));
-                }
-                _ => Box::pin(self.fetch(txn, id)).await?,
-            }
+        if self.used.get(&id).is_none_or(|used| used.is_browsed) && !self.adopt_cached(txn, id) {
+            Box::pin(self.fetch(txn, id)).await?;
         }
         if self.statement.changes_schema {
             Box::pin(self.prepare_writes(txn, id)).await?;
@@ -242,6 +235,26 @@ impl TxnCatalog {
     fn may_begin_later(&self, txn: &Txn) -> bool {
         let is_free = !txn.has_read() || txn.isolation() == Isolation::ReadCommitted;
         is_free && self.changing.is_empty() && self.locked.is_empty() && !self.is_past
+    }
+
+    /// Acquires a table if the node has a lease on it that covers the snapshot.
+    fn adopt_cached(&mut self, txn: &mut Txn, id: TableId) -> bool {
+        if self.is_exclusive(id) {
+            return false;
+        }
+        let cached = self.leases.by_id_with_privileges(self.place(id), Level::Structure);
+        let cached = cached.filter(|(lease, _)| lease.start <= txn.read_ts());
+        let Some((lease, has_privileges)) = cached else { return false };
+        let (version, is_childless) = (lease.table.version, generation(&lease.table) == 0);
+        self.adopt(txn, lease, Some(version));
+        // `refresh_privileges` would find this very version (U3). A schema change may wait first.
+        if has_privileges
+            && !self.statement.changes_schema
+            && let Some(used) = self.used.get_mut(&id)
+        {
+            (used.is_stale, used.stays_childless) = (false, is_childless);
+        }
+        true
     }
 
     /// Acquires a table on which the node has no lease that covers the snapshot.
@@ -327,6 +340,16 @@ impl TxnCatalog {
     pub(super) fn note_held(&self, txn: &mut Txn, lease: &Lease) {
         self.holder.holdings().leases.insert(lease.table.id.0, lease.level.into());
         txn.observe_lock_waits(self.holder.clone());
+    }
+
+    /// Begins a separate transaction for catalog reads. Its waits count as this one's for those who
+    /// wait for its leases, schema locks or advisory locks.
+    pub(super) fn begin_beside(&self, options: TxnOptions) -> Txn {
+        let mut beside = self.leases.db().begin(options);
+        beside.set_lock_timeout(self.lock_timeout);
+        beside.observe_lock_waits(self.holder.clone());
+        beside.belongs_to(self.holder.session().clone());
+        beside
     }
 
     /// Returns the link between the session's advisory locks and the deadlock detector.
@@ -475,7 +498,7 @@ impl TxnCatalog {
         let (mut current, mut stays_childless) = (None, false);
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
             current = self.leases.by_id(self.place(id), Level::Privileges).map(|it| it.table);
-            stays_childless = current.as_ref().is_some_and(|table| child_count(table) == 0);
+            stays_childless = current.as_ref().is_some_and(|table| generation(table) == 0);
             if current.is_none() {
                 current = Box::pin(self.read_committed_descriptor(id)).await?;
             }
@@ -539,8 +562,7 @@ impl TxnCatalog {
     }
 
     pub(super) async fn read_committed_descriptor(&self, id: TableId) -> Found {
-        let mut beside = self.leases.db().begin(TxnOptions::default());
-        beside.set_lock_timeout(self.lock_timeout);
+        let mut beside = self.begin_beside(TxnOptions::default());
         let table = decoded(
             beside.peek(keys::descriptor(self.database, id)).await,
             self.leases.db().version(),

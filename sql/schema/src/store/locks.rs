@@ -4,25 +4,55 @@
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Header, Object, TableId};
-use sql_rows::OrSql;
+use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Txn, TxnOptions};
+use txn::db::{Txn, TxnError, TxnOptions};
+use txn::version::Gate;
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
+use crate::deadlock::{Detector, Waiter};
 use crate::lease_state::Lease;
-use crate::level::{Level, child_count};
+use crate::level::{Level, generation};
 use crate::schema_lock::{SchemaLockGuard, WaitOptions};
 use crate::{codec, keys};
 
-/// How long [`TxnCatalog::lock_when_unused`] makes new users queue, and then lets them pass. Idle
-/// nodes need about half of the first.
+/// How long the first attempt of [`TxnCatalog::lock_when_unused`] makes new users queue. Idle nodes
+/// need about half of it.
 const BRIEF_WAIT: Duration = Duration::from_millis(400);
+/// The pause after an attempt that no session explains, as when a dead node has a lease.
 const BETWEEN_WAITS: Duration = Duration::from_millis(1_600);
-/// Every so many attempts wait longer, to outlast overlapping transactions and to find deadlocks.
+/// Every so many of those attempts wait longer, to outlast slow nodes.
 const LONG_WAIT: Duration = Duration::from_secs(3);
-const LONG_WAIT_PERIOD: u32 = 10;
+const LONG_WAIT_PERIOD: u32 = 5;
+/// How often the users are listed between attempts.
+const USERS_POLL: Duration = Duration::from_millis(250);
+
+/// A transaction's session and start time.
+type User = (i32, Option<i64>);
+/// Lists the other transactions, on all nodes, for which a change of a table has to wait.
+type ListUsers = Box<dyn Fn(TableId) -> BoxFuture<'static, Vec<User>> + Send + Sync>;
+
+/// Chooses how long the attempts of [`TxnCatalog::lock_when_unused`] make new users queue.
+struct AttemptLimits {
+    /// The limit after known users have ended.
+    after_users: Duration,
+    unexplained: u32,
+}
+
+impl AttemptLimits {
+    fn next(&mut self, had_users: bool) -> Duration {
+        if had_users {
+            // If transactions overlap, only an attempt that outlasts one of them can succeed.
+            self.after_users = self.after_users.saturating_mul(2);
+            return self.after_users;
+        }
+        self.unexplained += 1;
+        if self.unexplained.is_multiple_of(LONG_WAIT_PERIOD) { LONG_WAIT } else { BRIEF_WAIT }
+    }
+}
 
 impl TxnCatalog {
     /// Acquires a table's schema lock before a change (C2 of `sql_schema::store`). Fails if the
@@ -89,7 +119,7 @@ impl TxnCatalog {
         // A change takes the list of children from the locked version.
         let has_only_grown = |before: &Descriptor| {
             Level::Writes.agrees(before, &table)
-                && child_count(before) < child_count(&table)
+                && generation(before) < generation(&table)
                 && (&before.schema, &before.rights) == (&table.schema, &table.rights)
         };
         if before.is_some_and(|(it, known)| !known.agrees(&it, &table) && !has_only_grown(&it)) {
@@ -98,52 +128,108 @@ impl TxnCatalog {
         Ok(table)
     }
 
-    /// Takes the schema locks of tables in brief attempts, so that new users do not queue behind a
-    /// long transaction. The caller has checked its privileges, and has not accessed their rows.
+    /// Begins changes for which PostgreSQL makes nobody queue. It takes the schema locks in brief
+    /// attempts, and waits for long transactions without them. The caller has checked its
+    /// privileges, and must read the descriptors again.
     #[txn::boxed]
     pub async fn lock_when_unused(
         &mut self,
         txn: &mut Txn,
         schema_locks: &mut SchemaLocks,
         ids: &[TableId],
+        level: Level,
+        list_users: ListUsers,
     ) -> SqlResult<()> {
-        // A restarted statement still has its locks.
-        if !schema_locks.is_empty() {
-            return Ok(());
-        }
+        let ids: Vec<TableId> =
+            ids.iter().copied().filter(|id| !self.excludes(*id, level)).collect();
         ids.iter().for_each(|id| self.do_without_lease(txn, *id));
         let leases = self.leases.clone();
-        let (clock, mut attempts) = (&leases.env().clock, 0);
+        let clock = &leases.env().clock;
         let give_up = self.lock_timeout.map(|limit| clock.monotonic().saturating_add(limit));
-        'attempts: loop {
-            attempts += 1;
-            let patience = if attempts % LONG_WAIT_PERIOD == 0 { LONG_WAIT } else { BRIEF_WAIT };
-            for id in ids {
-                let left = give_up.map_or(patience, |end| end.saturating_sub(clock.monotonic()));
-                let mut options =
-                    WaitOptions { limit: Some(patience.min(left)), ..self.wait_options(txn) };
-                options.waiter.can_requeue = schema_locks.is_empty();
-                let closing =
-                    SchemaLockGuard::close(&leases, *id, Level::Structure, options, Vec::new());
-                let error = match closing.await {
-                    Ok(schema_lock) => {
-                        schema_locks.0.insert(*id, schema_lock);
-                        self.set_schema_locks(schema_locks);
-                        continue;
-                    }
-                    Err(error) => error,
-                };
-                schema_locks.clear();
-                self.set_schema_locks(schema_locks);
-                let left = give_up.map(|end| end.saturating_sub(clock.monotonic()));
-                if error.state != SqlState::LOCK_NOT_AVAILABLE || left == Some(Duration::ZERO) {
-                    return Err(error);
+        let left = || give_up.map_or(Duration::MAX, |end| end.saturating_sub(clock.monotonic()));
+        let mut limits = AttemptLimits { after_users: BRIEF_WAIT, unexplained: 0 };
+        let mut limit = BRIEF_WAIT;
+        while let Some((busy, timeout)) =
+            self.try_locks(txn, schema_locks, &ids, level, limit.min(left())).await?
+        {
+            // The users, or the owner of the schema lock, may wait for what this transaction holds.
+            let own = Waiter { table: busy.0, is_unlocked: true, ..self.wait_options(txn).waiter };
+            let mut behind_owner = Detector::new(&leases, own.clone());
+            let mut behind_users =
+                Detector::new(&leases, Waiter { drains: Some(level.into()), ..own });
+            let mut awaited = list_users(busy).await;
+            let had_users = !awaited.is_empty();
+            let pause = if had_users { Duration::ZERO } else { BETWEEN_WAITS };
+            let not_before = clock.monotonic() + pause;
+            while !awaited.is_empty() || clock.monotonic() < not_before {
+                clock.sleep(USERS_POLL.min(left())).await;
+                if left().is_zero() {
+                    return Err(timeout);
                 }
-                clock.sleep(left.map_or(BETWEEN_WAITS, |left| left.min(BETWEEN_WAITS))).await;
-                continue 'attempts;
+                if txn.version().is_active(Gate::ScopedLocks)
+                    && (behind_users.poll().await.is_some() || behind_owner.poll().await.is_some())
+                {
+                    let detail = format!("A user of relation {} waits for the change.", busy.0);
+                    return Err(from_txn(TxnError::Deadlock { detail }));
+                }
+                if had_users {
+                    let users = list_users(busy).await;
+                    awaited.retain(|user| users.contains(user));
+                }
             }
-            return Ok(());
+            limit = limits.next(had_users);
         }
+        for id in ids {
+            self.begin_change_at(txn, schema_locks, id, level).await?;
+        }
+        Ok(())
+    }
+
+    /// Shuts each schema lock within `limit`. Otherwise puts them back as they were, and returns
+    /// the table that stayed in use, with the timeout error.
+    async fn try_locks(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        ids: &[TableId],
+        level: Level,
+        limit: Duration,
+    ) -> SqlResult<Option<(TableId, SqlError)>> {
+        let (leases, mut before) = (self.leases.clone(), Vec::new());
+        let mut failure = None;
+        // A schema lock from an earlier attempt of the statement may have expired.
+        schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
+        for id in ids {
+            self.set_schema_locks(schema_locks);
+            let mut options = WaitOptions { limit: Some(limit), ..self.wait_options(txn) };
+            options.waiter.can_requeue = schema_locks.is_empty();
+            before.push((*id, schema_locks.0.get(id).map(SchemaLockGuard::level)));
+            let shut = match schema_locks.0.entry(*id) {
+                Entry::Occupied(held) => held.into_mut().raise(level, options).await,
+                Entry::Vacant(place) => {
+                    let closing = SchemaLockGuard::close(&leases, *id, level, options, Vec::new());
+                    closing.await.map(|schema_lock| _ = place.insert(schema_lock))
+                }
+            };
+            match shut {
+                Ok(()) => continue,
+                Err(error) if error.state != SqlState::LOCK_NOT_AVAILABLE => return Err(error),
+                Err(timeout) => failure = Some((*id, timeout)),
+            }
+            break;
+        }
+        if failure.is_none() {
+            before.clear();
+        }
+        for (id, held) in before {
+            match (held, schema_locks.0.get_mut(&id)) {
+                (Some(held), Some(schema_lock)) if held > level => schema_lock.lower(held).await?,
+                (Some(_), _) => {}
+                (None, _) => drop(schema_locks.0.remove(&id)),
+            }
+        }
+        self.set_schema_locks(schema_locks);
+        Ok(failure)
     }
 
     /// Returns the level at which the transaction holds a table's schema lock.
@@ -215,10 +301,7 @@ impl TxnCatalog {
 
     /// Starts a separate transaction for catalog reads, unless this one has uncommitted changes.
     fn beside(&self) -> Option<Txn> {
-        let mut txn =
-            (!self.is_changing()).then(|| self.leases.db().begin(TxnOptions::default()))?;
-        txn.set_lock_timeout(self.lock_timeout);
-        Some(txn)
+        (!self.is_changing()).then(|| self.begin_beside(TxnOptions::default()))
     }
 
     /// Resolves a name in the current catalog.

@@ -23,13 +23,13 @@ use sql_values::types::Datum;
 use txn::db::{StatementSnapshot, Txn};
 
 use super::exemption::Exemption;
-use super::plan_writes::{inserted, needing_children, verb, writes_itself, written_tables};
+use super::plan_writes::{inserted, needing_children, verb, writes_itself};
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
 use super::session_view::SessionView;
 use super::snapshots::{self, SnapshotSource};
 use super::{
-    RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted,
+    RunMode, RunResult, StatementContext, descriptors, loads, reached, requirements, restricted,
     system_tables,
 };
 use crate::boxed::pin_in_place;
@@ -91,7 +91,8 @@ impl StatementContext<'_> {
         self.check_writable(plan, verb(plan))?;
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
-            self.open.catalog.check_children(&mut self.open.txn, &needing_children(plan)).await?;
+            let (tables, is_row_call) = (needing_children(plan), matches!(mode, RunMode::Defer(_)));
+            self.open.catalog.check_children(&mut self.open.txn, &tables, is_row_call).await?;
         }
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;
@@ -117,7 +118,9 @@ impl StatementContext<'_> {
             let access = Access { scans: 1, rows_read: row.is_some().into(), ..Access::default() };
             engine.monitor.count_access(pid, engine.database, key, access);
             row.iter().try_for_each(|row| sink.row(row))?;
-            exec::flush_if_full(&mut self.open.txn, &mut **sink).await?;
+            if sink.is_full() {
+                exec::flush_if_full(&mut self.open.txn, &mut **sink).await?;
+            }
             return Ok(RunResult::Count(row.is_some().into()));
         }
         self.run_operators(params, plan, authorized, bound, mode).await
@@ -150,7 +153,9 @@ impl StatementContext<'_> {
             open.record_temporary_use(plan.tables.iter().map(|(id, _)| *id));
         }
         if plan.writes {
-            open.catalog.rely_on(&mut open.txn, &plan.tables, &written_tables(plan)).await?;
+            // Each row of a COPY has its own parameters.
+            let known = if is_copy { &[][..] } else { params };
+            reached::begin_writes(&mut open.catalog, &mut open.txn, plan, known).await?;
             open.record_on_commit(plan.tables.iter().map(|(id, _)| *id));
         }
         let snapshot = match &mut mode {

@@ -15,6 +15,7 @@ use sqlparser::ast::{
 use super::{CLAUSE, ITEM, JOIN, LINE, Printer, identifiers, unknown};
 use crate::bind::join::common_names;
 use crate::bind::level::{Clause, Level};
+use crate::bind::lock::subquery_name;
 use crate::bind::scope::Scope;
 
 impl Printer<'_, '_> {
@@ -79,7 +80,11 @@ impl Printer<'_, '_> {
                 false => right,
             });
             match constraint {
-                JoinConstraint::None => {}
+                JoinConstraint::None if word == " CROSS JOIN " => {}
+                // Earlier releases accepted a join without a condition, and its dump must restore.
+                JoinConstraint::None => {
+                    text.push_str(&format!(" ON {}", self.enclosed("true".into())))
+                }
                 JoinConstraint::On(on) => {
                     let on = self.seeing(first..self.next, |printer| printer.expr(on))?;
                     text.push_str(" ON ");
@@ -138,6 +143,7 @@ impl Printer<'_, '_> {
                     level.closed = before;
                 }
                 let query = query?;
+                self.lockable.push((subquery_name(alias.as_ref()), name.clone()));
                 let word = if *lateral { "LATERAL " } else { "" };
                 Ok(match alias {
                     Some(alias) => format!("{word}({query}){}", shown_alias(&name, alias)),
@@ -203,6 +209,7 @@ impl Printer<'_, '_> {
                 quoted_identifier(&written.name) + &table_alias(&written.name, &shown, alias)
             );
         };
+        self.lockable.push((item.name.clone(), shown.clone()));
         let table = self.binder.table(&written)?;
         let text = format!("{only}{}", self.relation(&table)?);
         let names = |table: &TableDescriptor| -> Vec<String> {
@@ -246,7 +253,11 @@ impl Printer<'_, '_> {
         let (place, shown) = (self.next, self.next_name());
         let call = self.seeing(0..place, |printer| match syntax::is_rows_from(name) {
             true => printer.rows_from(args),
-            false => Ok(printer.call_of(name, args)?.text),
+            false => {
+                let call = printer.call_of(name, args)?.text;
+                let arrays = unnested(name, &call).filter(|_| args.len() > 1);
+                Ok(arrays.map(|arrays| format!("UNNEST({arrays})")).unwrap_or(call))
+            }
         })?;
         let typed = self.typed_columns(alias.map_or(&[][..], |alias| &alias.columns))?;
         let columns = typed.unwrap_or_else(|| self.columns_of(place));
@@ -256,7 +267,7 @@ impl Printer<'_, '_> {
 
     fn rows_from(&mut self, args: &[ast::FunctionArg]) -> SqlResult<String> {
         let source_map = self.binder.origin.source_map.clone();
-        let mut calls = Vec::with_capacity(args.len());
+        let (mut calls, mut arrays) = (Vec::with_capacity(args.len()), Vec::new());
         for arg in args {
             let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) = arg else {
                 return Err(unknown(arg));
@@ -280,8 +291,20 @@ impl Printer<'_, '_> {
             let call = self.call_of(name, &list.args)?.text;
             calls.push(match self.typed_columns(source_map.row_columns(name))? {
                 Some(columns) => format!("{call} AS ({columns})"),
-                None => call,
+                // One call needs ROWS FROM only to hold its column list.
+                None if args.len() == 1
+                    && (list.args.len() == 1 || unnested(name, &call).is_none()) =>
+                {
+                    return Ok(call);
+                }
+                None => {
+                    arrays.extend(unnested(name, &call).map(str::to_owned));
+                    call
+                }
             });
+        }
+        if arrays.len() == calls.len() {
+            return Ok(format!("UNNEST({})", arrays.join(", ")));
         }
         Ok(format!("ROWS FROM({})", calls.join(", ")))
     }
@@ -361,6 +384,12 @@ pub(super) fn keep_column_names(scope: &mut Scope, fixed: &[String]) {
             }
         }
     }
+}
+
+/// Returns the printed arguments of a call of the built-in `unnest`. Bound SQL qualifies the name of
+/// a user's function.
+fn unnested<'c>(name: &ast::ObjectName, call: &'c str) -> Option<&'c str> {
+    call.strip_prefix("unnest(")?.strip_suffix(')').filter(|_| name.0.len() == 1)
 }
 
 /// Prints the alias of a table that is called `own`, if it has or needs one.

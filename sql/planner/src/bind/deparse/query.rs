@@ -2,6 +2,7 @@
 
 use sql_parse::syntax::RowLockMode;
 use sql_parse::{Recursion, name, syntax};
+use sql_plan::WaitPolicy;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, Distinct, GroupByExpr, OrderByKind, SetExpr, SetOperator};
@@ -10,7 +11,7 @@ use super::from::keep_column_names;
 use super::list::{Twins, has_logic_key, output_expression};
 use super::{CLAUSE, Fragment, ITEM, Printer, Shape, identifiers, own_name, unknown};
 use crate::bind::level::{Clause, Level};
-
+use crate::bind::lock::{Locking, shown};
 use crate::bind::scope::Scope;
 use crate::bind::with::pop_with;
 
@@ -344,6 +345,7 @@ impl Printer<'_, '_> {
         let next = std::mem::take(&mut self.next);
         let outer = self.has_logic_key;
         let twins = std::mem::take(&mut self.twins);
+        let lockable = std::mem::take(&mut self.lockable);
         let level = Level::new(scope, Clause::Select);
         let printed = self.at(level, |printer| {
             printer.binder.define_windows(&select.named_window)?;
@@ -351,6 +353,7 @@ impl Printer<'_, '_> {
         });
         self.has_logic_key = outer;
         self.twins = twins;
+        self.lockable = lockable;
         self.next = next;
         printed
     }
@@ -422,7 +425,30 @@ impl Printer<'_, '_> {
             }
             text.push_str(&windows.join(", "));
         }
-        self.tail(tail, text, key)
+        self.tail(&Tail { locks: &[], ..*tail }, text, key)?;
+        for lock in self.table_locks(tail.locks)? {
+            text.push_str(&self.line(&lock, -CLAUSE, CLAUSE, 0));
+        }
+        Ok(())
+    }
+
+    /// Returns one locking clause for each locked table or subquery of the current SELECT, as
+    /// PostgreSQL prints them.
+    fn table_locks(&self, clauses: &[ast::LockClause]) -> SqlResult<Vec<String>> {
+        let locking = Locking::new(&self.binder.origin.source_map, clauses)?;
+        let mut locked = Vec::new();
+        for (written, name) in &self.lockable {
+            let Some(lock) = locking.of(written) else { continue };
+            let policy = match lock.policy {
+                WaitPolicy::Block => "",
+                WaitPolicy::Error => " NOWAIT",
+                WaitPolicy::Skip => " SKIP LOCKED",
+            };
+            let clause = format!(" {} OF {}{policy}", shown(lock), quoted_identifier(name));
+            locked.push((locking.first_for(written), clause));
+        }
+        locked.sort_by_key(|(first, _)| *first);
+        Ok(locked.into_iter().map(|(_, clause)| clause).collect())
     }
 
     /// Prints a set operation or one of its operands.
@@ -573,7 +599,10 @@ fn recursion(Recursion { search, cycle }: Recursion) -> String {
     }
     if let Some(cycle) = cycle {
         let [mark, path] = [&cycle.mark, &cycle.path].map(|name| quoted_identifier(name));
-        let values = cycle.values.map(|(to, default)| format!(" TO {to} DEFAULT {default}"));
+        // PostgreSQL adds casts to strings here, which its own parser rejects.
+        let defaults = (ast::Value::Boolean(true), ast::Value::Boolean(false));
+        let values = cycle.values.filter(|values| *values != defaults);
+        let values = values.map(|(to, default)| format!(" TO {to} DEFAULT {default}"));
         let (columns, values) = (identifiers(&cycle.columns), values.unwrap_or_default());
         text.push_str(&format!(" CYCLE {columns} SET {mark}{values} USING {path}"));
     }
