@@ -2,8 +2,8 @@
 //! small memory limit and a timeout.
 //!
 //! The timeout counts work units, so it ends every loop that reports its work. What a function does
-//! not report shows in the kernel's counts for the test's thread: pages touched and ticks run. Other
-//! load on the machine changes neither.
+//! not report shows in two counts for the test's thread: the allocator's peak and the kernel's ticks.
+//! Neither depends on the machine's load, or on the memory that other tests have freed.
 //!
 //! `STRESS_SEED`, `STRESS_ROUNDS`, `STRESS_BYTES` and `STRESS_ONLY` (part of a name) vary the run.
 
@@ -25,18 +25,18 @@ use super::golden::context;
 const MEMORY_BYTES: usize = 8 << 20;
 /// The timeout, in work units.
 const WORK: u32 = 2_000;
-/// Growing buffers and copies touch more pages than a function holds at a time.
-const MAX_TOUCHED_BYTES: u64 = 8 * MEMORY_BYTES as u64;
+/// Growing buffers and copies hold more than a function charges.
+const MAX_HELD_BYTES: u64 = 8 * MEMORY_BYTES as u64;
 /// In hundredths of a second. One pass over the arguments takes less than a tenth of this.
 const MAX_TICKS: u64 = 100;
 
-/// Returns the bytes of fresh pages that this thread has touched, and the ticks that it has run.
+/// Returns the ticks that this thread has run.
 #[expect(clippy::disallowed_methods, reason = "measures the real thread")]
-fn thread_counts() -> (u64, u64) {
+fn thread_ticks() -> u64 {
     let stat = String::from_utf8(std::fs::read("/proc/thread-self/stat").unwrap()).unwrap();
     let fields: Vec<&str> = stat.rsplit_once(") ").unwrap().1.split(' ').collect();
     let count = |at: usize| fields[at].parse::<u64>().unwrap();
-    (count(7) * 4_096, count(11) + count(12))
+    count(11) + count(12)
 }
 
 fn setting(name: &str, default: usize) -> usize {
@@ -86,11 +86,13 @@ fn arguments(function: &Function, values: &mut Awkward, random: &mut Random) -> 
 /// Returns what is wrong with a call, if anything.
 fn check(function: &Function, args: &[Datum]) -> Option<String> {
     let (pool, interrupt) = (Pool::new(MEMORY_BYTES), Interrupt::bounded(WORK));
-    let before = thread_counts();
-    let made = catch_unwind(AssertUnwindSafe(|| call(function, &context(&interrupt, &pool), args)));
-    let after = thread_counts();
-    let (touched, ticks) = (after.0 - before.0, after.1 - before.1);
-    let Ok(made) = made else { return Some("panicked".to_owned()) };
+    let (before, mut made) = (thread_ticks(), None);
+    let allocations = allocation_counter::measure(|| {
+        let context = context(&interrupt, &pool);
+        made = catch_unwind(AssertUnwindSafe(|| call(function, &context, args))).ok();
+    });
+    let (held, ticks) = (allocations.bytes_max, thread_ticks() - before);
+    let Some(made) = made else { return Some("panicked".to_owned()) };
     // The evaluator charges numerics and the rows of a set. A result may share its arguments.
     let is_charged_here = |value: &&Datum| {
         !matches!(value, Datum::Numeric(_)) && !matches!(function.body, Body::Set(..))
@@ -98,7 +100,7 @@ fn check(function: &Function, args: &[Datum]) -> Option<String> {
     let made: usize = made.iter().flatten().filter(is_charged_here).map(heap_bytes).sum();
     let allowed = pool.scratch() + args.iter().map(heap_bytes).sum::<usize>() + (4 << 10);
     match () {
-        () if touched > MAX_TOUCHED_BYTES => Some(format!("touched {} MiB", touched >> 20)),
+        () if held > MAX_HELD_BYTES => Some(format!("held {} MiB", held >> 20)),
         () if ticks > MAX_TICKS => Some(format!("ran for {ticks} ticks")),
         () if made > 2 * allowed => {
             Some(format!("made {made} bytes and charged {}", pool.scratch()))
@@ -149,14 +151,20 @@ fn the_check_detects_unreported_memory_and_work() {
     }
     assert!(fault(|_, _| Ok(Datum::text("a".repeat(1 << 20)))).starts_with("made"));
     let spins = fault(|_, _| {
-        let begun = thread_counts().1;
-        while thread_counts().1 <= begun + MAX_TICKS {}
+        let begun = thread_ticks();
+        while thread_ticks() <= begun + MAX_TICKS {}
         Ok(Datum::Null)
     });
     assert!(spins.starts_with("ran"));
+    fn blocks() -> Vec<Vec<u8>> {
+        std::hint::black_box((0..2_000).map(|_| vec![1_u8; 64 << 10]).collect())
+    }
+    // The allocator cannot return the blocks below one that is in use, so the function reuses them
+    // without a page fault. Tests that ran earlier can leave the heap in the same state.
+    let _in_use: Vec<_> = blocks().into_iter().rev().step_by(100).collect();
     let allocates = fault(|_, _| {
-        std::hint::black_box((0..2_000).map(|_| vec![1_u8; 64 << 10]).collect::<Vec<_>>());
+        drop(blocks());
         Ok(Datum::Null)
     });
-    assert!(allocates.starts_with("touched"), "{allocates}");
+    assert!(allocates.starts_with("held"), "{allocates}");
 }
