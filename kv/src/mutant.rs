@@ -239,6 +239,8 @@ mutants! {
     CarriedChangesDropped "carried-changes-dropped" Keys 10;
     /// A carried request is answered before its carrier commits (breaks D2 of `server::deferred`).
     CarriedAnsweredEarly "carried-answered-early" Keys 10;
+    /// A write replaces a committed intent without committing it (breaks H3 of `server::handoff`).
+    HandoffDropsWrite "handoff-drops-write" Keys 30;
     /// A reader without an anchor stays out of the wait-for graph (breaks N3 of `coordinator::wait`).
     /// Seeds seldom form such a cycle: see `sql/tests/sessions/wait_cycles.rs`.
     ReaderOutsideWaitGraph "reader-outside-wait-graph" Nowhere 0;

@@ -43,6 +43,8 @@ pub enum TxnEvent {
     },
     /// A lease holder added a deferred request to another write's command.
     Carried,
+    /// A write committed the intent of the transaction that had handed off its key.
+    HandedOff,
     /// A request that was deferred on this range got these responses.
     DeferredAnswered(RangeId, Arc<BatchRequest>, Vec<Response>),
     /// The gateway started to release the locks of the transaction with this id.

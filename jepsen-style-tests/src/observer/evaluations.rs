@@ -54,6 +54,7 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
             }
         }
         TxnEvent::Carried => model.reach(node, Path::CleanupCarried),
+        TxnEvent::HandedOff => model.reach(node, Path::IntentHandedOff),
         TxnEvent::DeferredAnswered(range, request, responses) => {
             let kinds = request.requests.iter().flat_map(|request| &request.kind);
             for (kind, response) in kinds.zip(responses) {

@@ -58,6 +58,7 @@ paths! {
     RowCallFilledPartition "row inserted through its parent table in one call",
     RowCallUpdatedPartition "row updated through its parent table in one call",
     CleanupCarried "deferred cleanup carried by another write",
+    IntentHandedOff "committed intent resolved by the next write of its key",
     NodeBlockUsed "sequence value issued from a node's block",
     LockNoticeAnswered "schema lock notice answered",
     RenewalShared "claim renewed through a delegate",

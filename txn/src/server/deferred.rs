@@ -16,7 +16,9 @@
 //!   alone, which is safe because it is idempotent (I3 of `txn::server`).
 //! - D3. No request waits out the delay. A push *demands* the commit of the record, and a wait for
 //!   a key also demands that key's resolution. Demanded requests run at once. A leaseholder that
-//!   has agreed pushes at once for its first waiter, which takes the demand to the record.
+//!   has agreed pushes at once for its first waiter, which takes the demand to the record. A
+//!   resolution releases its unreplicated locks when it is deferred. Their waiters then take a
+//!   [`super::handoff`], or resolve the intent themselves.
 //! - D4. A deferred request runs within the delay limit, even if its gateway has gone. Only the
 //!   deletion of a record, which blocks nothing, may wait longer.
 
@@ -187,7 +189,7 @@ impl DeferredCleanup {
     }
 
     /// Returns whether a carrier is likely. One recent write may be the transaction's own.
-    fn is_busy(&self, range: RangeId, now: Duration) -> bool {
+    pub(super) fn is_busy(&self, range: RangeId, now: Duration) -> bool {
         micros(now) < self.slot(range)[1].load(Ordering::Relaxed)
     }
 
@@ -316,9 +318,14 @@ impl ServerState {
         }
     }
 
-    /// Returns whether a request waits for the key, or a feed for its next version.
+    /// Returns whether a feed waits for the key's next version.
+    fn is_watched(&self, key: &Bytes) -> bool {
+        !self.watchers.of(std::iter::once(key)).is_empty()
+    }
+
+    /// Returns whether a request or a feed waits for the key.
     fn is_awaited(&self, key: &Bytes) -> bool {
-        self.locks.has_waiters(key) || !self.watchers.of(std::iter::once(key)).is_empty()
+        self.locks.has_waiters(key) || self.is_watched(key)
     }
 
     /// Returns whether the cleanup of a batch's new intents may be deferred.
@@ -363,8 +370,18 @@ impl ServerState {
             self.finished.learn(&resolve.txn_id, &Finished::of_resolution(resolve));
         }
         let (number, answered) = self.deferred.add(range, request.clone(), record)?;
+        if let RequestKind::Resolve(resolve) = kind {
+            // This follows `add`, so a waiter that wakes and must wait again can demand the request.
+            keys.iter().for_each(|key| self.locks.release(key, &resolve.txn_id));
+        }
+        let is_needed = |key: &Bytes| match kind {
+            RequestKind::Resolve(it) if !self.locks.is_replicated(key, &it.txn_id) => {
+                self.is_watched(key)
+            }
+            _ => self.is_awaited(key),
+        };
         // A waiter joins its queue before it demands, so look at the queues last (D3).
-        if keys.iter().any(|key| self.is_awaited(key)) {
+        if keys.iter().any(is_needed) {
             self.deferred.take(1, &|it| it.number == number);
         }
         Some((number, answered, delay))

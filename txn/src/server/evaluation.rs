@@ -162,6 +162,10 @@ pub(super) struct Evaluation<'a> {
     pub(super) alive: &'a BTreeSet<Bytes>,
     /// Conflicting transactions known to be finished or pushed.
     pub(super) owners: &'a Owners,
+    /// A locking read may pass a committed intent (`server::handoff`).
+    pub(super) takes_handoff: bool,
+    /// The versions that writes of this batch have made of such intents.
+    pub(super) handed_off: Vec<(Bytes, Version)>,
     /// There may be intents on the range.
     pub(super) has_intents: bool,
     /// The replica's node that is low on disk space, if any.
@@ -217,6 +221,8 @@ impl<'a> Evaluation<'a> {
             place,
             alive,
             owners,
+            takes_handoff: false,
+            handed_off: Vec::new(),
             has_intents: server.may_have_intents(&eval.descriptor),
             shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),

@@ -31,8 +31,8 @@
 //! Most local point reads bypass these steps ([`fast_read`], [`fast_lock`]). Follower reads skip
 //! most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
-//! latches. The cleanup after a commit may join another batch's command ([`deferred`]), and a
-//! commit on a single node may cover several ranges ([`joint`]).
+//! latches. The cleanup after a commit may join another batch's command ([`deferred`],
+//! [`handoff`]), and a commit on a single node may cover several ranges ([`joint`]).
 
 mod backpressure;
 mod batch;
@@ -47,6 +47,7 @@ mod fast_read;
 mod finished;
 mod follower_read;
 mod garbage;
+mod handoff;
 mod intents;
 mod joint;
 mod markers;
@@ -173,6 +174,8 @@ struct Attempt {
     owners: Owners,
     /// See [`BatchRequest::may_pass`].
     may_pass: bool,
+    /// The batch may lock a key that still has a committed intent ([`handoff`]).
+    takes_handoff: bool,
     /// Conflicting transactions found to be live, for requests that do not wait.
     alive: BTreeSet<Bytes>,
     /// Places in queues from earlier deliveries.
@@ -434,6 +437,7 @@ impl ServerState {
             place: None,
             owners: Owners::default(),
             may_pass: request.may_pass,
+            takes_handoff: self.takes_handoff(range, request),
             alive: BTreeSet::new(),
             tickets: tickets.map(|ticket| (ticket.key.clone(), ticket.number)).collect(),
             waiting: None,
@@ -611,6 +615,7 @@ impl ServerState {
         let place = attempt.place.as_ref();
         let others = (&attempt.alive, &attempt.owners);
         let mut evaluation = Evaluation::new(self, &eval, request, plan, place, others, times);
+        evaluation.takes_handoff = attempt.takes_handoff;
         let result = evaluation.run().await;
         attempt.locked.append(&mut evaluation.locked);
         let responses = match result {

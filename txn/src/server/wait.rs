@@ -216,6 +216,11 @@ impl ServerState {
         let mut has_pushed = false;
         loop {
             let Some(mut blocked) = self.block(txn, &blocker, attempt) else { return Ok(()) };
+            if attempt.takes_handoff
+                && self.hand_off(blocker.key, &blocked.holders, &attempt.owners)
+            {
+                return Ok(());
+            }
             let now = self.env.clock.monotonic();
             let left = attempt.deadline.saturating_sub(now);
             // Act on a push result even after the wait limit (I5).

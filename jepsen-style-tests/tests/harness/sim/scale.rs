@@ -39,9 +39,11 @@ async fn tpcb_on_one_node_takes_one_sync_and_no_intents() {
 async fn tpcb_on_three_nodes_takes_five_entries() {
     in_the_world(async {
         let bench = Bench::start(Layout::even(3), &[Tpcb]).await.unwrap();
-        let report = bench.run(Load::busy(Tpcb, SESSIONS, 10)).await.unwrap();
-        let entries = report.busiest(|node| node.entries) / report.transactions as f64;
-        assert!(entries <= 5.0, "{entries} entries: {report:?}");
+        for sessions in [SESSIONS, 2 * SESSIONS] {
+            let report = bench.run(Load::busy(Tpcb, sessions, 10)).await.unwrap();
+            let entries = report.busiest(|node| node.entries) / report.transactions as f64;
+            assert!(entries <= 5.0, "{sessions} sessions, {entries} entries: {report:?}");
+        }
         bench.cluster.stop().await;
     })
     .await;

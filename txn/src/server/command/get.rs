@@ -48,7 +48,8 @@ impl Command for Get {
         {
             return Ok(skipped);
         }
-        let mut outcome = evaluation.reader(txn, self.lock).get(&self.key)?;
+        let outcome = evaluation.reader(txn, self.lock).get(&self.key)?;
+        let mut outcome = evaluation.read_handed_off(txn, outcome)?;
         evaluation.no_conflicts(&mut outcome, mode.or(look))?;
         if !outcome.conflicts.is_empty() {
             return Ok(skipped);

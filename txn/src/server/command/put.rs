@@ -55,7 +55,7 @@ impl Command for Put {
         {
             return Err(Stop::Conflict(Conflict::Locked(self.key.clone(), mode)));
         }
-        let (stored, newest) = match evaluation.ahead.find(&self.key) {
+        let (mut stored, mut newest) = match evaluation.ahead.find(&self.key) {
             Some(found) => found,
             None => {
                 let snapshot = &evaluation.eval.snapshot;
@@ -66,6 +66,12 @@ impl Command for Put {
                 (intent, mvcc::newest(snapshot, &self.key)?)
             }
         };
+        if let Some(foreign) = stored.as_ref().filter(|intent| intent.txn.id != txn.id)
+            && let Some(version) =
+                evaluation.commit_handed_off((txn, self), foreign, newest.as_ref())
+        {
+            (stored, newest) = (None, Some(version));
+        }
         // A rewritten intent replaces this one, so the range's size changes only by the difference.
         if let Some(stored) = &stored {
             evaluation.replaced_intents.insert(self.key.clone(), stored.stored_len());

@@ -51,8 +51,12 @@ impl Command for Refresh {
             )),
             Refreshed::Intents(found) => {
                 // An intent may yet abort or commit later than this read, so ask its owner before
-                // failing the refresh.
-                evaluation.discovered(&found);
+                // failing the refresh. A finished owner stays out of the lock table, where it would
+                // block the writer to which it has handed off its key.
+                let finished = &evaluation.server.finished;
+                for one in found.iter().filter(|(_, it)| finished.recall(&it.txn.id).is_none()) {
+                    evaluation.discovered(std::slice::from_ref(one));
+                }
                 Err(Stop::Conflict(Conflict::Refresh(found)))
             }
         }

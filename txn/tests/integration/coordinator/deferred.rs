@@ -15,7 +15,7 @@ use txn_testing::{CrashableScope, LocalCluster, ProposalFault};
 
 use super::end_to_end::{bytes, db, get, number};
 
-const MOMENT: Duration = Duration::from_millis(1);
+pub(super) const MOMENT: Duration = Duration::from_millis(1);
 
 async fn set(db: &Db, keys: &[&str]) {
     let mut txn = db.begin(TxnOptions::default());
@@ -27,12 +27,12 @@ async fn set(db: &Db, keys: &[&str]) {
 }
 
 /// Makes both ranges busy.
-async fn warm_up(db: &Db) {
+pub(super) async fn warm_up(db: &Db) {
     set(db, &["b"]).await;
     set(db, &["y"]).await;
 }
 
-fn leftovers(cluster: &LocalCluster) -> usize {
+pub(super) fn leftovers(cluster: &LocalCluster) -> usize {
     cluster.count(Space::Lock) + cluster.count(Space::RangeLocal)
 }
 

@@ -16,6 +16,7 @@ mod delete_span;
 mod end_to_end;
 mod fake;
 mod fast_read;
+mod handoff;
 mod joint;
 mod large;
 mod lifetimes;
