@@ -196,6 +196,14 @@ async fn a_cycle_through_a_transaction_that_has_only_read_is_broken() {
             "alter table u add x int",
             "40P01",
         ),
+        // That transaction has no locks, but the main one has.
+        (
+            "begin; create table v as select 1 a",
+            "begin isolation level read committed; insert into t values (2, 0)",
+            "select from v",
+            "insert into t values (2, 0)",
+            "40P01",
+        ),
         // A lone statement restarts unseen.
         (undo, "select", "alter table t drop column n", "select from t", "00000"),
         (write, "begin; select from u", "select from t", "alter table u add x int", "40P01"),

@@ -12,6 +12,8 @@
 //!   has only read has no anchor, but its session may hold advisory locks, schema locks or leases.
 //!   Its read then waits as a *stand-in*, which has an anchor and an ID of its own. A push that
 //!   finds the stand-in aborted therefore says nothing about the transaction's later writes.
+//! - N4. A transaction that waits for a separate one of its session has an edge to it, because the
+//!   waiters of its own locks depend on that one too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,12 +40,14 @@ pub(super) struct WaitOptions {
     timeout: Option<Duration>,
     /// The transaction that owns this session's advisory locks.
     session: Option<TxnMeta>,
+    /// The session's main transaction, if it waits for this one (N4).
+    main: Option<Box<TxnMeta>>,
     observer: Option<Arc<dyn LockWaitObserver>>,
 }
 
 impl WaitOptions {
     pub(super) fn new(timeout: Duration) -> Self {
-        WaitOptions { timeout: Some(timeout), session: None, observer: None }
+        WaitOptions { timeout: Some(timeout), session: None, main: None, observer: None }
     }
 }
 
@@ -150,8 +154,8 @@ impl Txn {
         // them.
         if !wait.last.is_empty() {
             let waiter = wait.waiter(self.state.meta.clone());
-            if let Some(owner) = &self.waits.session {
-                report_wait(&self.sender, owner, &waiter);
+            for blocked in self.waits.session.iter().chain(self.waits.main.as_deref()) {
+                report_wait(&self.sender, blocked, &waiter);
             }
             if let Some(observer) = &self.waits.observer {
                 observer.is_waiting(&waiter);
@@ -162,8 +166,8 @@ impl Txn {
 
     /// Gives a plain read that has begun to wait a place in the wait-for graph, if it needs one (N3).
     pub(super) fn enter_wait_graph(&self, wait: &mut LockWait) {
-        let may_block_others = self.waits.session.is_some() || self.waits.observer.is_some();
-        if may_block_others
+        let WaitOptions { session, main, observer, .. } = &self.waits;
+        if (session.is_some() || main.is_some() || observer.is_some())
             && self.state.meta.anchor.is_empty()
             && wait.stand_in.is_none()
             && let Some(key) = wait.last.keys().find(|key| !key.is_empty()).cloned()
@@ -182,6 +186,13 @@ impl Txn {
     /// detection: their waiters also wait for this transaction.
     pub fn belongs_to(&mut self, owner: Option<TxnMeta>) {
         self.waits.session = owner;
+    }
+
+    /// Records for deadlock detection that `main` cannot continue while this transaction waits (N4).
+    pub fn run_beside(&mut self, main: &Txn) {
+        // Without an anchor it has no locks.
+        let main = Some(main.meta()).filter(|meta| !meta.anchor.is_empty());
+        self.waits.main = main.cloned().map(Box::new);
     }
 
     /// Makes another transaction the victim of any deadlock. Call this before the first lock.

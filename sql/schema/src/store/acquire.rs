@@ -110,7 +110,7 @@ impl TxnCatalog {
                 return Ok(found);
             }
         }
-        self.committed_name(schema, name).await
+        self.committed_name(txn, schema, name).await
     }
 
     /// The object with this name, for a schema change. The commit depends on the answer, so the
@@ -125,7 +125,7 @@ impl TxnCatalog {
         if self.has_old_snapshot(txn) {
             let seen = self.peek_name(txn, schema, name).await?;
             let is_own = seen.is_some_and(|object| self.changing.contains(&object.table));
-            if !is_own && seen != self.committed_name(schema, name).await? {
+            if !is_own && seen != self.committed_name(txn, schema, name).await? {
                 txn.try_catch_up().await.or_sql()?;
             }
         }
@@ -158,9 +158,14 @@ impl TxnCatalog {
     ///
     /// The read is outside the transaction. After the transaction has written names, it skips
     /// intents, or it could wait for the transaction itself.
-    async fn committed_name(&self, schema: &str, name: &str) -> SqlResult<Option<Object>> {
+    async fn committed_name(
+        &self,
+        txn: &Txn,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<Option<Object>> {
         let started = self.leases.env().clock.monotonic();
-        let mut beside = self.begin_beside(TxnOptions::default());
+        let mut beside = self.begin_beside(txn, TxnOptions::default());
         if !self.has_written_names {
             let found = find_name(&mut beside, self.database, schema, name).await?;
             if found.is_none() {
@@ -342,12 +347,13 @@ impl TxnCatalog {
         txn.observe_lock_waits(self.holder.clone());
     }
 
-    /// Begins a separate transaction for catalog reads. Its waits count as this one's for those who
-    /// wait for its leases, schema locks or advisory locks.
-    pub(super) fn begin_beside(&self, options: TxnOptions) -> Txn {
+    /// Begins a separate transaction for catalog reads. Its waits count as those of `txn` for those
+    /// who wait for its row locks, leases, schema locks or advisory locks.
+    pub(super) fn begin_beside(&self, txn: &Txn, options: TxnOptions) -> Txn {
         let mut beside = self.leases.db().begin(options);
         beside.set_lock_timeout(self.lock_timeout);
         beside.observe_lock_waits(self.holder.clone());
+        beside.run_beside(txn);
         beside.belongs_to(self.holder.session().clone());
         beside
     }
@@ -500,7 +506,7 @@ impl TxnCatalog {
             current = self.leases.by_id(self.place(id), Level::Privileges).map(|it| it.table);
             stays_childless = current.as_ref().is_some_and(|table| generation(table) == 0);
             if current.is_none() {
-                current = Box::pin(self.read_committed_descriptor(id)).await?;
+                current = Box::pin(self.read_committed_descriptor(txn, id)).await?;
             }
         }
         let (mut is_usable, mut in_snapshot) = (false, None);
@@ -554,15 +560,15 @@ impl TxnCatalog {
 
     /// The latest committed version of a descriptor that this transaction has not changed.
     #[txn::boxed]
-    pub async fn committed_descriptor(&self, id: TableId) -> Found {
+    pub async fn committed_descriptor(&self, txn: &Txn, id: TableId) -> Found {
         match self.leases.by_id(self.place(id), Level::Privileges) {
             Some(lease) => Ok(Some(lease.table)),
-            None => Box::pin(self.read_committed_descriptor(id)).await,
+            None => Box::pin(self.read_committed_descriptor(txn, id)).await,
         }
     }
 
-    pub(super) async fn read_committed_descriptor(&self, id: TableId) -> Found {
-        let mut beside = self.begin_beside(TxnOptions::default());
+    pub(super) async fn read_committed_descriptor(&self, txn: &Txn, id: TableId) -> Found {
+        let mut beside = self.begin_beside(txn, TxnOptions::default());
         let table = decoded(
             beside.peek(keys::descriptor(self.database, id)).await,
             self.leases.db().version(),
@@ -585,11 +591,11 @@ impl TxnCatalog {
 
     /// Fails with 40001 if a domain has changed since the statement acquired a table that it reads.
     /// That table's row type would admit values that a write to `written` does not check again.
-    async fn check_domains(&self, written: TableId) -> SqlResult<()> {
+    async fn check_domains(&self, txn: &Txn, written: TableId) -> SqlResult<()> {
         let read: Vec<_> =
             self.read_with_other_domains(written).map(|it| it.table.clone()).collect();
         for table in read {
-            let current = self.committed_descriptor(table.id).await?;
+            let current = self.committed_descriptor(txn, table.id).await?;
             if current.is_some_and(|current| differ_in_domains(&current, &table)) {
                 return Err(concurrent_change());
             }
@@ -621,7 +627,7 @@ impl TxnCatalog {
                 }
             }
             if is_written && self.read_with_other_domains(id).next().is_some() {
-                Box::pin(self.check_domains(id)).await?;
+                Box::pin(self.check_domains(txn, id)).await?;
             }
             let Some(used) = self.used.get_mut(&id) else { continue };
             used.is_in_use = true;

@@ -83,7 +83,7 @@ impl TxnCatalog {
             } else {
                 drop(cached);
                 let options = TxnOptions { as_of: Some(read_ts), ..TxnOptions::default() };
-                let mut beside = self.begin_beside(options);
+                let mut beside = self.begin_beside(txn, options);
                 let read = beside.get(keys::descriptor(self.database, table.id)).await;
                 if decoded(read, txn.version())?.is_some_and(|seen| !is_known(&seen)) {
                     return Err(concurrent_change());
@@ -116,7 +116,10 @@ impl TxnCatalog {
         known: usize,
     ) -> SqlResult<bool> {
         if self.changing.contains(&parent)
-            || self.committed_descriptor(parent).await?.is_some_and(|it| generation(&it) == known)
+            || self
+                .committed_descriptor(txn, parent)
+                .await?
+                .is_some_and(|it| generation(&it) == known)
             || self.leases.env().mutation(Mutant::DefaultBoundUnchecked)
         {
             return Ok(true);

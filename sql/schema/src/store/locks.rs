@@ -300,8 +300,8 @@ impl TxnCatalog {
     }
 
     /// Starts a separate transaction for catalog reads, unless this one has uncommitted changes.
-    fn beside(&self) -> Option<Txn> {
-        (!self.is_changing()).then(|| self.begin_beside(TxnOptions::default()))
+    fn beside(&self, txn: &Txn) -> Option<Txn> {
+        (!self.is_changing()).then(|| self.begin_beside(txn, TxnOptions::default()))
     }
 
     /// Resolves a name in the current catalog.
@@ -312,14 +312,14 @@ impl TxnCatalog {
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Object>> {
-        find_name(self.beside().as_mut().unwrap_or(txn), self.database, schema, name).await
+        find_name(self.beside(txn).as_mut().unwrap_or(txn), self.database, schema, name).await
     }
 
     /// Reads the current descriptor without waiting for the schema lock or acquiring a lease.
     #[txn::boxed]
     pub async fn read_current(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Descriptor>> {
         let key = keys::descriptor(self.database, id);
-        let bytes = self.beside().as_mut().unwrap_or(txn).get(key).await.or_sql()?;
+        let bytes = self.beside(txn).as_mut().unwrap_or(txn).get(key).await.or_sql()?;
         bytes.map(|bytes| codec::read_table(&bytes, txn.version())).transpose()
     }
 

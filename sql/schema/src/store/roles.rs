@@ -93,11 +93,11 @@ impl TxnCatalog {
         }
         let mut lease = used.and_then(|used| used.lease.clone());
         let is_in_use = lease.is_some();
-        let mut committed = self.committed_descriptor(ROLES).await?;
+        let mut committed = self.committed_descriptor(txn, ROLES).await?;
         let needs_lease = self.statement.changes_schema && lease.is_none() && !is_scoped(txn);
         if needs_lease && !self.holds_schema_lock(ROLES) && committed.is_some() {
             lease = Box::pin(self.wait_for_lease(txn, ROLES, Level::Structure)).await?.0;
-            committed = self.committed_descriptor(ROLES).await?.or(committed);
+            committed = self.committed_descriptor(txn, ROLES).await?.or(committed);
             match (&lease, &committed) {
                 (Some(lease), _) => self.note_held(txn, lease),
                 (None, Some(table)) => drop(self.unleased_writes.insert(ROLES, table.clone())),
@@ -166,7 +166,7 @@ impl TxnCatalog {
         let created: Vec<u32> = created.map(|role| role.oid).collect();
         let edit = Edit { own: successor(base.as_ref(), new), base };
         // The result is discarded: the rest of the statement may depend on the version that it read.
-        self.rebased(&edit, self.committed_descriptor(ROLES).await?)?;
+        self.rebased(&edit, self.committed_descriptor(txn, ROLES).await?)?;
         self.role_changes.kept.extend(created);
         self.changing.insert(ROLES);
         let lease = self.used.remove(&ROLES).and_then(|used| used.lease);
@@ -208,7 +208,7 @@ impl TxnCatalog {
         if !named.is_empty() {
             let locks = named.iter().map(|role| (Scope::Role(*role), LockStrength::KeyShare));
             self.lock_scopes(txn, locks.collect()).await?;
-            let committed = self.committed_descriptor(ROLES).await?;
+            let committed = self.committed_descriptor(txn, ROLES).await?;
             let roles = committed.as_ref().and_then(Descriptor::roles);
             if let Some(role) =
                 named.iter().find(|it| roles.and_then(|all| all.role(**it)).is_none())
@@ -232,7 +232,7 @@ impl TxnCatalog {
         role: u32,
     ) -> SqlResult<()> {
         let is_scoped = is_scoped(txn);
-        if !is_scoped && self.committed_descriptor(ROLES).await?.is_some() {
+        if !is_scoped && self.committed_descriptor(txn, ROLES).await?.is_some() {
             self.begin_change_at(txn, schema_locks, ROLES, Level::Structure).await?;
         }
         let entry = |table: Option<Descriptor>| table?.roles()?.role(role).cloned();
@@ -301,7 +301,7 @@ impl TxnCatalog {
                 level
             }
         };
-        let committed = self.read_committed_descriptor(ROLES).await?;
+        let committed = self.read_committed_descriptor(txn, ROLES).await?;
         let mut table = self.rebased(&edit, committed.clone())?.own;
         match &committed {
             Some(old) => table.version = level.next_version(old.version),

@@ -249,7 +249,7 @@ impl StatementContext<'_> {
         if self.open.past().is_none() {
             return self.open.catalog.roles(&mut self.open.txn).await;
         }
-        let roles = self.open.catalog.committed_descriptor(ROLES).await?;
+        let roles = self.open.catalog.committed_descriptor(&self.open.txn, ROLES).await?;
         Ok(match &self.session.engine.presence {
             Some(presence) => roles.map(|roles| presence.seen(roles)),
             None => roles,

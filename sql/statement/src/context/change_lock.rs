@@ -24,7 +24,7 @@ impl StatementContext<'_> {
             Some(_) if catalog.is_changed(id) => {
                 catalog.descriptor_by_id(&mut self.open.txn, id).await
             }
-            Some(_) => catalog.committed_descriptor(id).await,
+            Some(_) => catalog.committed_descriptor(&self.open.txn, id).await,
         }
     }
 

@@ -48,7 +48,7 @@ pub(super) async fn check(
     role: &Authority,
     is_met: impl Fn(&Descriptor, &Authority) -> bool,
 ) -> SqlResult<Option<Descriptor>> {
-    let current = open.catalog.committed_descriptor(old.id).await?;
+    let current = open.catalog.committed_descriptor(&open.txn, old.id).await?;
     if open.past().is_none() {
         let is_superseded = match (need.routine, &current) {
             (Some(oid), Some(now)) => !still_exists(oid, old, now),
@@ -108,7 +108,7 @@ pub(super) async fn may_see_statistics(
         return Ok(true);
     }
     let then = authority_then(open, role).await?;
-    let current = open.catalog.committed_descriptor(old.id).await?;
+    let current = open.catalog.committed_descriptor(&open.txn, old.id).await?;
     let current = current.and_then(Descriptor::into_relation);
     Ok(old.columns.iter().all(|column| {
         let may_read = |table: &TableDescriptor, role: &Authority| {
@@ -133,7 +133,7 @@ pub(super) async fn readable_states(
     let mut ids: Vec<TableId> = states.keys().copied().collect();
     ids.retain(|id| open.catalog.may_be_outdated(&open.txn, *id));
     for id in ids {
-        let current = open.catalog.committed_descriptor(id).await?;
+        let current = open.catalog.committed_descriptor(&open.txn, id).await?;
         let held = current.map(|now| role.privileges(&now.rights.own, Securable::Sequence));
         if held.unwrap_or_default().among(Privileges::SELECT.and(Privileges::USAGE)).is_empty() {
             states.remove(&id);

@@ -36,7 +36,7 @@ pub(super) async fn decide(
     let (Some(now), Some(_)) = (&role, cx.open.past()) else {
         return Ok(table.row_security.is_enabled.then(|| apply(access, table, role.as_deref())));
     };
-    let current = cx.open.catalog.committed_descriptor(access.table).await?;
+    let current = cx.open.catalog.committed_descriptor(&cx.open.txn, access.table).await?;
     let current = current.and_then(Descriptor::into_relation).unwrap_or_else(|| table.clone());
     if !table.row_security.is_enabled && !current.row_security.is_enabled {
         return Ok(None);

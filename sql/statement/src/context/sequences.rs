@@ -281,7 +281,7 @@ impl<'a> StatementSequences<'a> {
         };
         // A sequence has no history, so its current privileges apply.
         if self.catalog.may_be_outdated(txn, id) {
-            table = self.catalog.committed_descriptor(id).await?.unwrap_or(table);
+            table = self.catalog.committed_descriptor(txn, id).await?.unwrap_or(table);
         }
         // The table's privileges cover its identity sequences.
         let owner = table.sequence().and_then(|sequence| sequence.owner);
