@@ -55,6 +55,7 @@ const COUNTED: [(&str, Path); 3] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Update,
+    Upsert,
     UpdateThroughParent,
     /// Not a row call. It reads the row before it locks it, and must notice a change in between.
     JoinedUpdate,
@@ -65,9 +66,10 @@ enum Kind {
 impl Kind {
     fn of(token: u64) -> Kind {
         match token / CLIENTS % 6 {
-            0 | 3 => Kind::Update,
+            0 => Kind::Update,
             1 => Kind::UpdateThroughParent,
             2 => Kind::JoinedUpdate,
+            3 => Kind::Upsert,
             4 => Kind::InsertSerial,
             _ => Kind::InsertThroughParent,
         }
@@ -186,7 +188,7 @@ impl Tally {
                 marks(table, token / DIGITS).into_iter().map(|marks| digit(marks, token)).sum()
             };
             let found = match kind {
-                Kind::Update | Kind::JoinedUpdate => in_row(0),
+                Kind::Update | Kind::Upsert | Kind::JoinedUpdate => in_row(0),
                 Kind::UpdateThroughParent => in_row(1),
                 Kind::InsertThroughParent => marks(1, 1_000 + token).len(),
                 Kind::InsertSerial => marks(2, token).len(),
@@ -204,9 +206,19 @@ impl Tally {
 /// Runs a token's statement.
 async fn mark(link: &mut Link, token: u64) -> Result<(), AttemptError> {
     let (row, own) = (token / DIGITS, 1_i64 << (2 * (token % DIGITS)));
-    let table = match Kind::of(token) {
-        Kind::Update => "notch",
-        Kind::UpdateThroughParent => "score",
+    // A timeout that reports a failure must leave no mark either (T1).
+    if token.is_multiple_of(CLIENTS) {
+        link.run("SET statement_timeout = 4500", &[]).await?;
+    }
+    let text = match Kind::of(token) {
+        Kind::Update => "UPDATE notch SET marks = marks + $2 WHERE id = $1 RETURNING marks",
+        Kind::Upsert => {
+            "INSERT INTO notch VALUES ($1, $2) \
+             ON CONFLICT (id) DO UPDATE SET marks = notch.marks + excluded.marks RETURNING marks"
+        }
+        Kind::UpdateThroughParent => {
+            "UPDATE score SET marks = marks + $2 WHERE id = $1 RETURNING marks"
+        }
         Kind::JoinedUpdate => {
             // The first statement of a transaction could restart instead of checking again.
             let text = format!(
@@ -226,8 +238,7 @@ async fn mark(link: &mut Link, token: u64) -> Result<(), AttemptError> {
             return link.run(text, &[Param::key(1_000 + token)]).await.map(drop);
         }
     };
-    let text = format!("UPDATE {table} SET marks = marks + $2 WHERE id = $1 RETURNING marks");
-    let marks = link.run(&text, &[Param::key(row), Param::Big(own)]).await?.value();
+    let marks = link.run(text, &[Param::key(row), Param::Big(own)]).await?.value();
     if marks.is_none_or(|marks| digit(marks, token) != 1) {
         link.report_violation(format!("T2 of sim::tally: statement {token} returned {marks:?}"));
     }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_plan::{Node, Plan};
 use sql_rows::row::MAX_KEY_LEN;
@@ -35,6 +36,14 @@ pub struct DeferredRow {
 enum Kind {
     /// With its RETURNING row.
     Insert(Option<Row>),
+    /// ON CONFLICT DO UPDATE.
+    Upsert {
+        /// The encoded row to insert. An updated row differs from it, at least by having `xmin`.
+        proposed: Bytes,
+        /// The RETURNING row if it is inserted.
+        inserted: Option<Row>,
+        returning: Option<Returning>,
+    },
     Change {
         lookup: AccessKey,
         is_delete: bool,
@@ -110,10 +119,18 @@ impl DeferredRow {
         run.shared.pending.know(&key, None).ok()?;
         let mut written = WriteResult::new(run);
         written.write_all(root, vec![row], run).await.ok()?;
-        let program = insert_program(run.shared.pending.known(&key)?.clone()?)?;
-        let call = RowCall::new(key, program, LockStrength::Update, false);
-        let returned = written.returned().next();
-        Some(DeferredRow { call, table, kind: Kind::Insert(returned) })
+        let (proposed, xmin) = (run.shared.pending.known(&key)?.clone()?, write::xmin_of(run.txn));
+        let (program, returning) =
+            insert_program(insert, &proposed, &xmin, &Evaluator::new(run.ctx, &[]))?;
+        // Only the written row shows whether the call has inserted or updated it.
+        let may_update = insert.on_conflict.as_ref().is_some_and(|it| it.update.is_some());
+        let call = RowCall::new(key, program, LockStrength::Update, may_update);
+        let inserted = written.returned().next();
+        let kind = match may_update {
+            true => Kind::Upsert { proposed, inserted, returning },
+            false => Kind::Insert(inserted),
+        };
+        Some(DeferredRow { call, table, kind })
     }
 
     async fn change(root: &Node, run: &mut Run<'_>) -> Option<DeferredRow> {
@@ -152,27 +169,39 @@ impl DeferredRow {
         Some((lookup, Access { scans: 1, rows_read, ..Access::default() }))
     }
 
-    /// Returns the use of the table, if the row is written.
+    /// After a commit that has written the row, returns whether it is a new one.
+    fn is_inserted(&self) -> bool {
+        match &self.kind {
+            Kind::Insert(_) => true,
+            Kind::Upsert { proposed, .. } => {
+                self.call.written().is_some_and(|written| written.row.as_ref() == Some(proposed))
+            }
+            Kind::Change { .. } => false,
+        }
+    }
+
+    /// After a commit that has written the row, returns the use of the table.
     pub fn write(&self) -> (AccessKey, Access) {
         let access = match self.kind {
-            Kind::Insert(_) => Access { inserted: 1, ..Access::default() },
+            _ if self.is_inserted() => Access { inserted: 1, ..Access::default() },
             Kind::Change { is_delete: true, .. } => Access { deleted: 1, ..Access::default() },
-            Kind::Change { .. } => Access { updated: 1, ..Access::default() },
+            _ => Access { updated: 1, ..Access::default() },
         };
         (AccessKey { table: self.table.id, index: 0 }, access)
     }
 
     /// After the commit, returns the RETURNING row, if there is one.
     pub fn returned(self) -> SqlResult<Option<Row>> {
-        match (self.kind, self.call.written()) {
-            (_, None) | (Kind::Change { returning: None, .. }, _) => Ok(None),
-            (Kind::Insert(row), _) => Ok(row),
-            (Kind::Change { returning: Some(returning), .. }, Some(written)) => {
-                let stored = written.row.as_ref();
-                let stored =
-                    stored.ok_or_else(|| SqlError::internal("a row call returned no row"))?;
-                returning.evaluate(&self.table, stored).map(Some)
-            }
-        }
+        let is_inserted = self.is_inserted();
+        let Some(written) = self.call.written() else { return Ok(None) };
+        let returning = match self.kind {
+            Kind::Insert(inserted) => return Ok(inserted),
+            Kind::Upsert { inserted, .. } if is_inserted => return Ok(inserted),
+            Kind::Upsert { returning, .. } | Kind::Change { returning, .. } => returning,
+        };
+        let Some(returning) = returning else { return Ok(None) };
+        let stored = written.row.as_ref();
+        let stored = stored.ok_or_else(|| SqlError::internal("a row call returned no row"))?;
+        returning.evaluate(&self.table, stored).map(Some)
     }
 }

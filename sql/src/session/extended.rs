@@ -317,10 +317,8 @@ impl Session {
         let run = Box::pin(self.take_rows(name, max, sink));
         let taken = clock.timeout(limit, run).await;
         self.interrupt.set_timeout(None);
-        taken.unwrap_or_else(|| {
-            let text = "canceling statement due to statement timeout";
-            Err(SqlError::new(SqlState::QUERY_CANCELED, text))
-        })
+        // A row call commits while it runs.
+        taken.unwrap_or_else(|| Err(self.timeout_error()))
     }
 
     /// Forgets a statement, if there is one of this name.

@@ -436,3 +436,113 @@ async fn an_insert_with_a_generated_uuid_or_without_a_key_is_one_request() {
         assert_eq!(stored, returned);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn on_conflict_takes_calls_with_the_ordinary_results() {
+    let tables = "create type mood as enum ('sad', 'ok');
+        create table u (k int primary key, v int not null check (v < 9), m mood,
+            twice int generated always as (v * 2) stored);
+        create table x (k int primary key, v int unique);
+        insert into u values (0, 0); insert into x values (0, 0)";
+    let add = "on conflict (k) do update set v = u.v + excluded.v, m = excluded.m";
+    let statements = [
+        (format!("insert into u values (1, 1, 'sad') {add} returning *, xmax = 0"), 1),
+        (format!("insert into u values (1, 2, 'ok') {add} returning *, xmax = 0, v + k"), 1),
+        (
+            format!("insert into u values (1, 1) {add} where u.twice < excluded.twice returning v"),
+            1,
+        ),
+        (format!("insert into u values (1, 4) {add} where u.twice < excluded.twice"), 1),
+        // The updated row fails the check, and then the proposed one.
+        (format!("insert into u values (1, 2) {add}"), 1),
+        (format!("insert into u values (1, 9) {add}"), 0),
+        ("insert into u values (1, 7) on conflict (k) do update set v = 7 returning v".into(), 1),
+        ("insert into u values (1, 0) on conflict (k) do update set v = null".into(), 1),
+        ("insert into u values (1, 0) on conflict do nothing returning k".into(), 1),
+        ("insert into u values (2, 0) on conflict (k) do nothing returning k".into(), 1),
+        ("insert into u values (2, 0) on conflict (k) do update set k = 3".into(), 0),
+        ("insert into x values (1, 0) on conflict do nothing".into(), 0),
+        ("select * from u order by k".into(), 0),
+        ("select n_tup_ins, n_tup_upd from pg_stat_user_tables where relname = 'u'".into(), 0),
+    ];
+    let mut histories = Vec::new();
+    for mode in ["off", "on"] {
+        let cluster = LocalCluster::new();
+        let mut client = session(&gateway(&cluster));
+        ok(&mut client, tables).await;
+        ok(&mut client, &format!("set scan_pushdown = {mode}")).await;
+        ok(&mut client, "update u set v = v; update x set v = v").await;
+        let mut history = Vec::new();
+        for (statement, expected) in &statements {
+            let earlier = calls(&cluster);
+            history.push(run(&mut client, statement).await);
+            let expected = *expected * usize::from(mode == "on");
+            assert_eq!(calls(&cluster) - earlier, expected, "{statement}");
+        }
+        assert_eq!(rows(&mut client, "select k, v from u order by k").await, ["0,0", "1,7", "3,0"]);
+        histories.push(history);
+    }
+    assert_eq!(histories[0], histories[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upsert_with_a_lost_response_returns_the_row_that_it_wrote() {
+    let cluster = LocalCluster::new();
+    let (mut client, _) = counters(&cluster).await;
+    let upsert = "insert into t values (4, 1) on conflict (k) do update set v = t.v + 1
+        returning v, xmax = 0";
+    for expected in ["1,t", "2,f"] {
+        fail(&cluster, "modify", SendFault::Unanswered);
+        assert_eq!(ok(&mut client, upsert).await, [expected, "INSERT 0 1"]);
+    }
+    assert_eq!(calls(&cluster), 2);
+}
+
+/// Returns the SQLSTATE of an increment through one of the two protocols.
+async fn increment_state(client: &mut Session, is_extended: bool) -> &'static str {
+    let result = if is_extended {
+        client.parse("", INCREMENT, &[]).await.expect("Parse succeeds");
+        client.bind("", "", &[]).await.expect("Bind succeeds");
+        let executed = client.execute("", 0, true, &mut Transcript::default()).await.map(drop);
+        client.sync().await.expect("Sync succeeds");
+        executed
+    } else {
+        run(client, INCREMENT).await.map(drop)
+    };
+    result.map_or_else(|error| code_of(error.state), |()| "00000")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timeout_leaves_a_call_unknown_only_if_nobody_can_settle_it() {
+    let cases = [
+        (&[][..], "00000", "1"),
+        (&["modify"][..], "00000", "1"),
+        (&["modify", "lock"][..], "57014", "0"),
+        (&["modify", "query"][..], "40003", "0"),
+    ];
+    for (silent, expected, value) in cases {
+        for is_extended in [false, true] {
+            let cluster = LocalCluster::new();
+            let (mut client, _) = counters(&cluster).await;
+            ok(&mut client, "set statement_timeout = 5000").await;
+            silent.iter().for_each(|request| fail(&cluster, request, SendFault::Silent));
+            let state = increment_state(&mut client, is_extended).await;
+            assert_eq!((state, calls(&cluster)), (expected, 1), "{silent:?}, {is_extended}");
+            assert_eq!(first(&mut client, "select v from t where k = 1").await, value);
+        }
+    }
+}
+
+/// The call has committed, but its consensus round outlasts the delay before the settlement.
+#[tokio::test(start_paused = true)]
+async fn an_early_settlement_does_not_repeat_a_slow_call() {
+    let cluster = LocalCluster::new();
+    let (mut client, _) = counters(&cluster).await;
+    ok(&mut client, "set statement_timeout = 5000").await;
+    cluster.set_apply_delay(std::time::Duration::from_millis(1_500));
+    assert_eq!(ok(&mut client, INCREMENT).await, ["1", "UPDATE 1"]);
+    let is_query =
+        |it: &BatchRequest| matches!(it.requests[0].kind, Some(RequestKind::QueryTxn(_)));
+    assert!(calls(&cluster) == 1 && cluster.sent().iter().any(is_query));
+    assert_eq!(first(&mut client, "select v from t where k = 1").await, "1");
+}

@@ -47,9 +47,14 @@ pub(super) struct RowProgram {
     /// The encoded `xmin` of the new row. Without it, the row is deleted.
     #[prost(bytes = "bytes", optional, tag = "507")]
     pub(super) xmin: Option<Bytes>,
-    /// Instead of all the above: a row to insert. The program declines if the key is taken.
+    /// A row to insert if the key is free, instead of all the above. If it is taken, a program with
+    /// `xmin` updates that row.
     #[prost(bytes = "bytes", optional, tag = "515")]
     pub(super) insert: Option<Bytes>,
+    /// A program without `xmin` keeps the row that has the key of `insert`, instead of declining. A
+    /// node that does not know ON CONFLICT declines for any taken key, so this needs no gate.
+    #[prost(bool, tag = "720")]
+    pub(super) keeps_existing: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -85,10 +90,12 @@ pub(super) fn modify(
     functions: &'static Registry,
 ) -> Option<RowChange> {
     let program = RowProgram::decode(program.clone()).ok().filter(|it| it.version == VERSION)?;
-    if let Some(row) = program.insert {
-        return stored.is_none().then_some(RowChange::Put(row));
+    let Some(stored) = stored else {
+        return Some(program.insert.map_or(RowChange::Keep, RowChange::Put));
+    };
+    if program.insert.is_some() && program.xmin.is_none() {
+        return program.keeps_existing.then_some(RowChange::Keep);
     }
-    let Some(stored) = stored else { return Some(RowChange::Keep) };
     TaskContext::new(functions).run(|evaluator| program.run(stored, evaluator))
 }
 

@@ -10,7 +10,7 @@ use prost::Message;
 use sql_catalog::descriptor::layout::XMIN;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_catalog::function::{Registry, Volatility};
-use sql_plan::{Expr, Leaf, Node, PolicyStage, WaitPolicy, WriteRules, node};
+use sql_plan::{Expr, Leaf, Node, OnConflict, PolicyStage, WaitPolicy, WriteRules, node};
 use sql_rows::Row;
 use sql_rows::row::{self, encode_datum};
 use sql_values::error::{SqlError, SqlResult};
@@ -79,9 +79,7 @@ impl<'p> RowStatement<'p> {
             return None;
         }
         let is_one_write = match update {
-            Some(update) => !changed_columns(update)
-                .into_iter()
-                .any(|at| is_in_key(table, table.columns[at].id)),
+            Some(update) => keeps_keys(table, &update.assignments, rules),
             None => table.indexes.len() == 1 && table.references.is_empty(),
         };
         is_one_write.then_some(RowStatement {
@@ -102,10 +100,10 @@ impl<'p> RowStatement<'p> {
         xmin: &Datum,
         evaluator: &Evaluator<'_>,
     ) -> Option<(Bytes, Option<Returning>)> {
-        let (table, functions) = (&*self.scan.table, evaluator.ctx.eval.functions);
+        let table = &*self.scan.table;
         let mut filter = Vec::new();
         let slots = flatten(self.input, &mut filter)?;
-        let mut compiler = Compiler { evaluator, is_read: vec![false; table.columns.len()] };
+        let mut compiler = Compiler::new(table, evaluator);
         let mut program = RowProgram { version: VERSION, ..RowProgram::default() };
         program.filter = filter.iter().map(|it| compiler.expr(it)).collect::<Option<_>>()?;
         if let Some(update) = self.update {
@@ -115,30 +113,9 @@ impl<'p> RowStatement<'p> {
             if slots.len() != width || !slots.iter().enumerate().all(is_column) {
                 return None;
             }
-            compiler.update(update, &mut program)?;
-            program.xmin = Some(encode_datum(xmin).ok()?);
+            compiler.update(&update.assignments, &update.rules, xmin, &mut program)?;
         }
-        let mut exprs = Vec::new();
-        for expr in self.returning.unwrap_or_default() {
-            exprs.push(match substituted(expr, &slots) {
-                column @ Expr::Slot(..) => column,
-                computed => {
-                    program.returning.push(compiler.expr(&computed)?);
-                    program.returning.last()?.resolve(functions)?
-                }
-            });
-        }
-        for (column, is_read) in table.columns.iter().zip(compiler.is_read) {
-            program.columns.push(RowColumn {
-                stored: table.layout.stored(column.id).0.into(),
-                missing: column.missing.as_ref().map(encode_datum).transpose().ok()?,
-                ty: if is_read { Some(WireType::of(column.ty)?) } else { None },
-                not_null: column.not_null,
-            });
-        }
-        let returning = self.returning.map(|_| Returning { exprs, functions });
-        let program = Bytes::from(program.encode_to_vec());
-        (program.len() <= MAX_PROGRAM_BYTES).then_some((program, returning))
+        compiler.finish(program, self.returning, &slots)
     }
 }
 
@@ -146,10 +123,7 @@ impl<'p> RowStatement<'p> {
 /// ([`takes_insert`]). The gateway evaluates all of it, and again if the call is declined, so its
 /// only volatile expressions may be values of sequences and new UUIDs.
 pub(crate) fn single_insert(root: &Node) -> Option<&node::Insert> {
-    let Node::Insert(insert @ node::Insert { table, input, rules, on_conflict: None, .. }) = root
-    else {
-        return None;
-    };
+    let Node::Insert(insert @ node::Insert { table, input, rules, .. }) = root else { return None };
     let Node::Values(values) = &**input else { return None };
     let [row] = &values.rows[..] else { return None };
     let mut fits = match &insert.leaves {
@@ -157,11 +131,25 @@ pub(crate) fn single_insert(root: &Node) -> Option<&node::Insert> {
         Some(leaves) => is_unobserved(table, rules) && takes_insert(leaves.all.first()?),
         None => inserts_one_entry(table, rules),
     };
+    fits = fits && insert.on_conflict.as_ref().is_none_or(|it| takes_conflict(insert, it));
     root.exprs(&mut |expr| fits = fits && is_pure(expr));
     // A hidden row ID is not checked for duplicates, so the ordinary INSERT is one call already.
     let has_key = !table.columns.iter().any(|column| column.is_row_id());
     let may_repeat = |it: &Expr| is_pure(it) || is_nextval(it) || has_key && is_new_uuid(it);
     (fits && row.iter().all(may_repeat)).then_some(insert)
+}
+
+/// Returns whether the primary key is the arbiter of ON CONFLICT, and the action satisfies R1.
+fn takes_conflict(insert: &node::Insert, conflict: &OnConflict) -> bool {
+    let node::Insert { table, rules, leaves, .. } = insert;
+    // A program has no checks of the existing row, which policies need.
+    let takes_update = |assignments: &[(usize, Expr)]| {
+        rules.policies.is_empty() && keeps_keys(table, assignments, rules)
+    };
+    leaves.is_none()
+        && conflict.candidates.is_empty()
+        && table.primary().is_some_and(|primary| primary.unique && conflict.is_arbiter(primary.id))
+        && conflict.update.as_deref().is_none_or(takes_update)
 }
 
 /// Returns whether a plan is a [`single_insert`] that takes a value from a sequence.
@@ -212,9 +200,41 @@ fn is_nextval(expr: &Expr) -> bool {
         }
 }
 
-/// Returns the program that inserts an encoded row, unless it is too large.
-pub(crate) fn insert_program(row: Bytes) -> Option<Bytes> {
-    let program = RowProgram { version: VERSION, insert: Some(row), ..RowProgram::default() };
+/// Returns the program of a [`single_insert`] of the encoded row `proposed`. For ON CONFLICT DO
+/// UPDATE, also returns the RETURNING list of an updated row.
+pub(crate) fn insert_program(
+    insert: &node::Insert,
+    proposed: &Bytes,
+    xmin: &Datum,
+    evaluator: &Evaluator<'_>,
+) -> Option<(Bytes, Option<Returning>)> {
+    let table = &*insert.table;
+    let mut program =
+        RowProgram { version: VERSION, insert: Some(proposed.clone()), ..RowProgram::default() };
+    let Some(OnConflict { update: Some(assignments), condition, .. }) = &insert.on_conflict else {
+        program.keeps_existing = insert.on_conflict.is_some();
+        return Some((encoded(&program)?, None));
+    };
+    // The clause reads the existing row and then `excluded`, whose values the gateway knows.
+    let columns = table.columns.iter().enumerate();
+    let mut slots: Vec<Expr> = columns.map(|(at, column)| Expr::Slot(at, column.ty)).collect();
+    let excluded = row::decode_row(table, proposed).ok()?.into_iter().zip(&table.columns);
+    slots.extend(excluded.map(|(value, column)| Expr::Const(value, column.ty)));
+    let assignments: Vec<(usize, Expr)> =
+        assignments.iter().map(|(at, expr)| (*at, substituted(expr, &slots))).collect();
+    let mut compiler = Compiler::new(table, evaluator);
+    if let Some(condition) = condition {
+        program.filter.push(compiler.expr(&substituted(condition, &slots))?);
+    }
+    compiler.update(&assignments, &insert.rules, xmin, &mut program)?;
+    // RETURNING reads the new row and then whether it is an update, which gives `xmax`.
+    slots.truncate(table.columns.len());
+    slots.push(Expr::Const(Datum::Bool(true), SqlType::Bool));
+    compiler.finish(program, insert.returning.as_deref(), &slots)
+}
+
+/// Encodes a program, unless it is too large.
+fn encoded(program: &RowProgram) -> Option<Bytes> {
     (program.encoded_len() <= MAX_PROGRAM_BYTES).then(|| program.encode_to_vec().into())
 }
 
@@ -237,15 +257,15 @@ pub(super) fn is_unobserved(table: &TableDescriptor, rules: &WriteRules) -> bool
         && !rules.returns_versions
 }
 
-/// Returns the positions of the assigned columns, and of the generated ones that depend on them.
-fn changed_columns(update: &node::Update) -> Vec<usize> {
-    let mut changed: Vec<usize> = update.assignments.iter().map(|(at, _)| *at).collect();
-    for (at, expr) in &update.rules.generated {
+/// True if no assigned column is in a key, and no generated one that depends on them.
+fn keeps_keys(table: &TableDescriptor, assignments: &[(usize, Expr)], rules: &WriteRules) -> bool {
+    let mut changed: Vec<usize> = assignments.iter().map(|(at, _)| *at).collect();
+    for (at, expr) in &rules.generated {
         if expr.slots().iter().any(|slot| changed.contains(slot)) {
             changed.push(*at);
         }
     }
-    changed
+    !changed.into_iter().any(|at| is_in_key(table, table.columns[at].id))
 }
 
 /// True if the column is in an index or on either side of a foreign key.
@@ -294,12 +314,17 @@ pub(super) fn substituted(expr: &Expr, slots: &[Expr]) -> Expr {
 }
 
 struct Compiler<'a> {
+    table: &'a TableDescriptor,
     evaluator: &'a Evaluator<'a>,
     /// By column: an expression reads it.
     is_read: Vec<bool>,
 }
 
-impl Compiler<'_> {
+impl<'a> Compiler<'a> {
+    fn new(table: &'a TableDescriptor, evaluator: &'a Evaluator<'a>) -> Self {
+        Compiler { table, evaluator, is_read: vec![false; table.columns.len()] }
+    }
+
     fn expr(&mut self, expr: &Expr) -> Option<WireExpr> {
         for slot in expr.slots() {
             *self.is_read.get_mut(slot)? = true;
@@ -317,13 +342,20 @@ impl Compiler<'_> {
         Some(Assignment { slot, expr: None, value })
     }
 
-    fn update(&mut self, update: &node::Update, program: &mut RowProgram) -> Option<()> {
-        let WriteRules { generated, checks, partition, demands, policies, .. } = &update.rules;
-        for assignment in &update.assignments {
+    fn update(
+        &mut self,
+        assignments: &[(usize, Expr)],
+        rules: &WriteRules,
+        xmin: &Datum,
+        program: &mut RowProgram,
+    ) -> Option<()> {
+        let WriteRules { generated, checks, partition, demands, policies, .. } = rules;
+        program.xmin = Some(encode_datum(xmin).ok()?);
+        for assignment in assignments {
             program.assignments.push(self.assignment(assignment)?);
         }
         // The inputs of the others are unchanged (R1), and they must keep matching their entries.
-        let table = &update.table;
+        let table = self.table;
         for column in generated.iter().filter(|(at, _)| !is_in_key(table, table.columns[*at].id)) {
             program.generated.push(self.assignment(column)?);
         }
@@ -338,5 +370,34 @@ impl Compiler<'_> {
             program.checks.push(self.expr(condition)?);
         }
         Some(())
+    }
+
+    /// Completes a program with its columns and a RETURNING list over `slots`.
+    fn finish(
+        mut self,
+        mut program: RowProgram,
+        returning: Option<&[Expr]>,
+        slots: &[Expr],
+    ) -> Option<(Bytes, Option<Returning>)> {
+        let (table, functions) = (self.table, self.evaluator.ctx.eval.functions);
+        let mut exprs = Vec::new();
+        for expr in returning.unwrap_or_default() {
+            exprs.push(match substituted(expr, slots) {
+                column @ Expr::Slot(..) => column,
+                computed => {
+                    program.returning.push(self.expr(&computed)?);
+                    program.returning.last()?.resolve(functions)?
+                }
+            });
+        }
+        for (column, is_read) in table.columns.iter().zip(self.is_read) {
+            program.columns.push(RowColumn {
+                stored: table.layout.stored(column.id).0.into(),
+                missing: column.missing.as_ref().map(encode_datum).transpose().ok()?,
+                ty: if is_read { Some(WireType::of(column.ty)?) } else { None },
+                not_null: column.not_null,
+            });
+        }
+        Some((encoded(&program)?, returning.map(|_| Returning { exprs, functions })))
     }
 }
