@@ -553,8 +553,8 @@ mutants! {
     ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
     /// A row call changes the version at its own timestamp instead of the newest (breaks
     /// I1 of `command::modify_row`). The uncertainty interval hides this unless the call is later
-    /// than the maximum clock offset, so `sql/tests/sessions/row_calls.rs` delays one.
-    RowCallReadsSnapshot "row-call-reads-snapshot" Nowhere 0;
+    /// than the maximum clock offset, so a drill delays one.
+    RowCallReadsSnapshot "row-call-reads-snapshot" Keys 10;
     /// A row call that changes nothing skips the timestamp cache (breaks
     /// I2 of `command::modify_row`).
     RowCallReadForgotten "row-call-read-forgotten" Sql 30;

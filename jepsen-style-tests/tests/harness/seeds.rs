@@ -92,6 +92,7 @@ fn the_observer_names_the_rule_that_a_mutant_breaks() {
         (Mutant::MergedLogGoesEarly, "M6 of range::merge"),
         (Mutant::JointConfigurationSkipped, "M1 of range::members"),
         (Mutant::RemovalForgetsId, "R2 of store::removal"),
+        (Mutant::RowCallReadsSnapshot, "I1 of command::modify_row"),
     ] {
         let options =
             SeedOptions { mutant: Some(mutant), parts: Parts::Drills, ..SeedOptions::default() };

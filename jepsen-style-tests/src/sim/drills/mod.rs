@@ -6,6 +6,7 @@
 
 mod fault_free;
 pub mod fixture;
+mod late_call;
 mod leases;
 mod scans;
 mod stalled_write;
@@ -37,6 +38,7 @@ enum Drill {
     Calm,
     Upgrade(upgrade::Race),
     Scans,
+    LateCall,
 }
 
 /// Runs every drill once, in the seed's order. An error names a drill that failed.
@@ -63,11 +65,11 @@ pub(super) async fn run(
     fixture.rng.shuffle(&mut drills);
     // The upgrade comes late, so that the drills above run with mixed binaries.
     drills.push(Upgrade(upgrade::Race::of_seed(fixture.cluster.seed)));
+    // Pushdown and row calls need the newest version.
+    drills.extend([Scans, LateCall]);
     if only_scans {
-        drills.clear();
+        drills = vec![Scans];
     }
-    // Pushdown needs the newest version.
-    drills.push(Scans);
     if fixture.rng.percent(50) {
         for node in NODES {
             let error_ms =
@@ -91,6 +93,9 @@ pub(super) async fn run(
                 Calm => fault_free::run(&fixture).await?,
                 Upgrade(race) => Box::pin(upgrade::run(&fixture, race)).await?,
                 Scans => Box::pin(scans::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
+                LateCall => {
+                    Box::pin(late_call::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
+                }
             }
             fixture.recover().await
         };
