@@ -91,6 +91,12 @@ impl Observer {
         }
     }
 
+    /// Ends the guarded work with a violation that a client or the nemesis has found.
+    pub(crate) fn report_violation(&self, what: String) {
+        self.model().violation.get_or_insert(what);
+        self.violated.notify_one();
+    }
+
     /// Runs `work` until it ends or a rule is broken.
     pub async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
         let result = tokio::select! {

@@ -109,6 +109,8 @@ pub struct Cluster {
     pub(super) level: Cell<Option<Level>>,
     /// Violations outside the histories: damaged or failed stores, panics and unexpected errors.
     pub faults: RefCell<Vec<String>>,
+    /// The first reported violation goes to the observer instead, which ends the seed.
+    pub(super) ends_at_violation: Cell<bool>,
     /// Snapshots installed by processes that have ended.
     pub snapshots: Cell<u64>,
     /// The kind of each fault that the nemesis has injected.
@@ -197,6 +199,7 @@ impl Cluster {
             strict: Cell::default(),
             level: Cell::default(),
             faults: RefCell::default(),
+            ends_at_violation: Cell::default(),
             snapshots: Cell::default(),
             injected: RefCell::default(),
             row_ids: RefCell::default(),
@@ -515,6 +518,11 @@ impl Servers for Cluster {
     /// Records a violation, up to `MAX_FAULTS`.
     fn report_violation(&self, what: String) {
         self.note(&|| format!("complaint {what}"));
+        if self.ends_at_violation.get()
+            && let Some(observer) = &*self.observer.borrow()
+        {
+            return observer.report_violation(what);
+        }
         let mut faults = self.faults.borrow_mut();
         if faults.len() < MAX_FAULTS {
             faults.push(what);

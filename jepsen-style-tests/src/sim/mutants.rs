@@ -69,7 +69,8 @@ impl SearchQueue {
             _ => Parts::All,
         };
         let (mutant, through) = (Some(mutant), Some(through));
-        Some(SeedOptions { seed, mutant, through, strict, parts, ..SeedOptions::default() })
+        let options = SeedOptions { ends_at_violation: true, ..SeedOptions::default() };
+        Some(SeedOptions { seed, mutant, through, strict, parts, ..options })
     }
 
     /// Records a seed's outcome. Any seed may find a mutant, so that schedule changes do not

@@ -138,6 +138,9 @@ pub struct SeedOptions {
     pub level: Option<Level>,
     /// Which parts run.
     pub parts: Parts,
+    /// End at the first violation that a client reports, without judging the histories. This needs
+    /// the observer.
+    pub ends_at_violation: bool,
 }
 
 impl SeedOptions {
@@ -198,6 +201,7 @@ impl Default for SeedOptions {
             strict: false,
             level: None,
             parts: Parts::All,
+            ends_at_violation: false,
         }
     }
 }
@@ -339,6 +343,7 @@ async fn run_part(
             .await;
     cluster.strict.set(options.strict && options.parts != Parts::SingleNode);
     cluster.level.set(options.level);
+    cluster.ends_at_violation.set(options.ends_at_violation);
     cluster.distances.set(mutant_bias::distances_of(seed, options.mutant));
     cluster.shape_links(LinkProfile::default());
     let cluster = Rc::new(cluster);
