@@ -282,6 +282,10 @@ impl Engine for Tapped<dyn Engine> {
         self.inner.is_congested()
     }
 
+    fn progress(&self) -> u64 {
+        self.inner.progress()
+    }
+
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
         self.inner.backlog()
     }

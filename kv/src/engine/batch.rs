@@ -71,6 +71,11 @@ impl EngineBatch {
         self.is_bulk_load.then(|| self.bulk.iter().map(|(_, op)| op.weight()).chain(points).sum())
     }
 
+    /// Returns true if the batch writes a sorted run.
+    pub(super) fn has_run(&self) -> bool {
+        self.bulk.iter().any(|(_, op)| matches!(op, BulkOp::Ingest { .. }))
+    }
+
     /// The bulk operations, ordered by the start of their spans.
     pub(super) fn sorted_bulk(&self) -> Vec<(Range<Bytes>, &BulkOp)> {
         let mut bulk: Vec<_> = self.bulk.iter().map(|(_, op)| (op.span(), op)).collect();

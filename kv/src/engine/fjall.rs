@@ -35,6 +35,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -88,7 +89,8 @@ pub struct FjallOptions {
     pub open_files: usize,
     /// Compaction threads, besides the one that always runs.
     pub compaction_threads: usize,
-    /// The smallest bulk load that bypasses the journal.
+    /// The smallest bulk load that bypasses the journal. A quarter suffices for a sorted run whose
+    /// compaction would rewrite little.
     pub ingest_bytes_min: usize,
     /// Uncompressed size of a data block. A store keeps the value that it was created with.
     pub block_bytes: u32,
@@ -126,6 +128,8 @@ pub struct FjallEngine {
     journal: JournalSync,
     /// Held while applying a batch.
     applying: Mutex<LastBatch>,
+    /// See [`Engine::progress`]. Only the holder of `applying` advances it.
+    progress: AtomicU64,
     suspects: Arc<Suspects>,
     repairs: Repairs,
     rows: Arc<RowCache>,
@@ -188,6 +192,7 @@ impl FjallEngine {
             pressure,
             journal,
             applying,
+            progress: AtomicU64::new(0),
             suspects,
             repairs: Repairs::default(),
             rows,
@@ -268,9 +273,13 @@ impl FjallEngine {
         snapshot.get_or_insert_with(take).clone()
     }
 
+    fn note_progress(&self) {
+        self.progress.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Applies a batch by ingestion if that is possible and worthwhile (F7).
     fn try_ingest(&self, batch: &EngineBatch) -> Result<bool, EngineError> {
-        let is_large = batch.bulk_weight().is_some_and(|bytes| bytes >= self.ingest_bytes_min);
+        let is_large = fjall_ingest::is_worthwhile(&self.space, batch, self.ingest_bytes_min);
         if !is_large || !batch.is_disjoint() {
             return Ok(false);
         }
@@ -288,8 +297,10 @@ impl FjallEngine {
         let before = self.present();
         let batches = before.batches + 1;
         fjall_ingest::write(&self.space, &*before, batch, |key| {
+            self.note_progress();
             self.rows.invalidate(batches, key)
         })?;
+        self.note_progress();
         *self.visible() = VisibleState { batches, snapshot: None };
         self.compactor.note_ingestion();
         Ok(true)
@@ -364,6 +375,7 @@ impl Engine for FjallEngine {
         if self.try_ingest(&batch)? {
             return Ok(());
         }
+        let has_run = batch.has_run();
         let ops = last_of_each_key(batch.into_ops(self)?);
         if ops.is_empty() {
             return Ok(());
@@ -376,6 +388,9 @@ impl Engine for FjallEngine {
         let batches = before.batches + 1;
         self.rows.write(batches, &ops);
         self.spans.write(batches, &ops);
+        if has_run {
+            self.note_progress();
+        }
         self.commit(writes, &mut last)?;
         *self.visible() = VisibleState { batches, snapshot: None };
         self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
@@ -383,6 +398,10 @@ impl Engine for FjallEngine {
 
     fn is_congested(&self) -> bool {
         self.compactor.is_congested()
+    }
+
+    fn progress(&self) -> u64 {
+        self.progress.load(Ordering::Relaxed)
     }
 
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
@@ -417,6 +436,7 @@ impl Engine for FjallEngine {
         }
         let free = self.space().map_or(u64::MAX, |space| space.free);
         let is_busy = || self.compactor.is_busy();
+        let _turn = self.compactor.share_turn();
         let done = fjall_reclaim::step(&self.db, &self.space, &self.ages, free, is_busy);
         let explain = |error| match error {
             fjall::Error::Poisoned => self.explain(error),

@@ -4,13 +4,14 @@
 //! snapshot reads any more. fjall's worker only flushes, because a damaged block in one of its
 //! compactions would poison the database. Here it only delays compactions until it is repaired.
 //!
-//! Each ingested table overlaps most of level 1, because it also holds range metadata. During a
-//! bulk load, the threads therefore wait for three times as many tables before they merge them.
+//! Each ingestion adds two tables that overlap most of level 1. During a bulk load, the threads
+//! therefore wait for three times as many tables, and merge them into a level of their own if they
+//! can (`fjall_tiers`).
 
 #![expect(clippy::disallowed_methods, reason = "the real engine has real threads")]
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -21,9 +22,8 @@ use super::EngineError;
 use super::fjall_manifest::IDLE;
 use super::fjall_reclaim::{SnapshotEpochs, delete_obsolete};
 use super::fjall_suspects::Suspects;
+use super::fjall_tiers::{L1_BYTES, Shape};
 
-/// The size of level 1. Each further level is ten times as large.
-const L1_BYTES: u64 = 64 << 20;
 /// Tables in level 0 that start a compaction.
 const L0_TABLES: u8 = 4;
 /// Runs in level 0 at which bulk writers wait.
@@ -32,10 +32,12 @@ const L0_RUNS_CONGESTED: usize = 21;
 const BULK_PAUSE: Duration = Duration::from_secs(2);
 /// How often an idle thread looks for work.
 const POLL: Duration = Duration::from_millis(500);
+/// How often and at what interval a step on the tiers tries to exclude other compactions.
+const TURN_ATTEMPTS: usize = 40;
+const TURN_POLL: Duration = Duration::from_millis(5);
 
-/// The compaction strategy. Both variants have the same level sizes.
-fn strategy(is_bulk: bool) -> Arc<Leveled> {
-    let tables = if is_bulk { 3 * L0_TABLES } else { L0_TABLES };
+/// The strategy that compacts level 0 at `tables`. The level sizes do not depend on that number.
+fn strategy(tables: u8) -> Arc<Leveled> {
     let strategy = Leveled::default().with_l0_threshold(tables);
     Arc::new(strategy.with_table_target_size(L1_BYTES / u64::from(tables)))
 }
@@ -57,6 +59,8 @@ struct Shared {
     epochs: Arc<SnapshotEpochs>,
     suspects: Arc<Suspects>,
     last_ingestion: Mutex<Option<Instant>>,
+    /// Shared by compactions. A step on the tiers holds it exclusively (T1 of `fjall_tiers`).
+    turn: RwLock<()>,
     running: AtomicUsize,
     is_stopped: AtomicBool,
     failure: OnceLock<EngineError>,
@@ -76,6 +80,7 @@ impl Compactor {
             epochs: epochs.clone(),
             suspects: suspects.clone(),
             last_ingestion: Mutex::default(),
+            turn: RwLock::default(),
             running: AtomicUsize::new(0),
             is_stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
@@ -94,6 +99,11 @@ impl Compactor {
         let last = &self.shared.last_ingestion;
         *last.lock().expect("lock poisoned") = Some(Instant::now());
         self.threads.iter().for_each(|handle| handle.thread().unpark());
+    }
+
+    /// Lets the caller run compactions of its own while it holds the guard.
+    pub(super) fn share_turn(&self) -> RwLockReadGuard<'_, ()> {
+        self.shared.turn.read().expect("lock poisoned")
     }
 
     /// Returns true while one of the threads, or fjall's worker, compacts.
@@ -153,10 +163,35 @@ impl Shared {
     fn compact(&self) -> fjall::Result<bool> {
         let last = *self.last_ingestion.lock().expect("lock poisoned");
         let is_bulk = last.is_some_and(|last| last.elapsed() < BULK_PAUSE);
+        let tables = if is_bulk { 3 * L0_TABLES } else { L0_TABLES };
         let tree = &self.space.tree;
         let before = tree.current_version().id();
-        tree.compact(strategy(is_bulk), self.epochs.turn(self.db.visible_seqno()))?;
+        // If the turn is taken, another thread works on the tiers, and compacts afterwards.
+        if !self.step_tiers(tables)?
+            && let Ok(_shared) = self.turn.try_read()
+        {
+            tree.compact(strategy(tables), self.epochs.turn(self.db.visible_seqno()))?;
+        }
         delete_obsolete(&self.db, &self.space, &self.epochs)?;
         Ok(tree.current_version().id() != before)
+    }
+
+    /// Runs a step on the tiers. Returns false if none is due, or if another compaction keeps
+    /// running. Level 0 must not wait for a long one, or writes would stall.
+    fn step_tiers(&self, tables: u8) -> fjall::Result<bool> {
+        for _ in 0..TURN_ATTEMPTS {
+            if Shape::of(&self.space).step(tables).is_none() {
+                break;
+            }
+            if let Ok(_alone) = self.turn.try_write() {
+                // The levels may have changed before the turn was taken.
+                let Some(step) = Shape::of(&self.space).step(tables) else { break };
+                let oldest = self.epochs.turn(self.db.visible_seqno());
+                self.space.tree.compact(Arc::new(step), oldest)?;
+                return Ok(true);
+            }
+            thread::sleep(TURN_POLL);
+        }
+        Ok(false)
     }
 }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use fjall::{AbstractTree, Database, Keyspace};
 
 use super::batch::check_key;
+use super::fjall_tiers::Shape;
 use super::{EngineBatch, EngineError, EngineOp, EngineSnapshot};
 use crate::keys::Space;
 
@@ -23,6 +24,20 @@ const FLUSH_BYTES_MAX: u64 = 32 << 20;
 const L0_RUNS_MAX: usize = 26;
 /// The length at which fjall creates a journal. A longer one is due to be sealed.
 const JOURNAL_BYTES: u64 = 64 << 20;
+/// A run may be this many times smaller than other ingested batches, if its compaction is cheap.
+const SMALL_RUN_FACTOR: usize = 4;
+/// The older bytes that this compaction may rewrite, for each byte of the run's weight.
+const REWRITTEN_FACTOR: u64 = 4;
+
+/// Returns true if ingesting the batch costs less than the journal and the memtable would.
+pub(super) fn is_worthwhile(space: &Keyspace, batch: &EngineBatch, bytes_min: usize) -> bool {
+    let Some(weight) = batch.bulk_weight() else { return false };
+    // Every few ingestions cause a compaction of level 0, however small they are.
+    weight >= bytes_min
+        || batch.has_run()
+            && weight >= bytes_min / SMALL_RUN_FACTOR
+            && Shape::of(space).rewritten_bytes() <= REWRITTEN_FACTOR * weight as u64
+}
 
 /// Returns true if an ingestion would be quick. Otherwise the batch must use the journal.
 pub(super) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
@@ -45,6 +60,8 @@ pub(super) fn write(
     batch: &EngineBatch,
     on_write: impl Fn(&[u8]),
 ) -> Result<(), EngineError> {
+    // The ingestion would flush at its end (N2), in one long step with the syncs of its own files.
+    space.tree.flush_active_memtable(0).map_err(fjall::Error::from)?;
     // `Keyspace::start_ingestion` would request a compaction each time (`fjall_compactor`).
     let mut tables = space.tree.ingestion().map_err(fjall::Error::from)?;
     let mut write = |key: &[u8], value: Option<&[u8]>| -> Result<(), EngineError> {

@@ -28,6 +28,7 @@ mod fjall_rows;
 mod fjall_spans;
 mod fjall_suspects;
 mod fjall_table;
+mod fjall_tiers;
 mod read_pool;
 mod run;
 
@@ -204,6 +205,11 @@ pub trait Engine: Send + Sync {
     /// Returns true while bulk writers should wait for compactions to catch up.
     fn is_congested(&self) -> bool {
         false
+    }
+    /// Returns a number that changes whenever a bulk load has advanced, and at no other time. It
+    /// tells a long batch from a blocked one, so it must not block.
+    fn progress(&self) -> u64 {
+        0
     }
 
     /// A view of all batches applied so far.

@@ -239,6 +239,10 @@ impl Engine for FailStopEngine {
         self.engine.is_congested()
     }
 
+    fn progress(&self) -> u64 {
+        self.engine.progress()
+    }
+
     fn stats(&self) -> EngineStats {
         self.engine.stats()
     }

@@ -300,7 +300,7 @@ impl Store {
         let incarnation = self.holder.incarnation;
         let support = support_loop(self.env.clone(), shared.clone(), incarnation, duration);
         self.env.tasks.spawn_urgent("support", Box::pin(support));
-        let watch = watch_loop(self.env.clone(), shared.clone());
+        let watch = watch_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let reclaim = reclaim_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let room = disk_reserve_loop(self.env.clone(), self.engine.clone(), shared.clone());
         self.clock_bound.limit_support(&shared);

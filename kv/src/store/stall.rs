@@ -9,12 +9,17 @@
 //!   ones, since a compaction backlog is temporary.
 //! - D3. After [`ENDED_AFTER`], the store fails with a disk error, and peers elect new leaders
 //!   immediately.
+//! - D4. An engine write's age counts from the last [progress](Engine::progress) of a bulk load,
+//!   which takes long on a busy machine. A batch has a bounded size, so progress ends soon after
+//!   the disk hangs. It excuses neither a log write nor a sync.
 //!
 //! HAZARD: after SIGSTOP, every operation would appear old by the clock. The watchdog therefore
 //! counts its own checks, which pause with the process.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::engine::Engine;
 use crate::env::Env;
 use crate::failure::{Failure, FailureKind};
 use crate::store::shared::{Disk, DiskOperation, SharedRef};
@@ -30,16 +35,27 @@ pub const SUSPECTED_AFTER: Duration = LOOK.saturating_mul(SUSPECTED_LOOKS);
 /// How long an operation may block before the store fails.
 pub const ENDED_AFTER: Duration = LOOK.saturating_mul(ENDED_LOOKS);
 
-/// Per operation kind, the current busy period and the checks that it has lasted.
 #[derive(Default)]
-struct StallDetector([(Option<u64>, u32); 3]);
+struct StallDetector {
+    /// Per operation kind, the current busy period and the checks that it has lasted.
+    periods: [(Option<u64>, u32); 3],
+    /// The engine's progress at the last check.
+    progress: u64,
+}
 
 impl StallDetector {
+    /// Restarts the age of engine writes if the engine has advanced (D4).
+    fn note_progress(&mut self, progress: u64) {
+        if std::mem::replace(&mut self.progress, progress) != progress {
+            self.periods[DiskOperation::Apply as usize] = (None, 0);
+        }
+    }
+
     /// Returns the longest-running operation and its age in checks.
     fn look(&mut self, disk: &Disk) -> (&'static str, u32) {
         let mut oldest = ("", 0);
         for (work, name) in DiskOperation::ALL {
-            let (number, looks) = &mut self.0[work as usize];
+            let (number, looks) = &mut self.periods[work as usize];
             let now = disk.busy_period(work);
             let same = now == *number && now.is_some();
             (*number, *looks) = (now, if same { *looks + 1 } else { 0 });
@@ -52,10 +68,11 @@ impl StallDetector {
 }
 
 /// Watches the disk, until the store has failed.
-pub(crate) async fn watch_loop(env: Env, shared: SharedRef) {
+pub(crate) async fn watch_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
     let mut looks = StallDetector::default();
     while shared.failure.get().is_none() {
         env.clock.pace(LOOK).await;
+        looks.note_progress(engine.progress());
         let (work, count) = looks.look(&shared.disk);
         let suspected = count >= SUSPECTED_LOOKS;
         if suspected && !shared.disk.is_suspected() {
@@ -102,6 +119,22 @@ mod tests {
         for count in 0..3 {
             let _second = disk.begin(DiskOperation::Apply);
             assert_eq!(looks.look(&disk).1, count);
+        }
+    }
+
+    #[test]
+    fn progress_excuses_only_an_engine_write_and_only_while_it_lasts() {
+        let (disk, mut looks) = (Disk::default(), StallDetector::default());
+        let mut age = |progress| {
+            looks.note_progress(progress);
+            looks.look(&disk).1
+        };
+        let _slow = disk.begin(DiskOperation::Apply);
+        assert_eq!([1, 2, 3, 3, 3, 4].map(&mut age), [0, 0, 0, 1, 2, 0]);
+        for (work, progress) in [(DiskOperation::Log, [5, 6, 7]), (DiskOperation::Sync, [8, 9, 10])]
+        {
+            let _stalled = disk.begin(work);
+            assert_eq!(progress.map(&mut age), [0, 1, 2]);
         }
     }
 

@@ -147,3 +147,52 @@ fn clearing_frees_tables_and_the_journal() {
     let rest = allocated(dir.path());
     assert!(rest < full / 10, "{rest} of {full} bytes are left");
 }
+
+/// Waits until the compaction threads have emptied level 0.
+fn await_compaction(engine: &FjallEngine) {
+    let is_done = |_| {
+        std::thread::sleep(Duration::from_millis(20));
+        engine.stats().level0_runs == 0
+    };
+    assert!((0..6_000).any(is_done), "level 0 is never compacted");
+}
+
+#[test]
+fn a_load_leaves_older_tables_alone_and_hides_their_versions() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(5), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| ingest(batch, &mut model, 0..2_000, &rng));
+    reclaim(&engine);
+    drop(engine);
+    let tables = std::fs::read_dir(dir.path().join("keyspaces/1/tables")).unwrap();
+    let tables = tables.map(|entry| entry.unwrap().path());
+    let largest = tables.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+    for round in 0..2 {
+        let engine = open(dir.path());
+        // Each ingestion also flushes, which makes the four tables that start a compaction.
+        apply(&engine, |batch| put(batch, &mut model, 5_000 + round, &rng));
+        apply(&engine, |batch| ingest(batch, &mut model, round..round + 20, &rng));
+        apply(&engine, |batch| put(batch, &mut model, 6_000 + round, &rng));
+        apply(&engine, |batch| clear(batch, &mut model, 10 + round..30));
+        await_compaction(&engine);
+        assert!(
+            model.keys().all(|key| engine.snapshot().get(key).unwrap() == model.get(key).cloned())
+        );
+        drop(engine);
+        assert!(largest.exists(), "round {round} rewrote the older data");
+    }
+    let engine = open(dir.path());
+    assert!(contents(&*engine.snapshot()) == model);
+    reclaim(&engine);
+    assert!(contents(&*engine.snapshot()) == model);
+}
+
+#[test]
+fn only_bulk_loads_report_progress() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(6), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| put(batch, &mut model, 1, &rng));
+    assert_eq!(engine.progress(), 0);
+    apply(&engine, |batch| ingest(batch, &mut model, 10..20, &rng));
+    assert!(engine.progress() >= 10);
+}

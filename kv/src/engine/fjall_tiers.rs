@@ -1,0 +1,110 @@
+//! Keeps a bulk load from rewriting level 1 again and again.
+//!
+//! lsm-tree flushes the memtable before each ingestion, and its strategies compact level 0 only as
+//! a whole. Such a compaction spans nearly all keys, so it would rewrite all of level 1. A load's
+//! tables are therefore merged into an empty level above it. The *tiers* are the highest levels
+//! that together fit into [`L1_BYTES`]. They are folded into one when they are full, or when
+//! ordinary writes next fill level 0.
+//!
+//! - T1. A step merges two whole levels that have no table between them, while no other compaction
+//!   of the engine runs. Each level thus stays one sorted run, above all older versions of its
+//!   keys. Earlier releases read and compact such a tree like any other.
+
+use fjall::{AbstractTree, Keyspace};
+use lsm_tree::compaction::PullDown;
+
+/// The size of level 1. Each further level is ten times as large.
+pub(super) const L1_BYTES: u64 = 64 << 20;
+/// Each tier adds a seek to a scan.
+const TIERS_MAX: usize = 3;
+
+/// The sizes of a tree's levels.
+pub(super) struct Shape {
+    l0_tables: usize,
+    l0_bytes: u64,
+    /// Level 0 has an ingested table.
+    is_load: bool,
+    /// The number and size of each further level that has tables, from the top.
+    levels: Vec<(u8, u64)>,
+}
+
+impl Shape {
+    pub(super) fn of(space: &Keyspace) -> Shape {
+        let version = space.tree.current_version();
+        let first = version.l0();
+        let further = (0_u8..).zip(version.iter_levels()).skip(1);
+        let used = further.filter(|(_, level)| !level.is_empty());
+        Shape {
+            l0_tables: first.table_count(),
+            l0_bytes: first.size(),
+            // Only an ingestion gives a whole table one sequence number.
+            is_load: first.iter().any(|run| run.iter().any(|table| table.global_seqno() > 0)),
+            levels: used.map(|(number, level)| (number, level.size())).collect(),
+        }
+    }
+
+    /// Returns the number of tiers and their total size.
+    fn tiers(&self) -> (usize, u64) {
+        let (mut count, mut total) = (0, 0_u64);
+        for (_, bytes) in &self.levels {
+            if total + bytes > L1_BYTES {
+                break;
+            }
+            (count, total) = (count + 1, total + bytes);
+        }
+        (count, total)
+    }
+
+    /// Returns the empty level for a new tier, if there is room for one and it would save work.
+    fn next_tier(&self) -> Option<u8> {
+        let ((count, bytes), (top, _)) = (self.tiers(), *self.levels.first()?);
+        let has_room = (1..TIERS_MAX).contains(&count) && bytes + self.l0_bytes <= L1_BYTES;
+        (has_room && top > 1 && bytes >= 2 * self.l0_bytes).then(|| top - 1)
+    }
+
+    /// Estimates the older data that the next compaction of a load rewrites.
+    pub(super) fn rewritten_bytes(&self) -> u64 {
+        let top = self.levels.first().filter(|_| self.next_tier().is_none());
+        top.map_or(0, |(_, bytes)| *bytes)
+    }
+
+    /// Returns the step that must precede or replace the compaction of level 0, which is due at
+    /// `due_tables`. See T1 for the caller's duty.
+    pub(super) fn step(&self, due_tables: u8) -> Option<PullDown> {
+        if self.l0_tables < usize::from(due_tables) {
+            return None;
+        }
+        let (count, bytes) = self.tiers();
+        if self.is_load && bytes + self.l0_bytes <= L1_BYTES {
+            return self.next_tier().map(|level| PullDown(0, level));
+        }
+        // Tiers that stayed would keep tombstones from reaching the last level, which drops them.
+        (count > 1).then(|| PullDown(self.levels[0].0, self.levels[1].0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loads_open_tiers_and_other_writes_fold_them() {
+        let step = |is_load: bool, l0_mib: u64, levels: &[(u8, u64)]| {
+            let levels = levels.iter().map(|(number, mib)| (*number, mib << 20)).collect();
+            let shape = Shape { l0_tables: 4, l0_bytes: l0_mib << 20, is_load, levels };
+            assert!(shape.step(5).is_none());
+            shape.step(4).map(|step| (step.0, step.1))
+        };
+        assert_eq!(step(true, 3, &[(6, 20)]), Some((0, 5)));
+        assert_eq!(step(true, 3, &[(4, 3), (5, 20), (6, 500)]), Some((0, 3)));
+        assert_eq!(step(false, 3, &[(4, 3), (5, 20), (6, 500)]), Some((4, 5)));
+        assert_eq!(step(true, 30, &[(4, 20), (6, 20)]), Some((4, 6)));
+        // The leveled strategy handles all other cases.
+        assert_eq!(step(true, 3, &[]), None);
+        assert_eq!(step(true, 3, &[(6, 5)]), None);
+        assert_eq!(step(true, 3, &[(1, 20), (2, 500)]), None);
+        assert_eq!(step(true, 3, &[(4, 3), (5, 3), (6, 20)]), None);
+        assert_eq!(step(true, 3, &[(5, 63), (6, 500)]), None);
+        assert_eq!(step(false, 3, &[(5, 20), (6, 500)]), None);
+    }
+}
