@@ -8,6 +8,9 @@
 //! - R3. Replicas move for load only after a node has been overloaded for [`PATIENCE`].
 //! - R4. The meta range's lease never moves for balance. The planner runs at its leaseholder, and
 //!   a successor would start without statistics, or run an earlier binary.
+//! - R5. A move that another node drives, such as a scatter, looks like an interrupted one. It is
+//!   replanned only after [`STEP_TIME`] without a step. The two drivers would otherwise remove and
+//!   add its learner in turn.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,6 +21,7 @@ use super::leases::{LeaseMove, LeaseMoveReason, plan_leases};
 use super::{Host, Move, MoveReason, Policy, RangeView, Restraints, plan};
 use crate::ids::RangeId;
 use crate::range::bootstrap::META_RANGE;
+use crate::range::descriptor::ReplicaKind;
 use crate::range::members::ReplicaTarget;
 
 /// Time for a transfer to finish and be reported, and so the delay of a retry.
@@ -32,6 +36,8 @@ const COOLDOWN_MAX: Duration = Duration::from_secs(600);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 /// See R3.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// See R5.
+const STEP_TIME: Duration = Duration::from_secs(5);
 
 /// The length and the end of each range's last cooldown (R2).
 #[derive(Debug, Default)]
@@ -72,6 +78,9 @@ pub struct Planner {
     leases: Cooldowns,
     replicas: Cooldowns,
     overloaded_since: Option<Duration>,
+    /// The ranges with a member that is not a plain voter, by ID. Each has its descriptor's
+    /// generation, and the time at which that was first seen (R5).
+    changing: Vec<(RangeId, u64, Duration)>,
 }
 
 impl Planner {
@@ -98,7 +107,17 @@ impl Planner {
             is_overloaded: self.overloaded_since.is_some_and(|since| now >= since + PATIENCE),
             is_upgrading,
         };
-        let moves = plan(hosts, &ranges, moving, &restraints, policy);
+        let mut moves = plan(hosts, &ranges, moving, &restraints, policy);
+        self.note_changes(&ranges, now);
+        moves.retain(|planned| {
+            let last_step = self.last_step(planned.range);
+            let is_driven = planned.why == MoveReason::Unfinished
+                && last_step.is_some_and(|(_, since)| now < since + STEP_TIME);
+            if is_driven {
+                restraints.resting.insert(planned.range);
+            }
+            !is_driven
+        });
         for planned in &moves {
             restraints.resting.insert(planned.range);
             if planned.why == MoveReason::Load {
@@ -114,6 +133,25 @@ impl Planner {
             }
         }
         (moves, transfers)
+    }
+
+    /// Returns a changing range's generation, and the time at which that was first seen.
+    fn last_step(&self, range: RangeId) -> Option<(u64, Duration)> {
+        let at = self.changing.binary_search_by_key(&range, |(id, ..)| *id).ok()?;
+        Some((self.changing[at].1, self.changing[at].2))
+    }
+
+    fn note_changes(&mut self, ranges: &[RangeView<'_>], now: Duration) {
+        let mut changing = Vec::new();
+        for RangeView { range, .. } in ranges {
+            if range.replicas.iter().any(|member| member.kind() != ReplicaKind::Voter) {
+                let known = self.last_step(range.id()).filter(|(at, _)| *at == range.generation);
+                let since = known.map_or(now, |(_, since)| since);
+                changing.push((range.id(), range.generation, since));
+            }
+        }
+        changing.sort_unstable();
+        self.changing = changing;
     }
 }
 

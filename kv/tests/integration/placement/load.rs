@@ -4,8 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use kv::env::Rng;
-use kv::ids::{NodeId, RangeId};
+use kv::ids::{NodeId, RangeId, ReplicaId};
 use kv::placement::{Locality, Usage};
+use kv::range::descriptor::{Replica, ReplicaKind};
 use kv_sim::placement::{SimRange, Timeline, World};
 use kv_sim::rng::Seeded;
 
@@ -248,4 +249,18 @@ fn before_finalization_the_previous_release_would_undo_nothing() {
         }
         assert_eq!(world.plan().is_empty(), is_upgrading);
     }
+}
+
+#[test]
+fn another_drivers_move_is_replanned_only_once_it_has_stopped() {
+    let mut world = founded(4, 1, 1);
+    let kind = ReplicaKind::Learner as i32;
+    let learner = Replica { kind, ..Replica::voter(ReplicaId(4), NodeId(4)) };
+    world.ranges.get_mut(&RangeId(FIRST)).unwrap().range.replicas.push(learner);
+    let mut timeline = Timeline::new(world, None);
+    for _ in 0..3 {
+        assert_eq!(timeline.run(4).1, 0);
+        timeline.world.ranges.get_mut(&RangeId(FIRST)).unwrap().range.generation += 1;
+    }
+    assert_eq!(timeline.run(6).1, 1);
 }
