@@ -571,6 +571,22 @@ pub struct Ingest {
     /// A key that already has the same value is not a duplicate.
     #[prost(bool, tag = "3")]
     pub accept_equal: bool,
+    /// Lets the leaseholder omit the comparison with stored keys. It needs no gate, because a
+    /// leaseholder that ignores it compares them, with the same result.
+    #[prost(message, optional, tag = "730")]
+    pub source: Option<RunSource>,
+}
+
+/// A part of a divided load. The sender promises that no two parts have a key in common, and that
+/// no transaction writes to the load's span until all pairs of all parts are acknowledged.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RunSource {
+    /// Identifies the load and its division into parts.
+    #[prost(fixed64, tag = "730")]
+    pub load: u64,
+    /// Identifies the part. Every attempt at the part uses the same value.
+    #[prost(bytes = "bytes", tag = "731")]
+    pub part: Bytes,
 }
 
 /// The answer to [`Ingest`]. The batch's write timestamp covers all versions of the run.

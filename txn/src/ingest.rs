@@ -19,6 +19,7 @@ use kv::version::Gate;
 use tokio::sync::oneshot;
 
 pub(crate) use self::clear::clear_span;
+pub use crate::api::RunSource;
 use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::coordinator::TxnError;
 use crate::coordinator::sender::Sender;
@@ -31,6 +32,8 @@ const RUN_BYTES: usize = 8 << 20;
 const RUNS_IN_FLIGHT: usize = 3;
 /// The longest wait for a split and scatter. A replica move may queue behind other snapshots.
 const SCATTER_WAIT: Duration = Duration::from_millis(500);
+/// The wait for all ranges that are prepared together, beyond [`SCATTER_WAIT`] for each.
+const PREPARATION_WAIT: Duration = Duration::from_secs(10);
 
 /// How a load treats a key that already has a value. A deleted key counts as absent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,6 +93,7 @@ pub struct Ingester {
     sender: Sender,
     options: IngestOptions,
     fence: Option<Timestamp>,
+    source: Option<RunSource>,
     current: RunBuilder,
     /// The weight at which `current` is full.
     limit: usize,
@@ -109,6 +113,7 @@ impl Ingester {
             sender,
             options,
             fence: None,
+            source: None,
             current: RunBuilder::default(),
             limit: RUN_BYTES,
             full: VecDeque::new(),
@@ -125,17 +130,29 @@ impl Ingester {
         self.fence = Some(ts);
     }
 
+    /// Marks later runs as one part of a divided load. The caller makes the promises of
+    /// [`RunSource`], so a key that two parts share is not reported as a duplicate.
+    pub fn set_source(&mut self, source: RunSource) {
+        self.source = Some(source);
+    }
+
     /// Starts a new range at the first run. The parts of a divided load would otherwise all begin
     /// in one range.
     pub fn start_own_range(&mut self) {
         self.since_split = u64::MAX / 2;
     }
 
-    /// Starts a range at `key` on a less loaded node, for a load whose runs will overlap. A failure
-    /// only makes the load slower.
+    /// Starts a range at each of the ascending keys and spreads them over the nodes, for a load
+    /// whose runs will overlap. A failure only makes the load slower.
     #[kv::boxed]
-    pub async fn prepare_range(&self, key: Bytes) {
-        split_and_scatter(&self.sender, key).await;
+    pub async fn prepare_ranges(&self, keys: Vec<Bytes>) {
+        let clock = &self.sender.env.clock;
+        let deadline = clock.monotonic() + PREPARATION_WAIT;
+        for key in keys {
+            // A split during the previous move would leave both sides with its learner.
+            let wait = deadline.saturating_sub(clock.monotonic()).max(SCATTER_WAIT);
+            split_and_scatter(&self.sender, key, wait).await;
+        }
     }
 
     /// Buffers a pair. Keys should ascend: a lower key starts a new run, and overlapping runs are
@@ -175,8 +192,9 @@ impl Ingester {
             self.wait(RUNS_IN_FLIGHT - 1).await?;
             self.split_ahead(&run).await;
             let (env, existing) = (&self.sender.env, self.options.existing);
+            let (sender, source) = (self.sender.clone(), self.source.clone());
             let work =
-                delivery::deliver(self.sender.clone(), run, env.clock.now(), self.fence, existing);
+                delivery::deliver(sender, run, env.clock.now(), self.fence, existing, source);
             self.in_flight.push_back(spawn_owned(env, "ingest", work));
             // Remove the run only once its task exists, so that a cancelled call loses none.
             self.full.pop_front();
@@ -241,7 +259,7 @@ impl Ingester {
             let target = self.range_bytes_max(&run.start) / 4 * 3;
             // Split before the data arrives: an empty range moves to another node cheaply.
             if self.since_split > 0 && self.since_split + bytes > target {
-                split_and_scatter(&self.sender, run.start.clone()).await;
+                split_and_scatter(&self.sender, run.start.clone(), SCATTER_WAIT).await;
                 self.since_split = 0;
             }
             self.since_split += bytes;
@@ -250,8 +268,8 @@ impl Ingester {
     }
 }
 
-/// Starts a split and scatter in the background, and waits briefly for it.
-async fn split_and_scatter(sender: &Sender, key: Bytes) {
+/// Starts a split and scatter in the background, and waits at most `wait` for it.
+async fn split_and_scatter(sender: &Sender, key: Bytes, wait: Duration) {
     let (split, (done, finished)) =
         (sender.routing().split_and_scatter(key), oneshot::channel::<()>());
     let task = async move {
@@ -261,7 +279,7 @@ async fn split_and_scatter(sender: &Sender, key: Bytes) {
         drop(done);
     };
     sender.env.tasks.spawn("scatter", Box::pin(task));
-    sender.env.clock.timeout(SCATTER_WAIT, finished).await;
+    sender.env.clock.timeout(wait, finished).await;
 }
 
 fn check_pair(key: &[u8], value: &[u8]) -> Result<(), TxnError> {

@@ -1,8 +1,9 @@
 //! The ingestion scenario: small loads into tiny ranges, under all faults.
 //!
 //! Each round loads a span in two interleaved passes beside a reader, offers a duplicate, compares
-//! a scan and a feed with what it loaded, and clears the span. Interrupted loads are repeated once
-//! the faults are healed. Finally, garbage collection must leave every range with a size of zero.
+//! a scan and a feed with what it loaded, and clears the span. In every other round the passes are
+//! the parts of a divided load, and the first is repeated. Interrupted loads are repeated once the
+//! faults are healed. Finally, garbage collection must leave every range with a size of zero.
 //! The observer checks the timestamp of each run, every read, and each removed span.
 
 use std::ops::Range;
@@ -19,7 +20,7 @@ use kv::range::bootstrap::DATA_PREFIX;
 use tokio::time::{Instant, sleep};
 use txn::db::{Db, ScanStream, TxnError, TxnOptions};
 use txn::feed::FeedOptions;
-use txn::ingest::{Checksum, Existing, IngestError, IngestOptions};
+use txn::ingest::{Checksum, Existing, IngestError, IngestOptions, RunSource};
 
 use crate::nemesis::{FaultPlan, Limits};
 use crate::rng::SeedRng;
@@ -58,7 +59,21 @@ impl Load {
     }
 
     async fn ingest(self, db: &Db, numbers: Vec<u8>, existing: Existing) -> Result<()> {
+        self.ingest_part(db, numbers, existing, None).await
+    }
+
+    async fn ingest_part(
+        self,
+        db: &Db,
+        numbers: Vec<u8>,
+        existing: Existing,
+        part: Option<u8>,
+    ) -> Result<()> {
         let mut ingester = db.ingester(IngestOptions { existing });
+        if let Some(part) = part {
+            let load = u16::from_be_bytes([self.table, self.round]).into();
+            ingester.set_source(RunSource { load, part: vec![part].into() });
+        }
         let mut checksum = Checksum::default();
         for number in &numbers {
             let (key, value) = self.pair(*number);
@@ -106,10 +121,15 @@ impl Load {
     async fn run(self, db: Db, clock: Clock) -> Result<()> {
         let began = clock.now();
         for first in 0..2 {
-            let pass = self.ingest(&db, (first..KEYS).step_by(2).collect(), Existing::Reject);
+            let numbers: Vec<u8> = (first..KEYS).step_by(2).collect();
+            let part = (self.round % 2 == 1).then_some(first);
+            let pass = self.ingest_part(&db, numbers.clone(), Existing::Reject, part);
             let (loaded, read) = join(pass, self.read_chunks(&db)).await;
             loaded.and(read)?;
             self.read_chunks(&db).await?;
+            if part == Some(0) {
+                self.ingest_part(&db, numbers, Existing::AcceptEqual, part).await?;
+            }
         }
         match self.ingest(&db, vec![self.round % KEYS], Existing::Reject).await {
             Ok(()) => bail!("a duplicate key was accepted"),

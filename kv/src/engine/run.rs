@@ -64,17 +64,21 @@ impl Run {
         count > 0 && (count, bytes) == (self.count, self.bytes) && key == self.end
     }
 
-    /// Divides the pairs into those that `is_left` accepts and the others.
-    pub fn partition(
+    /// Cuts the run before each key that `starts_piece` accepts. Returns the pieces in key order.
+    pub fn split(
         &self,
-        mut is_left: impl FnMut(&[u8]) -> bool,
-    ) -> Result<[Option<Run>; 2], EngineError> {
-        let mut sides = [RunBuilder::default(), RunBuilder::default()];
+        mut starts_piece: impl FnMut(&[u8]) -> bool,
+    ) -> Result<Vec<Run>, EngineError> {
+        let (mut pieces, mut piece) = (Vec::new(), RunBuilder::default());
         self.try_for_each(|key, value| {
-            sides[usize::from(!is_left(key))].push(key, value);
+            if starts_piece(key) {
+                pieces.extend(std::mem::take(&mut piece).finish());
+            }
+            piece.push(key, value);
             Ok::<_, EngineError>(())
         })?;
-        Ok(sides.map(RunBuilder::finish))
+        pieces.extend(piece.finish());
+        Ok(pieces)
     }
 
     /// Estimates the cost of writing the run, in bytes. It exceeds the pairs' encoded length.
@@ -164,10 +168,10 @@ mod tests {
     }
 
     #[test]
-    fn partition_preserves_keys_and_values() {
+    fn splitting_preserves_keys_and_values() {
         let run = run_of(&["a", "a\0", "ab", "abc", "b"]);
-        let sides = run.partition(|key| key < &b"abc"[..]).unwrap();
-        assert_eq!(sides, [Some(run_of(&["a", "a\0", "ab"])), Some(run_of(&["abc", "b"]))]);
+        let pieces = run.split(|key| key.len() != 2).unwrap();
+        assert_eq!(pieces, [run_of(&["a", "a\0", "ab"]), run_of(&["abc"]), run_of(&["b"])]);
     }
 
     #[test]

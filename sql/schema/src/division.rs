@@ -28,6 +28,7 @@ use txn::version::Gate;
 use txn::{Env, Mutant, NodeId};
 
 pub use self::parts::Cut;
+use self::parts::PARTS_PER_NODE;
 pub use self::round::{IndexArguments, Part, Round, Span, Totals, Work};
 use crate::claim::{self, Claim, Claims, Heartbeat, Kind, Record};
 use crate::codec;
@@ -41,6 +42,10 @@ const RANGES_PER_NODE: usize = 16;
 const MAX_RANGES: usize = 1_024;
 /// How long a node leaves parts to their preferred nodes, which need that time to join.
 const GRACE: Duration = Duration::from_millis(250);
+/// The longest wait of a node that has finished its own parts before it takes those of others.
+const MAX_STEAL_DELAY: Duration = Duration::from_secs(2);
+/// The fewest parts into which [`Team::cut_coarsely`] divides the work.
+const MIN_COARSE_PARTS: usize = 6;
 /// The first and the longest pause of a node that finds nothing to claim.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LAST_PAUSE: Duration = Duration::from_millis(100);
@@ -78,16 +83,37 @@ enum Next {
 struct Board {
     claims: Arc<Claims>,
     id: u64,
-    /// The monotonic time from which this node takes the parts of others.
-    steals_from: Duration,
+}
+
+/// Decides when a node takes the parts of others, whose rows it must read over the network.
+struct Stealing {
+    /// The monotonic time from which it does.
+    from: Duration,
+}
+
+impl Stealing {
+    fn new(now: Duration) -> Stealing {
+        Stealing { from: now + GRACE }
+    }
+
+    /// Notes the time that the node spent on a part of its own. An equally fast node that started
+    /// later claims its last part within that time. The first node to start, which is the
+    /// coordinator, would otherwise do more than its share.
+    fn note_own_part(&mut self, began: Duration, now: Duration) {
+        self.from = self.from.max(now + now.saturating_sub(began).min(MAX_STEAL_DELAY));
+    }
 }
 
 impl Board {
-    fn new(claims: Arc<Claims>, id: u64) -> Board {
-        Board { steals_from: claims.env.clock.monotonic() + GRACE, claims, id }
+    fn now(&self) -> Duration {
+        self.claims.env.clock.monotonic()
     }
 
-    async fn next(&self, parts: &[Part]) -> SqlResult<Next> {
+    fn is_own(&self, part: &Part) -> bool {
+        part.node == self.claims.env.node_id.0
+    }
+
+    async fn next(&self, parts: &[Part], stealing: &Stealing) -> SqlResult<Next> {
         let env = &self.claims.env;
         let keys: Vec<Bytes> = (0..parts.len()).map(|at| self.key(SLOT, at)).collect();
         let mut txn = self.claims.db.begin(TxnOptions::default());
@@ -102,10 +128,10 @@ impl Board {
         if free.is_empty() {
             return Ok(if is_settled { Next::End } else { Next::Wait });
         }
-        if let Some(own) = free.iter().find(|at| parts[**at].node == env.node_id.0) {
+        if let Some(own) = free.iter().find(|at| self.is_own(&parts[**at])) {
             return Ok(Next::Claim(*own));
         }
-        if env.clock.monotonic() < self.steals_from {
+        if self.now() < stealing.from {
             free.retain(|at| parts[*at].node == 0);
         }
         // A random choice keeps nodes from competing for one part.
@@ -215,7 +241,7 @@ impl Team {
 
     /// Returns the weight of a part, if all parts together have the weight `total`.
     pub fn part_weight(&self, total: u64) -> u64 {
-        parts::part_weight(total, self.size())
+        parts::part_weight(total, self.size() * PARTS_PER_NODE)
     }
 
     /// Returns the least size in bytes for which ingested data gets a range of its own.
@@ -226,13 +252,26 @@ impl Team {
     /// Returns the parts of a job's next round, from the start of ascending, disjoint spans.
     #[txn::boxed]
     pub async fn cut(&self, spans: &[Range<Bytes>]) -> SqlResult<Cut> {
+        self.cut_into(spans, self.size() * PARTS_PER_NODE).await
+    }
+
+    /// Like [`Team::cut`], with one part for each node of a large cluster. For work whose parts
+    /// each write to many ranges.
+    #[txn::boxed]
+    pub async fn cut_coarsely(&self, spans: &[Range<Bytes>]) -> SqlResult<Cut> {
+        let count = self.size().max(MIN_COARSE_PARTS).min(self.size() * PARTS_PER_NODE);
+        self.cut_into(spans, count).await
+    }
+
+    async fn cut_into(&self, spans: &[Range<Bytes>], count: usize) -> SqlResult<Cut> {
         let limit = MAX_RANGES.min(self.size() * RANGES_PER_NODE);
-        parts::by_range(&self.claims.db, spans, (self.size(), limit)).await
+        parts::by_range(&self.claims.db, spans, (count, limit)).await
     }
 
     /// Returns the parts of a whole span, for work that saves no progress.
     pub(crate) async fn cut_all(&self, span: Range<Bytes>) -> SqlResult<Vec<Part>> {
-        Ok(parts::by_range(&self.claims.db, &[span], (self.size(), usize::MAX)).await?.parts)
+        let count = self.size() * PARTS_PER_NODE;
+        Ok(parts::by_range(&self.claims.db, &[span], (count, usize::MAX)).await?.parts)
     }
 
     /// Returns whether there are several parts, and other nodes that could take some.
@@ -291,13 +330,18 @@ impl Team {
             }
             return Ok(results);
         };
-        let board = Board::new(self.claims.clone(), posted.claim.owner);
+        let board = Board { claims: self.claims.clone(), id: posted.claim.owner };
+        let mut stealing = Stealing::new(board.now());
         let (mut own, mut pause) = (vec![None; round.parts.len()], FIRST_PAUSE);
         loop {
-            match board.next(&round.parts).await? {
+            match board.next(&round.parts, &stealing).await? {
                 Next::Claim(at) => {
                     if board.take(at, true).await?.is_some() {
+                        let began = board.now();
                         own[at] = Some(worker.work(&round.parts[at]).await?);
+                        if board.is_own(&round.parts[at]) {
+                            stealing.note_own_part(began, board.now());
+                        }
                     }
                 }
                 Next::Yield | Next::Wait => board.pause(&mut pause).await,
@@ -328,7 +372,7 @@ impl Helper {
         let Ok(id) = invitation.try_into().map(u64::from_be_bytes) else { return Ok(None) };
         let mut txn = db.begin(TxnOptions::default());
         let round = codec::get::<Round>(&mut txn, key(ROUND, &[id])).await.or_sql()?;
-        let board = Board::new(Claims::new(db.clone(), env.clone()), id);
+        let board = Board { claims: Claims::new(db.clone(), env.clone()), id };
         Ok(round.map(|round| Helper { board, round }))
     }
 
@@ -336,8 +380,9 @@ impl Helper {
     #[txn::boxed]
     pub async fn run(&self, worker: &mut dyn Worker) -> SqlResult<()> {
         let (board, mut pause) = (&self.board, FIRST_PAUSE);
+        let mut stealing = Stealing::new(board.now());
         loop {
-            let at = match board.next(&self.round.parts).await? {
+            let at = match board.next(&self.round.parts, &stealing).await? {
                 Next::Claim(at) => at,
                 Next::Yield => {
                     board.pause(&mut pause).await;
@@ -346,10 +391,14 @@ impl Helper {
                 Next::Wait | Next::End => return Ok(()),
             };
             let Some(claim) = board.take(at, false).await? else { continue };
+            let began = board.now();
             let done = match select(worker.work(&self.round.parts[at]), claim.heartbeats()).await {
                 Either::Left((result, _)) => result,
                 Either::Right(_) => return Err(lost()),
             };
+            if board.is_own(&self.round.parts[at]) {
+                stealing.note_own_part(began, board.now());
+            }
             let stored = match done {
                 Ok(result) => store(&claim, board.key(RESULT, at), result).await.or_sql(),
                 Err(error) => Err(error),

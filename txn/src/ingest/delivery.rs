@@ -1,6 +1,7 @@
 //! Delivers one run to the ranges that hold its keys.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv::api::SendError;
@@ -9,13 +10,15 @@ use kv::engine::Run;
 use kv::mutant::Mutant;
 
 use super::{Checksum, Existing, IngestError, Ingested};
-use crate::api::{BatchRequest, ErrorKind, Ingest, RequestKind, TxnMeta};
+use crate::api::{BatchRequest, ErrorKind, Ingest, RequestKind, RunSource, TxnMeta};
 use crate::coordinator::sender::{Backoff, Sender, request};
 use crate::coordinator::{TxnError, new_id};
 
 /// Operation timeouts that a run may go without progress. Repeating a whole load costs far more
 /// than waiting for a failover.
 const TIMEOUTS: u32 = 3;
+/// The most range boundaries at which a run is cut at once. Each may take a lookup.
+const CUTS_MAX: u64 = 64;
 
 /// Writes `run`, dividing it at range boundaries. `stamp` identifies it across retries.
 pub(super) async fn deliver(
@@ -24,6 +27,7 @@ pub(super) async fn deliver(
     stamp: Timestamp,
     fixed_fence: Option<Timestamp>,
     existing: Existing,
+    source: Option<RunSource>,
 ) -> Result<Ingested, IngestError> {
     let (env, time_limit) = (&sender.env, sender.config.op_timeout * TIMEOUTS);
     let id = new_id(env);
@@ -32,15 +36,19 @@ pub(super) async fn deliver(
     let mut fence = fixed_fence.unwrap_or(stamp);
     while let Some(run) = pending.pop() {
         let range = sender.lookup(&run.start, deadline).await.map_err(TxnError::from_send)?;
-        // A request goes to one range. Both parts keep the stamp, so either recognises what an
+        // A request goes to one range. All pieces keep the stamp, so each recognises what an
         // earlier delivery of the whole run wrote.
         if range.end < run.end {
-            let skipped = usize::from(env.mutation(Mutant::RunCutAtRangeEnd));
-            pending.extend(divide(&run, |key| key < &range.end[..])?.skip(skipped));
+            let mut pieces = divide_by_range(&sender, &run, range.end.clone(), deadline).await?;
+            if env.mutation(Mutant::RunCutAtRangeEnd) {
+                pieces.truncate(1);
+            }
+            pending.extend(pieces.into_iter().rev());
             continue;
         }
         let accept_equal = existing == Existing::AcceptEqual;
-        let ingest = Ingest { run: run.clone(), stamp: stamp.raw(), accept_equal };
+        let source = source.clone();
+        let ingest = Ingest { run: run.clone(), stamp: stamp.raw(), accept_equal, source };
         let batch = Arc::new(batch(&sender, &id, fence, ingest));
         let failure = match sender.send(range, batch, true, deadline).await {
             // Resending is safe even after an unknown outcome (I3 of `command::ingest`).
@@ -62,8 +70,9 @@ pub(super) async fn deliver(
                 }
                 // The deleted versions that move to the history do not fit into the command.
                 Some(error) if error.kind() == ErrorKind::TooLarge && run.count > 1 => {
-                    let mut left = 0..run.count / 2;
-                    pending.extend(divide(&run, |_| left.next().is_some())?);
+                    let mut numbers = 0..run.count;
+                    let halves = divide(&run, |_| numbers.next() == Some(run.count / 2))?;
+                    pending.extend(halves.into_iter().rev());
                     continue;
                 }
                 Some(error) if error.kind() == ErrorKind::Waiting => TxnError::LockTimeout,
@@ -88,13 +97,29 @@ pub(super) async fn deliver(
     Ok(totals)
 }
 
-/// Returns the right part of a run and then the left part, the order for a stack.
-fn divide(
+/// Cuts a run at `bound` and the following range boundaries. One cut at a time would encode the
+/// rest of the run again for each range.
+async fn divide_by_range(
+    sender: &Sender,
     run: &Run,
-    is_left: impl FnMut(&[u8]) -> bool,
-) -> Result<impl Iterator<Item = Run>, TxnError> {
-    let sides = run.partition(is_left).map_err(|error| TxnError::Invalid(error.to_string()))?;
-    Ok(sides.into_iter().rev().flatten())
+    mut bound: Bytes,
+    deadline: Duration,
+) -> Result<Vec<Run>, TxnError> {
+    let mut bounds = Vec::new();
+    while bound < run.end && (bounds.len() as u64) < run.count.min(CUTS_MAX) {
+        let next = sender.lookup(&bound, deadline).await.map_err(TxnError::from_send)?.end;
+        bounds.push(std::mem::replace(&mut bound, next));
+    }
+    let mut ahead = &bounds[..];
+    divide(run, |key| {
+        let passed = ahead.iter().take_while(|bound| &bound[..] <= key).count();
+        ahead = &ahead[passed..];
+        passed > 0
+    })
+}
+
+fn divide(run: &Run, starts_piece: impl FnMut(&[u8]) -> bool) -> Result<Vec<Run>, TxnError> {
+    run.split(starts_piece).map_err(|error| TxnError::Invalid(error.to_string()))
 }
 
 fn batch(sender: &Sender, id: &Bytes, fence: Timestamp, ingest: Ingest) -> BatchRequest {

@@ -34,7 +34,12 @@ impl<'s> StoredKeys<'s> {
 
     /// Returns true if the span has no version, and no range tombstone at or above `ts`.
     pub(crate) fn is_unwritten_since(&self, ts: Timestamp) -> bool {
-        self.next.is_none() && self.range_tombstones.tombstones().all(|at| at.ts < ts)
+        self.next.is_none() && !self.is_erased_since(ts)
+    }
+
+    /// Returns true if the span has a range tombstone at or above `ts`.
+    pub(crate) fn is_erased_since(&self, ts: Timestamp) -> bool {
+        self.range_tombstones.tombstones().any(|at| at.ts >= ts)
     }
 
     /// Returns a key's newest version and the timestamp of its newest range tombstone, or zero.
@@ -51,6 +56,19 @@ impl<'s> StoredKeys<'s> {
         let found = self.next.as_ref().filter(|(next, _)| &next[..] == key);
         Ok((found.map(|(_, version)| version.clone()), erased_at))
     }
+}
+
+/// Returns true if a key from `start` to before `end` has a version. The bounds may be inverted.
+pub(crate) fn has_versions(
+    snapshot: &RangeSnapshot,
+    start: &[u8],
+    end: &[u8],
+) -> Result<bool, EngineError> {
+    if start >= end {
+        return Ok(false);
+    }
+    let first = layout::newest_of_span(snapshot, start, end, Order::Ascending).next();
+    Ok(first.transpose()?.is_some())
 }
 
 /// Moves a key's newest version to the history. The batch's run must contain the key.

@@ -11,7 +11,7 @@ use kv::keys::Space;
 use kv::range::descriptor::RangeDescriptor;
 use kv::range::size::SizeScan;
 use txn::db::{Config, Db, TxnError, TxnOptions};
-use txn::ingest::{Existing, IngestError, IngestOptions, Ingested};
+use txn::ingest::{Existing, IngestError, IngestOptions, Ingested, RunSource};
 use txn_testing::{LocalCluster, ProposalFault};
 
 fn open(splits: &[&str]) -> (Arc<LocalCluster>, Db) {
@@ -33,6 +33,19 @@ async fn load(
 ) -> Result<Ingested, IngestError> {
     let mut ingester = db.ingester(IngestOptions { existing });
     keys.bytes().try_for_each(|key| ingester.push(&[key], value))?;
+    ingester.finish().await
+}
+
+/// Like [`load`], for one part of a divided load.
+async fn load_part(
+    db: &Db,
+    (load, part): (u64, &'static str),
+    keys: &str,
+    existing: Existing,
+) -> Result<Ingested, IngestError> {
+    let mut ingester = db.ingester(IngestOptions { existing });
+    ingester.set_source(RunSource { load, part: part.into() });
+    keys.bytes().try_for_each(|key| ingester.push(&[key], b"v"))?;
     ingester.finish().await
 }
 
@@ -142,4 +155,42 @@ async fn one_command_removes_a_cleared_span_with_its_history() {
     cluster.server().collect_erased(&cluster.range_of(b"a")).await.unwrap();
     assert_eq!((cluster.held()[0].applied_index, cluster.held()[0].size.total()), (before + 1, 0));
     assert_exact_size(&cluster);
+}
+
+#[tokio::test(start_paused = true)]
+async fn overlapping_parts_are_written_once_despite_retries_and_repeats() {
+    let (cluster, db) = open(&[]);
+    load_part(&db, (1, "p"), "cfi", Existing::AcceptEqual).await.unwrap();
+    cluster.next_proposal(ProposalFault::UnknownApplied);
+    cluster.deliver_twice();
+    let complete = load_part(&db, (1, "q"), "bdgk", Existing::AcceptEqual).await.unwrap().max_ts;
+    // A repeat may cut its runs elsewhere, and a later division may give a key to another part.
+    for (source, keys) in [((1, "p"), "f"), ((1, "q"), "dg"), ((2, "r"), "cd"), ((1, "p"), "ci")] {
+        load_part(&db, source, keys, Existing::AcceptEqual).await.unwrap();
+    }
+    assert_eq!(keys_at(&db, Some(complete)).await, "bcdfgik");
+    assert_exact_size(&cluster);
+}
+
+/// The parts break their promise here, which shows whether the leaseholder compared the keys.
+#[tokio::test(start_paused = true)]
+async fn a_part_is_compared_only_if_its_span_may_hold_foreign_keys() {
+    let (_cluster, db) = open(&[]);
+    let duplicate = |key: &'static str| Err(IngestError::Duplicate { key: key.into() });
+    load(&db, "x", b"v", Existing::Reject).await.unwrap();
+    load_part(&db, (1, "p"), "cf", Existing::Reject).await.unwrap();
+    load_part(&db, (1, "q"), "bcg", Existing::Reject).await.unwrap();
+    assert_eq!(load_part(&db, (1, "r"), "dx", Existing::Reject).await, duplicate("x"));
+    load_part(&db, (1, "p"), "mp", Existing::Reject).await.unwrap();
+    load(&db, "n", b"v", Existing::Reject).await.unwrap();
+    assert_eq!(load_part(&db, (1, "q"), "no", Existing::Reject).await, duplicate("n"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_is_cut_at_every_range_boundary() {
+    let (_cluster, db) = open(&["c", "d", "e", "f", "m", "t"]);
+    assert_eq!(load(&db, "abcgmu", b"v", Existing::Reject).await.unwrap().count, 6);
+    // This run has fewer keys than it crosses boundaries.
+    assert_eq!(load(&db, "dy", b"v", Existing::Reject).await.unwrap().count, 2);
+    assert_eq!(keys_at(&db, None).await, "abcdgmuy");
 }

@@ -7,6 +7,8 @@
 //!   undo a round of changes, because its writes are fenced at the snapshot.
 //! - V2. The scan succeeds only if the index has exactly the entries that the parts produced, by
 //!   count and checksum. A unique key in two parts therefore fails it.
+//! - V3. Parts with one load ID have no row in common, so leaseholders need not compare their
+//!   entries with each other. A repeated round may be cut differently, and so gets a new ID.
 //!
 //! Which part meets an error depends on timing. The build therefore reports none that the rows
 //! cause, and starts over on one node, which finds the first.
@@ -26,7 +28,7 @@ use sql_schema::staging::Staging;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::ingest::{Checksum, IngestOptions};
+use txn::ingest::{Checksum, IngestOptions, RunSource};
 use txn::rows::Rows;
 
 use crate::change::{self, Table};
@@ -34,6 +36,8 @@ use crate::{computed, ingestion, rows, xmin};
 
 /// The most ranges that a staged index gets in advance. Each takes a split and a scatter.
 const MAX_PREPARED_RANGES: usize = 32;
+/// A large index gets one for each node, or this many in a smaller cluster.
+const MIN_PREPARED_RANGES: usize = 4;
 /// The rows from the start of each span whose entries choose the bounds of those ranges.
 const SAMPLED_ROWS: usize = 64;
 const MAX_SAMPLED_SPANS: usize = 128;
@@ -43,6 +47,8 @@ struct Builder<'a, 'c> {
     cx: &'a mut StatementContext<'c>,
     work: Work,
     at: Timestamp,
+    /// See V3.
+    load: Option<u64>,
     table: Table,
     staged_table: Table,
     staged: Vec<IndexId>,
@@ -61,6 +67,7 @@ impl<'a, 'c> Builder<'a, 'c> {
             cx,
             work: round.work(),
             at,
+            load: arguments.load,
             table: table(&arguments.table)?,
             staged_table: table(&arguments.staged_table)?,
             staged: arguments.staged.iter().map(|id| IndexId(*id)).collect(),
@@ -80,7 +87,9 @@ impl<'a, 'c> Builder<'a, 'c> {
         let (engine, interrupt) = (self.cx.session.engine, self.cx.session.interrupt);
         let table = self.staged_table.clone();
         let mut writer = BulkWriter::new(&engine.db, table.clone(), &self.staged, self.cx.memory());
-        writer.make_repeatable(self.at);
+        let source = self.load.zip(part.spans.first());
+        let source = source.map(|(load, first)| RunSource { load, part: first.start.clone() });
+        writer.make_repeatable(self.at, source.as_ref());
         let (mut txn, mut count) = (pages::snapshot(&engine.db, self.at), 0);
         for span in &part.spans {
             let mut pages = Pages::new(span.range());
@@ -123,7 +132,8 @@ impl<'a, 'c> Builder<'a, 'c> {
     async fn prepare_ranges(&mut self, team: &Team, parts: &[Part]) -> SqlResult<()> {
         let bytes: u64 = parts.iter().map(|part| part.weight).sum();
         let count = (bytes / team.bytes_worth_a_range()) as usize;
-        let count = count.min(2 * team.size()).min(MAX_PREPARED_RANGES);
+        // Each part sends a run to each range, and small runs cost more for each entry.
+        let count = count.min(team.size().max(MIN_PREPARED_RANGES)).min(MAX_PREPARED_RANGES);
         if count < 2 {
             return Ok(());
         }
@@ -148,10 +158,10 @@ impl<'a, 'c> Builder<'a, 'c> {
         let ingester = engine.db.ingester(IngestOptions::default());
         for (index, mut keys) in samples {
             keys.sort_unstable();
-            ingester.prepare_range(row::index_span(table.place(), index.id).start).await;
-            for at in 1..count.min(keys.len()) {
-                ingester.prepare_range(keys[at * keys.len() / count].clone()).await;
-            }
+            let mut starts = vec![row::index_span(table.place(), index.id).start];
+            let quantile = |at: usize| keys[at * keys.len() / count].clone();
+            starts.extend((1..count.min(keys.len())).map(quantile));
+            ingester.prepare_ranges(starts).await;
         }
         Ok(())
     }
@@ -199,7 +209,7 @@ impl DividedScan {
         let engine = cx.session.engine;
         let Some(team) = Team::new(&engine.db, &engine.env) else { return Ok(None) };
         let unread = row::index_span(table.place(), table.primary_id());
-        if !team.can_share(&team.cut(std::slice::from_ref(&unread)).await?.parts) {
+        if !team.can_share(&team.cut_coarsely(std::slice::from_ref(&unread)).await?.parts) {
             return Ok(None);
         }
         let staged = staging.table.maintained().filter(|it| staging.staged.contains(&it.id));
@@ -211,6 +221,7 @@ impl DividedScan {
             staged_table: codec::encode_table(&Descriptor::from(&staging.table)),
             staged: staging.staged.iter().map(|id| id.0).collect(),
             computed: computed.iter().map(|id| id.0.into()).collect(),
+            load: None,
         };
         let totals = Totals { written: at.raw(), ..Totals::default() };
         Ok(Some(DividedScan { team, arguments, unread, secondary, is_prepared: false, totals }))
@@ -225,7 +236,11 @@ impl DividedScan {
     ) -> SqlResult<Option<Timestamp>> {
         if !self.unread.is_empty() {
             let (at, unread) = (self.arguments.at, self.unread.clone());
-            let (totals, unread) = self.round(cx, job, (Work::IndexScan, at), unread).await?;
+            let env = &cx.session.engine.env;
+            self.arguments.load.get_or_insert_with(|| env.rng.next_u64());
+            let done = self.round(cx, job, (Work::IndexScan, at), unread).await;
+            // The parts of a failed round may have written entries that others now repeat (V3).
+            let (totals, unread) = done.inspect_err(|_| self.arguments.load = None)?;
             self.totals.add(&totals);
             self.unread = unread;
             return Ok(None);
@@ -254,7 +269,7 @@ impl DividedScan {
         (work, at): (Work, u64),
         span: Range<Bytes>,
     ) -> SqlResult<(Totals, Range<Bytes>)> {
-        let cut = self.team.cut(std::slice::from_ref(&span)).await?;
+        let cut = self.team.cut_coarsely(std::slice::from_ref(&span)).await?;
         let arguments = codec::encode(&IndexArguments { at, ..self.arguments.clone() });
         let round =
             Round::new(work, arguments, cut.parts).of_job(job.place().id, job.id, job.runner);

@@ -12,7 +12,7 @@ use sql_values::memory::Pool;
 use txn::Timestamp;
 use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Db, TxnError};
-use txn::ingest::{Checksum, Existing, IngestError, IngestOptions, Ingested, Ingester};
+use txn::ingest::{Checksum, Existing, IngestError, IngestOptions, Ingested, Ingester, RunSource};
 
 use super::sorter::{EntrySorter, Record};
 
@@ -74,9 +74,12 @@ impl IndexWriter {
         }
     }
 
-    pub(super) fn make_repeatable(&mut self, fence: Timestamp) {
+    pub(super) fn make_repeatable(&mut self, fence: Timestamp, source: Option<RunSource>) {
         self.ingester = self.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
         self.ingester.fence_at(fence);
+        if let Some(source) = source {
+            self.ingester.set_source(source);
+        }
     }
 
     pub(super) fn push(

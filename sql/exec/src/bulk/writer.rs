@@ -13,7 +13,7 @@ use sql_values::memory::{Pool, Reservation};
 use sql_values::types::Datum;
 use txn::Timestamp;
 use txn::db::{Db, Txn};
-use txn::ingest::Checksum;
+use txn::ingest::{Checksum, RunSource};
 
 use super::index_writer::IndexWriter;
 use crate::store::{self, Entry};
@@ -83,9 +83,14 @@ impl BulkWriter {
 
     /// Prepares a new writer for some of the rows, whose entries another attempt may also write. A
     /// late write does not restore an entry that was deleted since `fence`. A unique key that
-    /// another writer has stored for a different row causes an internal error.
-    pub fn make_repeatable(&mut self, fence: Timestamp) {
-        self.indexes.iter_mut().for_each(|(_, writer)| writer.make_repeatable(fence));
+    /// another writer has stored for a different row causes an internal error. `source` names
+    /// the rows, which no other part of its load may have.
+    pub fn make_repeatable(&mut self, fence: Timestamp, source: Option<&RunSource>) {
+        for (index, writer) in &mut self.indexes {
+            // Only a key that includes its row's primary key is certain to be in no other part.
+            let is_distinct = !index.unique && !self.table.holds_rows(index);
+            writer.make_repeatable(fence, source.filter(|_| is_distinct).cloned());
+        }
     }
 
     /// Returns the count and the checksum of the entries that were added to secondary indexes.

@@ -13,7 +13,7 @@ use txn::db::Db;
 use super::round::{Part, Span};
 
 /// With several parts each, a fast node can take some from a slow one.
-const PARTS_PER_NODE: usize = 3;
+pub(super) const PARTS_PER_NODE: usize = 3;
 
 /// The parts of a round, and the key at which the next round starts, if one is needed.
 pub struct Cut {
@@ -23,16 +23,16 @@ pub struct Cut {
     pub next: Option<Bytes>,
 }
 
-/// Returns the weight at which a part is full.
-pub(super) fn part_weight(total: u64, nodes: usize) -> u64 {
-    total.div_ceil((nodes * PARTS_PER_NODE) as u64)
+/// Returns the weight at which each of `count` parts is full.
+pub(super) fn part_weight(total: u64, count: usize) -> u64 {
+    total.div_ceil(count as u64)
 }
 
-/// Returns the parts of ascending spans that lie in their first `limit` ranges.
+/// Returns about `count` parts of ascending spans that lie in their first `limit` ranges.
 pub(super) async fn by_range(
     db: &Db,
     spans: &[Range<Bytes>],
-    (nodes, limit): (usize, usize),
+    (count, limit): (usize, usize),
 ) -> SqlResult<Cut> {
     // One part for each range, and the end of the last range.
     let (mut ranges, mut range_end) = (Vec::<Part>::new(), Bytes::new());
@@ -41,7 +41,7 @@ pub(super) async fn by_range(
         while start < span.end {
             if start >= range_end {
                 if ranges.len() >= limit {
-                    return Ok(Cut { parts: grouped(ranges, nodes), next: Some(start) });
+                    return Ok(Cut { parts: grouped(ranges, count), next: Some(start) });
                 }
                 let found = db.ranges(start.clone()..row::after(&start)).await.or_sql()?;
                 let Some(range) = found.into_iter().next() else { continue };
@@ -56,12 +56,12 @@ pub(super) async fn by_range(
             start = end;
         }
     }
-    Ok(Cut { parts: grouped(ranges, nodes), next: None })
+    Ok(Cut { parts: grouped(ranges, count), next: None })
 }
 
 /// Joins ascending ranges that have one leaseholder, as far as they fit into a part.
-fn grouped(ranges: Vec<Part>, nodes: usize) -> Vec<Part> {
-    let full = part_weight(ranges.iter().map(|range| range.weight).sum(), nodes);
+fn grouped(ranges: Vec<Part>, count: usize) -> Vec<Part> {
+    let full = part_weight(ranges.iter().map(|range| range.weight).sum(), count);
     let mut parts: Vec<Part> = Vec::new();
     for range in ranges {
         let last = parts.iter_mut().rfind(|part| part.node == range.node);
@@ -91,7 +91,7 @@ mod tests {
             let [start, end] = [number, number + 1].map(|key| Bytes::from(vec![key]));
             Part { spans: vec![Span { start, end }], node: node_of(number), weight: 100 }
         };
-        let parts = grouped((0..108).map(range).collect(), 6);
+        let parts = grouped((0..108).map(range).collect(), 18);
         assert_eq!(parts.len(), 18);
         let mut covered = Vec::new();
         for part in &parts {

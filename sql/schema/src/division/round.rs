@@ -107,6 +107,9 @@ pub struct IndexArguments {
     /// The hidden columns to compute.
     #[prost(uint32, repeated, tag = "474")]
     pub computed: Vec<u32>,
+    /// The `txn::ingest::RunSource::load` of the parts. A node that ignores it is only slower.
+    #[prost(fixed64, optional, tag = "730")]
+    pub load: Option<u64>,
 }
 
 /// The result of a part that ingests or checks entries.

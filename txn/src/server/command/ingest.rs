@@ -22,6 +22,7 @@ use crate::mvcc::{Order, Times, intent};
 use crate::rows::Checksum;
 use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, error};
 use crate::server::plan::{Plan, check_ts};
+use crate::server::receipts::Novelty;
 
 impl Command for Ingest {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
@@ -127,9 +128,17 @@ impl From<EngineError> for Refusal {
 /// history. Raises the write timestamp to cover the pairs that are already there.
 fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Run>, Refusal> {
     let (eval, server, fence) = (evaluation.eval, evaluation.server, evaluation.read_ts);
+    let is_new = match server.receipts.enter(eval, ingest)? {
+        Novelty::New => true,
+        Novelty::Repeated => server.env.mutation(Mutant::RunRepeatOverlooked),
+        Novelty::Unknown => false,
+    };
     let mut stored = StoredKeys::under(&eval.snapshot, &ingest.run)?;
-    // A load into an empty span needs no comparison.
-    if stored.is_unwritten_since(fence) || server.env.mutation(Mutant::RunOverwritesKeys) {
+    // A run needs no comparison if its span is empty, or holds only the keys of other parts.
+    if stored.is_unwritten_since(fence)
+        || is_new && !stored.is_erased_since(fence)
+        || server.env.mutation(Mutant::RunOverwritesKeys)
+    {
         return Ok(Some(ingest.run.clone()));
     }
     let mut missing = RunBuilder::default();
