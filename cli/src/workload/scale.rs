@@ -93,8 +93,10 @@ fn name_of(workload: ScaleWorkload) -> String {
     workload.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-/// Creates TPC-B's tables and one with a serial key, each of `ranges` ranges.
-async fn load(db: &mut Connection, data: Data, ranges: u64) -> anyhow::Result<()> {
+/// Creates TPC-B's tables and one with a serial key, each of `--split` ranges.
+async fn load(db: &mut Connection, data: Data, options: &Scale) -> anyhow::Result<()> {
+    let ranges = options.split;
+    let builds_index = options.workloads.iter().any(|it| matches!(it, ScaleWorkload::IndexBuild));
     db.query(&format!("CREATE SCHEMA {}", Kind::Oltp.schema())).await?;
     let mut splits = Vec::new();
     for (table, prefix, rows) in [
@@ -103,9 +105,14 @@ async fn load(db: &mut Connection, data: Data, ranges: u64) -> anyhow::Result<()
         ("branches", 'b', data.branches),
     ] {
         let columns = format!("{prefix}id int PRIMARY KEY, {prefix}balance int, filler char(84)");
-        db.query(&format!("CREATE TABLE {table} ({columns})")).await?;
-        db.query(&format!("INSERT INTO {table} SELECT n, 0, '' FROM generate_series(1, {rows}) n"))
-            .await?;
+        // An index in the order of the rows would need no sort, and its runs would not overlap.
+        let (column, value) = match builds_index && table == "accounts" {
+            true => (", shuffled int", ", (random() * 1000000000)::int"),
+            false => ("", ""),
+        };
+        db.query(&format!("CREATE TABLE {table} ({columns}{column})")).await?;
+        let select = format!("SELECT n, 0, ''{value} FROM generate_series(1, {rows}) n");
+        db.query(&format!("INSERT INTO {table} {select}")).await?;
         db.query(&format!("VACUUM ANALYZE {table}")).await?;
         splits.extend((0..ranges).map(|at| (table, (1 + rows * at / ranges).to_string())));
     }
@@ -176,7 +183,7 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     let data =
         Data { scale: options.scale * f64::from(size), branches: BRANCHES * u64::from(size) };
     let mut db = server.connect().await?;
-    load(&mut db, data, options.split).await?;
+    load(&mut db, data, options).await?;
     let mut clients = Vec::new();
     for number in 0..size * CLIENTS_PER_NODE {
         clients.push((server.connect_client(number).await?, Rng::with_seed(number.into())));
@@ -226,7 +233,7 @@ fn job_of(workload: ScaleWorkload, nodes: &Processes) -> Option<String> {
             let location = nodes.directory().join("backup").to_string_lossy().replace('\'', "''");
             Some(format!("BACKUP TABLE accounts INTO '{location}'"))
         }
-        ScaleWorkload::IndexBuild => Some("CREATE INDEX ON accounts (abalance)".to_owned()),
+        ScaleWorkload::IndexBuild => Some("CREATE INDEX ON accounts (shuffled)".to_owned()),
         _ => None,
     }
 }
