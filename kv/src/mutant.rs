@@ -543,6 +543,8 @@ mutants! {
     RunRetryUnrecognised "run-retry-unrecognised" Ingestion 30;
     /// A run loses the keys beyond its first range (breaks I3 of `command::ingest`).
     RunCutAtRangeEnd "run-cut-at-range-end" Ingestion 10;
+    /// A repeated part's run is written without a comparison (breaks I3 of `command::ingest`).
+    RunRepeatOverlooked "run-repeat-overlooked" Ingestion 30;
     /// A span is removed before its GC age has passed (breaks G1 of `mvcc::garbage`).
     SpanClearedEarly "span-cleared-early" Ingestion 10;
     /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).

@@ -59,6 +59,7 @@ mod processed_scan;
 mod propose;
 mod quarantine;
 mod read;
+mod receipts;
 mod records;
 mod recovery;
 mod replicated;
@@ -99,6 +100,7 @@ use self::intents::Intents;
 use self::markers::{Creation, Markers};
 use self::plan::Plan;
 use self::quarantine::Quarantine;
+use self::receipts::Receipts;
 use self::replicated::UnloadedRanges;
 use self::wait::{MAX_WAIT, WaitError};
 use crate::api::{
@@ -155,6 +157,7 @@ struct ServerState {
     dead_min: usize,
     markers: Markers,
     quarantine: Quarantine,
+    receipts: Receipts,
     finished: FinishedTxns,
     deferred: DeferredCleanup,
     unread: UnloadedRanges,
@@ -223,6 +226,7 @@ impl Server {
             dead_min: memory.dead_keys,
             markers: Markers::new(),
             quarantine: Quarantine::default(),
+            receipts: Receipts::default(),
             finished: FinishedTxns::default(),
             deferred: DeferredCleanup::new(memory.cleanup_delay),
             unread: UnloadedRanges::default(),
