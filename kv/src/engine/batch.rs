@@ -1,10 +1,8 @@
 //! A batch of changes to the engine.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 
-use super::bulk::BulkOp;
+use super::bulk::{BulkOp, Group};
 use super::run::ENTRY_WEIGHT;
 use super::{Engine, EngineError, MAX_KEY_LEN};
 
@@ -73,21 +71,15 @@ impl EngineBatch {
 
     /// Returns true if the batch writes a sorted run.
     pub(super) fn has_run(&self) -> bool {
-        self.bulk.iter().any(|(_, op)| matches!(op, BulkOp::Ingest { .. }))
+        self.bulk.iter().any(|(_, op)| op.is_run())
     }
 
-    /// The bulk operations, ordered by the start of their spans.
-    pub(super) fn sorted_bulk(&self) -> Vec<(Range<Bytes>, &BulkOp)> {
-        let mut bulk: Vec<_> = self.bulk.iter().map(|(_, op)| (op.span(), op)).collect();
-        bulk.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
-        bulk
-    }
-
-    /// Returns true if no bulk operation overlaps any other operation.
-    pub(super) fn is_disjoint(&self) -> bool {
-        let bulk = self.sorted_bulk();
-        bulk.windows(2).all(|pair| pair[0].0.end <= pair[1].0.start)
-            && bulk.iter().all(|(span, _)| self.ops.iter().all(|op| !span.contains(op.key())))
+    /// Returns the bulk operations in key order, unless they cannot be written in that order, or
+    /// one of them overlaps a change to a single key.
+    pub(super) fn sorted_bulk(&self) -> Option<Vec<Group<'_>>> {
+        let groups = Group::all(self.bulk.iter().map(|(_, op)| op))?;
+        let is_apart = |group: &Group<'_>| self.ops.iter().all(|op| !group.span.contains(op.key()));
+        groups.iter().all(is_apart).then_some(groups)
     }
 
     /// The changes to single keys in order, without the bulk operations.

@@ -274,15 +274,17 @@ impl FjallEngine {
     }
 
     fn note_progress(&self) {
-        self.progress.fetch_add(1, Ordering::Relaxed);
+        // There is one writer, and an atomic addition for each key would be slow.
+        self.progress.store(self.progress.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
     /// Applies a batch by ingestion if that is possible and worthwhile (F7).
     fn try_ingest(&self, batch: &EngineBatch) -> Result<bool, EngineError> {
-        let is_large = fjall_ingest::is_worthwhile(&self.space, batch, self.ingest_bytes_min);
-        if !is_large || !batch.is_disjoint() {
+        if !fjall_ingest::is_worthwhile(&self.space, batch, self.ingest_bytes_min) {
             return Ok(false);
         }
+        let Some(bulk) = batch.sorted_bulk() else { return Ok(false) };
+        fjall_ingest::await_room(&self.space, batch);
         let mut last = self.applying();
         if !last.is_empty {
             // An ingestion is not in the journal, so no link would cover the batch before it.
@@ -296,7 +298,7 @@ impl FjallEngine {
         }
         let before = self.present();
         let batches = before.batches + 1;
-        fjall_ingest::write(&self.space, &*before, batch, |key| {
+        fjall_ingest::write(&self.space, &*before, batch, &bulk, |key| {
             self.note_progress();
             self.rows.invalidate(batches, key)
         })?;

@@ -32,9 +32,8 @@ const L0_RUNS_CONGESTED: usize = 21;
 const BULK_PAUSE: Duration = Duration::from_secs(2);
 /// How often an idle thread looks for work.
 const POLL: Duration = Duration::from_millis(500);
-/// How often and at what interval a step on the tiers tries to exclude other compactions.
-const TURN_ATTEMPTS: usize = 40;
-const TURN_POLL: Duration = Duration::from_millis(5);
+/// Runs in level 0 up to which a step on the tiers waits for other compactions to end.
+const L0_RUNS_PATIENT: usize = 18;
 
 /// The strategy that compacts level 0 at `tables`. The level sizes do not depend on that number.
 fn strategy(tables: u8) -> Arc<Leveled> {
@@ -166,32 +165,24 @@ impl Shared {
         let tables = if is_bulk { 3 * L0_TABLES } else { L0_TABLES };
         let tree = &self.space.tree;
         let before = tree.current_version().id();
+        // Level 0 must not wait for the end of a long compaction, or writes would stall.
+        let is_left_to_tiers = Shape::of(&self.space).step(tables).is_some()
+            && (self.step_tiers(tables)? || tree.l0_run_count() < L0_RUNS_PATIENT);
         // If the turn is taken, another thread works on the tiers, and compacts afterwards.
-        if !self.step_tiers(tables)?
-            && let Ok(_shared) = self.turn.try_read()
-        {
+        if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {
             tree.compact(strategy(tables), self.epochs.turn(self.db.visible_seqno()))?;
         }
         delete_obsolete(&self.db, &self.space, &self.epochs)?;
         Ok(tree.current_version().id() != before)
     }
 
-    /// Runs a step on the tiers. Returns false if none is due, or if another compaction keeps
-    /// running. Level 0 must not wait for a long one, or writes would stall.
+    /// Runs the step on the tiers that is due. Returns false if another compaction is running.
     fn step_tiers(&self, tables: u8) -> fjall::Result<bool> {
-        for _ in 0..TURN_ATTEMPTS {
-            if Shape::of(&self.space).step(tables).is_none() {
-                break;
-            }
-            if let Ok(_alone) = self.turn.try_write() {
-                // The levels may have changed before the turn was taken.
-                let Some(step) = Shape::of(&self.space).step(tables) else { break };
-                let oldest = self.epochs.turn(self.db.visible_seqno());
-                self.space.tree.compact(Arc::new(step), oldest)?;
-                return Ok(true);
-            }
-            thread::sleep(TURN_POLL);
+        let Ok(_alone) = self.turn.try_write() else { return Ok(false) };
+        // The levels may have changed before the turn was taken.
+        if let Some(step) = Shape::of(&self.space).step(tables) {
+            self.space.tree.compact(Arc::new(step), self.epochs.turn(self.db.visible_seqno()))?;
         }
-        Ok(false)
+        Ok(true)
     }
 }

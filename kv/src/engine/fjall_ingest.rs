@@ -8,10 +8,12 @@
 //!   that number would fall, and the replay would restore deleted keys.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace};
 
 use super::batch::check_key;
+use super::bulk::Group;
 use super::fjall_tiers::Shape;
 use super::{EngineBatch, EngineError, EngineOp, EngineSnapshot};
 use crate::keys::Space;
@@ -28,6 +30,12 @@ const JOURNAL_BYTES: u64 = 64 << 20;
 const SMALL_RUN_FACTOR: usize = 4;
 /// The older bytes that this compaction may rewrite, for each byte of the run's weight.
 const REWRITTEN_FACTOR: u64 = 4;
+/// A run waits one [`ROOM_POLL`] for this much of its weight, which the journal and the memtable
+/// would take about as long to write.
+const WEIGHT_PER_POLL: usize = 128 << 10;
+const ROOM_POLL: Duration = Duration::from_millis(5);
+/// Keeps that wait well below the disk watch's threshold.
+const ROOM_POLLS_MAX: usize = 64;
 
 /// Returns true if ingesting the batch costs less than the journal and the memtable would.
 pub(super) fn is_worthwhile(space: &Keyspace, batch: &EngineBatch, bytes_min: usize) -> bool {
@@ -39,9 +47,26 @@ pub(super) fn is_worthwhile(space: &Keyspace, batch: &EngineBatch, bytes_min: us
             && Shape::of(space).rewritten_bytes() <= REWRITTEN_FACTOR * weight as u64
 }
 
+fn has_room(space: &Keyspace) -> bool {
+    space.sealed_memtable_count() == 0 && space.tree.l0_run_count() < L0_RUNS_MAX
+}
+
+/// Waits briefly for the flush or compaction that keeps a run from being ingested. Only leaseholders
+/// delay runs, and the journal would cost a follower that is behind several times as much.
+#[expect(clippy::disallowed_methods, reason = "the real engine waits for a real thread")]
+pub(super) fn await_room(space: &Keyspace, batch: &EngineBatch) {
+    let weight = batch.bulk_weight().filter(|_| batch.has_run()).unwrap_or(0);
+    for _ in 0..ROOM_POLLS_MAX.min(weight / WEIGHT_PER_POLL) {
+        if has_room(space) {
+            return;
+        }
+        std::thread::sleep(ROOM_POLL);
+    }
+}
+
 /// Returns true if an ingestion would be quick. Otherwise the batch must use the journal.
 pub(super) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
-    if space.sealed_memtable_count() > 0 || space.tree.l0_run_count() >= L0_RUNS_MAX {
+    if !has_room(space) {
         return Ok(false);
     }
     let is_large = space.tree.active_memtable().size() > FLUSH_BYTES_MAX;
@@ -52,12 +77,13 @@ pub(super) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
     Ok(!is_large)
 }
 
-/// Ingests a batch whose operations commute ([`EngineBatch::is_disjoint`]), and passes each key to
-/// `on_write`. The caller excludes other writers, and `view` shows the current state.
+/// Ingests a batch with its [`EngineBatch::sorted_bulk`], and passes each key to `on_write`. The
+/// caller excludes other writers, and `view` shows the current state.
 pub(super) fn write(
     space: &Keyspace,
     view: &dyn EngineSnapshot,
     batch: &EngineBatch,
+    bulk: &[Group<'_>],
     on_write: impl Fn(&[u8]),
 ) -> Result<(), EngineError> {
     // The ingestion would flush at its end (N2), in one long step with the syncs of its own files.
@@ -80,11 +106,11 @@ pub(super) fn write(
     let mut sorted = BTreeMap::from([(MARKER, Some(&b""[..]))]);
     sorted.extend(points);
     let mut points = sorted.into_iter().peekable();
-    for (span, op) in batch.sorted_bulk() {
-        while let Some((key, value)) = points.next_if(|(key, _)| *key < &span.start[..]) {
+    for group in bulk {
+        while let Some((key, value)) = points.next_if(|(key, _)| *key < &group.span.start[..]) {
             write(key, value)?;
         }
-        op.expand(view, &mut write)?;
+        group.expand(view, &mut write)?;
     }
     points.try_for_each(|(key, value)| write(key, value))?;
     Ok(tables.finish().map_err(fjall::Error::from)?)

@@ -9,21 +9,28 @@
 //! - T1. A step merges two whole levels that have no table between them, while no other compaction
 //!   of the engine runs. Each level thus stays one sorted run, above all older versions of its
 //!   keys. Earlier releases read and compact such a tree like any other.
+//!
+//! Hazards, from the source of lsm-tree 3.1.10:
+//!
+//! - `PullDown` is hidden API. It checks neither the levels in between nor running compactions,
+//!   apart from declining tables that one of them reads. This module's tests pin its behaviour.
+//! - fjall's worker does not take the turn. It only moves level 0 into the highest used level,
+//!   which keeps T1.
 
 use fjall::{AbstractTree, Keyspace};
 use lsm_tree::compaction::PullDown;
 
 /// The size of level 1. Each further level is ten times as large.
 pub(super) const L1_BYTES: u64 = 64 << 20;
-/// Each tier adds a seek to a scan.
-const TIERS_MAX: usize = 3;
+/// Includes the level of the older data. Each tier adds a seek to a scan.
+const TIERS_MAX: usize = 4;
 
 /// The sizes of a tree's levels.
 pub(super) struct Shape {
     l0_tables: usize,
     l0_bytes: u64,
-    /// Level 0 has an ingested table.
-    is_load: bool,
+    /// The size of level 0's ingested tables.
+    loaded_bytes: u64,
     /// The number and size of each further level that has tables, from the top.
     levels: Vec<(u8, u64)>,
 }
@@ -34,11 +41,12 @@ impl Shape {
         let first = version.l0();
         let further = (0_u8..).zip(version.iter_levels()).skip(1);
         let used = further.filter(|(_, level)| !level.is_empty());
+        // Only an ingestion gives a whole table one sequence number.
+        let loaded = first.iter().flat_map(|run| run.iter()).filter(|it| it.global_seqno() > 0);
         Shape {
             l0_tables: first.table_count(),
             l0_bytes: first.size(),
-            // Only an ingestion gives a whole table one sequence number.
-            is_load: first.iter().any(|run| run.iter().any(|table| table.global_seqno() > 0)),
+            loaded_bytes: loaded.map(|table| table.metadata.file_size).sum(),
             levels: used.map(|(number, level)| (number, level.size())).collect(),
         }
     }
@@ -59,7 +67,7 @@ impl Shape {
     fn next_tier(&self) -> Option<u8> {
         let ((count, bytes), (top, _)) = (self.tiers(), *self.levels.first()?);
         let has_room = (1..TIERS_MAX).contains(&count) && bytes + self.l0_bytes <= L1_BYTES;
-        (has_room && top > 1 && bytes >= 2 * self.l0_bytes).then(|| top - 1)
+        (has_room && top > 1 && bytes >= 2 * self.loaded_bytes).then(|| top - 1)
     }
 
     /// Estimates the older data that the next compaction of a load rewrites.
@@ -75,7 +83,7 @@ impl Shape {
             return None;
         }
         let (count, bytes) = self.tiers();
-        if self.is_load && bytes + self.l0_bytes <= L1_BYTES {
+        if self.loaded_bytes > 0 && bytes + self.l0_bytes <= L1_BYTES {
             return self.next_tier().map(|level| PullDown(0, level));
         }
         // Tiers that stayed would keep tombstones from reaching the last level, which drops them.
@@ -85,13 +93,69 @@ impl Shape {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use fjall::compaction::Leveled;
+    use fjall::{Database, KeyspaceCreateOptions};
+
     use super::*;
+    use crate::engine::fjall_compactor::idle_strategy;
+
+    #[test]
+    fn tiers_spare_older_tables_and_hide_their_versions_until_they_are_folded() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || {
+            let db = Database::builder(dir.path()).open().unwrap();
+            let options = || KeyspaceCreateOptions::default().compaction_strategy(idle_strategy());
+            (db.keyspace("test", options).unwrap(), db)
+        };
+        let key = |number: u64| number.to_be_bytes();
+        let step = |space: &Keyspace| {
+            let Some(step) = Shape::of(space).step(1) else { return false };
+            space.tree.compact(Arc::new(step), u64::MAX).unwrap();
+            true
+        };
+        let check = |space: &Keyspace| {
+            let found = [0, 1, 2, 3].map(|number| space.get(key(number)).unwrap().map(|it| it[0]));
+            assert_eq!(found, [Some(3), None, None, None]);
+            assert_eq!(space.len().unwrap(), 4_997);
+        };
+        let (space, db) = open();
+        (0..5_000).for_each(|number| space.insert(key(number), [0_u8; 9]).unwrap());
+        space.tree.flush_active_memtable(0).unwrap();
+        space.tree.compact(Arc::new(Leveled::default().with_l0_threshold(1)), 0).unwrap();
+        let oldest = |space: &Keyspace| {
+            let version = space.tree.current_version();
+            version.iter_tables().map(|table| table.id()).min()
+        };
+        let before = oldest(&space);
+        for round in 1..=3_u8 {
+            let mut tables = space.tree.ingestion().unwrap();
+            tables.write(&key(0)[..], &[round][..]).unwrap();
+            tables.write_tombstone(&key(round.into())[..]).unwrap();
+            tables.finish().unwrap();
+            assert!(step(&space));
+        }
+        assert_eq!((Shape::of(&space).levels.len(), oldest(&space)), (4, before));
+        check(&space);
+        drop((space, db));
+
+        let (space, _db) = open();
+        check(&space);
+        space.insert(key(0), [3_u8]).unwrap();
+        space.tree.flush_active_memtable(0).unwrap();
+        while step(&space) {
+            check(&space);
+        }
+        assert_eq!(Shape::of(&space).levels.len(), 1);
+    }
 
     #[test]
     fn loads_open_tiers_and_other_writes_fold_them() {
         let step = |is_load: bool, l0_mib: u64, levels: &[(u8, u64)]| {
             let levels = levels.iter().map(|(number, mib)| (*number, mib << 20)).collect();
-            let shape = Shape { l0_tables: 4, l0_bytes: l0_mib << 20, is_load, levels };
+            let (l0_bytes, loaded_bytes) = (l0_mib << 20, u64::from(is_load) * (l0_mib << 20));
+            let shape = Shape { l0_tables: 4, l0_bytes, loaded_bytes, levels };
             assert!(shape.step(5).is_none());
             shape.step(4).map(|step| (step.0, step.1))
         };
@@ -103,7 +167,7 @@ mod tests {
         assert_eq!(step(true, 3, &[]), None);
         assert_eq!(step(true, 3, &[(6, 5)]), None);
         assert_eq!(step(true, 3, &[(1, 20), (2, 500)]), None);
-        assert_eq!(step(true, 3, &[(4, 3), (5, 3), (6, 20)]), None);
+        assert_eq!(step(true, 3, &[(3, 3), (4, 3), (5, 3), (6, 20)]), None);
         assert_eq!(step(true, 3, &[(5, 63), (6, 500)]), None);
         assert_eq!(step(false, 3, &[(5, 20), (6, 500)]), None);
     }

@@ -85,6 +85,29 @@ impl Run {
     pub fn weight(&self) -> usize {
         self.bytes as usize + self.count as usize * ENTRY_WEIGHT
     }
+
+    /// Returns a cursor before the first pair.
+    pub(super) fn cursor(&self) -> RunCursor<'_> {
+        RunCursor { key: Vec::new(), value: &[], rest: &self.pairs }
+    }
+}
+
+/// A position in a run.
+pub(super) struct RunCursor<'r> {
+    pub(super) key: Vec<u8>,
+    pub(super) value: &'r [u8],
+    rest: &'r [u8],
+}
+
+impl RunCursor<'_> {
+    /// Moves to the next pair. Returns false at the end.
+    pub(super) fn advance(&mut self) -> Result<bool, EngineError> {
+        if self.rest.is_empty() {
+            return Ok(false);
+        }
+        self.value = next_pair(&mut self.rest, &mut self.key).ok_or_else(malformed)?;
+        Ok(true)
+    }
 }
 
 fn malformed() -> EngineError {

@@ -148,43 +148,48 @@ fn clearing_frees_tables_and_the_journal() {
     assert!(rest < full / 10, "{rest} of {full} bytes are left");
 }
 
-/// Waits until the compaction threads have emptied level 0.
-fn await_compaction(engine: &FjallEngine) {
-    let is_done = |_| {
-        std::thread::sleep(Duration::from_millis(20));
-        engine.stats().level0_runs == 0
-    };
-    assert!((0..6_000).any(is_done), "level 0 is never compacted");
+#[test]
+fn compacted_loads_hide_older_versions_after_a_restart_and_a_reclamation() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(5), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| ingest(batch, &mut model, 0..1_000, &rng));
+    reclaim(&engine);
+    for round in 0..12 {
+        apply(&engine, |batch| put(batch, &mut model, 40 + round, &rng));
+        apply(&engine, |batch| match round % 2 {
+            0 => ingest(batch, &mut model, round..round + 20, &rng),
+            _ => clear(batch, &mut model, 10 + round..45),
+        });
+        // Twelve tables start a compaction even during a load.
+        let is_compacted = |_| {
+            std::thread::sleep(Duration::from_millis(2));
+            engine.stats().level0_runs < 12
+        };
+        assert!((0..60_000).any(is_compacted), "level 0 is never compacted");
+        assert!(contents(&*engine.snapshot()) == model, "round {round}");
+    }
+    drop(engine);
+    let engine = open(dir.path());
+    for key in (0..60).map(key) {
+        assert!(engine.snapshot().get(&key).unwrap().as_ref() == model.get(&key));
+    }
+    reclaim(&engine);
+    assert!(contents(&*engine.snapshot()) == model);
 }
 
 #[test]
-fn a_load_leaves_older_tables_alone_and_hides_their_versions() {
-    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(5), Model::new());
+fn overlapping_runs_of_one_batch_are_ingested_and_the_last_one_wins() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(7), Model::new());
     let engine = open(dir.path());
-    apply(&engine, |batch| ingest(batch, &mut model, 0..2_000, &rng));
-    reclaim(&engine);
+    apply(&engine, |batch| {
+        for numbers in [15..30, 10..20, 40..45, 12..14, 29..31] {
+            ingest(batch, &mut model, numbers, &rng);
+        }
+        put(batch, &mut model, 35, &rng);
+    });
     drop(engine);
-    let tables = std::fs::read_dir(dir.path().join("keyspaces/1/tables")).unwrap();
-    let tables = tables.map(|entry| entry.unwrap().path());
-    let largest = tables.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
-    for round in 0..2 {
-        let engine = open(dir.path());
-        // Each ingestion also flushes, which makes the four tables that start a compaction.
-        apply(&engine, |batch| put(batch, &mut model, 5_000 + round, &rng));
-        apply(&engine, |batch| ingest(batch, &mut model, round..round + 20, &rng));
-        apply(&engine, |batch| put(batch, &mut model, 6_000 + round, &rng));
-        apply(&engine, |batch| clear(batch, &mut model, 10 + round..30));
-        await_compaction(&engine);
-        assert!(
-            model.keys().all(|key| engine.snapshot().get(key).unwrap() == model.get(key).cloned())
-        );
-        drop(engine);
-        assert!(largest.exists(), "round {round} rewrote the older data");
-    }
-    let engine = open(dir.path());
-    assert!(contents(&*engine.snapshot()) == model);
-    reclaim(&engine);
-    assert!(contents(&*engine.snapshot()) == model);
+    std::fs::write(dir.path().join("0.jnl"), []).unwrap();
+    assert!(contents(&*open(dir.path()).snapshot()) == model);
 }
 
 #[test]
