@@ -44,7 +44,7 @@ const MAX_RANGES: usize = 1_024;
 const GRACE: Duration = Duration::from_millis(250);
 /// The longest wait of a node that has finished its own parts before it takes those of others.
 const MAX_STEAL_DELAY: Duration = Duration::from_secs(2);
-/// The fewest parts into which [`Team::cut_coarsely`] divides the work.
+/// [`Team::cut_coarsely`] divides the work as if there were at least this many nodes.
 const MIN_COARSE_PARTS: usize = 6;
 /// The first and the longest pause of a node that finds nothing to claim.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -260,7 +260,8 @@ impl Team {
     #[txn::boxed]
     pub async fn cut_coarsely(&self, spans: &[Range<Bytes>]) -> SqlResult<Cut> {
         let count = self.size().max(MIN_COARSE_PARTS).min(self.size() * PARTS_PER_NODE);
-        self.cut_into(spans, count).await
+        // A node with a few more leases than the mean would otherwise get a tiny second part.
+        self.cut_into(spans, (count * 5).div_ceil(6)).await
     }
 
     async fn cut_into(&self, spans: &[Range<Bytes>], count: usize) -> SqlResult<Cut> {

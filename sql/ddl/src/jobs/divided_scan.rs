@@ -193,6 +193,8 @@ pub(super) struct DividedScan {
     unread: Range<Bytes>,
     /// The spans of the staged indexes, apart from a primary one.
     secondary: Vec<Range<Bytes>>,
+    /// The load ID of the last round of the scan, if that round has finished.
+    load: Option<u64>,
     is_prepared: bool,
     /// The sum of the finished rounds.
     pub(super) totals: Totals,
@@ -224,7 +226,8 @@ impl DividedScan {
             load: None,
         };
         let totals = Totals { written: at.raw(), ..Totals::default() };
-        Ok(Some(DividedScan { team, arguments, unread, secondary, is_prepared: false, totals }))
+        let (load, is_prepared) = (None, false);
+        Ok(Some(DividedScan { team, arguments, unread, secondary, load, is_prepared, totals }))
     }
 
     /// Scans the next rows, or else checks the index. Returns the timestamp of the entries once they
@@ -237,10 +240,11 @@ impl DividedScan {
         if !self.unread.is_empty() {
             let (at, unread) = (self.arguments.at, self.unread.clone());
             let env = &cx.session.engine.env;
-            self.arguments.load.get_or_insert_with(|| env.rng.next_u64());
-            let done = self.round(cx, job, (Work::IndexScan, at), unread).await;
-            // The parts of a failed round may have written entries that others now repeat (V3).
-            let (totals, unread) = done.inspect_err(|_| self.arguments.load = None)?;
+            // The parts of an unfinished round may have written entries that others repeat (V3).
+            let load = self.load.take().unwrap_or_else(|| env.rng.next_u64());
+            self.arguments.load = Some(load);
+            let (totals, unread) = self.round(cx, job, (Work::IndexScan, at), unread).await?;
+            self.load = Some(load);
             self.totals.add(&totals);
             self.unread = unread;
             return Ok(None);
