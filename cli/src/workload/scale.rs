@@ -31,6 +31,9 @@ const CALM: Duration = Duration::from_secs(5);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 /// Longer than the engine waits after a bulk load before it compacts.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3);
+/// The idle intervals before a cluster's first job. With [`CALM`], they outlast the 10 s after which
+/// a store reclaims the space of the replicas that it has given away.
+const FIRST_IDLE_INTERVALS: u32 = 3;
 /// The share of a core below which a node counts as idle.
 const IDLE_SHARE: f64 = 0.03;
 /// Lets every node issue its own serial values.
@@ -93,17 +96,24 @@ fn name_of(workload: ScaleWorkload) -> String {
     workload.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-/// Creates TPC-B's tables and one with a serial key, each of `--split` ranges.
+fn is_job(workload: &ScaleWorkload) -> bool {
+    matches!(workload, ScaleWorkload::Backup | ScaleWorkload::IndexBuild)
+}
+
+/// Creates TPC-B's tables and one with a serial key, each of `--split` ranges. Jobs need only the
+/// accounts.
 async fn load(db: &mut Connection, data: Data, options: &Scale) -> anyhow::Result<()> {
     let ranges = options.split;
     let builds_index = options.workloads.iter().any(|it| matches!(it, ScaleWorkload::IndexBuild));
     db.query(&format!("CREATE SCHEMA {}", Kind::Oltp.schema())).await?;
+    let has_transactions = !options.workloads.iter().all(is_job);
     let mut splits = Vec::new();
-    for (table, prefix, rows) in [
+    let tables = [
         ("accounts", 'a', scaled(oltp::ROWS, data.scale)),
         ("tellers", 't', 10 * data.branches),
         ("branches", 'b', data.branches),
-    ] {
+    ];
+    for (table, prefix, rows) in tables.into_iter().take(if has_transactions { 3 } else { 1 }) {
         let columns = format!("{prefix}id int PRIMARY KEY, {prefix}balance int, filler char(84)");
         // An index in the order of the rows would need no sort, and its runs would not overlap.
         let (column, value) = match builds_index && table == "accounts" {
@@ -116,15 +126,17 @@ async fn load(db: &mut Connection, data: Data, options: &Scale) -> anyhow::Resul
         db.query(&format!("VACUUM ANALYZE {table}")).await?;
         splits.extend((0..ranges).map(|at| (table, (1 + rows * at / ranges).to_string())));
     }
-    db.query("CREATE TABLE history (tid int, bid int, aid int, delta int, mtime timestamp)")
-        .await?;
-    let row_id = |at| format!("'{:032x}'", u128::MAX / u128::from(ranges) * u128::from(at));
-    splits.extend((0..ranges).map(|at: u64| ("history", row_id(at))));
-    let buckets = ranges.clamp(2, BUCKETS_MAX);
-    let key = format!("PRIMARY KEY (id) USING HASH WITH (bucket_count = {buckets})");
-    db.query(&format!("CREATE TABLE events (id bigserial, value int, {key})")).await?;
-    // This splits every bucket.
-    splits.push(("events", "0".to_owned()));
+    if has_transactions {
+        db.query("CREATE TABLE history (tid int, bid int, aid int, delta int, mtime timestamp)")
+            .await?;
+        let row_id = |at| format!("'{:032x}'", u128::MAX / u128::from(ranges) * u128::from(at));
+        splits.extend((0..ranges).map(|at: u64| ("history", row_id(at))));
+        let buckets = ranges.clamp(2, BUCKETS_MAX);
+        let key = format!("PRIMARY KEY (id) USING HASH WITH (bucket_count = {buckets})");
+        db.query(&format!("CREATE TABLE events (id bigserial, value int, {key})")).await?;
+        // This splits every bucket.
+        splits.push(("events", "0".to_owned()));
+    }
     for (table, key) in splits.into_iter().filter(|_| ranges > 1) {
         db.query(&format!("ALTER TABLE {table} SPLIT AT VALUES ({key})")).await?;
     }
@@ -151,13 +163,17 @@ async fn settle(db: &mut Connection) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until the nodes have finished their background work, such as compactions.
-async fn wait_until_idle(nodes: &Processes) -> anyhow::Result<()> {
-    let deadline = Instant::now() + SETTLE_TIMEOUT;
+/// Waits until the nodes have finished their background work, such as compactions, and have then
+/// been idle for a number of intervals.
+async fn wait_until_idle(nodes: &Processes, intervals: u32) -> anyhow::Result<()> {
+    let (deadline, mut idle) = (Instant::now() + SETTLE_TIMEOUT, 0);
     while Instant::now() < deadline {
         let before = nodes.cpu_seconds()?;
         sleep(IDLE_INTERVAL).await;
-        if busiest_since(nodes, before)? < IDLE_SHARE * IDLE_INTERVAL.as_secs_f64() {
+        let limit = IDLE_SHARE * IDLE_INTERVAL.as_secs_f64();
+        idle =
+            if used_since(nodes, before)?.iter().all(|used| *used < limit) { idle + 1 } else { 0 };
+        if idle == intervals {
             return Ok(());
         }
     }
@@ -165,9 +181,9 @@ async fn wait_until_idle(nodes: &Processes) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the most CPU seconds that a node has used since the reading `before`.
-fn busiest_since(nodes: &Processes, before: Vec<f64>) -> anyhow::Result<f64> {
-    Ok(nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old).fold(0.0, f64::max))
+/// Returns the CPU seconds that each node has used since the reading `before`.
+fn used_since(nodes: &Processes, before: Vec<f64>) -> anyhow::Result<Vec<f64>> {
+    Ok(nodes.cpu_seconds()?.into_iter().zip(before).map(|(new, old)| new - old).collect())
 }
 
 async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
@@ -199,7 +215,10 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         let job = job_of(workload, &nodes);
         match job {
             Some(_) if options.warm_up == 0 => {}
-            Some(_) => wait_until_idle(&nodes).await?,
+            Some(_) if size > 1 && costs.is_empty() => {
+                wait_until_idle(&nodes, FIRST_IDLE_INTERVALS).await?;
+            }
+            Some(_) => wait_until_idle(&nodes, 1).await?,
             None => _ = round(&mut clients, workload, data, period, options.warm_up).await?,
         }
         let (before, start) = (nodes.cpu_seconds()?, Instant::now());
@@ -215,10 +234,12 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         let requested = f64::from(rate) / f64::from(statements);
         // The compactions that a job leaves behind belong to its cost.
         if job.is_some() && options.warm_up > 0 {
-            wait_until_idle(&nodes).await?;
+            wait_until_idle(&nodes, 1).await?;
         }
+        let used = used_since(&nodes, before)?;
+        eprintln!("  CPU seconds of each node: {used:.2?}");
         costs.push(Cost {
-            busiest_micros: busiest_since(&nodes, before)? * 1e6 / count,
+            busiest_micros: used.into_iter().fold(0.0, f64::max) * 1e6 / count,
             rate_per_node,
             is_saturated: job.is_none() && rate_per_node < MIN_RATE_SHARE * requested,
         });
