@@ -10,6 +10,7 @@ mod delivery;
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,6 +35,8 @@ const RUNS_IN_FLIGHT: usize = 3;
 const SCATTER_WAIT: Duration = Duration::from_millis(500);
 /// The wait for all ranges that are prepared together, beyond [`SCATTER_WAIT`] for each.
 const PREPARATION_WAIT: Duration = Duration::from_secs(10);
+/// The most range boundaries at which [`Ingester::align`] ends runs. Each may take a lookup.
+const BOUNDS_MAX: usize = 64;
 
 /// How a load treats a key that already has a value. A deleted key counts as absent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -97,6 +100,8 @@ pub struct Ingester {
     current: RunBuilder,
     /// The weight at which `current` is full.
     limit: usize,
+    /// The range boundaries that no key has passed yet, the highest first.
+    bounds: Vec<Bytes>,
     full: VecDeque<Run>,
     in_flight: VecDeque<oneshot::Receiver<Result<Ingested, IngestError>>>,
     /// The highest end key of the runs sent so far.
@@ -116,6 +121,7 @@ impl Ingester {
             source: None,
             current: RunBuilder::default(),
             limit: RUN_BYTES,
+            bounds: Vec::new(),
             full: VecDeque::new(),
             in_flight: VecDeque::new(),
             frontier: Bytes::new(),
@@ -155,6 +161,25 @@ impl Ingester {
         }
     }
 
+    /// Ends later runs at the boundaries of the ranges in `span`. A run that crosses one is encoded
+    /// twice, and may leave a piece that is too small for the engine to ingest.
+    #[kv::boxed]
+    pub async fn align(&mut self, span: Range<Bytes>) {
+        let deadline = self.sender.env.clock.monotonic() + self.sender.config.op_timeout;
+        let (mut bounds, mut key) = (Vec::new(), span.start);
+        while bounds.len() < BOUNDS_MAX {
+            // The delivery of a run reports a range that cannot be found.
+            let Ok(range) = self.sender.lookup(&key, deadline).await else { break };
+            if range.end >= span.end {
+                break;
+            }
+            key = range.end.clone();
+            bounds.push(key.clone());
+        }
+        bounds.reverse();
+        self.bounds = bounds;
+    }
+
     /// Buffers a pair. Keys should ascend: a lower key starts a new run, and overlapping runs are
     /// slower. Call [`Ingester::send`] whenever [`Ingester::is_full`] returns true.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), IngestError> {
@@ -168,6 +193,9 @@ impl Ingester {
                 self.cut(self.limit);
             }
             Ordering::Greater => {}
+        }
+        while self.bounds.pop_if(|bound| &bound[..] <= key).is_some() {
+            self.cut(0);
         }
         // A run goes to one range at once, so keep it well below the range's size limit.
         if self.current.last_key().is_empty() {

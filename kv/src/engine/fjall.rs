@@ -304,7 +304,7 @@ impl FjallEngine {
         })?;
         self.note_progress();
         *self.visible() = VisibleState { batches, snapshot: None };
-        self.compactor.note_ingestion();
+        self.compactor.note_ingestion(batch.has_run());
         Ok(true)
     }
 

@@ -10,7 +10,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the real engine has real threads")]
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -58,6 +58,8 @@ struct Shared {
     epochs: Arc<SnapshotEpochs>,
     suspects: Arc<Suspects>,
     last_ingestion: Mutex<Option<Instant>>,
+    /// The sequence number after the last ingestion of a run.
+    load_end: AtomicU64,
     /// Shared by compactions. A step on the tiers holds it exclusively (T1 of `fjall_tiers`).
     turn: RwLock<()>,
     running: AtomicUsize,
@@ -79,6 +81,7 @@ impl Compactor {
             epochs: epochs.clone(),
             suspects: suspects.clone(),
             last_ingestion: Mutex::default(),
+            load_end: AtomicU64::new(0),
             turn: RwLock::default(),
             running: AtomicUsize::new(0),
             is_stopped: AtomicBool::new(false),
@@ -94,7 +97,10 @@ impl Compactor {
     }
 
     /// Wakes the threads after an ingestion.
-    pub(super) fn note_ingestion(&self) {
+    pub(super) fn note_ingestion(&self, has_run: bool) {
+        if has_run {
+            self.shared.load_end.store(self.shared.db.visible_seqno(), Ordering::SeqCst);
+        }
         let last = &self.shared.last_ingestion;
         *last.lock().expect("lock poisoned") = Some(Instant::now());
         self.threads.iter().for_each(|handle| handle.thread().unpark());
@@ -166,7 +172,7 @@ impl Shared {
         let tree = &self.space.tree;
         let before = tree.current_version().id();
         // Level 0 must not wait for the end of a long compaction, or writes would stall.
-        let is_left_to_tiers = Shape::of(&self.space).step(tables).is_some()
+        let is_left_to_tiers = self.shape().step(tables).is_some()
             && (self.step_tiers(tables)? || tree.l0_run_count() < L0_RUNS_PATIENT);
         // If the turn is taken, another thread works on the tiers, and compacts afterwards.
         if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {
@@ -176,11 +182,15 @@ impl Shared {
         Ok(tree.current_version().id() != before)
     }
 
+    fn shape(&self) -> Shape {
+        Shape::of(&self.space, self.load_end.load(Ordering::SeqCst))
+    }
+
     /// Runs the step on the tiers that is due. Returns false if another compaction is running.
     fn step_tiers(&self, tables: u8) -> fjall::Result<bool> {
         let Ok(_alone) = self.turn.try_write() else { return Ok(false) };
         // The levels may have changed before the turn was taken.
-        if let Some(step) = Shape::of(&self.space).step(tables) {
+        if let Some(step) = self.shape().step(tables) {
             self.space.tree.compact(Arc::new(step), self.epochs.turn(self.db.visible_seqno()))?;
         }
         Ok(true)

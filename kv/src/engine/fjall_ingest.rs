@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fjall::{AbstractTree, Database, Keyspace};
+use fjall::{AbstractTree, Database, Keyspace, SeqNo};
 
 use super::batch::check_key;
 use super::bulk::Group;
@@ -44,7 +44,7 @@ pub(super) fn is_worthwhile(space: &Keyspace, batch: &EngineBatch, bytes_min: us
     weight >= bytes_min
         || batch.has_run()
             && weight >= bytes_min / SMALL_RUN_FACTOR
-            && Shape::of(space).rewritten_bytes() <= REWRITTEN_FACTOR * weight as u64
+            && Shape::of(space, SeqNo::MAX).rewritten_bytes() <= REWRITTEN_FACTOR * weight as u64
 }
 
 fn has_room(space: &Keyspace) -> bool {

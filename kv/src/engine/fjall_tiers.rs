@@ -4,7 +4,8 @@
 //! a whole. Such a compaction spans nearly all keys, so it would rewrite all of level 1. A load's
 //! tables are therefore merged into an empty level above it. The *tiers* are the highest levels
 //! that together fit into [`L1_BYTES`]. They are folded into one when they are full, or when
-//! ordinary writes next fill level 0.
+//! other writes next fill level 0. Those include replica snapshots, which arrive one by one and
+//! would leave no empty level for the next load.
 //!
 //! - T1. A step merges two whole levels that have no table between them, while no other compaction
 //!   of the engine runs. Each level thus stays one sorted run, above all older versions of its
@@ -17,7 +18,7 @@
 //! - fjall's worker does not take the turn. It only moves level 0 into the highest used level,
 //!   which keeps T1.
 
-use fjall::{AbstractTree, Keyspace};
+use fjall::{AbstractTree, Keyspace, SeqNo};
 use lsm_tree::compaction::PullDown;
 
 /// The size of level 1. Each further level is ten times as large.
@@ -29,20 +30,22 @@ const TIERS_MAX: usize = 4;
 pub(super) struct Shape {
     l0_tables: usize,
     l0_bytes: u64,
-    /// The size of level 0's ingested tables.
+    /// The size of the tables in level 0 that belong to a load.
     loaded_bytes: u64,
     /// The number and size of each further level that has tables, from the top.
     levels: Vec<(u8, u64)>,
 }
 
 impl Shape {
-    pub(super) fn of(space: &Keyspace) -> Shape {
+    /// Ingested tables belong to a load if their sequence number is below `load_end`.
+    pub(super) fn of(space: &Keyspace, load_end: SeqNo) -> Shape {
         let version = space.tree.current_version();
         let first = version.l0();
         let further = (0_u8..).zip(version.iter_levels()).skip(1);
         let used = further.filter(|(_, level)| !level.is_empty());
         // Only an ingestion gives a whole table one sequence number.
-        let loaded = first.iter().flat_map(|run| run.iter()).filter(|it| it.global_seqno() > 0);
+        let tables = first.iter().flat_map(|run| run.iter());
+        let loaded = tables.filter(|table| (1..load_end).contains(&table.global_seqno()));
         Shape {
             l0_tables: first.table_count(),
             l0_bytes: first.size(),
@@ -111,7 +114,7 @@ mod tests {
         };
         let key = |number: u64| number.to_be_bytes();
         let step = |space: &Keyspace| {
-            let Some(step) = Shape::of(space).step(1) else { return false };
+            let Some(step) = Shape::of(space, SeqNo::MAX).step(1) else { return false };
             space.tree.compact(Arc::new(step), u64::MAX).unwrap();
             true
         };
@@ -134,9 +137,10 @@ mod tests {
             tables.write(&key(0)[..], &[round][..]).unwrap();
             tables.write_tombstone(&key(round.into())[..]).unwrap();
             tables.finish().unwrap();
+            assert_eq!(Shape::of(&space, 0).loaded_bytes, 0);
             assert!(step(&space));
         }
-        assert_eq!((Shape::of(&space).levels.len(), oldest(&space)), (4, before));
+        assert_eq!((Shape::of(&space, 0).levels.len(), oldest(&space)), (4, before));
         check(&space);
         drop((space, db));
 
@@ -147,7 +151,7 @@ mod tests {
         while step(&space) {
             check(&space);
         }
-        assert_eq!(Shape::of(&space).levels.len(), 1);
+        assert_eq!(Shape::of(&space, 0).levels.len(), 1);
     }
 
     #[test]

@@ -194,3 +194,17 @@ async fn a_run_is_cut_at_every_range_boundary() {
     assert_eq!(load(&db, "dy", b"v", Existing::Reject).await.unwrap().count, 2);
     assert_eq!(keys_at(&db, None).await, "abcdgmuy");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_aligned_load_ends_its_runs_at_range_boundaries() {
+    let (_cluster, db) = open(&["c", "d", "m", "x"]);
+    let mut ingester = db.ingester(IngestOptions::default());
+    ingester.align(Bytes::from("a")..Bytes::from("x")).await;
+    for (key, ends_run) in [("a", false), ("b", false), ("e", true), ("f", false), ("m", true)] {
+        ingester.push(key.as_bytes(), b"v").unwrap();
+        assert_eq!(ingester.is_full(), ends_run, "{key}");
+        ingester.send().await.unwrap();
+    }
+    assert_eq!(ingester.finish().await.unwrap().count, 5);
+    assert_eq!(keys_at(&db, None).await, "abefm");
+}

@@ -3,6 +3,8 @@
 //! Entries leave in *passes*, each in key order. Ascending input needs no sort and is sent as it
 //! arrives. Other input makes a single pass at the end, unless it outgrows the temporary files.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use sql_rows::pages::snapshot;
 use sql_rows::{OrSql, from_txn};
@@ -41,6 +43,8 @@ pub(super) struct IndexWriter {
     db: Db,
     sorter: EntrySorter,
     ingester: Ingester,
+    /// The index's span, if it was split in advance and the ingester does not know its ranges yet.
+    unaligned: Option<Range<Bytes>>,
     /// The last key, for as long as all keys have ascended.
     ascending: Option<Bytes>,
     /// The greatest key of earlier passes.
@@ -66,6 +70,7 @@ impl IndexWriter {
             db: db.clone(),
             sorter: EntrySorter::new(prefix_len),
             ingester: db.ingester(IngestOptions::default()),
+            unaligned: None,
             ascending: Some(Bytes::new()),
             highest: Vec::new(),
             is_exclusive: false,
@@ -74,7 +79,13 @@ impl IndexWriter {
         }
     }
 
-    pub(super) fn make_repeatable(&mut self, fence: Timestamp, source: Option<RunSource>) {
+    pub(super) fn make_repeatable(
+        &mut self,
+        span: Range<Bytes>,
+        fence: Timestamp,
+        source: Option<RunSource>,
+    ) {
+        self.unaligned = Some(span);
         self.ingester = self.db.ingester(IngestOptions { existing: Existing::AcceptEqual });
         self.ingester.fence_at(fence);
         if let Some(source) = source {
@@ -139,6 +150,9 @@ impl IndexWriter {
 
     /// Hands all remaining entries to the ingester.
     pub(super) async fn pass(&mut self, interrupt: &Interrupt) -> SqlResult<()> {
+        if let Some(span) = self.unaligned.take() {
+            self.ingester.align(span).await;
+        }
         self.announce_sort(interrupt)?;
         let mut merge = self.sorter.take_sorted()?;
         let mut earlier = None;

@@ -89,7 +89,8 @@ impl BulkWriter {
         for (index, writer) in &mut self.indexes {
             // Only a key that includes its row's primary key is certain to be in no other part.
             let is_distinct = !index.unique && !self.table.holds_rows(index);
-            writer.make_repeatable(fence, source.filter(|_| is_distinct).cloned());
+            let span = row::index_span(self.table.place(), index.id);
+            writer.make_repeatable(span, fence, source.filter(|_| is_distinct).cloned());
         }
     }
 
