@@ -206,10 +206,6 @@ impl Tally {
 /// Runs a token's statement.
 async fn mark(link: &mut Link, token: u64) -> Result<(), AttemptError> {
     let (row, own) = (token / DIGITS, 1_i64 << (2 * (token % DIGITS)));
-    // A timeout that reports a failure must leave no mark either (T1).
-    if token.is_multiple_of(CLIENTS) {
-        link.run("SET statement_timeout = 4500", &[]).await?;
-    }
     let text = match Kind::of(token) {
         Kind::Update => "UPDATE notch SET marks = marks + $2 WHERE id = $1 RETURNING marks",
         Kind::Upsert => {

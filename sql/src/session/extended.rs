@@ -317,8 +317,10 @@ impl Session {
         let run = Box::pin(self.take_rows(name, max, sink));
         let taken = clock.timeout(limit, run).await;
         self.interrupt.set_timeout(None);
-        // A row call commits while it runs.
-        taken.unwrap_or_else(|| Err(self.timeout_error()))
+        taken.unwrap_or_else(|| {
+            let text = "canceling statement due to statement timeout";
+            Err(SqlError::new(SqlState::QUERY_CANCELED, text))
+        })
     }
 
     /// Forgets a statement, if there is one of this name.

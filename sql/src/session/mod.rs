@@ -418,16 +418,12 @@ impl Session {
                 self.interrupt.set_timeout(None);
                 Ok(Step::Done)
             }
-            None => Err(self.timeout_error()),
+            None if self.is_committing() => Err(unknown_outcome()),
+            None => Err(SqlError::new(
+                SqlState::QUERY_CANCELED,
+                "canceling statement due to statement timeout",
+            )),
         }
-    }
-
-    /// Returns the error of a statement whose timeout has dropped its future.
-    fn timeout_error(&self) -> SqlError {
-        if self.is_committing() {
-            return unknown_outcome();
-        }
-        SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
     }
 
     /// Returns whether a test has enabled this deliberate bug. Always false in production.

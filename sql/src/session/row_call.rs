@@ -5,10 +5,6 @@
 //!   are handled as for any commit.
 //! - R2. After a failed call the statement runs in the ordinary way, as if for the first time.
 //! - R3. No error after the commit claims that the statement has failed.
-//! - R4. A statement makes a call only if its timeout leaves time to settle the call after a
-//!   failover. The timeout then gives 40003 only if the range stays unreachable.
-
-use std::time::Duration;
 
 use sql_exec::DeferredRow;
 use sql_exec::sink::ResultSink;
@@ -19,9 +15,6 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::Session;
-
-/// About twice the time of a failover (R4).
-const MIN_TIME_LEFT: Duration = Duration::from_secs(4);
 
 impl Session {
     /// Returns whether to try [`Session::call_row`] for the statement that is about to run.
@@ -41,7 +34,8 @@ impl Session {
             && sink.can_discard()
             // A job writes its fence in the same transaction.
             && self.fence.is_none()
-            && self.interrupt.time_left().is_none_or(|left| left >= MIN_TIME_LEFT)
+            // A timeout must be able to cancel the statement with a known outcome.
+            && self.within_transaction_timeout(present.statement_timeout).is_none()
             // A value that the client's encoding lacks must undo the statement.
             && (plan.columns.is_empty() || present.encoding == Encoding::UTF8)
             && self.settings.get("scan_pushdown").as_deref() != Some("off")
@@ -58,11 +52,6 @@ impl Session {
         let Some(deferred) = self.statement_context()?.defer(plan, params).await? else {
             return Ok(None);
         };
-        if let State::Open(open) = &mut self.state
-            && self.interrupt.time_left().is_some()
-        {
-            open.txn.settle_row_call_early();
-        }
         if let Err(error) = self.finish_implicit(sink).await {
             self.retry.is_call_declined = error.is_retryable();
             return Err(error);

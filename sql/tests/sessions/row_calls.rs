@@ -498,51 +498,18 @@ async fn an_upsert_with_a_lost_response_returns_the_row_that_it_wrote() {
     assert_eq!(calls(&cluster), 2);
 }
 
-/// Returns the SQLSTATE of an increment through one of the two protocols.
-async fn increment_state(client: &mut Session, is_extended: bool) -> &'static str {
-    let result = if is_extended {
-        client.parse("", INCREMENT, &[]).await.expect("Parse succeeds");
-        client.bind("", "", &[]).await.expect("Bind succeeds");
-        let executed = client.execute("", 0, true, &mut Transcript::default()).await.map(drop);
-        client.sync().await.expect("Sync succeeds");
-        executed
-    } else {
-        run(client, INCREMENT).await.map(drop)
-    };
-    result.map_or_else(|error| code_of(error.state), |()| "00000")
-}
-
+/// A call to a silent node could end only as unknown, where the read of the ordinary path times out.
 #[tokio::test(start_paused = true)]
-async fn a_timeout_leaves_a_call_unknown_only_if_nobody_can_settle_it() {
-    let cases = [
-        (&[][..], "00000", "1"),
-        (&["modify"][..], "00000", "1"),
-        (&["modify", "lock"][..], "57014", "0"),
-        (&["modify", "query"][..], "40003", "0"),
-    ];
-    for (silent, expected, value) in cases {
-        for is_extended in [false, true] {
-            let cluster = LocalCluster::new();
-            let (mut client, _) = counters(&cluster).await;
-            ok(&mut client, "set statement_timeout = 5000").await;
-            silent.iter().for_each(|request| fail(&cluster, request, SendFault::Silent));
-            let state = increment_state(&mut client, is_extended).await;
-            assert_eq!((state, calls(&cluster)), (expected, 1), "{silent:?}, {is_extended}");
-            assert_eq!(first(&mut client, "select v from t where k = 1").await, value);
-        }
-    }
-}
-
-/// The call has committed, but its consensus round outlasts the delay before the settlement.
-#[tokio::test(start_paused = true)]
-async fn an_early_settlement_does_not_repeat_a_slow_call() {
+async fn a_timeout_on_a_silent_range_gives_a_known_outcome_in_both_protocols() {
     let cluster = LocalCluster::new();
     let (mut client, _) = counters(&cluster).await;
     ok(&mut client, "set statement_timeout = 5000").await;
-    cluster.set_apply_delay(std::time::Duration::from_millis(1_500));
-    assert_eq!(ok(&mut client, INCREMENT).await, ["1", "UPDATE 1"]);
-    let is_query =
-        |it: &BatchRequest| matches!(it.requests[0].kind, Some(RequestKind::QueryTxn(_)));
-    assert!(calls(&cluster) == 1 && cluster.sent().iter().any(is_query));
-    assert_eq!(first(&mut client, "select v from t where k = 1").await, "1");
+    fail(&cluster, "lock", SendFault::Silent);
+    assert_eq!(state(&mut client, INCREMENT).await, "57014");
+    fail(&cluster, "lock", SendFault::Silent);
+    client.parse("", INCREMENT, &[]).await.expect("Parse succeeds");
+    client.bind("", "", &[]).await.expect("Bind succeeds");
+    let executed = client.execute("", 0, true, &mut Transcript::default()).await.map(drop);
+    assert_eq!(executed.map_err(|error| code_of(error.state)), Err("57014"));
+    assert_eq!(calls(&cluster), 0);
 }

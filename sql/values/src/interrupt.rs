@@ -150,13 +150,6 @@ impl Interrupt {
         let _ = self.0.reason.compare_exchange(Reason::Timeout as u8, 0, order, order);
     }
 
-    /// Returns the time until the statement timeout, if there is one.
-    pub fn time_left(&self) -> Option<Duration> {
-        let deadline = self.0.deadline.load(Ordering::Relaxed);
-        let world = self.0.world.as_ref().filter(|_| deadline != NEVER)?;
-        Some(Duration::from_micros(deadline).saturating_sub(world.monotonic()))
-    }
-
     /// Fails if the statement was interrupted.
     pub fn check(&self) -> SqlResult<()> {
         match self.0.reason.load(Ordering::Relaxed) {

@@ -108,8 +108,6 @@ pub(super) struct CommitState {
     pub(super) staged: Option<Duration>,
     /// See [`Txn::call_row_at_commit`].
     pub(super) row_call: Option<Arc<RowCall>>,
-    /// See [`Txn::settle_row_call_early`].
-    pub(super) settles_early: bool,
     /// The batches of a parallel commit ask whether its cleanup may be deferred.
     pub(super) asks_to_defer: bool,
     /// Every leaseholder has agreed so far (`server::deferred`).

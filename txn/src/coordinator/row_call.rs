@@ -11,19 +11,14 @@
 //! - R3. A successful commit always has its outcome, even if the response was lost.
 //! - R4. A call that finds no leaseholder at once is declined. The ordinary path then waits, and can
 //!   be cancelled with a known outcome.
-//! - R5. A call may be settled while it is still in flight. The first proof of its outcome counts,
-//!   whether that is the response or the settlement.
 
-use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{self, Either};
 use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
-use kv::range::descriptor::RangeDescriptor;
 use kv::version::Gate;
 
 use super::config::TxnOptions;
@@ -31,14 +26,12 @@ use super::error::TxnError;
 use super::heartbeat::status;
 use super::sender::{Answer, request};
 use super::{Phase, Txn};
-use crate::api::{BatchRequest, LockStrength, QueryTxn, RequestKind, TxnStatus};
+use crate::api::{LockStrength, QueryTxn, RequestKind, TxnStatus};
 use crate::processor::ModifyRow;
 use crate::rows::Rows;
 
 /// How long a call waits for the range directory (R4).
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(50);
-/// How long a call that is settled early waits for its response alone (R5).
-const SETTLE_DELAY: Duration = Duration::from_secs(1);
 
 /// A change of one key that the transaction's commit makes.
 pub struct RowCall {
@@ -105,12 +98,6 @@ impl Txn {
         Ok(())
     }
 
-    /// Makes the commit ask for the outcome of a row call as soon as its response is overdue (R5).
-    /// A caller with a timeout needs that, or it would give up while the outcome is still unknown.
-    pub fn settle_row_call_early(&mut self) {
-        self.commit.settles_early = true;
-    }
-
     pub(super) async fn commit_row_call(&mut self, call: &RowCall) -> Result<Timestamp, TxnError> {
         if !self.is_unused() {
             return Err(declined());
@@ -130,10 +117,9 @@ impl Txn {
         let batch = self.state.batch(vec![request(RequestKind::ModifyRow(Box::new(modify)))]);
         let earliest = self.state.write_ts();
         self.phase = Phase::Committing;
-        let answer = match self.send_row_call(range, batch, earliest).await {
-            Ok(Some(answer)) => answer,
-            // The settlement has made the leaseholder refuse the request.
-            Ok(None) => return self.without_effect(declined()),
+        let sent = self.sender.send(range, Arc::new(batch), false, self.op_deadline());
+        let answer = match sent.await {
+            Ok(answer) => answer,
             Err(SendError::Unknown) if self.mutation(Mutant::RowCallSentAgain) => {
                 return self.without_effect(declined());
             }
@@ -160,33 +146,6 @@ impl Txn {
         }
         call.written.get_or_init(|| WrittenRow { ts, row });
         Ok(ts)
-    }
-
-    /// Sends a call that can commit at `earliest` or later. Returns `None` if an early settlement
-    /// proves that there was and will be no commit (R5).
-    async fn send_row_call(
-        &mut self,
-        range: RangeDescriptor,
-        batch: BatchRequest,
-        earliest: Timestamp,
-    ) -> Result<Option<Answer>, SendError> {
-        let (sender, deadline) = (self.sender.clone(), self.op_deadline());
-        let sent = pin!(sender.send(range, Arc::new(batch), false, deadline));
-        if !self.commit.settles_early {
-            return sent.await.map(Some);
-        }
-        let settled = Box::pin(async {
-            sender.env.clock.sleep(SETTLE_DELAY).await;
-            match self.settle_row_call(earliest).await {
-                Ok(answer) => answer,
-                // The response may still arrive.
-                Err(_) => future::pending().await,
-            }
-        });
-        match future::select(sent, settled).await {
-            Either::Left((answer, _)) => answer.map(Some),
-            Either::Right((answer, _)) => Ok(answer),
-        }
     }
 
     fn without_effect(&mut self, error: TxnError) -> Result<Timestamp, TxnError> {
