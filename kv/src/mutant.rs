@@ -563,6 +563,10 @@ mutants! {
     /// A statement runs again after its row call's response was lost (breaks
     /// R2 of `coordinator::row_call`).
     RowCallSentAgain "row-call-sent-again" Sql 30;
+    /// A row call with ON CONFLICT keeps a row that another transaction has locked (breaks
+    /// I5 of `command::modify_row`). The result is serializable, so no history shows it: see
+    /// `sql/tests/sessions/row_calls.rs`.
+    RowCallPassesLock "row-call-passes-lock" Nowhere 0;
     /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
 }

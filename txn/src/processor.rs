@@ -51,6 +51,8 @@ pub struct ModifyRow {
 pub enum RowChange {
     /// Nothing.
     Keep,
+    /// Nothing, but the statement locks the row before it decides that.
+    KeepLocked,
     /// Sets its value.
     Put(Bytes),
     /// Deletes it.

@@ -513,3 +513,22 @@ async fn a_timeout_on_a_silent_range_gives_a_known_outcome_in_both_protocols() {
     assert_eq!(executed.map_err(|error| code_of(error.state)), Err("57014"));
     assert_eq!(calls(&cluster), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn on_conflict_waits_for_a_locked_row_that_it_would_keep() {
+    for action in ["do nothing", "do update set v = 7 where t.v = 5"] {
+        for mutant in [None, Some(Mutant::RowCallPassesLock)] {
+            let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+            let (mut client, mut holder) = counters(&cluster).await;
+            ok(&mut holder, "begin; delete from t where k = 1").await;
+            let commit = async {
+                pause(50).await;
+                ok(&mut holder, "commit").await
+            };
+            let insert = format!("insert into t values (1, 9) on conflict (k) {action}");
+            let (tag, _) = tokio::join!(ok(&mut client, &insert), commit);
+            let expected = if mutant.is_none() { "INSERT 0 1" } else { "INSERT 0 0" };
+            assert_eq!((&*tag[0], calls(&cluster)), (expected, 1), "{action}");
+        }
+    }
+}

@@ -51,8 +51,7 @@ pub(super) struct RowProgram {
     /// `xmin` updates that row.
     #[prost(bytes = "bytes", optional, tag = "515")]
     pub(super) insert: Option<Bytes>,
-    /// A program without `xmin` keeps the row that has the key of `insert`, instead of declining. A
-    /// node that does not know ON CONFLICT declines for any taken key, so this needs no gate.
+    /// A program without `xmin` keeps the row that has the key of `insert`, instead of declining.
     #[prost(bool, tag = "720")]
     pub(super) keeps_existing: bool,
 }
@@ -94,7 +93,7 @@ pub(super) fn modify(
         return Some(program.insert.map_or(RowChange::Keep, RowChange::Put));
     };
     if program.insert.is_some() && program.xmin.is_none() {
-        return program.keeps_existing.then_some(RowChange::Keep);
+        return program.keeps_existing.then_some(RowChange::KeepLocked);
     }
     TaskContext::new(functions).run(|evaluator| program.run(stored, evaluator))
 }
@@ -148,7 +147,8 @@ impl RowProgram {
         let null = encode_datum(&Datum::Null)?;
         let mut row = self.read(stored, &ids, &null)?;
         if !row.satisfies(&self.filter, evaluator)? {
-            return Ok(RowChange::Keep);
+            // Unlike UPDATE and DELETE, ON CONFLICT locks the row before it tests its condition.
+            return Ok(if self.insert.is_some() { RowChange::KeepLocked } else { RowChange::Keep });
         }
         let change = match &self.xmin {
             Some(xmin) => {

@@ -8,6 +8,7 @@
 //! - I3. An answer without a commit leaves a marker, so that no other delivery can commit.
 //! - I4. The request never waits for another transaction. A client could not cancel that wait
 //!   without an unknown outcome.
+//! - I5. It declines if the statement would have waited for a lock, even if it changes nothing.
 
 use bytes::Bytes;
 use kv::keys;
@@ -64,9 +65,18 @@ impl ModifyRow {
         if is_late || is_large(old.as_ref()) {
             return Ok(None);
         }
+        // `Put` alone would pass a FOR KEY SHARE lock, which must hold off a deletion.
+        let strength = LockStrength::try_from(self.strength).unwrap_or(LockStrength::Update);
+        let is_locked = || !server.locks.admits(&self.key, &txn.id, strength, None);
         let new = match processor.modify(&self.program, old.as_ref()) {
             None => return Ok(None),
-            Some(RowChange::Keep) => {
+            // The holder may have a buffered write, which would change the statement's result (I5).
+            Some(RowChange::KeepLocked)
+                if is_locked() && !server.env.mutation(Mutant::RowCallPassesLock) =>
+            {
+                return Ok(None);
+            }
+            Some(RowChange::Keep | RowChange::KeepLocked) => {
                 if !server.env.mutation(Mutant::RowCallReadForgotten) {
                     evaluation.reads.push((self.key.clone(), keys::successor(&self.key)));
                 }
@@ -75,9 +85,7 @@ impl ModifyRow {
             Some(RowChange::Put(value)) => Some(value),
             Some(RowChange::Delete) => None,
         };
-        // `Put` alone would pass a FOR KEY SHARE lock, which must hold off a deletion.
-        let strength = LockStrength::try_from(self.strength).unwrap_or(LockStrength::Update);
-        if is_large(new.as_ref()) || !server.locks.admits(&self.key, &txn.id, strength, None) {
+        if is_large(new.as_ref()) || is_locked() {
             return Ok(None);
         }
         match (Put { key: self.key.clone(), value: new.clone(), sequence: 1 }).evaluate(evaluation)
