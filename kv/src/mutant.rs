@@ -240,7 +240,9 @@ mutants! {
     /// A carried request is answered before its carrier commits (breaks D2 of `server::deferred`).
     CarriedAnsweredEarly "carried-answered-early" Keys 10;
     /// A write replaces a committed intent without committing it (breaks H3 of `server::handoff`).
-    HandoffDropsWrite "handoff-drops-write" Keys 30;
+    HandoffDropsWrite "handoff-drops-write" Keys 10;
+    /// A locking read takes a committed intent for aborted (breaks H2 of `server::handoff`).
+    HandoffReadsStale "handoff-reads-stale" Keys 10;
     /// A reader without an anchor stays out of the wait-for graph (breaks N3 of `coordinator::wait`).
     /// Seeds seldom form such a cycle: see `sql/tests/sessions/wait_cycles.rs`.
     ReaderOutsideWaitGraph "reader-outside-wait-graph" Nowhere 0;
@@ -559,10 +561,10 @@ mutants! {
     RowCallReadsSnapshot "row-call-reads-snapshot" Keys 10;
     /// A row call that changes nothing skips the timestamp cache (breaks
     /// I2 of `command::modify_row`).
-    RowCallReadForgotten "row-call-read-forgotten" Sql 30;
+    RowCallReadForgotten "row-call-read-forgotten" Keys 10;
     /// A statement runs again after its row call's response was lost (breaks
     /// R2 of `coordinator::row_call`).
-    RowCallSentAgain "row-call-sent-again" Sql 30;
+    RowCallSentAgain "row-call-sent-again" Keys 10;
     /// A row call with ON CONFLICT keeps a row that another transaction has locked (breaks
     /// I5 of `command::modify_row`). The result is serializable, so no history shows it: see
     /// `sql/tests/sessions/row_calls.rs`.

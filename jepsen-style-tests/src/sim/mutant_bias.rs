@@ -66,10 +66,8 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
         Mutant::DamageForgotten => vec![BadBlock, Crash, CrashAll, Isolate],
         Mutant::ClockBoundIgnored => vec![ClockStep],
         Mutant::HorizonFromClocks | Mutant::HorizonOmitsBranch => vec![CommitsAhead],
-        // A row call commits, and its response is lost.
-        Mutant::RowCallSentAgain => vec![CutOneWay, DuplicateAndReorder, SlowLinks],
         // Statements must succeed, and meet each other.
-        Mutant::RowCallReadForgotten | Mutant::RecheckSkipped => {
+        Mutant::RecheckSkipped | Mutant::NodeBlockRepeats | Mutant::SetvalKeepsMark => {
             vec![ClockOffset, MoveLeases]
         }
         Mutant::ToldTooSoon => vec![ClockOffset, CutOneWay, SlowLinks, Partition],
@@ -80,9 +78,7 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
 /// How far the nodes are from each other.
 pub(super) fn distances_of(seed: u64, mutant: Option<Mutant>) -> Distances {
     match mutant {
-        Some(Mutant::StagedTakenForFailed | Mutant::ListensTooLate | Mutant::RowCallSentAgain) => {
-            Distances::apart(seed)
-        }
+        Some(Mutant::StagedTakenForFailed | Mutant::ListensTooLate) => Distances::apart(seed),
         _ => Distances::of_seed(seed),
     }
 }

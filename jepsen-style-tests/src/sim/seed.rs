@@ -30,6 +30,7 @@ use crate::rng::SeedRng;
 use crate::sim::bulk_delete::BulkDeletes;
 use crate::sim::cluster::{Cluster, MAX_OFFSET};
 use crate::sim::current_reads::Watch;
+use crate::sim::drills::Selection;
 use crate::sim::feed::Follower;
 use crate::sim::historical_reads::HistoricalReads;
 use crate::sim::kv_client::{self, KvClient};
@@ -86,6 +87,8 @@ pub enum Parts {
     Drills,
     /// Only the drill for scan pushdown and the column cache.
     ScanDrill,
+    /// Only the drills for row calls, deferred cleanup and lock handoff.
+    CommitDrills,
     /// Only the scenario of recovery from a lost majority.
     Recovery,
     /// Only the scenario of ingestion and span removal.
@@ -106,7 +109,17 @@ pub enum Parts {
 impl Parts {
     /// Returns whether a short scenario runs in place of the drills and workloads.
     pub fn is_scenario(self) -> bool {
-        !matches!(self, Parts::All | Parts::Drills | Parts::ScanDrill | Parts::Unobserved)
+        self.drills() == Selection::All
+            && !matches!(self, Parts::All | Parts::Drills | Parts::Unobserved)
+    }
+
+    /// Returns the drills that run, if any do.
+    fn drills(self) -> Selection {
+        match self {
+            Parts::ScanDrill => Selection::Scans,
+            Parts::CommitDrills => Selection::Commits,
+            _ => Selection::All,
+        }
     }
 }
 
@@ -151,13 +164,13 @@ impl SeedOptions {
     fn has_drills(&self) -> bool {
         let is_whole =
             self.workloads.is_none() && self.faults.is_none() && self.duration == DURATION;
-        matches!(self.parts, Parts::Drills | Parts::ScanDrill)
+        matches!(self.parts, Parts::Drills | Parts::ScanDrill | Parts::CommitDrills)
             || self.parts == Parts::All && is_whole
     }
 
     fn adds_single_node(&self) -> bool {
         self.has_drills()
-            && self.parts != Parts::ScanDrill
+            && self.parts.drills() == Selection::All
             && self.mutant.is_none()
             && self.seed % 4 == 2
     }
@@ -333,8 +346,8 @@ async fn run_part(
     };
     let observer = Observer::new(options.mutant, MAX_OFFSET);
     let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
-    let only_scans = options.parts == Parts::ScanDrill;
-    let version = match only_scans || options.parts.is_scenario() {
+    let selection = options.parts.drills();
+    let version = match selection != Selection::All || options.parts.is_scenario() {
         true => kv::version::ClusterVersion::NEWEST,
         false => settings::first_version(seed, is_drills),
     };
@@ -370,7 +383,7 @@ async fn run_part(
         let result = observer.guard(Box::pin(then_compare(&cluster, scenario))).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --single-node"))
     } else if is_drills {
-        let drills = Box::pin(drills::run(cluster.clone(), observer.clone(), only_scans));
+        let drills = Box::pin(drills::run(cluster.clone(), observer.clone(), selection));
         let result = observer.guard(drills).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --drills"))
     } else {

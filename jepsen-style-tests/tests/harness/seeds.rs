@@ -92,7 +92,6 @@ fn the_observer_names_the_rule_that_a_mutant_breaks() {
         (Mutant::MergedLogGoesEarly, "M6 of range::merge"),
         (Mutant::JointConfigurationSkipped, "M1 of range::members"),
         (Mutant::RemovalForgetsId, "R2 of store::removal"),
-        (Mutant::RowCallReadsSnapshot, "I1 of command::modify_row"),
     ] {
         let options =
             SeedOptions { mutant: Some(mutant), parts: Parts::Drills, ..SeedOptions::default() };
@@ -167,6 +166,27 @@ fn the_scan_drill_passes_and_finds_each_pushdown_mutant() {
         Mutant::PushdownSkipsOwnWrites,
     ] {
         assert!((1..=3).any(|seed| !violations(seed, Some(mutant)).is_empty()), "{mutant:?}");
+    }
+}
+
+#[test]
+fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
+    let violations = |seed, mutant| {
+        let parts = Parts::CommitDrills;
+        run_seed(&SeedOptions { seed, mutant, parts, ..Default::default() }).violations.concat()
+    };
+    for seed in 1..=2 {
+        assert_eq!(violations(seed, None), "", "seed {seed}");
+    }
+    for (mutant, rule) in [
+        (Mutant::RowCallReadsSnapshot, "I1 of command::modify_row"),
+        (Mutant::RowCallReadForgotten, "I1 of command::put"),
+        (Mutant::RowCallSentAgain, "M3 of coordinator::commit"),
+        (Mutant::HandoffReadsStale, "H2 of server::handoff"),
+        (Mutant::HandoffDropsWrite, "C1 of coordinator::cleanup"),
+    ] {
+        let found = (1..=5).map(|seed| violations(seed, Some(mutant))).find(|it| !it.is_empty());
+        assert!(found.as_ref().is_some_and(|it| it.starts_with(rule)), "{mutant:?}: {found:?}");
     }
 }
 

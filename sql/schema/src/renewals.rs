@@ -7,6 +7,8 @@
 //! - R2. It commits below that row's expiry. The claim has no gap, so what it protects is unchanged
 //!   and need not be read again (K5 of `claim`).
 //! - R3. The owner extends its deadline only if the answer lists the renewal (K2 of `claim`).
+//! - R4. An owner asks only if the longest wait still leaves it time for a renewal of its own. One
+//!   contended row can fail a delegate's whole transaction, but that costs no claim.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +30,9 @@ const SPACING: Duration = Duration::from_secs(1);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an owner waits for its delegate.
 const TIMEOUT: Duration = SPACING.saturating_add(COMMIT_TIMEOUT);
-/// With less left, the owner would have no time for its own renewal after a failure.
-const MIN_LEFT: Duration = Duration::from_millis(3_500);
+/// The time that an owner keeps for its own renewal after a failure (R4).
+const RESERVE: Duration = Duration::from_millis(1_500);
+const MIN_LEFT: Duration = TIMEOUT.saturating_add(RESERVE);
 /// The most renewals in one transaction.
 const MAX_RENEWALS: usize = 1_000;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use sql::object_store::MemoryStore;
 use sql::session::Session;
+use txn::Mutant;
 use txn::api::RequestKind;
 use txn::db::TxnOptions;
 use txn::version::ClusterVersion;
@@ -321,6 +322,30 @@ async fn nodes_issue_their_own_blocks_on_request() {
     assert!(take(&mut far, next).await[0] > 10_001);
     ok(&mut near, "alter sequence s restart with 5").await;
     assert_eq!(take(&mut far, next).await, [5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_repeats_no_value_and_ends_with_a_setval() {
+    for mutant in [None, Some(Mutant::NodeBlockRepeats), Some(Mutant::SetvalKeepsMark)] {
+        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        let (mut near, mut far) = (session(&engine(&cluster)), session(&engine(&cluster)));
+        let next = "select nextval('s')";
+        ok(&mut near, "create sequence s").await;
+        // Only a node that knows the definition takes the short path of `setval`.
+        for _ in 0..2 {
+            ok(&mut near, next).await;
+        }
+        ok(&mut far, "set sequence_node_cache = 100").await;
+        let mut given = BTreeSet::new();
+        for _ in 0..5 {
+            given.extend(take(&mut far, next).await);
+        }
+        assert_eq!(given.len() < 5, mutant == Some(Mutant::NodeBlockRepeats), "{given:?}");
+        ok(&mut near, "select setval('s', 10000)").await;
+        pause(1_100).await;
+        let value = take(&mut far, next).await[0];
+        assert_eq!(value < 10_000, mutant == Some(Mutant::SetvalKeepsMark), "{value}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

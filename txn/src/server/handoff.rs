@@ -14,6 +14,9 @@
 //! - H2. The locking read takes the intent for the key's newest version.
 //! - H3. A write that replaces the intent also commits it, in the same command. The owner's own
 //!   resolution then finds nothing to do.
+//!
+//! That command changes one stored key twice: it removes and writes the intent, or writes two
+//! versions. The later operation wins, and the range's size counts both steps.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -77,6 +80,8 @@ impl Evaluation<'_> {
                 self.server.outcome_for_handoff(&intent.txn.id, key, self.owners)
         {
             let mut owners = Owners::default();
+            let is_stale = self.server.env.mutation(Mutant::HandoffReadsStale);
+            let finished = if is_stale { Finished::default() } else { finished };
             owners.finished.insert(intent.txn.id.clone(), finished);
             // Only a plain reader interprets intents. With unlimited uncertainty, it must advance to
             // the newest version like a locking one.

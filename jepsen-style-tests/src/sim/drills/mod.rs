@@ -4,10 +4,11 @@
 //! drill starts one operation and strikes when the observer sees it reach a chosen step. The
 //! observer judges safety. After each drill the faults are healed and the cluster must recover.
 
+mod contention;
 mod fault_free;
 pub mod fixture;
-mod late_call;
 mod leases;
+mod row_calls;
 mod scans;
 mod stalled_write;
 mod steps;
@@ -38,14 +39,25 @@ enum Drill {
     Calm,
     Upgrade(upgrade::Race),
     Scans,
-    LateCall,
+    RowCalls,
+    Contention,
 }
 
-/// Runs every drill once, in the seed's order. An error names a drill that failed.
+/// Which drills run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Selection {
+    All,
+    /// Those for scan pushdown and the column cache.
+    Scans,
+    /// Those for row calls, deferred cleanup and lock handoff.
+    Commits,
+}
+
+/// Runs each selected drill once, in the seed's order. An error names a drill that failed.
 pub(super) async fn run(
     cluster: Rc<Cluster>,
     observer: Observer,
-    only_scans: bool,
+    selection: Selection,
 ) -> Result<(), String> {
     use Drill::*;
     let fixture = Fixture::new(cluster, observer);
@@ -65,10 +77,12 @@ pub(super) async fn run(
     fixture.rng.shuffle(&mut drills);
     // The upgrade comes late, so that the drills above run with mixed binaries.
     drills.push(Upgrade(upgrade::Race::of_seed(fixture.cluster.seed)));
-    // Pushdown and row calls need the newest version.
-    drills.extend([Scans, LateCall]);
-    if only_scans {
-        drills = vec![Scans];
+    // These need the newest version.
+    drills.extend([Scans, RowCalls, Contention]);
+    match selection {
+        Selection::All => {}
+        Selection::Scans => drills = vec![Scans],
+        Selection::Commits => drills = vec![RowCalls, Contention],
     }
     if fixture.rng.percent(50) {
         for node in NODES {
@@ -93,8 +107,11 @@ pub(super) async fn run(
                 Calm => fault_free::run(&fixture).await?,
                 Upgrade(race) => Box::pin(upgrade::run(&fixture, race)).await?,
                 Scans => Box::pin(scans::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
-                LateCall => {
-                    Box::pin(late_call::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
+                RowCalls => {
+                    Box::pin(row_calls::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
+                }
+                Contention => {
+                    Box::pin(contention::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
                 }
             }
             fixture.recover().await

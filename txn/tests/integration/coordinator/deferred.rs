@@ -224,3 +224,17 @@ async fn deferred_cleanup_follows_a_split_and_a_lease_change() {
         assert_eq!(get(&db, "z").await, 1);
     }
 }
+
+/// The gateway deletes the record once a carried resolution is answered.
+#[tokio::test(start_paused = true)]
+async fn a_carried_resolution_is_part_of_its_carrier() {
+    for mutant in [None, Some(Mutant::CarriedChangesDropped)] {
+        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        cluster.split("m");
+        let (cluster, db) = deferred(cluster).await;
+        // These carry the record with the resolution of `a`, and then the resolution of `z`.
+        set(&db, &["c"]).await;
+        set(&db, &["x"]).await;
+        assert_eq!(cluster.count(Space::Lock), if mutant.is_none() { 0 } else { 2 });
+    }
+}

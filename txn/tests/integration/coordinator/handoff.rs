@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use kv::api::Ranges;
 use kv::clock::Timestamp;
+use kv::engine::Engine;
 use kv::keys::Space;
 use kv::mutant::Mutant;
+use kv::range::descriptor::RangeDescriptor;
+use kv::range::size::SizeScan;
 use tokio::time::sleep;
 use txn::api::{LockStrength, WaitPolicy};
 use txn::db::{Db, RowLock, Txn, TxnOptions};
+use txn::feed::FeedOptions;
 use txn_testing::LocalCluster;
 
 use super::deferred::{MOMENT, leftovers, warm_up};
@@ -47,6 +51,14 @@ async fn successor(cluster: &Arc<LocalCluster>, keys: &[&'static str]) -> (Db, T
     (db, next, first_ts)
 }
 
+/// The cluster keeps one size for all its ranges.
+fn assert_exact_size(cluster: &LocalCluster) {
+    let all = RangeDescriptor { start: "a".into(), end: "zz".into(), ..RangeDescriptor::default() };
+    let mut scan = SizeScan::new(cluster.engine.snapshot(), &all, 1 << 20);
+    while scan.slice(100).expect("memory does not fail") {}
+    assert_eq!(cluster.held()[0].size, scan.size());
+}
+
 /// The successor commits in one phase, or with intents.
 #[tokio::test(start_paused = true)]
 async fn the_next_write_commits_the_intent_in_its_own_entry() {
@@ -58,6 +70,9 @@ async fn the_next_write_commits_the_intent_in_its_own_entry() {
         next.commit().await.expect("committed");
         assert_eq!(cluster.held()[0].applied_index - before, keys.len() as u64);
         sleep(Duration::from_secs(3)).await;
+        if mutant.is_none() {
+            assert_exact_size(&cluster);
+        }
         assert_eq!((get(&db, "z").await, leftovers(&cluster)), (2, 0));
         let mut past = db.begin(TxnOptions { as_of: Some(first_ts), ..TxnOptions::default() });
         let first = number(past.get("z".into()).await.expect("read"));
@@ -94,4 +109,22 @@ async fn a_successor_excludes_other_writers() {
     };
     tokio::join!(third, commit);
     assert_eq!(get(&db, "z").await, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_reports_both_versions_of_one_entry() {
+    for (mutant, last) in [(None, 2), (Some(Mutant::HandoffReadsStale), 1)] {
+        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        let start = cluster.env.clock.now();
+        let (db, mut next, _) = successor(&cluster, &["z"]).await;
+        next.commit().await.expect("committed");
+        let mut feed = db.subscribe("z".into().."zz".into(), start, FeedOptions::default());
+        let mut values = Vec::new();
+        for _ in 0..10 {
+            let changes = feed.next().await.expect("read").changes;
+            values.extend(changes.into_iter().map(|change| number(change.value)));
+        }
+        values.sort_unstable();
+        assert_eq!(values, [1, last]);
+    }
 }
