@@ -19,12 +19,14 @@
 //!   has agreed pushes at once for its first waiter, which takes the demand to the record. A
 //!   resolution releases its unreplicated locks when it is deferred. Their waiters then take a
 //!   [`super::handoff`], or resolve the intent themselves.
-//! - D4. A deferred request runs within the delay limit, even if its gateway has gone. Only the
-//!   deletion of a record, which blocks nothing, may wait longer.
+//! - D4. A deferred request runs within the delay that [`rates`] allows, even if its gateway has
+//!   gone.
+
+mod rates;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,6 +39,7 @@ use kv::rpc::RangeError;
 use prost::Message;
 use tokio::sync::oneshot;
 
+use self::rates::WriteRates;
 use super::evaluation::{Effect, Evaluation};
 use super::{Proposed, ServerState, command};
 use crate::api::{BatchRequest, BatchResponse, Request, RequestKind, Response};
@@ -55,20 +58,10 @@ const MAX_REQUEST_BYTES: usize = 16 << 10;
 const MAX_CARRIER_BYTES: usize = 1 << 20;
 /// Transactions whose agreement or demand is remembered.
 const MAX_TXNS: usize = 10_000;
-/// No request waits for the deletion of a record. On a range with few writes, the deletion therefore
-/// waits for this many of the range's last intervals between writes.
-const COLLECTION_INTERVALS: u32 = 4;
-/// The longest such wait, as a multiple of the delay limit.
-const MAX_COLLECTION_LIMITS: u32 = 20;
-/// Slots for the times of recent writes. Ranges that share a slot only seem busier than they are.
-const SLOTS: u64 = 1_024;
 
 /// The deferred requests of a node.
 pub(super) struct DeferredCleanup {
-    /// The longest delay. Zero defers nothing.
-    limit: Duration,
-    /// Until when each slot's last two writes count as recent, in monotonic microseconds.
-    recent_until: Vec<[AtomicU64; 2]>,
+    rates: WriteRates,
     /// The length of [`State::requests`], so that most writes skip the lock.
     count: AtomicUsize,
     state: Mutex<State>,
@@ -164,49 +157,40 @@ impl State {
     }
 }
 
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
 impl DeferredCleanup {
-    pub(super) fn new(limit: Duration) -> Self {
-        let recent_until = (0..SLOTS).map(|_| Default::default()).collect();
-        DeferredCleanup { limit, recent_until, count: AtomicUsize::new(0), state: Mutex::default() }
+    pub(super) fn new(base_delay: Duration) -> Self {
+        let rates = WriteRates::new(base_delay);
+        DeferredCleanup { rates, count: AtomicUsize::new(0), state: Mutex::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("lock poisoned")
     }
 
-    fn slot(&self, range: RangeId) -> &[AtomicU64; 2] {
-        &self.recent_until[(range.0 % SLOTS) as usize]
-    }
-
     /// Records that a transaction wrote rows to the range at the monotonic time `now`.
     pub(super) fn note_write(&self, range: RangeId, now: Duration) {
-        let [last, before] = self.slot(range);
-        before.store(last.swap(micros(now + self.limit), Ordering::Relaxed), Ordering::Relaxed);
+        self.rates.note_write(range, now);
     }
 
-    /// Returns whether a carrier is likely. One recent write may be the transaction's own.
+    /// Records that a request had to wait for the cleanup of a finished transaction.
+    pub(super) fn note_wait(&self, range: RangeId) {
+        self.rates.note_wait(range);
+    }
+
+    /// Returns whether a carrier is likely.
     pub(super) fn is_busy(&self, range: RangeId, now: Duration) -> bool {
-        micros(now) < self.slot(range)[1].load(Ordering::Relaxed)
+        self.delay(range, now).is_some()
     }
 
-    /// Returns how long the deletion of a record may wait on a range that is not busy. Most ranges of
-    /// a large table are not, however loaded their node is.
-    fn collection_delay(&self, range: RangeId, now: Duration) -> Option<Duration> {
-        let [last, before] = self.slot(range).each_ref().map(|it| it.load(Ordering::Relaxed));
-        let interval = Duration::from_micros(last.saturating_sub(before));
-        let longest = self.limit * MAX_COLLECTION_LIMITS;
-        // Leave half of the queue to busy ranges, where each place saves more entries.
-        let has_room = self.count.load(Ordering::Relaxed) < MAX_DEFERRED / 2;
-        if before == 0 || interval > longest || !has_room {
-            return None;
-        }
-        let written = Duration::from_micros(last).saturating_sub(self.limit);
-        let end = written + (interval * COLLECTION_INTERVALS).min(longest);
-        end.checked_sub(now).filter(|delay| !delay.is_zero())
+    /// Returns how long a request may wait, if a carrier is likely.
+    fn delay(&self, range: RangeId, now: Duration) -> Option<Duration> {
+        let steady = self.rates.steady_delay(range, now).filter(|_| self.has_room());
+        steady.max(self.rates.hot_delay(range, now))
+    }
+
+    /// Leaves half of the queue to hot ranges, where each place saves more entries.
+    fn has_room(&self) -> bool {
+        self.count.load(Ordering::Relaxed) < MAX_DEFERRED / 2
     }
 
     /// Returns whether no request is deferred.
@@ -357,10 +341,12 @@ impl ServerState {
             _ => return None,
         };
         let now = self.env.clock.monotonic();
-        let delay = match kind {
-            _ if self.deferred.is_busy(range, now) => self.deferred.limit,
-            RequestKind::CollectTxn(_) => self.deferred.collection_delay(range, now)?,
-            _ => return None,
+        let delay = match (self.deferred.delay(range, now), kind) {
+            (Some(delay), _) => delay,
+            (None, RequestKind::CollectTxn(_)) if self.deferred.has_room() => {
+                self.deferred.rates.collection_delay(range, now)?
+            }
+            (None, _) => return None,
         };
         if request.encoded_len() > MAX_REQUEST_BYTES || command::plan(request).is_err() {
             return None;
@@ -391,6 +377,9 @@ impl ServerState {
     /// deferred on another node, so that the request must push at once.
     pub(super) fn demand_cleanup(&self, id: &Bytes, key: &Bytes) -> bool {
         let (had_agreed, deferred) = self.deferred.demand(id, Some(key));
+        if had_agreed && let Some(range) = self.ranges.local_range(key) {
+            self.deferred.note_wait(range.id());
+        }
         had_agreed && deferred.is_empty()
     }
 

@@ -164,6 +164,7 @@ impl ServerState {
         finished: &Finished,
         span: Span,
     ) -> Result<(), RangeError> {
+        self.deferred.note_wait(range);
         self.resolve_batches(range, id, finished, span, CONCURRENT_BATCHES).await
     }
 
