@@ -355,6 +355,16 @@ impl<W> Group<W> {
         Ok(())
     }
 
+    /// Returns whether the log is known to be committed through `index`.
+    pub(crate) fn is_committed(&self, index: u64) -> bool {
+        index <= self.node.raft.raft_log.committed
+    }
+
+    /// Returns whether a candidate whose log ends with this entry cannot get this replica's vote.
+    pub(crate) fn is_ahead_of(&self, index: u64, term: u64) -> bool {
+        !self.node.raft.raft_log.is_up_to_date(index, term)
+    }
+
     /// True iff everything that is known to be committed is applied.
     pub(crate) fn is_applied(&self) -> bool {
         self.node.raft.raft_log.applied == self.node.raft.raft_log.committed

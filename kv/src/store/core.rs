@@ -939,6 +939,11 @@ impl Core {
         }
     }
 
+    /// Returns whether the range's log is known to be committed through `index`.
+    pub(crate) fn is_committed(&self, range: RangeId, index: u64) -> bool {
+        self.replicas.get(&range).is_some_and(|replica| replica.group.is_committed(index))
+    }
+
     /// Publishes leader changes.
     pub fn publish_leaders(&mut self) {
         if self.turned.is_empty() {

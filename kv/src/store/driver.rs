@@ -201,10 +201,11 @@ impl Driver {
     /// Sends overdue appends and returns a timer for the next deadline.
     fn send_overdue(&mut self) -> BoxFuture<'static, ()> {
         let now = self.env.clock.monotonic();
-        for (node, messages) in self.append_batcher.overdue(now) {
+        let is_committed = |range: RangeId, index: u64| self.core.is_committed(range, index);
+        for (node, messages) in self.append_batcher.overdue(now, &is_committed) {
             self.env.transport.send_raft(node, messages);
         }
-        self.alarm = self.append_batcher.due();
+        self.alarm = self.append_batcher.next_check(now);
         self.alarm.map_or_else(|| pending().boxed(), |due| self.env.clock.sleep(due - now))
     }
 
@@ -260,8 +261,11 @@ impl Driver {
     }
 
     /// Runs the part of a turn that precedes the log write.
-    fn begin(&mut self, effects: Effects) -> Result<(), LogError> {
-        for (node, messages) in effects.messages {
+    fn begin(&mut self, mut effects: Effects) -> Result<(), LogError> {
+        // The follower that is written to first tends to win the race and then does most of the
+        // work. Starting after this node's ID keeps all leaders from choosing the same one.
+        let later = effects.messages.split_off(&self.env.node_id);
+        for (node, messages) in later.into_iter().chain(effects.messages) {
             check_size(node, &messages)?;
             let (now, is_awaited) = (self.env.clock.monotonic(), effects.awaited.contains(&node));
             if let Some(messages) = self.append_batcher.offer(now, node, messages, is_awaited) {

@@ -147,8 +147,8 @@ pub struct StoreConfig {
     pub quiesce_after: Duration,
     /// Lag of the closed timestamp. Writes of older transactions are pushed to a later timestamp.
     pub closed_lag: Duration,
-    /// How long a busy leader batches appends to followers that the quorum does not need. Zero
-    /// disables it.
+    /// The base period for which a busy leader batches appends to followers that the quorum does not
+    /// need. Zero disables it.
     pub append_batch_period: Duration,
     /// Pause between two engine syncs.
     pub sync_interval: Duration,

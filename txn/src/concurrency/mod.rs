@@ -50,7 +50,8 @@ pub struct CacheConfig {
     pub chunk_rows: u32,
     /// Tasks that one processed scan request runs at a time.
     pub scan_tasks: usize,
-    /// How long a cleanup request may wait for another write to its range (`server::deferred`).
+    /// The base of the time that a cleanup request may wait for another write to its range
+    /// (`server::deferred`).
     pub cleanup_delay: Duration,
 }
 

@@ -70,6 +70,8 @@ pub(super) struct FortificationState {
     voters_promised: Timestamp,
     /// This replica is designated to campaign after the leader's failure.
     pub(super) is_designated_candidate: bool,
+    /// Another replica is designated, and this one takes its place if that replica's log is behind.
+    is_reserve_candidate: bool,
 }
 
 impl FortificationState {
@@ -121,6 +123,8 @@ pub(super) struct MessageSummary {
     /// A term known to have had a leader: the sending leader's, or that of a candidate's last
     /// entry.
     led_in: u64,
+    /// The index of a candidate's last entry.
+    last_index: u64,
     hands_over: bool,
 }
 
@@ -142,6 +146,7 @@ impl MessageSummary {
             is_unasked,
             is_candidates,
             led_in,
+            last_index: message.index,
             hands_over: hands_over(message),
         }
     }
@@ -415,6 +420,16 @@ impl Core {
         if !summary.is_unasked && !self.env.mutation(Mutant::PromisesForgotten) {
             fortifications.voters_promised = fortifications.voters_promised.max(summary.promised);
         }
+        // The designated candidate may have been a spare follower (`store::append_batching`), and
+        // cannot win without the last entries. Replacing it saves an election timeout.
+        if summary.is_candidates
+            && fortifications.is_reserve_candidate
+            && group.is_leaderless()
+            && group.is_ahead_of(summary.last_index, summary.led_in)
+        {
+            fortifications.is_designated_candidate = true;
+        }
+        fortifications.is_reserve_candidate &= group.leader().is_none();
         // Ignore fortification from earlier terms.
         let is_current = summary.term == group.term();
         let calls = summary.call.filter(|round| is_current && !round.is_over);
@@ -494,7 +509,9 @@ impl Core {
         let others: Vec<_> =
             others.map(Member::id).filter(|id| state.descriptor.may_lead(*id)).collect();
         let heir = others.get(range.0 as usize % others.len().max(1));
-        replica.fortifications.is_designated_candidate = heir == Some(&replica.group.id());
+        let own = replica.group.id();
+        replica.fortifications.is_designated_candidate = heir == Some(&own);
+        replica.fortifications.is_reserve_candidate = heir != Some(&own) && others.contains(&own);
     }
 
     /// Releases followers whose leader's node lost support through silence or a restart. One

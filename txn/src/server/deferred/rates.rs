@@ -96,7 +96,8 @@ impl WriteRates {
 
     /// Returns the delay if the range is hot. One recent write may be the transaction's own.
     pub(super) fn hot_delay(&self, range: RangeId, now: Duration) -> Option<Duration> {
-        let is_hot = !self.base_delay.is_zero() && now < self.slot(range).time(1)? + self.base_delay;
+        let is_hot =
+            !self.base_delay.is_zero() && now < self.slot(range).time(1)? + self.base_delay;
         is_hot.then_some(self.base_delay)
     }
 

@@ -64,13 +64,32 @@ async fn a_range_with_few_writes_defers_only_the_deletion_of_records() {
     let cluster = LocalCluster::with_splits(&["m"]);
     let (db, entries) = (db(&cluster), || cluster.held()[0].applied_index);
     for n in 0..20 {
-        sleep(Duration::from_millis(300)).await;
+        sleep(Duration::from_millis(600)).await;
         set(&db, &[&format!("a{n}"), &format!("z{n}")]).await;
         assert_eq!(cluster.count(Space::Lock), 0);
     }
     assert_eq!((entries(), leftovers(&cluster)), (5 + 4 * 19, 1));
     sleep(Duration::from_secs(2)).await;
     assert_eq!(leftovers(&cluster), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_costs_one_entry_for_each_steady_range() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let (db, entries) = (db(&cluster), || cluster.held()[0].applied_index);
+    let mut before = 0;
+    for n in 0..30 {
+        if n == 10 {
+            before = entries();
+        }
+        sleep(Duration::from_millis(300)).await;
+        set(&db, &[&format!("a{n}"), &format!("z{n}")]).await;
+    }
+    assert_eq!(entries() - before, 2 * 20);
+    let began = Instant::now();
+    assert_eq!((get(&db, "z28").await, began.elapsed()), (1, Duration::ZERO));
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!((leftovers(&cluster), cluster.count(Space::Data)), (0, 2 * 30));
 }
 
 /// The second node knows nothing of the record, so its waiter must push at once.
