@@ -7,7 +7,7 @@ use sql_parse::{
 use sql_schema::level::Level;
 use sql_statement::context::{StatementContext, monitoring};
 use sql_values::error::SqlResult;
-use txn::db::{Isolation, Txn};
+use txn::db::Txn;
 use txn::version::Gate;
 
 use crate::catalog::Catalog;
@@ -115,13 +115,12 @@ async fn of_alter_table(cx: &mut StatementContext<'_>, alter: &AlterTable) -> Sq
     if actions.iter().all(sets_rules) {
         return Ok(Level::Writes);
     }
-    let open = &*cx.open;
-    // Writers already obey the constraint, so the commit need not depend on the validated rows.
-    // SERIALIZABLE cannot leave reads out, and a lone statement reads some to decide on a job.
-    let validates_freely = !open.alone && open.txn.isolation() != Isolation::Serializable;
     Ok(match actions {
-        [AlterAction::ValidateConstraint(_)] if validates_freely => Level::Privileges,
-        [AlterAction::ValidateConstraint(_)] => Level::Writes,
+        [AlterAction::ValidateConstraint(_)] => {
+            // Writers already obey the constraint, so no transition is needed.
+            cx.open.change = None;
+            Level::Privileges
+        }
         [AlterAction::Attach { .. }] => of_attach(cx, &alter.name).await?,
         [AlterAction::Detach(_, DetachMode::Concurrently | DetachMode::Finalize)] => {
             // The users of the parent no longer see a partition that is leaving.

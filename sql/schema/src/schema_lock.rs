@@ -166,10 +166,7 @@ impl<'l> Wait<'l> {
         if let Some(limit) = self.options.limit {
             let left = (self.since + limit).saturating_sub(clock.monotonic());
             if left.is_zero() {
-                let text = "canceling statement due to lock timeout";
-                let detail =
-                    format!("Another transaction holds relation {}.", self.options.waiter.table);
-                return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text).detail(detail));
+                return Err(lock_timeout(self.options.waiter.table));
             }
             pause = pause.min(left);
         }
@@ -267,13 +264,16 @@ pub struct SchemaLockGuard {
     level: Level,
     /// A fence may have been written.
     is_fenced: bool,
+    /// The row bars row locks, or will with its next write.
+    bars_row_locks: bool,
 }
 
 impl SchemaLockGuard {
     fn new(leases: &Arc<Leases>, table: TableId, level: Level) -> Self {
         let owner = leases.env().rng.next_u64();
         let claim = leases.claims.claim(Kind::SCHEMA_LOCK, keys::heartbeat(table), owner);
-        SchemaLockGuard { leases: leases.clone(), table, claim, level, is_fenced: false }
+        let leases = leases.clone();
+        SchemaLockGuard { leases, table, claim, level, is_fenced: false, bars_row_locks: false }
     }
 
     /// Takes the schema lock if it is free, without draining any lease. The caller must drop it or
@@ -377,7 +377,7 @@ impl SchemaLockGuard {
         let mut notice_due = Duration::ZERO;
         loop {
             self.leases.release_unused(self.table, level).await;
-            let nodes = shut(&self.leases, self.table, self.claim.owner, level).await.or_sql()?;
+            let nodes = shut(self, level).await.or_sql()?;
             let nodes = nodes.ok_or_else(lost)?;
             if nodes.is_empty() || self.leases.env().mutation(Mutant::SchemaChangeDoesNotWait) {
                 return Ok(true);
@@ -404,8 +404,19 @@ impl SchemaLockGuard {
     pub(crate) async fn lower(&mut self, level: Level) -> SqlResult<()> {
         // If the write is cancelled, a later `raise` must not trust the old level.
         self.level = level;
-        let nodes = shut(&self.leases, self.table, self.claim.owner, self.level).await.or_sql()?;
+        let nodes = shut(self, level).await.or_sql()?;
         if nodes.is_some_and(|nodes| nodes.is_empty()) { Ok(()) } else { Err(lost()) }
+    }
+
+    /// Opens the schema lock for the readers that lock no rows.
+    pub(crate) async fn admit_readers(&mut self) -> SqlResult<()> {
+        self.bars_row_locks = true;
+        self.lower(Level::Writes).await
+    }
+
+    /// Returns whether [`Self::admit_readers`] has been called.
+    pub(crate) fn bars_row_locks(&self) -> bool {
+        self.bars_row_locks
     }
 
     /// The level at which the schema lock is shut.
@@ -499,6 +510,12 @@ impl Drop for SchemaLockGuard {
     }
 }
 
+/// 55P03 for a wait for a table.
+pub(crate) fn lock_timeout(table: u32) -> SqlError {
+    SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout")
+        .detail(format!("Another transaction holds relation {table}."))
+}
+
 fn lost() -> SqlError {
     SqlError::new(
         SqlState::SERIALIZATION_FAILURE,
@@ -507,7 +524,7 @@ fn lost() -> SqlError {
 }
 
 fn row(owner: u64, level: Level, renewable: bool) -> SchemaLock {
-    SchemaLock { until: u64::MAX, owner, renewable, level: level.into(), shut_for_writes: false }
+    SchemaLock { until: u64::MAX, owner, renewable, level: level.into(), ..SchemaLock::default() }
 }
 
 /// Returns the node of each lease that blocks a change at `level`, or zero where it is unknown.
@@ -522,13 +539,10 @@ async fn blockers(txn: &mut Txn, table: TableId, level: Level) -> Result<Vec<u64
 }
 
 /// Shuts the schema lock at `level` if no affected lease remains (L3), or leaves it held at that
-/// level. Returns the [`blockers`], or `None` if `owner` lost it.
-async fn shut(
-    leases: &Leases,
-    table: TableId,
-    owner: u64,
-    level: Level,
-) -> Result<Option<Vec<u64>>, TxnError> {
+/// level. Returns the [`blockers`], or `None` if the owner has lost it.
+async fn shut(guard: &SchemaLockGuard, level: Level) -> Result<Option<Vec<u64>>, TxnError> {
+    let SchemaLockGuard { table, bars_row_locks, .. } = *guard;
+    let (leases, owner) = (&guard.leases, guard.claim.owner);
     let shut = leases.db().run_dated(TxnOptions::default(), move |txn| {
         Box::pin(async move {
             let found = held_lock(txn, table).await?.filter(|found| found.owner == owner);
@@ -538,7 +552,8 @@ async fn shut(
             if is_last || schema_lock.level != level {
                 let shut_for_writes =
                     level <= Level::Writes && schema_lock.is_shut_for(Level::Writes);
-                let next = SchemaLock { shut_for_writes, ..row(owner, level, !is_last) };
+                let next =
+                    SchemaLock { shut_for_writes, bars_row_locks, ..row(owner, level, !is_last) };
                 txn.put(keys::schema_lock(table), codec::encode(&next))?;
             }
             Ok(Some(nodes))

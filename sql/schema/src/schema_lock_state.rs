@@ -32,6 +32,9 @@ pub(crate) struct SchemaLock {
     /// The owner shut the schema lock for writers before it moved on to this level.
     #[prost(bool, tag = "131")]
     pub(crate) shut_for_writes: bool,
+    /// Queries that lock rows must wait like writers (`store::row_locks`).
+    #[prost(bool, tag = "770")]
+    pub(crate) bars_row_locks: bool,
 }
 
 /// The state of a held schema lock.
@@ -43,6 +46,7 @@ pub(crate) struct HeldLock {
     /// A change is waiting for a table that the caller holds.
     pub(crate) wanted: bool,
     pub(crate) level: Level,
+    pub(crate) bars_row_locks: bool,
     shut_for_writes: bool,
 }
 
@@ -76,6 +80,7 @@ fn read(
         wanted: false,
         level: schema_lock.level(),
         shut_for_writes: schema_lock.shut_for_writes,
+        bars_row_locks: schema_lock.bars_row_locks,
     };
     Ok((!heartbeat.has_expired(now)).then_some(closed))
 }

@@ -15,12 +15,14 @@ mod by_key;
 mod children;
 mod dependents;
 mod fork;
+mod glance;
 mod locks;
 mod overloads;
 mod publish;
 mod release;
 mod role_scope;
 mod roles;
+mod row_locks;
 mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,6 +95,8 @@ struct Used {
     absent_at: Option<Timestamp>,
     /// It was loaded with the whole catalog, and nothing keeps it from changing.
     is_browsed: bool,
+    /// It is browsed, and only for the current statement (`glance`).
+    is_glanced: bool,
     /// The current statement has not yet looked for newer privileges.
     is_stale: bool,
     /// The transaction may have accessed rows with it, rather than only looked it up.
@@ -101,6 +105,8 @@ struct Used {
     is_unfenced: bool,
     /// A first child of the table would have to wait for this transaction (G3 of `children`).
     stays_childless: bool,
+    /// A lock that bars row locks would have to wait for this transaction (X2 of `row_locks`).
+    admits_row_locks: bool,
 }
 
 impl Used {
@@ -115,10 +121,12 @@ impl Used {
             snapshot_version: None,
             absent_at: None,
             is_browsed: false,
+            is_glanced: false,
             is_stale: false,
             is_in_use: false,
             is_unfenced: false,
             stays_childless: false,
+            admits_row_locks: false,
         }
     }
 
@@ -304,6 +312,7 @@ impl TxnCatalog {
 
     /// A statement begins, which must see current privileges.
     pub fn begin_statement(&mut self) {
+        self.forget_glances();
         for used in self.used.values_mut() {
             (used.is_stale, used.is_in_use) = (true, true);
         }

@@ -109,14 +109,41 @@ async fn a_writer_that_waits_for_a_new_index_lets_the_migration_go_on() {
 
 #[tokio::test(start_paused = true)]
 async fn a_validation_beside_writers_commits() {
-    let [changer, writer] = &mut *pair(SETUP).await;
     let validate = "alter table t validate constraint positive";
-    ok(changer, &format!("begin isolation level read committed; {validate}")).await;
-    ok(writer, "update t set n = 5; insert into t values (2)").await;
-    assert_eq!(state(writer, "insert into t values (-1)").await, "23514");
-    ok(changer, "select from t; commit").await;
     let validated = "select convalidated from pg_constraint where conname = 'positive'";
-    assert_eq!(ok(writer, validated).await[0], "t");
+    for level in ["read committed", "serializable"] {
+        let [changer, writer] = &mut *pair(SETUP).await;
+        ok(changer, &format!("begin isolation level {level}; {validate}")).await;
+        ok(writer, "update t set n = 5; insert into t values (2); select from other").await;
+        assert_eq!(state(writer, "insert into t values (-1)").await, "23514");
+        // The writer's read moves this commit past the new rows.
+        ok(changer, "insert into other values (2); commit").await;
+        assert_eq!(ok(writer, validated).await[0], "t");
+    }
+    // The larger table is validated by a job.
+    for rows in [2, 300] {
+        let fill = format!("{SETUP} insert into t select generate_series(2, {rows})");
+        let [changer, writer] = &mut *pair(&fill).await;
+        ok(writer, "begin isolation level read committed; update t set n = 5 where id = 1").await;
+        assert_eq!(outcome(changer, validate, 5_000).await, "00000", "{rows}");
+        ok(writer, "insert into t values (1000); commit").await;
+        assert_eq!(ok(writer, validated).await[0], "t");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_exclusive_lock_admits_a_reader_until_it_locks_a_row() {
+    let [locker, reader] = &mut *pair(SETUP).await;
+    ok(locker, "begin isolation level read committed; lock t in exclusive mode").await;
+    let read = "begin isolation level read committed; select from t";
+    assert_eq!(outcome(reader, read, 100).await, "00000");
+    assert_eq!(outcome(locker, "lock t in exclusive mode; update t set n = 7", 100).await, "00000");
+    let commit = async {
+        pause(3_000).await;
+        ok(locker, "insert into t values (2); commit").await
+    };
+    let lock = Box::pin(ok(reader, "select id from t where id > 1 for share"));
+    assert_eq!(tokio::join!(lock, Box::pin(commit)).0, ["2", "SELECT 1"]);
 }
 
 #[tokio::test(start_paused = true)]

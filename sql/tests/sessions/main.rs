@@ -42,6 +42,7 @@ mod monitoring;
 mod newer_writes;
 mod parameters;
 mod partition_changes;
+mod partition_locks;
 mod passwords;
 mod pushdown;
 mod renames;

@@ -179,7 +179,6 @@ async fn an_interrupted_detach_stays_pending_until_it_is_finalized() {
         for (text, expected) in [
             ("alter table t detach partition a concurrently", "55000"),
             ("alter table t detach partition a finalize", "55000"),
-            ("create table rest partition of t default", "55000"),
             ("insert into b values (1)", "23514"),
             ("truncate t", "00000"),
             (finish, "00000"),
@@ -192,6 +191,20 @@ async fn an_interrupted_detach_stays_pending_until_it_is_finalized() {
         ok(changer, ATTACH).await;
         assert_eq!(first(holder, "select count(*) from t").await, "1");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_default_partition_can_be_added_while_a_detach_is_pending() {
+    let [changer, holder] = &mut *pair(&format!("{PLAIN}; {ATTACH}")).await;
+    ok(holder, "begin; select from t").await;
+    ok(changer, "set lock_timeout = '2s'").await;
+    assert_eq!(state(changer, DETACH).await, "55P03");
+    ok(holder, "commit").await;
+    ok(changer, "create table rest partition of t default; insert into t values (5, 0)").await;
+    assert_eq!(state(changer, "insert into rest values (1, 0)").await, "23514");
+    ok(changer, "alter table t detach partition b finalize").await;
+    assert_eq!(ok(holder, "select tableoid::regclass from t").await, ["rest", "SELECT 1"]);
+    assert_eq!(first(holder, "select id from b").await, "2");
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,6 @@
 use sql::session::Session;
 use txn_testing::LocalCluster;
 
-use super::lock_levels::LONG;
 use super::{engine, ok, outcome, pause, session};
 
 const SETUP: &str = "create type mood as enum ('sad');
@@ -11,7 +10,6 @@ const SETUP: &str = "create type mood as enum ('sad');
     create function f(text) returns int language sql immutable return 2;
     create function f(bool) returns int language sql immutable return 3;
     create table t (n int default f(1), m mood); create index old on t (m);
-    alter table t add constraint positive check (n > 0) not valid;
     create view v as select n from t where m = 'sad'; create table u (n int)";
 const USE: &str = "insert into t (n) select f('x'::text) where not exists (select from v)";
 
@@ -31,7 +29,6 @@ async fn others_pass_while_a_change_waits_for_a_long_transaction() {
     for change in [
         "create index concurrently on t (n)",
         "drop index concurrently old",
-        "alter table t validate constraint positive",
         "create table heir () inherits (t)",
         "alter function f(int) rename to g",
         "alter function f(text) strict",
@@ -42,9 +39,8 @@ async fn others_pass_while_a_change_waits_for_a_long_transaction() {
         ok(holder, &format!("begin isolation level read committed; {USE}")).await;
         let others = async {
             for round in 0..15 {
-                pause(800).await;
-                let limit = if round == 0 { LONG } else { 100 };
-                assert_eq!(outcome(user, USE, limit).await, "00000", "{change}: {round}");
+                pause(if round < 5 { 100 } else { 1_000 }).await;
+                assert_eq!(outcome(user, USE, 100).await, "00000", "{change}: {round}");
             }
             ok(holder, "commit").await;
         };

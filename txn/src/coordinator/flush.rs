@@ -115,7 +115,13 @@ impl Txn {
         if self.try_catch_up().await? {
             self.state.begin_statement(&self.sender.env);
         }
-        Ok(OuterReads(self.state.reads.clone()))
+        Ok(self.reads_so_far())
+    }
+
+    /// Returns the read set, so that [`Txn::end_nested_statement`] can leave later reads out of it.
+    /// At SERIALIZABLE, only reads whose outcome no other transaction can change may be left out.
+    pub fn reads_so_far(&self) -> OuterReads {
+        OuterReads(self.state.reads.clone())
     }
 
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.

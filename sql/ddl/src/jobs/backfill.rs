@@ -317,7 +317,12 @@ async fn drop_change_log(catalog: &mut Catalog<'_>, job: &Job) -> SqlResult<()> 
 }
 
 async fn publish_result(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
-    if matches!(job.task, Some(Task::ForeignKey(_))) {
+    let only_validates = !job.adds
+        && matches!(job.task, Some(Task::ForeignKey(_) | Task::Check(_)))
+        && not_null_of(job).is_none();
+    if only_validates && crate::level::has_narrow_levels(&cx.open.txn) {
+        cx.open.catalog.set_change_level(Level::Privileges);
+    } else if matches!(job.task, Some(Task::ForeignKey(_))) {
         cx.open.catalog.set_change_level(Level::Writes);
     } else if matches!(job.task, Some(Task::Index(_) | Task::Check(_)))
         && not_null_of(job).is_none()

@@ -36,7 +36,7 @@ use crate::errors::{
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Alter, Cascade, Transition};
 use crate::rows::{self, contains_null};
-use crate::{bodies, definition, level, lookup, names, relocate, type_users, zone};
+use crate::{bodies, definition, lookup, names, relocate, type_users, zone};
 
 /// Largest default stored in the descriptor for existing rows. Larger ones are written to each row.
 const MAX_MISSING: usize = 8 << 10;
@@ -81,10 +81,6 @@ impl Run for AlterTable {
             },
         };
         Box::pin(detach::lock_when_unused(cx, &found, self)).await?;
-        if let [AlterAction::ValidateConstraint(_)] = self.actions.as_slice() {
-            cx.check_owns(&found)?;
-            level::lock_one_when_unused(cx, found.id).await?;
-        }
         let old = cx.begin_change(found.id).await?;
         online::check_no_validation(cx, old.id).await?;
         cx.open.alone &= old.family.children.is_empty();

@@ -16,6 +16,7 @@ use sql_schema::level::Level;
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
+use txn::db::Isolation;
 
 use super::key::MAX_KEY;
 use super::online::{self, of_check};
@@ -449,11 +450,18 @@ pub(super) async fn validate_constraint(
     old: &Table,
     name: &str,
 ) -> SqlResult<()> {
-    // At this level writers continue, and already obey the constraint (`crate::level`).
+    // At this level writers continue (`crate::level`). They already obey the constraint, so rows
+    // that satisfy it at the snapshot do so at any later time, and the commit need not check them.
     if cx.open.catalog.change_level() == Level::Privileges {
-        let relied = cx.open.txn.rely(false);
+        let (relied, reads) = (cx.open.txn.rely(false), cx.open.txn.reads_so_far());
         let validated = validate(cx, old, name).await;
         cx.open.txn.rely(relied);
+        // A violation is no lasting fact, and a savepoint lets the client act on it.
+        if validated.is_ok() && cx.open.txn.isolation() == Isolation::Serializable {
+            cx.open.txn.end_nested_statement(reads);
+            // The read set has also lost the descriptors that the validation read without a lease.
+            cx.open.catalog.forget_read();
+        }
         return validated;
     }
     validate(cx, old, name).await

@@ -366,10 +366,6 @@ pub(super) async fn enter_partition(
     bound: Bound,
 ) -> SqlResult<()> {
     let old = cx.begin_change(parent).await?;
-    if bound == Bound::Default {
-        // It would receive the rows that the leaving partition's bound still claims.
-        check_none_leaving(cx, &old).await?;
-    }
     // The default partition must hold no row within the new bound.
     if let Some(default) = old.family.default_partition()
         && let Some(condition) = partition::condition(&old, &bound)

@@ -196,11 +196,13 @@ impl Binder<'_> {
             let parent = child.family.parents.first();
             let parent =
                 parent.map(|id| self.resolver.catalog.table_by_id(*id)).transpose()?.flatten();
-            let parent =
+            let mut parent =
                 parent.ok_or_else(|| SqlError::internal("parent of partition not found"))?;
             self.resolver.depend(&parent);
             if parent.family.default_partition() == Some(child.id) {
                 default_of.push((parent.id, parent.family.generation()));
+                // The parent routes the keys of a leaving partition to the default one.
+                parent = without_leaving(&parent);
             }
             let bound = parent.family.bound_of(child.id);
             if let Some(text) = bound.and_then(|bound| partition::condition(&parent, bound)) {

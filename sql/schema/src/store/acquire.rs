@@ -216,7 +216,7 @@ impl TxnCatalog {
     }
 
     /// Whether no other transaction can change the descriptor that this one reads.
-    fn is_exclusive(&self, id: TableId) -> bool {
+    pub(super) fn is_exclusive(&self, id: TableId) -> bool {
         self.is_past || self.changing.contains(&id) || self.locked.contains(&id)
     }
 
@@ -258,6 +258,7 @@ impl TxnCatalog {
             && let Some(used) = self.used.get_mut(&id)
         {
             (used.is_stale, used.stays_childless) = (false, is_childless);
+            used.admits_row_locks = true;
         }
         true
     }
@@ -501,10 +502,11 @@ impl TxnCatalog {
     async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         let Some(used) = self.used.get(&id).filter(|used| used.is_stale) else { return Ok(()) };
         let is_leased = used.lease.is_some();
-        let (mut current, mut stays_childless) = (None, false);
+        let (mut current, mut stays_childless, mut is_unlocked) = (None, false, false);
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
             current = self.leases.by_id(self.place(id), Level::Privileges).map(|it| it.table);
             stays_childless = current.as_ref().is_some_and(|table| generation(table) == 0);
+            is_unlocked = is_leased && current.is_some();
             if current.is_none() {
                 current = Box::pin(self.read_committed_descriptor(txn, id)).await?;
             }
@@ -526,6 +528,7 @@ impl TxnCatalog {
         let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
         used.is_stale = false;
         used.stays_childless |= stays_childless;
+        used.admits_row_locks |= is_unlocked;
         // The snapshot may lie between two changes, and needs the children that the first added.
         if let Some(seen) = in_snapshot.filter(|seen| seen.version > used.table.version) {
             used.table = seen;
@@ -615,6 +618,10 @@ impl TxnCatalog {
     ) -> SqlResult<()> {
         for &(id, version) in tables.iter().filter(|(id, _)| *id != ROLES) {
             let is_written = written.contains(&id);
+            // The plan does without this table (N2 of `glance`).
+            if !is_written && self.used.get(&id).is_some_and(|used| used.is_glanced) {
+                continue;
+            }
             let is_exposed =
                 |used: &Used| used.is_browsed || is_written && used.lacks_write_protection();
             if self.used.get(&id).is_some_and(is_exposed) {

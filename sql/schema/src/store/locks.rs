@@ -2,6 +2,7 @@
 //! (`sql_statement::context::table_locks`).
 
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -14,9 +15,10 @@ use txn::version::Gate;
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
 use crate::deadlock::{Detector, Waiter};
+use crate::lease::Leases;
 use crate::lease_state::Lease;
 use crate::level::{Level, generation};
-use crate::schema_lock::{SchemaLockGuard, WaitOptions};
+use crate::schema_lock::{SchemaLockGuard, WaitOptions, lock_timeout};
 use crate::{codec, keys};
 
 /// How long the first attempt of [`TxnCatalog::lock_when_unused`] makes new users queue. Idle nodes
@@ -27,7 +29,8 @@ const BETWEEN_WAITS: Duration = Duration::from_millis(1_600);
 /// Every so many of those attempts wait longer, to outlast slow nodes.
 const LONG_WAIT: Duration = Duration::from_secs(3);
 const LONG_WAIT_PERIOD: u32 = 5;
-/// How often the users are listed between attempts.
+/// The first and the longest pause between two listings of the users.
+const FIRST_USERS_POLL: Duration = Duration::from_millis(20);
 const USERS_POLL: Duration = Duration::from_millis(250);
 
 /// A transaction's session and start time.
@@ -36,21 +39,79 @@ type User = (i32, Option<i64>);
 type ListUsers = Box<dyn Fn(TableId) -> BoxFuture<'static, Vec<User>> + Send + Sync>;
 
 /// Chooses how long the attempts of [`TxnCatalog::lock_when_unused`] make new users queue.
+#[derive(Default)]
 struct AttemptLimits {
-    /// The limit after known users have ended.
-    after_users: Duration,
+    /// How often a user has outlasted the limit.
+    overruns: u32,
+    /// The failed attempts that no session explains.
     unexplained: u32,
 }
 
 impl AttemptLimits {
-    fn next(&mut self, had_users: bool) -> Duration {
-        if had_users {
-            // If transactions overlap, only an attempt that outlasts one of them can succeed.
-            self.after_users = self.after_users.saturating_mul(2);
-            return self.after_users;
+    /// The first overrun may be one long transaction, which has ended since. After that they
+    /// overlap, and only an attempt that outlasts one of them can succeed.
+    fn for_users(&self) -> Duration {
+        BRIEF_WAIT.saturating_mul(2_u32.saturating_pow(self.overruns.saturating_sub(1)))
+    }
+
+    fn for_attempt(&self) -> Duration {
+        let is_long = self.unexplained > 0 && self.unexplained.is_multiple_of(LONG_WAIT_PERIOD);
+        self.for_users().max(if is_long { LONG_WAIT } else { BRIEF_WAIT })
+    }
+}
+
+/// A wait for the users of a table, during which the change does not hold its schema lock.
+struct UnlockedWait<'w> {
+    leases: &'w Arc<Leases>,
+    list_users: &'w ListUsers,
+    level: Level,
+    /// When `lock_timeout` ends the wait.
+    give_up: Option<Duration>,
+    /// Whether all nodes take part in the detection of deadlocks.
+    detects: bool,
+}
+
+impl UnlockedWait<'_> {
+    fn left(&self) -> Duration {
+        let now = self.leases.env().clock.monotonic();
+        self.give_up.map_or(Duration::MAX, |end| end.saturating_sub(now))
+    }
+
+    /// Waits until the present users have ended, or for `pause` if there are none. Returns how
+    /// long some user is known to have remained, if there were any.
+    async fn run(&self, own: Waiter, pause: Duration) -> SqlResult<Option<Duration>> {
+        let (clock, table) = (&self.leases.env().clock, TableId(own.table));
+        // The users, or the owner of the schema lock, may wait for what this transaction holds.
+        let mut behind_owner = Detector::new(self.leases, own.clone());
+        let mut behind_users =
+            Detector::new(self.leases, Waiter { drains: Some(self.level.into()), ..own });
+        let mut awaited = (self.list_users)(table).await;
+        let started = clock.monotonic();
+        let mut remained = (!awaited.is_empty()).then_some(Duration::ZERO);
+        let not_before = if awaited.is_empty() { started + pause } else { started };
+        let mut poll = FIRST_USERS_POLL;
+        while !awaited.is_empty() || clock.monotonic() < not_before {
+            clock.sleep(poll.min(self.left())).await;
+            poll = (poll * 2).min(USERS_POLL);
+            if self.left().is_zero() {
+                return Err(lock_timeout(table.0));
+            }
+            if self.detects
+                && (behind_users.poll().await.is_some() || behind_owner.poll().await.is_some())
+            {
+                let detail = format!("A user of relation {} waits for the change.", table.0);
+                return Err(from_txn(TxnError::Deadlock { detail }));
+            }
+            if !awaited.is_empty() {
+                let asked = clock.monotonic();
+                let users = (self.list_users)(table).await;
+                awaited.retain(|user| users.contains(user));
+                if !awaited.is_empty() {
+                    remained = Some(asked.saturating_sub(started));
+                }
+            }
         }
-        self.unexplained += 1;
-        if self.unexplained.is_multiple_of(LONG_WAIT_PERIOD) { LONG_WAIT } else { BRIEF_WAIT }
+        Ok(remained)
     }
 }
 
@@ -128,9 +189,9 @@ impl TxnCatalog {
         Ok(table)
     }
 
-    /// Begins changes for which PostgreSQL makes nobody queue. It takes the schema locks in brief
-    /// attempts, and waits for long transactions without them. The caller has checked its
-    /// privileges, and must read the descriptors again.
+    /// Begins changes for which PostgreSQL makes nobody queue. It waits for the open transactions
+    /// without the schema locks, and takes those in a brief attempt once no long transaction is
+    /// open. The caller has checked its privileges, and must read the descriptors again.
     #[txn::boxed]
     pub async fn lock_when_unused(
         &mut self,
@@ -144,40 +205,38 @@ impl TxnCatalog {
             ids.iter().copied().filter(|id| !self.excludes(*id, level)).collect();
         ids.iter().for_each(|id| self.do_without_lease(txn, *id));
         let leases = self.leases.clone();
-        let clock = &leases.env().clock;
-        let give_up = self.lock_timeout.map(|limit| clock.monotonic().saturating_add(limit));
-        let left = || give_up.map_or(Duration::MAX, |end| end.saturating_sub(clock.monotonic()));
-        let mut limits = AttemptLimits { after_users: BRIEF_WAIT, unexplained: 0 };
-        let mut limit = BRIEF_WAIT;
-        while let Some((busy, timeout)) =
-            self.try_locks(txn, schema_locks, &ids, level, limit.min(left())).await?
-        {
-            // The users, or the owner of the schema lock, may wait for what this transaction holds.
-            let own = Waiter { table: busy.0, is_unlocked: true, ..self.wait_options(txn).waiter };
-            let mut behind_owner = Detector::new(&leases, own.clone());
-            let mut behind_users =
-                Detector::new(&leases, Waiter { drains: Some(level.into()), ..own });
-            let mut awaited = list_users(busy).await;
-            let had_users = !awaited.is_empty();
-            let pause = if had_users { Duration::ZERO } else { BETWEEN_WAITS };
-            let not_before = clock.monotonic() + pause;
-            while !awaited.is_empty() || clock.monotonic() < not_before {
-                clock.sleep(USERS_POLL.min(left())).await;
-                if left().is_zero() {
-                    return Err(timeout);
-                }
-                if txn.version().is_active(Gate::ScopedLocks)
-                    && (behind_users.poll().await.is_some() || behind_owner.poll().await.is_some())
-                {
-                    let detail = format!("A user of relation {} waits for the change.", busy.0);
-                    return Err(from_txn(TxnError::Deadlock { detail }));
-                }
-                if had_users {
-                    let users = list_users(busy).await;
-                    awaited.retain(|user| users.contains(user));
+        let now = leases.env().clock.monotonic();
+        let wait = UnlockedWait {
+            leases: &leases,
+            list_users: &list_users,
+            level,
+            give_up: self.lock_timeout.map(|limit| now.saturating_add(limit)),
+            detects: txn.version().is_active(Gate::ScopedLocks),
+        };
+        let (mut limits, mut busy) = (AttemptLimits::default(), None);
+        loop {
+            let mut has_overrun = false;
+            for id in &ids {
+                let own =
+                    Waiter { table: id.0, is_unlocked: true, ..self.wait_options(txn).waiter };
+                let has_failed = busy == Some(*id);
+                let pause = if has_failed { BETWEEN_WAITS } else { Duration::ZERO };
+                match wait.run(own, pause).await? {
+                    Some(remained) => has_overrun |= has_failed || remained > limits.for_users(),
+                    None => limits.unexplained += u32::from(has_failed),
                 }
             }
-            limit = limits.next(had_users);
+            busy = None;
+            if has_overrun {
+                // Another long transaction may have begun meanwhile.
+                limits.overruns += 1;
+                continue;
+            }
+            let limit = limits.for_attempt().min(wait.left());
+            busy = self.try_locks(txn, schema_locks, &ids, level, limit).await?;
+            if busy.is_none() {
+                break;
+            }
         }
         for id in ids {
             self.begin_change_at(txn, schema_locks, id, level).await?;
@@ -186,7 +245,7 @@ impl TxnCatalog {
     }
 
     /// Shuts each schema lock within `limit`. Otherwise puts them back as they were, and returns
-    /// the table that stayed in use, with the timeout error.
+    /// the table that stayed in use.
     async fn try_locks(
         &mut self,
         txn: &mut Txn,
@@ -194,7 +253,7 @@ impl TxnCatalog {
         ids: &[TableId],
         level: Level,
         limit: Duration,
-    ) -> SqlResult<Option<(TableId, SqlError)>> {
+    ) -> SqlResult<Option<TableId>> {
         let (leases, mut before) = (self.leases.clone(), Vec::new());
         let mut failure = None;
         // A schema lock from an earlier attempt of the statement may have expired.
@@ -214,7 +273,7 @@ impl TxnCatalog {
             match shut {
                 Ok(()) => continue,
                 Err(error) if error.state != SqlState::LOCK_NOT_AVAILABLE => return Err(error),
-                Err(timeout) => failure = Some((*id, timeout)),
+                Err(_) => failure = Some(*id),
             }
             break;
         }

@@ -15,6 +15,7 @@ impl TxnCatalog {
     pub fn is_known_at(&self, id: TableId, ts: Timestamp) -> bool {
         let Some(used) = self.used.get(&id) else { return true };
         self.is_changed(id)
+            || used.is_glanced
             || used.table.relation().is_none()
             || used.lease.is_some()
                 && used.lease.iter().chain(&used.write_lease).all(|lease| lease.start <= ts)

@@ -90,11 +90,17 @@ pub(crate) async fn bind<T>(
             continue;
         }
         repeated += usize::from(missing.is_subset(&fetched));
+        let has_ids = missing.iter().any(|what| matches!(what, Missing::Id(_)));
+        let relatives = if has_ids { catalog.relatives() } else { BTreeSet::new() };
         for what in missing {
             cx.session.interrupt.spend(1)?;
             let exists = match &what {
                 Missing::Name((schema, name)) => {
                     catalog.descriptor(txn, schema, name).await?.is_some()
+                }
+                // Only the finished plan shows whether it accesses the table (`pruned`).
+                Missing::Id(id) if relatives.contains(id) => {
+                    catalog.glance(txn, *id).await?.is_some()
                 }
                 Missing::Id(id) => catalog.descriptor_by_id(txn, *id).await?.is_some(),
                 Missing::Owner(_) => {

@@ -26,6 +26,7 @@ mod plan_cache;
 mod plan_writes;
 mod planning;
 pub mod prepared;
+mod pruned;
 pub mod reached;
 mod redact;
 mod requirements;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_parse::{Literals, Query, Script, Statement};
 use sql_plan::Plan;
 use sql_planner::bind::{Environment, literal_type};
@@ -80,7 +81,8 @@ pub(super) async fn find(
     }
     let has_other_types =
         plan.parameters.iter().zip(&key.parameters).any(|(old, new)| old.is_other_version_of(*new));
-    let is_valid = !has_other_types && cx.may_reuse(&plan).await?;
+    let is_template = matches!(key.shape, Shape::Template(_));
+    let is_valid = !has_other_types && cx.may_reuse_as(&plan, is_template).await?;
     Ok(is_valid.then_some(plan))
 }
 
@@ -134,6 +136,18 @@ async fn instantiate(
         }))
     };
     let plan = cx.bind_with(&[], instance).await?;
+    let is_related = |(id, _): &(TableId, u64)| {
+        let table = cx.open.catalog.known_by_id(*id).and_then(Descriptor::relation);
+        table.is_some_and(|table| table.has_family() || table.family.is_partition)
+    };
+    // Only the literals decide which partitions the statement uses.
+    if let Some(plan) = &plan
+        && plan.tables.len() > 1
+        && plan.tables.iter().any(is_related)
+        && !cx.is_current(plan).await?
+    {
+        return Ok(None);
+    }
     if let (Some(key), Some(plan)) = (own_key, &plan)
         && !cx.open.catalog.is_changing()
     {

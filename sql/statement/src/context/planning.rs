@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::{Header, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, Header, TableDescriptor};
 use sql_parse::{self as parse, Query};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Environment};
 use sql_schema::store::concurrent_change;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 
 use super::names::has_names;
+use super::pruned::{Acquisition, Selection};
 use super::reached::Reached;
 use super::transaction::OpenTxn;
 use super::{StatementContext, descriptors, plan_cache};
@@ -95,7 +96,9 @@ impl StatementContext<'_> {
     pub(super) async fn load_names(&mut self, plan: &Plan, in_text: bool) -> SqlResult<bool> {
         let mut shows = in_text || plan.columns.iter().any(|column| column.ty.holds_names());
         for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_OID) {
-            let table = self.open.catalog.table_by_id(&mut self.open.txn, *id).await?;
+            // The plan has acquired the tables that it accesses.
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            let table = catalog.glance(txn, *id).await?.and_then(Descriptor::into_relation);
             let view = table.as_ref().and_then(|table| table.view());
             shows |= view.is_some_and(|view| has_names(&view.query));
             let mut columns = table.iter().flat_map(|table| &table.columns);
@@ -111,13 +114,23 @@ impl StatementContext<'_> {
     /// Returns whether a cached plan is valid for this transaction and role.
     #[txn::boxed]
     pub async fn may_reuse(&mut self, plan: &Plan) -> SqlResult<bool> {
-        Ok(self.is_current(plan).await?
+        self.may_reuse_as(plan, false).await
+    }
+
+    /// Like [`Self::may_reuse`]. The instances of a template must pass [`Self::is_current`] if it
+    /// has partitions or children.
+    pub(super) async fn may_reuse_as(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
+        Ok(self.is_current_as(plan, is_template).await?
             && self.open.catalog.statistics.are_current(&plan.statistics)
             && self.resolves_alike(plan).await?)
     }
 
     /// Acquires the tables of a plan, and returns whether they are as the plan assumes (P1).
     pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
+        self.is_current_as(plan, false).await
+    }
+
+    async fn is_current_as(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
         plan.types.hold();
         for (schema, name) in &plan.absent_names {
             if Box::pin(self.open.catalog.descriptor(&mut self.open.txn, schema, name))
@@ -127,28 +140,39 @@ impl StatementContext<'_> {
                 return Ok(false);
             }
         }
-        let written = match self.defers_leaves {
-            true => Reached::targets(plan),
-            false => Reached::by(plan, &[]),
+        let (written, selection) = match (is_template, self.defers_leaves) {
+            (true, _) => (Reached::targets(plan), Selection::Template),
+            (false, true) => (Reached::targets(plan), Selection::Fixed),
+            (false, false) => (Reached::by(plan, &[]), Selection::By(&[])),
         };
-        self.acquire_tables(plan, &written).await
+        self.acquire_tables(plan, &written, selection).await
+    }
+
+    /// Makes planning in this context acquire none of the partitions that the parameters decide
+    /// about. [`Self::acquire_leaves`] must precede the execution if [`super::reached::has_leaves`] is true.
+    pub fn defer_leaves(&mut self) {
+        self.defers_leaves = true;
+    }
+
+    /// Acquires the partitions that a run with these parameters uses. Returns false if the
+    /// statement must be planned again.
+    #[txn::boxed]
+    pub async fn acquire_leaves(&mut self, plan: &Plan, params: &[Datum]) -> SqlResult<bool> {
+        self.defers_leaves = false;
+        self.acquire_tables(plan, &Reached::by(plan, params), Selection::By(params)).await
     }
 
     /// Acquires a plan's tables, the `written` ones as a writer. Returns whether they are current.
-    pub(super) async fn acquire_tables(
+    async fn acquire_tables(
         &mut self,
         plan: &Plan,
         written: &Reached,
+        selection: Selection<'_>,
     ) -> SqlResult<bool> {
-        for (id, version) in &plan.tables {
-            if id.0 < FIRST_USER_OID {
-                continue;
-            }
+        let mut acquisition = Acquisition::new(plan, written, selection);
+        for (id, version) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_OID) {
             let OpenTxn { txn, catalog, .. } = &mut *self.open;
-            let table = match written.tables.contains(id) {
-                true => catalog.descriptor_for_writes(txn, *id).await?,
-                false => catalog.descriptor_by_id(txn, *id).await?,
-            };
+            let table = acquisition.table(catalog, txn, (*id, *version)).await?;
             let is_same = |table: &Header| {
                 table.version == *version
                     || self.session.engine.env.mutation(Mutant::PlanOfOldSchema)

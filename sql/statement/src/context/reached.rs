@@ -16,8 +16,6 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, Zone};
 use txn::db::Txn;
 
-use super::StatementContext;
-
 /// What a plan itself may write. Its functions and triggers have their own plans.
 #[derive(Default)]
 pub(super) struct Reached {
@@ -188,7 +186,7 @@ fn each_write(plan: &Plan, visit: &mut dyn FnMut(&Node, TableId, Option<&Leaves>
     }
 }
 
-/// Returns whether [`StatementContext::acquire_leaves`] has anything to do for the plan.
+/// Returns whether `StatementContext::acquire_leaves` has anything to do for the plan.
 pub fn has_leaves(plan: &Plan) -> bool {
     let mut found = false;
     each_write(plan, &mut |node, _, leaves| {
@@ -197,7 +195,13 @@ pub fn has_leaves(plan: &Plan) -> bool {
                 | Node::Update(node::Update { rules, .. })
                 | Node::Merge(node::Merge { rules, .. }) if !rules.default_of.is_empty());
     });
-    found
+    let is_chosen = |node: &Node| match node {
+        Node::Append(node::Append { choice: Some(choice), .. }) => !choice.spans.is_empty(),
+        _ => false,
+    };
+    // A plan with partitions also has their parent.
+    let mut roots = plan.ctes.iter().chain([&plan.root]);
+    found || plan.tables.len() > 1 && roots.any(|root| root.contains(&is_chosen))
 }
 
 /// Returns the number of rows that [`value_in`] can tell apart.
@@ -234,7 +238,7 @@ fn known(expr: &Expr, params: &[Datum]) -> Option<Datum> {
 }
 
 /// Returns the keys by which the executor will prune an Append, if they are known.
-fn restrictions(choice: &Choice, params: &[Datum]) -> Option<Vec<KeyRestriction>> {
+pub(super) fn restrictions(choice: &Choice, params: &[Datum]) -> Option<Vec<KeyRestriction>> {
     // Several spans may each expand an array, and only the executor accounts for that memory.
     let [span] = choice.spans.as_slice() else { return None };
     let values = span.exprs().into_iter().map(|it| known(it, params)).collect::<Option<_>>()?;
@@ -245,21 +249,4 @@ fn restrictions(choice: &Choice, params: &[Datum]) -> Option<Vec<KeyRestriction>
     };
     let ranges = span.ranges(values, &choice.key_types(), &zone);
     (!needs_zone.get()).then(|| ranges.into_iter().map(KeyRestriction::from).collect())
-}
-
-impl StatementContext<'_> {
-    /// Makes planning in this context acquire only the targets of writes, because the parameters
-    /// decide about their partitions. [`Self::acquire_leaves`] should precede the execution, which
-    /// can only fail after a change that it has had to wait for.
-    pub fn defer_leaves(&mut self) {
-        self.defers_leaves = true;
-    }
-
-    /// Acquires the partitions that a run with these parameters writes. Returns false if the
-    /// statement must be planned again.
-    #[txn::boxed]
-    pub async fn acquire_leaves(&mut self, plan: &Plan, params: &[Datum]) -> SqlResult<bool> {
-        self.defers_leaves = false;
-        self.acquire_tables(plan, &Reached::by(plan, params)).await
-    }
 }

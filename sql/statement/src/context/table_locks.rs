@@ -7,10 +7,11 @@
 //! | ROW SHARE, ROW EXCLUSIVE | shared advisory lock | the same |
 //! | SHARE UPDATE EXCLUSIVE | that lock, plus a second, exclusive one | the same |
 //! | SHARE, SHARE ROW EXCLUSIVE | the first lock, exclusively | the schema lock, against writers |
-//! | EXCLUSIVE, ACCESS EXCLUSIVE | the same | the schema lock, against readers too |
+//! | EXCLUSIVE | the same | the schema lock, against row locks too |
+//! | ACCESS EXCLUSIVE | the same | the schema lock, against readers too |
 //!
 //! - K1. No mode is weaker than in PostgreSQL. EXCLUSIVE must stop SELECT FOR UPDATE, which holds
-//!   the same lease as a plain read.
+//!   the same lease as a plain read (`sql_schema::store::row_locks`).
 //! - K2. A transaction waiting for a table's advisory lock holds no lease on it that could block
 //!   the owner. Mutual lock waits thus appear in the lock table's deadlock detector.
 //! - K3. Earlier releases do not report cycles through both an advisory lock and a schema lock.
@@ -235,10 +236,14 @@ impl StatementContext<'_> {
         open.catalog.set_lock_timeout(if lock.nowait { Some(NOWAIT_TIMEOUT) } else { timeout });
         if is_strong {
             // An earlier release looks for the fence only if it has no lease at all.
-            let admits_readers = lock.mode < TableLockMode::Exclusive
-                && open.txn.version().is_active(Gate::ScopedLocks);
-            let level = if admits_readers { Level::Writes } else { Level::Structure };
-            open.catalog.keep_others_from(&mut open.txn, self.schema_locks, id, level).await?;
+            let is_scoped = open.txn.version().is_active(Gate::ScopedLocks);
+            if is_scoped && lock.mode == TableLockMode::Exclusive {
+                open.catalog.keep_lockers_from(&mut open.txn, self.schema_locks, id).await?;
+            } else {
+                let admits_readers = is_scoped && lock.mode < TableLockMode::Exclusive;
+                let level = if admits_readers { Level::Writes } else { Level::Structure };
+                open.catalog.keep_others_from(&mut open.txn, self.schema_locks, id, level).await?;
+            }
             open.has_locked_table = true;
         } else if lock.mode >= TableLockMode::RowExclusive {
             open.catalog.table_for_writes(&mut open.txn, id).await?;

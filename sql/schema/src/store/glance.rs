@@ -1,0 +1,94 @@
+//! Lets a statement bind with a partition or a parent whose rows it does not access.
+//!
+//! The binder needs every partition of a table, and every ancestor of a partition that is written.
+//! A lease on each would make the statement and a change of any of them wait for each other. The
+//! statement therefore only *glances* at them: it browses the descriptor, for itself alone.
+//!
+//! - N1. A glance yields the descriptor at the snapshot. It takes no lease, waits for no schema lock
+//!   and adds nothing to the read set.
+//! - N2. Any other request for the descriptor acquires it (C1 of `sql_schema::store`).
+//!   `sql_statement::context::pruned` decides which ones a plan can do without.
+
+use std::collections::BTreeSet;
+
+use sql_catalog::descriptor::roles::ROLES;
+use sql_catalog::descriptor::{Descriptor, TableId};
+use txn::db::Txn;
+
+use super::acquire::{Found, decoded};
+use super::{TxnCatalog, Used};
+use crate::keys;
+use crate::level::Level;
+
+impl TxnCatalog {
+    /// Returns the partitions and the partitioned parents of the known tables.
+    pub fn relatives(&self) -> BTreeSet<TableId> {
+        let mut found = BTreeSet::new();
+        for table in self.known().filter_map(Descriptor::relation) {
+            if table.is_partitioned() {
+                found.extend(table.family.children.iter().map(|child| child.table));
+            }
+            if table.family.is_partition {
+                found.extend(table.family.parents.iter().copied());
+            }
+        }
+        found
+    }
+
+    /// Returns whether the statement can still use a descriptor without acquiring it.
+    pub fn may_glance_at(&self, id: TableId) -> bool {
+        id != ROLES
+            && !self.statement.changes_schema
+            && !self.is_exclusive(id)
+            && self.used.get(&id).is_none_or(|used| used.is_browsed)
+    }
+
+    /// Returns whether changes of a table's structure or rules wait for the transaction.
+    pub fn has_write_lease(&self, id: TableId) -> bool {
+        self.used.get(&id).is_some_and(|used| used.write_lease.is_some())
+    }
+
+    /// Returns a descriptor without acquiring it, if that is possible (N1).
+    #[txn::boxed]
+    pub async fn glance(&mut self, txn: &mut Txn, id: TableId) -> Found {
+        if !self.may_glance_at(id) {
+            return self.descriptor_by_id(txn, id).await;
+        }
+        if let Some(used) = self.used.get_mut(&id) {
+            used.is_glanced = true;
+            return Ok(Some(used.table.clone()));
+        }
+        let place = self.place(id);
+        let mut cached = self.leases.by_id(place, Level::Privileges).map(|it| (it.start, it.table));
+        if cached.is_none() && self.statement.is_read_only {
+            self.leases.want(place);
+        } else if cached.is_none() {
+            // This fails at once if a change holds the schema lock.
+            self.leases.acquire(place).await;
+            cached = self.leases.by_id(place, Level::Privileges).map(|it| (it.start, it.table));
+        }
+        let found = match cached.filter(|(start, _)| *start <= txn.read_ts()) {
+            Some((_, table)) => Some(table),
+            None => {
+                let read = txn.peek(keys::descriptor(self.database, id)).await;
+                decoded(read, txn.version())?
+            }
+        };
+        // A table that is younger than the snapshot can be used only under a lease.
+        let Some(table) = found else { return self.descriptor_by_id(txn, id).await };
+        self.enter(Used { is_browsed: true, is_glanced: true, ..Used::of(table) });
+        Ok(self.known_by_id(id).cloned())
+    }
+
+    /// Forgets what earlier statements have glanced at, which may no longer match its relatives.
+    pub(super) fn forget_glances(&mut self) {
+        let count = self.used.len();
+        self.used.retain(|_, used| !used.is_glanced);
+        if self.used.len() < count {
+            let used = &self.used;
+            self.names.retain(|_, id| used.contains_key(id));
+            self.is_whole = false;
+            self.browsed_keys.clear();
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Acquires a plan's tables, except the partitions and parents whose rows it does not access.
+//!
+//! A statement then neither waits for their changes nor delays them (`sql_schema::store::glance`).
+//!
+//! - Q1. A partition is left out only if the run neither scans nor writes it, and its parent's
+//!   definition alone explains that. The parent is acquired.
+//! - Q2. A parent is left out only if it supplies nothing but the bound of a partition that the
+//!   transaction holds for writing. Any change of that bound waits for the partition's writers,
+//!   unless it is a default one. The committed version must be the plan's.
+
+use std::collections::BTreeSet;
+
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
+use sql_plan::{Node, Plan, node};
+use sql_schema::store::TxnCatalog;
+use sql_values::error::SqlResult;
+use sql_values::stack::grow_stack;
+use sql_values::types::Datum;
+use txn::db::Txn;
+
+use super::reached::{Reached, restrictions};
+
+/// Which of the partitions that a plan scans are to be acquired.
+#[derive(Clone, Copy)]
+pub(super) enum Selection<'p> {
+    /// Those of a run with these parameters. One that is missing may have any value.
+    By(&'p [Datum]),
+    /// Those that no parameter decides about. A later call acquires the others.
+    Fixed,
+    /// None, because only the plan's instances run, and they are acquired in turn.
+    Template,
+}
+
+/// Acquires the tables of one plan, in the order of [`Plan::tables`].
+pub(super) struct Acquisition<'p> {
+    plan: &'p Plan,
+    written: &'p Reached,
+    selection: Selection<'p>,
+    /// The partitions of the tables acquired so far.
+    partitions: BTreeSet<TableId>,
+    /// The parent that Q2 may apply to, and its partition.
+    above: Option<(TableId, TableId)>,
+    scanned: Option<BTreeSet<TableId>>,
+}
+
+impl<'p> Acquisition<'p> {
+    pub(super) fn new(plan: &'p Plan, written: &'p Reached, selection: Selection<'p>) -> Self {
+        Self { plan, written, selection, partitions: BTreeSet::new(), above: None, scanned: None }
+    }
+
+    /// Returns the descriptor that the plan's version of a table must equal.
+    pub(super) async fn table(
+        &mut self,
+        catalog: &mut TxnCatalog,
+        txn: &mut Txn,
+        (id, version): (TableId, u64),
+    ) -> SqlResult<Option<Descriptor>> {
+        let is_written = self.written.tables.contains(&id);
+        let is_relative = self.partitions.contains(&id) || self.above.is_some_and(|it| it.0 == id);
+        if is_relative
+            && !is_written
+            && catalog.may_glance_at(id)
+            && let Some(table) = Box::pin(self.left_out(catalog, txn, (id, version))).await?
+        {
+            return Ok(Some(table));
+        }
+        let mut found = match is_written {
+            true => catalog.descriptor_for_writes(txn, id).await?,
+            false => catalog.descriptor_by_id(txn, id).await?,
+        };
+        if !is_written
+            && catalog.may_bar_row_locks(id)
+            && found.as_ref().and_then(Descriptor::relation).is_some_and(|it| locks(self.plan, it))
+        {
+            catalog.prepare_row_locks(txn, id).await?;
+            found = catalog.descriptor_by_id(txn, id).await?;
+        }
+        if let Some(table) = found.as_ref().and_then(Descriptor::relation) {
+            if table.is_partitioned() {
+                self.partitions.extend(table.family.present().map(|child| child.table));
+            } else if table.family.is_partition && is_written && catalog.has_write_lease(id) {
+                self.above = table.family.parents.first().map(|parent| (*parent, id));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the descriptor of a table that need not be acquired.
+    async fn left_out(
+        &mut self,
+        catalog: &mut TxnCatalog,
+        txn: &mut Txn,
+        (id, version): (TableId, u64),
+    ) -> SqlResult<Option<Descriptor>> {
+        if let Some((_, child)) = self.above.filter(|(parent, _)| *parent == id) {
+            let found = catalog.committed_descriptor(txn, id).await?;
+            let parent = found.as_ref().and_then(Descriptor::relation);
+            let Some(parent) = parent.filter(|it| it.version == version) else { return Ok(None) };
+            if !supplies_only_bound(self.plan, parent, child) {
+                return Ok(None);
+            }
+            self.above = parent.family.parents.first().map(|above| (*above, id));
+            // Otherwise the write would acquire a parent that the transaction has browsed.
+            if catalog.known_by_id(id).is_some() {
+                catalog.glance(txn, id).await?;
+            }
+            return Ok(found);
+        }
+        let (plan, selection) = (self.plan, self.selection);
+        if self.scanned.get_or_insert_with(|| scanned_by(plan, selection)).contains(&id) {
+            return Ok(None);
+        }
+        let found = catalog.glance(txn, id).await?;
+        let is_plain = found.as_ref().and_then(Descriptor::relation).is_some_and(|table| {
+            let parent = table.family.parents.first().and_then(|id| catalog.known_by_id(*id));
+            let parent = parent.and_then(Descriptor::relation);
+            !table.is_partitioned() && parent.is_some_and(|it| guarantees(it) >= guarantees(table))
+        });
+        Ok(found.filter(|_| is_plain))
+    }
+}
+
+/// Counts the constraints from which the optimizer may conclude that it needs no scan (Q1). A
+/// partition has at least those of its parent.
+fn guarantees(table: &TableDescriptor) -> usize {
+    let not_null = table.columns.iter().filter(|column| column.not_null && !column.hidden);
+    let unique = table.indexes.iter().filter(|index| index.unique && !index.name.is_empty());
+    not_null.count() + unique.count()
+}
+
+/// A plan that accesses the parent's rows depends on all of its partitions (Q2).
+fn supplies_only_bound(plan: &Plan, parent: &TableDescriptor, child: TableId) -> bool {
+    let is_bound = |id: TableId| plan.tables.iter().any(|(table, _)| *table == id);
+    parent.family.bound_of(child).is_some()
+        && parent.family.default_partition() != Some(child)
+        && parent.family.present().any(|sibling| !is_bound(sibling.table))
+}
+
+fn scanned_by(plan: &Plan, selection: Selection<'_>) -> BTreeSet<TableId> {
+    let params = match selection {
+        Selection::By(params) => Some(params),
+        Selection::Fixed => None,
+        Selection::Template => return BTreeSet::new(),
+    };
+    let mut found = BTreeSet::new();
+    plan.ctes.iter().chain([&plan.root]).for_each(|root| add_scanned(root, params, &mut found));
+    found
+}
+
+fn add_scanned(node: &Node, params: Option<&[Datum]>, found: &mut BTreeSet<TableId>) {
+    if let Node::Scan(node::Scan { table, .. }) | Node::LockRows(node::LockRows { table, .. }) =
+        node
+    {
+        found.insert(table.id);
+    }
+    for plan in node.subplans() {
+        grow_stack(|| add_scanned(plan, params, found));
+    }
+    if let Node::Append(node::Append { inputs, choice: Some(choice) }) = node
+        && !choice.spans.is_empty()
+    {
+        let Some(known) = params else { return };
+        if let Some(asked) = restrictions(choice, known) {
+            for (input, at) in inputs.iter().zip(&choice.places) {
+                if asked.iter().any(|asked| choice.table.family.may_have(*at, asked)) {
+                    grow_stack(|| add_scanned(input, params, found));
+                }
+            }
+            return;
+        }
+    }
+    grow_stack(|| node.inputs(&mut |input, _| add_scanned(input, params, found)));
+}
+
+/// Returns whether the plan may lock rows of a table.
+fn locks(plan: &Plan, table: &TableDescriptor) -> bool {
+    // A lock on a parent's rows reaches all of its descendants.
+    let covers = |locked: &TableDescriptor| {
+        locked.id == table.id || locked.has_family() && !table.family.parents.is_empty()
+    };
+    let is_lock = |node: &Node| match node {
+        Node::Scan(scan) => scan.lock.is_some() && covers(&scan.table),
+        Node::LockRows(rows) => covers(&rows.table),
+        Node::LockSources(lock) => lock.sources.iter().any(|source| covers(&source.table)),
+        _ => false,
+    };
+    plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&is_lock))
+}

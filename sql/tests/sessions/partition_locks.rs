@@ -1,0 +1,95 @@
+//! A change of one partition beside the statements that use the others. PostgreSQL 15 makes the
+//! same statements wait.
+
+use super::lock_levels::{LONG, pair};
+use super::{first, ok, outcome, pause, state};
+
+const SETUP: &str = "create table t (id int primary key, n int) partition by list (id);
+    create table a partition of t for values in (1, 3);
+    create table b partition of t for values in (2, 4); insert into t values (1, 0), (2, 0)";
+const PREPARE: &str = "prepare find (int) as select n from t where id = $1;
+    prepare bump (int) as update t set n = n + 1 where id = $1";
+const OF_B: &str = "select n from t where id = 2; insert into t values (4, 0);
+    update t set n = 1 where id = 2; delete from t where id = 4; execute find(2); execute bump(2);
+    select from t where id = 2 for update; select (select n from t where id = 2)";
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_a_partition_and_the_users_of_the_others_do_not_wait() {
+    for (change, blocks_readers) in [
+        ("lock a", true),
+        ("alter table a add check (n >= 0)", true),
+        ("lock a; truncate a", true),
+        ("create index on a (n)", false),
+    ] {
+        for level in ["read committed", "serializable"] {
+            let [changer, user] = &mut *pair(SETUP).await;
+            let (case, begin) = ((change, level), format!("begin isolation level {level}"));
+            ok(changer, &format!("{begin}; {change}")).await;
+            assert_eq!(outcome(user, PREPARE, 100).await, "00000", "{case:?}");
+            assert_eq!(outcome(user, OF_B, 100).await, "00000", "{case:?}");
+            for (text, waits) in [
+                ("select from t", blocks_readers),
+                ("select from t where id = (select min(id) from b)", blocks_readers),
+                ("execute find(1)", blocks_readers),
+                ("execute bump(1)", true),
+                ("insert into t values (3, 0)", true),
+            ] {
+                let expected = if waits { "waits" } else { "00000" };
+                assert_eq!(outcome(user, text, LONG).await, expected, "{case:?}: {text}");
+            }
+            ok(changer, "rollback").await;
+            ok(user, &format!("{begin}; {OF_B}")).await;
+            let end = outcome(changer, &format!("{begin}; {change}; commit"), LONG).await;
+            assert_eq!(end, "00000", "{case:?}");
+            ok(user, &format!("{OF_B}; commit")).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_obeys_the_changes_of_a_partition_that_it_had_left_out() {
+    let [changer, user] = &mut *pair(SETUP).await;
+    ok(user, PREPARE).await;
+    ok(user, "begin isolation level read committed; execute find(2); execute bump(2)").await;
+    ok(changer, "alter table a add check (n < 2); create unique index on a (n)").await;
+    ok(user, "execute bump(1); savepoint s").await;
+    assert_eq!(state(user, "execute bump(1)").await, "23514");
+    ok(user, "rollback to s; commit").await;
+    assert_eq!(state(changer, "insert into t values (3, 1)").await, "23505");
+}
+
+/// PostgreSQL admits these writes in a session that has cached the partition's bound.
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_and_the_direct_writers_of_its_siblings_do_not_wait() {
+    let [changer, user] = &mut *pair(SETUP).await;
+    let create = "begin; create table c partition of t for values in (5)";
+    let writes = "insert into b values (4, 0); update b set n = 1; delete from b where id = 4";
+    ok(changer, create).await;
+    assert_eq!(outcome(user, writes, 100).await, "00000");
+    assert_eq!(outcome(user, "insert into b values (5, 0)", 100).await, "23514");
+    assert_eq!(outcome(user, "insert into t values (4, 0)", LONG).await, "waits");
+    ok(changer, "rollback").await;
+    ok(user, &format!("begin; {writes}")).await;
+    assert_eq!(outcome(changer, &format!("{create}; commit"), LONG).await, "00000");
+    ok(user, &format!("{writes}; commit")).await;
+}
+
+/// The writer holds no lease on `t`, which gains a bound of its own.
+#[tokio::test(start_paused = true)]
+async fn a_direct_writer_obeys_a_bound_that_is_newer_than_its_snapshot() {
+    let root = "create table root (id int primary key, n int) partition by range (id);
+        create table log (n int)";
+    let attach = "alter table root attach partition t for values from (1) to (3)";
+    for level in ["read committed", "repeatable read", "serializable"] {
+        let [changer, user] = &mut *pair(&format!("{SETUP}; {root}")).await;
+        ok(user, &format!("begin isolation level {level}; update b set n = 1")).await;
+        assert_eq!(outcome(changer, attach, LONG).await, "waits", "{level}");
+        ok(user, "commit").await;
+        ok(user, &format!("begin isolation level {level}; select from log")).await;
+        pause(600).await;
+        ok(changer, &format!("insert into log values (1); {attach}")).await;
+        let end = outcome(user, "insert into b values (4, 0); commit", 5_000).await;
+        assert!(["23514", "40001"].contains(&end), "{level}: {end}");
+        assert_eq!(first(changer, "select count(*) from b").await, "1", "{level}");
+    }
+}
