@@ -3,6 +3,9 @@
 //! The estimate uses no CPU clock, so it is the same on every node and in the simulator. Loads are
 //! in microseconds per second. The costs below are rough profiles of point reads, single-row
 //! updates and scans; only their ratios matter.
+//!
+//! The counters leave out kv's own commands. A move writes several to its range and to the meta
+//! range. As load, they would justify a further move, and so keep an idle cluster moving.
 
 use std::time::Duration;
 
@@ -34,7 +37,7 @@ pub struct Usage {
     pub requests: u64,
     /// The part of `requests` that comes from other nodes.
     pub foreign: u64,
-    /// Log entries applied.
+    /// Log entries with write batches.
     pub entries: u64,
     /// Bytes read.
     pub read: u64,

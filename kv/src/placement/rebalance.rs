@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 
 use super::balance::{Goal, Holdings, UNIT};
 use super::fleet::Fleet;
-use super::load::repays_copy;
+use super::load::{REQUEST_COST, repays_copy};
 use super::replicas::{REPLICA_WEIGHT, RangeInputs};
 use super::{Move, MoveReason, Restraints};
 use crate::range::members::ReplicaTarget;
@@ -91,7 +91,8 @@ impl<'r> Rebalance<'r> {
         match goal {
             Goal::Load => {
                 !is_home
-                    && case.share.load > 0
+                    // Less may be the first measurement of a new leaseholder's own maintenance.
+                    && case.share.load > REQUEST_COST
                     && repays_copy(case.share.load, stats.bytes)
                     && !self.restraints.copied.contains(&case.range.id())
             }

@@ -21,6 +21,10 @@ pub struct Load {
     read: AtomicU64,
     /// Evaluations that continued a request, since the store was opened.
     continued: AtomicU64,
+    /// The store's own commands, such as membership changes, since it was opened.
+    commands: AtomicU64,
+    /// Write batches proposed since the store was opened.
+    batches: AtomicU64,
     sample: Mutex<Vec<RequestSpan>>,
     /// The last attempt to split the range by size found no split key.
     pub(crate) is_unsplittable: AtomicBool,
@@ -77,6 +81,26 @@ impl Load {
     /// Returns the number of evaluations that continued a request.
     pub fn continued(&self) -> u64 {
         self.continued.load(Ordering::Relaxed)
+    }
+
+    /// Counts one of the store's own commands, which the range's tracker takes for a request.
+    pub fn note_command(&self) {
+        self.commands.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of the store's own commands.
+    pub fn commands(&self) -> u64 {
+        self.commands.load(Ordering::Relaxed)
+    }
+
+    /// Counts a proposed write batch.
+    pub fn note_batch(&self) {
+        self.batches.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of proposed write batches.
+    pub fn batches(&self) -> u64 {
+        self.batches.load(Ordering::Relaxed)
     }
 
     /// How many requests there were since this was called last, and a sample of them.

@@ -306,16 +306,22 @@ impl StoreHandle {
         let is_held =
             |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
         let held = rest.by_ref().take(most).map(|(_, replica)| replica).filter(is_held);
-        let served = held.map(|replica| Counts {
+        // Only the clients' work is load. Placement would otherwise react to its own moves.
+        let work = |replica: &Published| match self.env.mutation(Mutant::MovesCountAsLoad) {
+            true => (replica.load.continued(), replica.applied_index),
+            false => (replica.load.continued() + replica.load.commands(), replica.load.batches()),
+        };
+        let served = held.map(|replica| (replica, work(replica)));
+        let served = served.map(|(replica, (uncounted, entries))| Counts {
             range: replica.descriptor.id(),
             sequence: replica.lease.as_ref().map_or(0, |lease| lease.sequence),
             end: replica.descriptor.end.clone(),
             bytes: replica.size.total(),
             is_counted: replica.is_counted,
             usage: Usage {
-                requests: replica.tracker.begun().saturating_sub(replica.load.continued()),
+                requests: replica.tracker.begun().saturating_sub(uncounted),
                 foreign: replica.load.foreign(),
-                entries: replica.applied_index,
+                entries,
                 read: replica.load.read(),
                 written: replica.size.total(),
             },
@@ -555,6 +561,7 @@ impl StoreHandle {
         let now = self.env.clock.now();
         let usable = published.as_ref().and_then(|published| {
             let lease = self.usable_lease(published, now)?;
+            published.load.note_command();
             // The slot makes a lease transfer wait for this command.
             let slot = published.tracker.enter(lease.sequence, None)?;
             Some((lease, slot))
