@@ -613,6 +613,9 @@ pub trait Routing<P: Protocol>: Send + Sync {
         self.split(key)
     }
 
+    /// Tells placement that a transaction commits with intents on the ascending `keys`.
+    fn note_commit(&self, _keys: &[Bytes]) {}
+
     /// Returns the zone configuration of a key, as far as this node knows it.
     fn zone_config(&self, _key: &[u8]) -> Arc<ResolvedZoneConfig> {
         self.default_zone_config()

@@ -185,6 +185,9 @@ mutants! {
     /// A replica move is abandoned when its request ends (breaks P5 of `service::placement`).
     /// Seeded ranges copy too quickly, so the harness's `sim::tests` covers this.
     MovesForgotten "moves-forgotten" Nowhere 0;
+    /// The commands of moves count as a range's load (see `placement::load`). Seeds do not wait for
+    /// placement to settle, so the harness's `sim::scale` covers this.
+    MovesCountAsLoad "moves-count-as-load" Nowhere 0;
     /// A request is sent elsewhere after the leaseholder reports an unknown outcome (breaks
     /// I2 of `kv::router`).
     UnknownSentElsewhere "unknown-sent-elsewhere" Keys 60;

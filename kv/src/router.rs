@@ -17,6 +17,7 @@
 //! A local batch is evaluated without encoding, in the caller's task and the node's scope
 //! ([`crate::env::TaskScope::enter`]).
 
+mod commit_sampler;
 mod relay;
 mod scatter;
 
@@ -28,6 +29,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 
+use self::commit_sampler::CommitSampler;
 use crate::api::{LostData, Protocol, RangeService, ResolvedZoneConfig, Routing, SendError};
 use crate::clock::Timestamp;
 use crate::env::{Env, RpcError};
@@ -40,12 +42,13 @@ use crate::range::directory::Directory;
 use crate::range::members::ReplicaTarget;
 use crate::range::nodes::{MembershipStatus, NodeDescriptor};
 use crate::rpc::{
-    AllocateIds, DirectoryLookup, MoveReplicas, NodesAnswer, NodesRequest, RangeError,
-    RangeErrorReason, RangeRequest, RangeStatus, RequestBody, ResponseBody, RpcRequest,
+    AllocateIds, CommitSample, DirectoryLookup, MoveReplicas, NodesAnswer, NodesRequest,
+    RangeError, RangeErrorReason, RangeRequest, RangeStatus, RequestBody, ResponseBody, RpcRequest,
     RpcResponse, SplitRequest, TransferLease,
 };
 use crate::store::horizon::HorizonPoller;
 use crate::store::{SharedRef, StoreHandle};
+use crate::version::Gate;
 
 /// Initial retry delay, which doubles up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -90,6 +93,7 @@ struct State {
     lease_holders: BTreeMap<RangeId, NodeId>,
     /// Since when nothing could be sent to these nodes, by the monotonic clock.
     out_of_reach: BTreeMap<NodeId, Duration>,
+    commits: CommitSampler,
 }
 
 /// Takes a node out of the cache of lease holders unless it has answered: see I4.
@@ -209,6 +213,11 @@ impl<P: Protocol> Router<P> {
     /// Finds the commit horizon for one of this node's children.
     pub(crate) fn find_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
         self.0.horizon.find_through_tree(&self.0.env, &self.0.shared, self.meta())
+    }
+
+    /// Returns the samples of this gateway's commits since the last call.
+    pub(crate) fn take_commits(&self) -> Vec<CommitSample> {
+        self.state().commits.take()
     }
 
     pub(crate) fn env(&self) -> &Env {
@@ -749,6 +758,14 @@ impl<P: Protocol> Routing<P> for Router<P> {
     fn split_and_scatter(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
         let (router, zone) = (self.clone(), self.zone_config(&key));
         Box::pin(async move { scatter::split_and_scatter(&router, key, &zone).await })
+    }
+
+    fn note_commit(&self, keys: &[Bytes]) {
+        if self.0.env.version.is_active(Gate::LoadPlacement) {
+            let mut state = self.state();
+            let State { directory, commits, .. } = &mut *state;
+            commits.note(directory, keys);
+        }
     }
 
     fn zone_config(&self, key: &[u8]) -> Arc<ResolvedZoneConfig> {

@@ -639,6 +639,21 @@ pub struct NodeReport {
     /// In a join request, the cluster versions that the binary supports.
     #[prost(message, optional, tag = "20")]
     pub supported: Option<VersionRange>,
+    /// Some of the commits that the node has coordinated since its last report. Requires
+    /// `Gate::LoadPlacement`.
+    #[prost(message, repeated, tag = "750")]
+    pub commits: Vec<CommitSample>,
+}
+
+/// A commit over several ranges.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CommitSample {
+    /// The ranges that it wrote or locked.
+    #[prost(uint64, repeated, tag = "751")]
+    pub ranges: Vec<u64>,
+    /// The number of commits that it stands for.
+    #[prost(uint64, tag = "752")]
+    pub weight: u64,
 }
 
 /// Range statistics reported by the leaseholder.

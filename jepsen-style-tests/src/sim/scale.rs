@@ -54,6 +54,8 @@ pub enum Operation {
     Tpcb,
     /// An insert with a hash-sharded serial key, from each node's block of values.
     SerialInsert,
+    /// Updates in two tables. Each node's clients use their own pairs of ranges.
+    Pairs,
 }
 
 impl Operation {
@@ -62,6 +64,7 @@ impl Operation {
             Operation::PointRead | Operation::Update => &["accounts"],
             Operation::Tpcb => &["accounts", "tellers", "branches", "history"],
             Operation::SerialInsert => &["events"],
+            Operation::Pairs => &["accounts", "tellers"],
         }
     }
 }
@@ -229,6 +232,16 @@ impl Bench {
         self.rng.below(self.ranges * ROWS)
     }
 
+    /// Returns the account of a session's transaction number `turn` on `gateway`.
+    fn account(&self, operation: Operation, gateway: NodeId, turn: u32) -> u64 {
+        if operation != Operation::Pairs {
+            return self.any_key();
+        }
+        let each = (self.ranges / self.cluster.ids().len() as u64).max(1);
+        let range = ((gateway.0 - 1) * each + u64::from(turn) % each) % self.ranges;
+        range * ROWS + self.rng.below(ROWS)
+    }
+
     fn statements(&self, operation: Operation, account: u64) -> String {
         let read = format!("SELECT balance FROM accounts WHERE id = {account}");
         let add = |table: &str, id: u64| {
@@ -238,6 +251,12 @@ impl Bench {
             Operation::PointRead => read,
             Operation::Update => add("accounts", account),
             Operation::SerialInsert => "INSERT INTO events (value) VALUES (1)".to_owned(),
+            // The tables are in opposite orders, so spreading both alike does not join the pairs.
+            Operation::Pairs => format!(
+                "BEGIN; {}; {}; COMMIT",
+                add("accounts", account),
+                add("tellers", self.ranges * ROWS - 1 - account)
+            ),
             Operation::Tpcb => format!(
                 "BEGIN; {}; {read}; {}; {}; INSERT INTO history VALUES ({account}, 1); COMMIT",
                 add("accounts", account),
@@ -255,24 +274,29 @@ impl Bench {
             commit(first, &format!("SELECT count(*) FROM {table}")).await?;
         }
         for client in &mut clients {
-            commit(client, &self.statements(load.operation, self.any_key())).await?;
+            let account = self.account(load.operation, id, 0);
+            commit(client, &self.statements(load.operation, account)).await?;
         }
         Ok(clients)
     }
 
     /// Runs the load on all running nodes.
     pub async fn run(&self, load: Load) -> anyhow::Result<Report> {
-        let running = self.cluster.ids().into_iter().filter(|id| self.cluster.is_running(*id));
-        let clients = try_join_all(running.map(|id| self.warm_up(id, load))).await?;
+        let mut running = self.cluster.ids();
+        running.retain(|id| self.cluster.is_running(*id));
+        let clients = try_join_all(running.iter().map(|id| self.warm_up(*id, load))).await?;
         let clients: Vec<WireClient> = clients.into_iter().flatten().collect();
         sleep(CLEANUP).await;
         let (count, start) = (u32::try_from(clients.len())?, Instant::now());
+        let gateways = &running;
         let run = |(number, mut client): (u32, WireClient)| async move {
+            let gateway = gateways[(number / load.sessions) as usize];
             for turn in 0..load.each {
                 if !load.period.is_zero() {
                     sleep_until(start + load.period * turn + load.period * number / count).await;
                 }
-                commit(&mut client, &self.statements(load.operation, self.any_key())).await?;
+                let account = self.account(load.operation, gateway, turn);
+                commit(&mut client, &self.statements(load.operation, account)).await?;
             }
             anyhow::Ok(client)
         };

@@ -149,10 +149,24 @@ impl Scale {
         movable.sum::<u64>() >= total / RELIEF_PART
     }
 
+    /// Returns true if one node could have `total` without standing out.
+    pub(super) fn fits_one_node(&self, total: u64) -> bool {
+        total <= self.mean + self.mean / BAND
+    }
+
     /// Returns the change of the excess (B2) that these shifts would cause together.
     pub(super) fn change(&self, shifts: &[Shift]) -> i128 {
-        let inner = i128::from(self.slack() / 2);
-        let excess = |total: i128| ((total - i128::from(self.mean)).abs() - inner).max(0).pow(2);
+        self.change_beyond(self.slack() / 2, shifts)
+    }
+
+    /// Returns true if these shifts satisfy B2 for a band midway between the two bands.
+    pub(super) fn stays_clear_of_outer_band(&self, shifts: &[Shift]) -> bool {
+        self.change_beyond(self.slack() / 4 * 3, shifts) <= 0
+    }
+
+    fn change_beyond(&self, band: u64, shifts: &[Shift]) -> i128 {
+        let band = i128::from(band);
+        let excess = |total: i128| ((total - i128::from(self.mean)).abs() - band).max(0).pow(2);
         let ends = || shifts.iter().flat_map(|shift| [shift.from, shift.to]);
         let mut change = 0;
         for (at, node) in ends().enumerate() {

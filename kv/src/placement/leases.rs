@@ -1,6 +1,6 @@
 //! Plans lease placement.
 //!
-//! Three criteria apply, in order of priority:
+//! Four criteria apply, in order of priority:
 //!
 //! 1. *Lease preferences* (`ResolvedZoneConfig::lease_preferences`): only replicas that match the
 //!    first satisfiable preference are eligible. Planned here, and respected by other transfers.
@@ -8,6 +8,8 @@
 //!    (`store::follow_workload`).
 //! 3. *Balance*: the other leases even out the CPU load, then each table's leases, then the number
 //!    of leases ([`super::balance`]). Planned here.
+//! 4. *Affinity*: the leases of ranges that commit together ([`super::affinity`]) gather on one
+//!    node, as far as the balance allows. Planned here.
 //!
 //! A lease can only go to one of its range's voters. If none of them is light enough, the planner
 //! exchanges two leases, or passes leases along a chain of nodes that ends at a light one.
@@ -19,11 +21,19 @@
 //!   follow-the-workload would bring it back.
 //! - L4. Until an upgrade is finalized, an earlier binary may plan next. Leases then have that
 //!   binary's weights, so that both planners work towards the same placement.
+//! - L5. Affinity is the last goal. Its transfers bring more leases together than they separate, a
+//!   count that has no noise, and keep every scale clear of the outer band. They therefore end, and
+//!   give the balance nothing to undo.
+//! - L6. A group with more than one node's share of the load is ignored. It cannot gather, and
+//!   moving a part of it would achieve little.
+
+mod gather;
 
 use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
+use self::gather::Groups;
 use super::balance::{Balance, Goal, Holdings, Scale, Share, Shift, UNIT};
 use super::fleet::CandidateIndex;
 use super::load::REQUEST_COST;
@@ -51,6 +61,8 @@ pub enum LeaseMoveReason {
     Table,
     /// The number of leases is uneven.
     Count,
+    /// The range commits together with ranges on another node, or makes room for one that does.
+    Affinity,
 }
 
 /// A planned lease transfer.
@@ -75,6 +87,8 @@ struct Lease<'r> {
     count: u64,
     /// It may still move for balance in this round.
     is_free: bool,
+    /// The index of its group of ranges that commit together.
+    group: Option<usize>,
 }
 
 impl Lease<'_> {
@@ -105,6 +119,7 @@ struct Round<'r> {
     leases: Vec<Lease<'r>>,
     balance: Balance,
     counts: Scale,
+    groups: Groups,
     /// The leases with load, which an exchange can return.
     loaded: OnceCell<Holdings>,
     moves: Vec<LeaseMove>,
@@ -119,9 +134,13 @@ pub fn plan_leases(
     restraints: &Restraints,
     most: usize,
 ) -> Vec<LeaseMove> {
+    let by_node = CandidateIndex::of(hosts);
+    // An earlier binary knows no groups (L4).
+    let groups = if restraints.is_upgrading { &[][..] } else { &restraints.groups[..] };
     let mut round = Round {
         hosts,
-        by_node: CandidateIndex::of(hosts),
+        groups: Groups::new(groups, &by_node),
+        by_node,
         leases: Vec::with_capacity(ranges.len()),
         balance: Balance::new(hosts.len()),
         counts: Scale::dense(hosts.len()),
@@ -134,6 +153,11 @@ pub fn plan_leases(
     let takers: Vec<bool> = hosts.iter().map(Host::serves).collect();
     round.balance.settle(&takers);
     round.counts.settle(&takers, takers.iter().filter(|takes| **takes).count());
+    for lease in &mut round.leases {
+        // See L6.
+        lease.group =
+            lease.group.filter(|group| round.balance.load.fits_one_node(round.groups.load(*group)));
+    }
     for at in 0..round.leases.len() {
         if round.room() > 0
             && let Some(to) = round.preferred(&round.leases[at])
@@ -146,6 +170,7 @@ pub fn plan_leases(
             round.level(goal);
         }
     }
+    round.gather(restraints.turn);
     round.moves
 }
 
@@ -169,12 +194,13 @@ impl<'r> Round<'r> {
         let share = self.balance.enter((load, rates.requests), table, position);
         self.balance.add(holder, share);
         self.counts.add(holder, count);
+        let group = self.groups.enter(range.id(), holder, load);
         if is_listed {
             let is_free = self.hosts[holder].serves()
                 && !view.stats.is_at_home()
                 && !view.stats.is_provisional
                 && !restraints.cooling.contains(&range.id());
-            self.leases.push(Lease { view, holder, share, count, is_free });
+            self.leases.push(Lease { view, holder, share, count, is_free, group });
         }
     }
 
@@ -266,6 +292,7 @@ impl<'r> Round<'r> {
 
     /// Groups the leases that may move for a goal by node. For load the heaviest come first, which
     /// takes the fewest transfers. Otherwise the lightest do, which disturbs the fewest requests.
+    /// Leases at their group's anchor come last.
     fn holdings(&self, goal: Goal, positions: std::ops::Range<usize>) -> Holdings {
         let counts = |at: &usize| {
             let lease = &self.leases[*at];
@@ -274,8 +301,9 @@ impl<'r> Round<'r> {
         let mut pairs: Vec<(usize, usize)> =
             positions.filter(counts).map(|at| (self.leases[at].holder, at)).collect();
         pairs.sort_by_key(|(_, at)| {
-            let load = self.leases[*at].share.load;
-            if goal == Goal::Load { u64::MAX - load } else { load }
+            let Lease { share: Share { load, .. }, group, holder, .. } = self.leases[*at];
+            let order = if goal == Goal::Load { u64::MAX - load } else { load };
+            (self.groups.is_anchored(group, holder), order)
         });
         Holdings::new(pairs)
     }
@@ -386,13 +414,18 @@ impl<'r> Round<'r> {
         None
     }
 
-    /// Returns true if the transfers lower the goal's excess.
-    fn improves(&self, goal: Goal, transfers: &[Transfer]) -> bool {
+    /// Returns what the transfers move on the goal's scale.
+    fn shifts(&self, goal: Goal, transfers: &[Transfer]) -> Vec<Shift> {
         let shift = |&Transfer { at, to }: &Transfer| {
             let lease = &self.leases[at];
             Shift { from: lease.holder, to, weight: lease.weight(goal) }
         };
-        self.scale(goal).change(&transfers.iter().map(shift).collect::<Vec<_>>()) < 0
+        transfers.iter().map(shift).collect()
+    }
+
+    /// Returns true if the transfers lower the goal's excess.
+    fn improves(&self, goal: Goal, transfers: &[Transfer]) -> bool {
+        self.scale(goal).change(&self.shifts(goal, transfers)) < 0
     }
 
     /// Returns true if the transfers worsen no earlier goal.
@@ -411,6 +444,9 @@ impl<'r> Round<'r> {
             self.balance.add(to, lease.share);
             self.counts.remove(from, lease.count);
             self.counts.add(to, lease.count);
+            if let Some(group) = lease.group {
+                self.groups.shift(group, from, to);
+            }
             let (from, to) = (self.hosts[from].node, self.hosts[to].node);
             self.moves.push(LeaseMove { range: lease.view.range.id(), from, to, why });
         }

@@ -27,11 +27,13 @@
 //!
 //! A round visits each range once, and each locality for ranges that move, so its cost is linear in
 //! cluster size. `Fleet::taker` selects targets. See [`leases`] for lease placement, [`load`] for the
-//! estimate of CPU load, and [`planner`] for what one round remembers of earlier ones.
+//! estimate of CPU load, [`affinity`] for the ranges that commit together, and [`planner`] for what
+//! one round remembers of earlier ones.
 //!
 //! Not supported: weighting by disk size (a nearly full disk just accepts no replicas), and
 //! multiple stores per node.
 
+pub mod affinity;
 mod balance;
 mod fleet;
 pub mod leases;
@@ -47,6 +49,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use affinity::Group;
 use fleet::{Fit, Fleet};
 pub use leases::{LeaseMove, LeaseMoveReason, plan_leases};
 pub use load::Usage;
@@ -190,7 +193,7 @@ pub struct RangeView<'r> {
     pub stays_with_neighbours: bool,
 }
 
-/// What earlier rounds and the cluster version forbid in this round.
+/// What earlier rounds and the cluster version forbid or ask for in this round.
 #[derive(Clone, Debug, Default)]
 pub struct Restraints {
     /// Ranges whose leases do not move.
@@ -203,6 +206,10 @@ pub struct Restraints {
     pub is_overloaded: bool,
     /// Some nodes may run an earlier binary, whose planner knows neither tables nor CPU load.
     pub is_upgrading: bool,
+    /// The ranges whose leases should share a node.
+    pub groups: Vec<Group>,
+    /// Differs between rounds, and selects where a bounded search starts.
+    pub turn: u64,
 }
 
 /// The reason for a move, most urgent first.

@@ -3,9 +3,11 @@
 //! All of it only delays moves, so a new planner safely starts without it.
 //!
 //! - R1. A planned transfer counts at its target until the reports can show it.
-//! - R2. A range that moves for load has a cooldown, which doubles while it keeps moving. Load that
-//!   shifts faster than it can be measured therefore moves few ranges.
-//! - R3. Replicas move for load only after a node has been overloaded for [`PATIENCE`].
+//! - R2. A range that moves for load or affinity has a cooldown, which doubles while it keeps
+//!   moving. Load that shifts faster than it can be measured therefore moves few ranges.
+//! - R3. Replicas move for load only after a node has been overloaded for [`PATIENCE`]. The
+//!   averages outlast a burst, so that time starts again whenever the cluster's load falls by a
+//!   quarter.
 //! - R4. The meta range's lease never moves for balance. The planner runs at its leaseholder, and
 //!   a successor would start without statistics, or run an earlier binary.
 //! - R5. A move that another node drives, such as a scatter, looks like an interrupted one. It is
@@ -15,6 +17,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::affinity::Group;
 use super::balance::Scale;
 use super::fleet::CandidateIndex;
 use super::leases::{LeaseMove, LeaseMoveReason, plan_leases};
@@ -66,6 +69,8 @@ pub struct Survey<'r> {
     pub ranges: Vec<RangeView<'r>>,
     /// The targets of the ranges that are moving.
     pub moving: &'r BTreeMap<RangeId, Vec<ReplicaTarget>>,
+    /// The ranges that commit together.
+    pub groups: Vec<Group>,
     /// See [`Restraints::is_upgrading`].
     pub is_upgrading: bool,
 }
@@ -77,7 +82,8 @@ pub struct Planner {
     transfers: Vec<(LeaseMove, Duration)>,
     leases: Cooldowns,
     replicas: Cooldowns,
-    overloaded_since: Option<Duration>,
+    /// The start of the overload, and the cluster's highest load since then (R3).
+    overload: Option<(Duration, u64)>,
     /// The ranges with a member that is not a plain voter, by ID. Each has its descriptor's
     /// generation, and the time at which that was first seen (R5).
     changing: Vec<(RangeId, u64, Duration)>,
@@ -86,7 +92,7 @@ pub struct Planner {
 impl Planner {
     /// Plans one round, and assumes that the caller starts all of its moves.
     pub fn round(&mut self, survey: Survey<'_>, policy: &Policy) -> (Vec<Move>, Vec<LeaseMove>) {
-        let Survey { now, hosts, mut ranges, moving, is_upgrading } = survey;
+        let Survey { now, hosts, mut ranges, moving, groups, is_upgrading } = survey;
         self.transfers.retain(|(_, planned)| now < *planned + TRANSFER_TIME);
         self.transfers.sort_by_key(|(transfer, _)| transfer.range);
         for view in &mut ranges {
@@ -97,15 +103,20 @@ impl Planner {
                 view.stats.holder = Some(self.transfers[at].0.to);
             }
         }
-        self.overloaded_since =
-            has_overload(hosts, &ranges).then(|| self.overloaded_since.unwrap_or(now));
+        let rates = ranges.iter().map(|view| view.stats.rates);
+        let load: u64 = rates.map(|rates| rates.lease_load() + rates.replica_load()).sum();
+        let lasting = self.overload.filter(|(_, peak)| load >= peak / 4 * 3);
+        self.overload = has_overload(hosts, &ranges)
+            .then(|| lasting.map_or((now, load), |(since, peak)| (since, peak.max(load))));
         let transferred = self.transfers.iter().map(|(transfer, _)| transfer.range);
         let mut restraints = Restraints {
             resting: moving.keys().copied().chain(transferred).collect(),
             cooling: self.leases.current(now).chain([META_RANGE]).collect(),
             copied: self.replicas.current(now).collect(),
-            is_overloaded: self.overloaded_since.is_some_and(|since| now >= since + PATIENCE),
+            is_overloaded: self.overload.is_some_and(|(since, _)| now >= since + PATIENCE),
             is_upgrading,
+            groups,
+            turn: now.as_secs(),
         };
         let mut moves = plan(hosts, &ranges, moving, &restraints, policy);
         self.note_changes(&ranges, now);
@@ -128,7 +139,7 @@ impl Planner {
         let transfers = plan_leases(hosts, &ranges, &restraints, most);
         for transfer in &transfers {
             self.transfers.push((*transfer, now));
-            if transfer.why == LeaseMoveReason::Load {
+            if matches!(transfer.why, LeaseMoveReason::Load | LeaseMoveReason::Affinity) {
                 self.leases.start(transfer.range, LEASE_COOLDOWN, now);
             }
         }

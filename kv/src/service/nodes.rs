@@ -27,6 +27,7 @@ use crate::env::Env;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
 use crate::placement::Policy;
+use crate::placement::affinity::{Affinity, Group, SAMPLES_MAX};
 use crate::range::bootstrap::META_RANGE;
 use crate::range::command::CommandKind;
 use crate::range::descriptor::{Replica, ReplicaKind};
@@ -83,6 +84,7 @@ struct ReportState {
     reports: BTreeMap<NodeId, (Duration, NodeReport)>,
     /// Reported range statistics.
     stats: ReportedStats,
+    affinity: Affinity,
 }
 
 impl NodeReports {
@@ -111,6 +113,11 @@ impl NodeReports {
         let mut received = self.received();
         received.stats.sweep(directory);
         look(&received.stats)
+    }
+
+    /// Returns the groups of ranges that commit together.
+    pub(super) fn groups(&self, now: Duration) -> Vec<Group> {
+        self.received().affinity.groups(now)
     }
 
     /// Records a lease transfer.
@@ -324,6 +331,10 @@ impl<P: Protocol> Service<P> {
             let mut received = self.node_reports.received();
             let served = std::mem::take(&mut report.served);
             served.iter().for_each(|range| received.stats.record_stats(id, range, now));
+            for sample in std::mem::take(&mut report.commits).into_iter().take(SAMPLES_MAX) {
+                let ranges: Vec<RangeId> = sample.ranges.into_iter().map(RangeId).collect();
+                received.affinity.record(id, &ranges, sample.weight, now);
+            }
             received.reports.insert(id, (now, report.clone()));
         }
         self.change_nodes(|nodes| {
@@ -498,7 +509,8 @@ impl<P: Protocol> Service<P> {
     pub async fn presence_loop(self, env: Env, own: NodeReport) {
         let mut tally = StatsReporter::default();
         loop {
-            let report = tally.report(&self.store, &own);
+            let commits = self.router.take_commits();
+            let report = NodeReport { commits, ..tally.report(&self.store, &own) };
             let request = NodesRequest {
                 known_revision: self.store.nodes().revision(),
                 operation: Some(NodeOperation::Report(report)),

@@ -137,6 +137,7 @@ impl<P: Protocol> Service<P> {
                 hosts: &hosts,
                 ranges: self.views(&env, &directory, &rules),
                 moving: &in_progress,
+                groups: self.node_reports.groups(env.clock.monotonic()),
                 is_upgrading: !env.version.is_active(Gate::LoadPlacement),
             };
             let (moves, leases) = planner.round(survey, &policy);

@@ -550,6 +550,9 @@ impl Core {
             // A lease transfer carries the closed timestamp (P3 of `store::closed_ts`).
             command.closed_ts = state.tracker.close(Timestamp::ZERO).raw();
         }
+        if is_batch {
+            state.load.note_batch();
+        }
         // Release the write's place in the tracker only now that it has a lease index. Commands
         // that close its timestamp then follow it in the log.
         drop(slot);

@@ -1,6 +1,7 @@
 //! Randomized planner tests and the scripts in `kv/testdata/placement`. `UPDATE_GOLDENFILES=1`
 //! updates their output.
 
+mod affinity;
 mod load;
 
 use std::collections::BTreeSet;

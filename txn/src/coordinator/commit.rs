@@ -344,6 +344,7 @@ impl Txn {
     /// Commits with intents and a record: in parallel if few writes remain, otherwise in two
     /// phases.
     async fn with_intents(&mut self, mut keys: Vec<Bytes>) -> Result<Timestamp, TxnError> {
+        self.sender.routing().note_commit(&keys);
         self.hold(&self.state.meta.anchor.clone());
         let mut staged = None;
         // If all writes were already sent, writing the record also takes only one round.

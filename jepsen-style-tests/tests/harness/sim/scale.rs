@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use jepsen_style_tests::sim::scale::Operation::{PointRead, SerialInsert, Tpcb, Update};
+use jepsen_style_tests::sim::scale::Operation::{Pairs, PointRead, SerialInsert, Tpcb, Update};
 use jepsen_style_tests::sim::scale::{Bench, Layout, Load, Operation};
 use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::ids::NodeId;
 use kv::mutant::Mutant;
+use kv::range::descriptor::RangeDescriptor;
 use tokio::time::{Instant, sleep};
 
 use super::in_the_world;
@@ -174,7 +175,7 @@ async fn assert_scales(operation: Operation, sizes: [u64; 2]) {
         PointRead => 75,
         Update => 60,
         SerialInsert => 30,
-        Tpcb => 8,
+        Tpcb | Pairs => 8,
     };
     let mut costs = Vec::new();
     for size in sizes {
@@ -236,6 +237,73 @@ async fn load_is_even_a_minute_after_it_starts_and_after_a_node_joins() {
                 bench.join(late);
             }
         }
+        bench.cluster.stop().await;
+    })
+    .await;
+}
+
+/// Returns the ranges that each node serves.
+fn leases(bench: &Bench) -> Vec<Vec<RangeDescriptor>> {
+    let nodes = bench.cluster.ids().into_iter().filter_map(|id| bench.cluster.node(id));
+    nodes.map(|(node, _)| node.store().held_ranges()).collect()
+}
+
+/// Spreads the tables of `meridian workload scale` over six nodes. Returns true if that ends within
+/// a minute.
+async fn settles_in_time(mutant: Option<Mutant>) -> bool {
+    let layout = Layout { ranges: 24, balances: true, mutant, ..Layout::even(6) };
+    // It takes up to 12 s to see that nothing moves.
+    let deadline = Instant::now() + Duration::from_secs(60 + 12);
+    let Ok(bench) = Bench::start(layout, &[Tpcb]).await else { return false };
+    let (is_in_time, before) = (Instant::now() <= deadline, leases(&bench));
+    if is_in_time {
+        let report = bench.idle(Duration::ZERO, Duration::from_secs(30)).await;
+        assert!(report.imbalance(|node| node.leases) <= 1.2, "{report:?}");
+    }
+    let is_still = leases(&bench) == before;
+    bench.cluster.stop().await;
+    is_in_time && is_still
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_cluster_is_even_and_still_within_a_minute() {
+    assert!(in_the_world(settles_in_time(None)).await);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "minutes of moves take too long for CI"]
+async fn moves_that_count_as_load_keep_an_idle_cluster_moving() {
+    assert!(!in_the_world(settles_in_time(Some(Mutant::MovesCountAsLoad))).await);
+}
+
+/// The rate is far too low for a lease to follow its requests.
+#[tokio::test(start_paused = true)]
+async fn ranges_that_commit_together_gather_within_a_minute() {
+    in_the_world(async {
+        let layout = Layout { ranges: 6, balances: true, ..Layout::even(3) };
+        let bench = Bench::start(layout, &[Pairs]).await.unwrap();
+        let load = |seconds: u32| Load {
+            period: Duration::from_millis(125),
+            ..Load::busy(Pairs, 1, seconds * 8)
+        };
+        let before = bench.run(load(4)).await.unwrap();
+        bench.run(load(40)).await.unwrap();
+        let gathered = leases(&bench);
+        let after = bench.run(load(4)).await.unwrap();
+        let calls = [&before, &after].map(|report| report.total(|node| node.calls));
+        assert!(calls[1] * 3.0 <= calls[0] * 2.0, "{calls:?}");
+        assert!(after.imbalance(|node| node.requests) <= 1.2, "{after:?}");
+        assert!(after.imbalance(|node| node.leases) <= 1.2, "{after:?}");
+        // The last twelve ranges are the two tables, whose orders are opposite.
+        let mut held = Vec::new();
+        for (node, ranges) in (1_u64..).zip(&gathered) {
+            held.extend(ranges.iter().map(|range| (range.start.clone(), node)));
+        }
+        held.sort();
+        let holders: Vec<u64> = held[held.len() - 12..].iter().map(|(_, node)| *node).collect();
+        assert_eq!(holders, [1, 1, 2, 2, 3, 3, 3, 3, 2, 2, 1, 1]);
+        bench.run(load(10)).await.unwrap();
+        assert_eq!(leases(&bench), gathered);
         bench.cluster.stop().await;
     })
     .await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kv::env::Rng;
 use kv::ids::{NodeId, RangeId};
+use kv::placement::affinity::Affinity;
 use kv::placement::load::{Estimate, Meter};
 use kv::placement::planner::Survey;
 use kv::placement::{Host, Move, Planner, Usage};
@@ -29,6 +30,8 @@ pub struct Timeline {
     pub world: World,
     /// The true mean rates of the ranges that are not idle.
     pub demand: BTreeMap<RangeId, Usage>,
+    /// The commits that are sampled in each second, with their gateways.
+    pub commits: Vec<(NodeId, Vec<RangeId>)>,
     /// Lease transfers so far.
     pub transfers: u64,
     /// Replica moves so far.
@@ -37,6 +40,7 @@ pub struct Timeline {
     noise: Option<Seeded>,
     second: u64,
     planner: Planner,
+    affinity: Affinity,
     measured: BTreeMap<RangeId, Measured>,
     /// The moves in progress, with the second in which each ends.
     copying: Vec<(u64, Move)>,
@@ -48,11 +52,13 @@ impl Timeline {
         Timeline {
             world,
             demand: BTreeMap::new(),
+            commits: Vec::new(),
             transfers: 0,
             copies: 0,
             noise: seed.map(Seeded::new),
             second: 0,
             planner: Planner::default(),
+            affinity: Affinity::default(),
             measured: BTreeMap::new(),
             copying: Vec::new(),
         }
@@ -81,6 +87,9 @@ impl Timeline {
     /// Serves a second of requests and reports the rates.
     fn measure(&mut self) {
         let now = Duration::from_secs(self.second);
+        for (gateway, ranges) in &self.commits {
+            self.affinity.record(*gateway, ranges, 1, now);
+        }
         for (id, known) in &mut self.world.ranges {
             let holder = known.stats.holder;
             let own = self.measured.entry(*id).or_insert_with(|| Measured {
@@ -115,6 +124,7 @@ impl Timeline {
             hosts: &hosts,
             ranges: self.world.views(),
             moving: &self.world.moving,
+            groups: self.affinity.groups(Duration::from_secs(self.second)),
             is_upgrading: self.world.restraints.is_upgrading,
         };
         let (moves, transfers) = self.planner.round(survey, &self.world.policy);

@@ -11,10 +11,10 @@ use kv_sim::placement::{SimRange, Timeline, World};
 use kv_sim::rng::Seeded;
 
 /// The first ID after the initial ranges.
-const FIRST: u64 = 4;
+pub(super) const FIRST: u64 = 4;
 
 /// Creates tables whose replicas are all on the first three nodes, with all leases on the first.
-fn founded(nodes: u64, tables: u64, ranges_each: u64) -> World {
+pub(super) fn founded(nodes: u64, tables: u64, ranges_each: u64) -> World {
     let mut world = World::default();
     (1..=nodes).for_each(|node| world.host(NodeId(node), true, true, None));
     for number in 0..tables * ranges_each {
@@ -37,11 +37,11 @@ fn reads(requests: u64) -> Usage {
     Usage { requests, foreign: requests, ..Usage::default() }
 }
 
-fn writes(requests: u64) -> Usage {
+pub(super) fn writes(requests: u64) -> Usage {
     Usage { entries: requests, written: requests * 465, ..reads(requests) }
 }
 
-fn load(timeline: &mut Timeline, numbers: Range<u64>, rates: Usage) {
+pub(super) fn load(timeline: &mut Timeline, numbers: Range<u64>, rates: Usage) {
     timeline.demand.extend(numbers.map(|number| (RangeId(FIRST + number), rates)));
 }
 
@@ -71,7 +71,7 @@ fn imbalances(Timeline { world, demand, .. }: &Timeline) -> [f64; 3] {
 }
 
 #[track_caller]
-fn assert_even(timeline: &Timeline, case: &str) {
+pub(super) fn assert_even(timeline: &Timeline, case: &str) {
     let found = imbalances(timeline);
     // Without writes, the replicas' imbalance is not a number.
     assert!(found[0] <= 1.2 && !found.iter().any(|ratio| *ratio > 1.2), "{case}: {found:?}");
@@ -118,20 +118,36 @@ fn uniform_load_is_even_a_minute_after_it_starts_and_after_a_node_joins() {
     }
 }
 
+/// Creates a table in which each 36 ranges share three nodes.
+fn in_threes(nodes: u64) -> World {
+    let mut world = founded(nodes, 1, nodes * 12);
+    for (number, known) in (0..).zip(world.ranges.values_mut()) {
+        let first = number / 36 * 3 + 1;
+        (first..).zip(&mut known.range.replicas).for_each(|(node, member)| {
+            (member.node_id, member.store_id) = (node, node);
+        });
+        known.stats.holder = Some(NodeId(first + number % 3));
+        known.stats.bytes = 64 << 20;
+    }
+    world
+}
+
+#[test]
+fn a_burst_moves_no_replica_although_its_averages_last() {
+    let mut timeline = Timeline::new(in_threes(6), None);
+    timeline.run(10);
+    load(&mut timeline, 0..36, writes(200));
+    timeline.run(6);
+    timeline.demand.clear();
+    timeline.run(60);
+    assert_eq!(timeline.copies, 0);
+}
+
 /// The hot ranges start on three nodes, where neither counts nor bytes show an imbalance.
 #[test]
 fn hot_ranges_leave_their_three_nodes_within_a_minute() {
     for (nodes, rates) in [(6, reads(500)), (6, writes(200)), (12, reads(500)), (12, writes(200))] {
-        let mut world = founded(nodes, 1, nodes * 12);
-        for (number, known) in (0..).zip(world.ranges.values_mut()) {
-            let first = number / 36 * 3 + 1;
-            (first..).zip(&mut known.range.replicas).for_each(|(node, member)| {
-                (member.node_id, member.store_id) = (node, node);
-            });
-            known.stats.holder = Some(NodeId(first + number % 3));
-            known.stats.bytes = 64 << 20;
-        }
-        let mut timeline = Timeline::new(world, Some(nodes));
+        let mut timeline = Timeline::new(in_threes(nodes), Some(nodes));
         assert_eq!(timeline.run(10), (0, 0));
         load(&mut timeline, 0..36, rates);
         timeline.run(60);
