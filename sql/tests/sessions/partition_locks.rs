@@ -1,11 +1,14 @@
 //! A change of one partition beside the statements that use the others. PostgreSQL 15 makes the
 //! same statements wait.
 
+use txn::Mutant;
+use txn_testing::LocalCluster;
+
 use super::lock_levels::{LONG, pair};
-use super::{first, ok, outcome, pause, state};
+use super::{engine, first, ok, outcome, pause, session, state};
 
 const SETUP: &str = "create table t (id int primary key, n int) partition by list (id);
-    create table a partition of t for values in (1, 3);
+    create table a partition of t for values in (1, 3); create unique index on a (id, n);
     create table b partition of t for values in (2, 4); insert into t values (1, 0), (2, 0)";
 const PREPARE: &str = "prepare find (int) as select n from t where id = $1;
     prepare bump (int) as update t set n = n + 1 where id = $1";
@@ -46,6 +49,24 @@ async fn a_change_of_a_partition_and_the_users_of_the_others_do_not_wait() {
     }
 }
 
+/// Statements that differ only in their constants share a plan of all partitions.
+#[tokio::test(start_paused = true)]
+async fn a_shared_plan_holds_only_the_partition_of_its_constants() {
+    let [changer, user] = &mut *pair(SETUP).await;
+    let find = |id: i32| format!("select n from t where id = {id}");
+    for id in 1..9 {
+        ok(user, &find(id)).await;
+    }
+    ok(changer, "begin; lock a").await;
+    assert_eq!(outcome(user, &find(4), 100).await, "00000");
+    assert_eq!(outcome(user, &find(3), LONG).await, "waits");
+    ok(changer, "rollback").await;
+    ok(user, "begin").await;
+    ok(user, &find(1)).await;
+    assert_eq!(outcome(changer, "begin; lock b; commit", LONG).await, "00000");
+    assert_eq!(outcome(changer, "begin; lock a", LONG).await, "waits");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_plan_obeys_the_changes_of_a_partition_that_it_had_left_out() {
     let [changer, user] = &mut *pair(SETUP).await;
@@ -77,11 +98,17 @@ async fn a_new_partition_and_the_direct_writers_of_its_siblings_do_not_wait() {
 /// The writer holds no lease on `t`, which gains a bound of its own.
 #[tokio::test(start_paused = true)]
 async fn a_direct_writer_obeys_a_bound_that_is_newer_than_its_snapshot() {
-    let root = "create table root (id int primary key, n int) partition by range (id);
+    let root = "create table root (id int, n int) partition by range (id);
         create table log (n int)";
     let attach = "alter table root attach partition t for values from (1) to (3)";
-    for level in ["read committed", "repeatable read", "serializable"] {
-        let [changer, user] = &mut *pair(&format!("{SETUP}; {root}")).await;
+    for (cluster, level, expected) in [
+        (LocalCluster::new(), "read committed", "23514"),
+        (LocalCluster::new(), "repeatable read", "40001"),
+        (LocalCluster::new(), "serializable", "40001"),
+        (LocalCluster::with_mutant(Mutant::ParentBoundUnchecked), "repeatable read", "00000"),
+    ] {
+        let [changer, user] = &mut *Box::new([(); 2].map(|()| session(&engine(&cluster))));
+        ok(changer, &format!("{SETUP}; {root}")).await;
         ok(user, &format!("begin isolation level {level}; update b set n = 1")).await;
         assert_eq!(outcome(changer, attach, LONG).await, "waits", "{level}");
         ok(user, "commit").await;
@@ -89,7 +116,8 @@ async fn a_direct_writer_obeys_a_bound_that_is_newer_than_its_snapshot() {
         pause(600).await;
         ok(changer, &format!("insert into log values (1); {attach}")).await;
         let end = outcome(user, "insert into b values (4, 0); commit", 5_000).await;
-        assert!(["23514", "40001"].contains(&end), "{level}: {end}");
-        assert_eq!(first(changer, "select count(*) from b").await, "1", "{level}");
+        assert_eq!(end, expected, "{level}");
+        let misplaced = first(changer, "select exists (select from b where id = 4)").await;
+        assert_eq!(misplaced == "t", end == "00000", "{level}");
     }
 }

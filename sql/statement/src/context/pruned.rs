@@ -2,8 +2,9 @@
 //!
 //! A statement then neither waits for their changes nor delays them (`sql_schema::store::glance`).
 //!
-//! - Q1. A partition is left out only if the run neither scans nor writes it, and its parent's
-//!   definition alone explains that. The parent is acquired.
+//! - Q1. A partition is left out only if the run neither scans nor writes it, and its parent is
+//!   acquired. The optimizer removes no scan because of the scanned table's own constraints, so only
+//!   the bounds in the parent matter.
 //! - Q2. A parent is left out only if it supplies nothing but the bound of a partition that the
 //!   transaction holds for writing. Any change of that bound waits for the partition's writers,
 //!   unless it is a default one. The committed version must be the plan's.
@@ -16,6 +17,7 @@ use sql_schema::store::TxnCatalog;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
+use txn::Mutant;
 use txn::db::Txn;
 
 use super::reached::{Reached, restrictions};
@@ -93,7 +95,10 @@ impl<'p> Acquisition<'p> {
         (id, version): (TableId, u64),
     ) -> SqlResult<Option<Descriptor>> {
         if let Some((_, child)) = self.above.filter(|(parent, _)| *parent == id) {
-            let found = catalog.committed_descriptor(txn, id).await?;
+            let found = match txn.mutation(Mutant::ParentBoundUnchecked) {
+                true => catalog.glance(txn, id).await?,
+                false => catalog.committed_descriptor(txn, id).await?,
+            };
             let parent = found.as_ref().and_then(Descriptor::relation);
             let Some(parent) = parent.filter(|it| it.version == version) else { return Ok(None) };
             if !supplies_only_bound(self.plan, parent, child) {
@@ -111,21 +116,8 @@ impl<'p> Acquisition<'p> {
             return Ok(None);
         }
         let found = catalog.glance(txn, id).await?;
-        let is_plain = found.as_ref().and_then(Descriptor::relation).is_some_and(|table| {
-            let parent = table.family.parents.first().and_then(|id| catalog.known_by_id(*id));
-            let parent = parent.and_then(Descriptor::relation);
-            !table.is_partitioned() && parent.is_some_and(|it| guarantees(it) >= guarantees(table))
-        });
-        Ok(found.filter(|_| is_plain))
+        Ok(found.filter(|it| it.relation().is_some_and(|table| !table.is_partitioned())))
     }
-}
-
-/// Counts the constraints from which the optimizer may conclude that it needs no scan (Q1). A
-/// partition has at least those of its parent.
-fn guarantees(table: &TableDescriptor) -> usize {
-    let not_null = table.columns.iter().filter(|column| column.not_null && !column.hidden);
-    let unique = table.indexes.iter().filter(|index| index.unique && !index.name.is_empty());
-    not_null.count() + unique.count()
 }
 
 /// A plan that accesses the parent's rows depends on all of its partitions (Q2).
