@@ -156,7 +156,7 @@ function backup(overview) {
 }
 
 /**
- * Names the role that last received 40001. That is no fault if its application retries.
+ * Names the roles that last received 40001. That is no fault if their applications retry.
  * @param {Overview} overview
  * @returns {[title: string, page: string, Result][]}
  */
@@ -167,7 +167,8 @@ function isolation(overview) {
     .sort((a, b) => b.last - a.last);
   if (!recent.length) return [];
   const roles = [...new Set(recent.map(({ role }) => role))];
-  const detail = `If the application does not retry, run: ${recent[0].remedy}`;
+  const remedies = [...new Set(recent.map(({ remedy }) => remedy))].slice(0, 3);
+  const detail = `If the application does not retry, run: ${remedies.join('; ')}`;
   return [
     ['Serialization failures', 'statements', ['neutral', `40001 for ${list(roles)}`, detail]],
   ];

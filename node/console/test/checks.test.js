@@ -101,4 +101,7 @@ test('a role with recent serialization failures is named with its remedy', () =>
   const check = checks(cluster({ conflicts })).at(-1);
   assert.equal(check?.value, '40001 for app');
   assert.match(check?.detail ?? '', /ALTER ROLE app$/);
+  conflicts.push({ role: 'jobs', last: NOW - 9, remedy: 'ALTER ROLE jobs' });
+  const both = checks(cluster({ conflicts })).at(-1);
+  assert.match(both?.detail ?? '', /: ALTER ROLE app; ALTER ROLE jobs$/);
 });

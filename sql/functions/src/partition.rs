@@ -8,6 +8,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, as_key, partition_hash};
 
 use super::signature::*;
+use super::system::index_of_oid;
 use super::{EvalContext, Function, SetRows};
 
 /// Maximum number of partition levels to follow.
@@ -66,38 +67,81 @@ fn constraint_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Dat
     })
 }
 
+/// A table in a partition tree, or one of its indexes.
+#[derive(Clone)]
+struct Member {
+    table: Arc<TableDescriptor>,
+    oid: u32,
+    /// The OID of the table or index of which this is a partition.
+    parent: Option<u32>,
+}
+
+impl Member {
+    fn of_table(table: Arc<TableDescriptor>) -> Member {
+        let parent = table.family.parents.first().filter(|_| table.family.is_partition);
+        Member { oid: table.id.0, parent: parent.map(|id| id.0), table }
+    }
+
+    /// Returns `None` unless the relation is partitioned or a partition.
+    fn find(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<Member>> {
+        let found = match table(ctx, oid)? {
+            Some(table) => Some(Member::of_table(table)),
+            None => index_of_oid(ctx, oid)?.map(|(table, at)| Member {
+                oid,
+                parent: table.indexes[at].parent,
+                table,
+            }),
+        };
+        Ok(found.filter(|member| member.table.is_partitioned() || member.parent.is_some()))
+    }
+
+    /// Returns the part of this member that lies in one of its table's partitions.
+    fn part_in(&self, partition: Arc<TableDescriptor>) -> Option<Member> {
+        if self.oid == self.table.id.0 {
+            return Some(Member::of_table(partition));
+        }
+        let oid = partition.indexes.iter().find(|index| index.parent == Some(self.oid))?.oid;
+        Some(Member { table: partition, oid, parent: Some(self.oid) })
+    }
+}
+
+/// Returns the OIDs of a member of a partition tree and of its ancestors.
+fn ancestry(ctx: &EvalContext<'_>, first: u32) -> SqlResult<Vec<u32>> {
+    let (mut all, mut next) = (Vec::new(), Some(first));
+    while let Some(oid) = next.filter(|_| all.len() < MAX_DEPTH)
+        && let Some(member) = Member::find(ctx, oid)?
+    {
+        all.push(oid);
+        next = member.parent;
+    }
+    Ok(all)
+}
+
 fn root(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let line = line(ctx, oid(args, 0)?)?;
-    let is_one = |table: &&Arc<TableDescriptor>| table.is_partitioned() || line.len() > 1;
-    Ok(line.last().filter(is_one).map_or(Datum::Null, |table| Datum::Oid(table.id.0)))
+    Ok(ancestry(ctx, oid(args, 0)?)?.pop().map_or(Datum::Null, Datum::Oid))
 }
 
 fn ancestors(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
-    let mut line = line(ctx, oid(args, 0)?)?;
-    if line.len() == 1 && !line[0].is_partitioned() {
-        line.clear();
-    }
-    Ok(Box::new(line.into_iter().map(|table| Ok(vec![Datum::Oid(table.id.0)]))))
+    Ok(Box::new(ancestry(ctx, oid(args, 0)?)?.into_iter().map(|oid| Ok(vec![Datum::Oid(oid)]))))
 }
 
 fn tree(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
-    let mut all: Vec<(Arc<TableDescriptor>, i32)> = Vec::new();
-    let first = table(ctx, oid(args, 0)?)?;
-    all.extend(first.filter(|t| t.is_partitioned() || t.family.is_partition).map(|t| (t, 0)));
+    let mut all: Vec<(Member, i32)> = Vec::new();
+    all.extend(Member::find(ctx, oid(args, 0)?)?.map(|member| (member, 0)));
     let mut at = 0;
     while let Some((parent, level)) = all.get(at).cloned() {
         ctx.spend(1)?;
         at += 1;
-        for child in parent.family.children.iter().filter(|_| parent.is_partitioned()) {
-            all.extend(table(ctx, child.table.0)?.map(|table| (table, level + 1)));
+        for child in parent.table.family.children.iter().filter(|_| parent.table.is_partitioned()) {
+            let part = table(ctx, child.table.0)?.and_then(|table| parent.part_in(table));
+            all.extend(part.map(|part| (part, level + 1)));
         }
     }
-    let row = |(table, level): (Arc<TableDescriptor>, i32)| {
-        let parent = table.family.parents.first().filter(|_| table.family.is_partition);
+    let row = |(member, level): (Member, i32)| {
         Ok(vec![
-            Datum::Oid(table.id.0),
-            parent.map_or(Datum::Null, |id| Datum::Oid(id.0)),
-            Datum::Bool(!table.is_partitioned()),
+            Datum::Oid(member.oid),
+            member.parent.map_or(Datum::Null, Datum::Oid),
+            Datum::Bool(!member.table.is_partitioned()),
             Datum::Int4(level),
         ])
     };

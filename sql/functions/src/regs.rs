@@ -14,15 +14,40 @@ use super::naming::{
 use super::signature::*;
 use super::{EvalContext, Function, ParamType, io};
 
+/// Splits SQL text at the commas outside quotes and brackets, and trims the parts.
+pub(super) fn list_items(text: &str) -> Vec<&str> {
+    let (mut items, mut start, mut depth, mut quote) = (Vec::new(), 0, 0_usize, None);
+    for (at, c) in text.char_indices() {
+        match c {
+            _ if quote.is_some() => quote = quote.filter(|open| *open != c),
+            '"' | '\'' => quote = Some(c),
+            '(' | '[' => depth += 1,
+            ')' | ']' => depth = depth.saturating_sub(1),
+            ',' if depth == 0 => {
+                items.push(text[start..at].trim());
+                start = at + 1;
+            }
+            _ => {}
+        }
+    }
+    items.push(text[start..].trim());
+    items
+}
+
 /// Splits `name(type, ...)` into the name and the type oids.
 fn with_types<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<(&'t str, Vec<Option<u32>>)> {
     let invalid = |what: &str| {
         let text = format!("expected a {what} parenthesis");
         SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, text)
     };
-    let (name, rest) = text.split_once('(').ok_or_else(|| invalid("left"))?;
+    let mut is_quoted = false;
+    let opens = |c: char| {
+        is_quoted ^= c == '"';
+        c == '(' && !is_quoted
+    };
+    let (name, rest) = text.split_once(opens).ok_or_else(|| invalid("left"))?;
     let types = rest.trim_end().strip_suffix(')').ok_or_else(|| invalid("right"))?;
-    let types = types.split(',').map(str::trim).filter(|ty| !ty.is_empty()).map(|ty| {
+    let types = list_items(types).into_iter().filter(|ty| !ty.is_empty()).map(|ty| {
         if ty.eq_ignore_ascii_case("none") {
             return Ok(None);
         }

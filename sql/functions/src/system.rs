@@ -448,6 +448,10 @@ fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if ty == SqlType::Char(None) && typmod < 0 {
         return Ok(Datum::text("bpchar"));
     }
+    // Likewise, `bit` would mean `bit(1)`.
+    if ty == SqlType::Bit(None) && typmod < 0 {
+        return Ok(Datum::text("\"bit\""));
+    }
     let (scalar, brackets) = match ty {
         SqlType::Array(element) => (element.scalar(), "[]"),
         _ => (ty, ""),
@@ -469,7 +473,15 @@ fn get_expr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
     let table = ctx.catalog.descriptor_by_id(TableId(oid(args, 1)?))?;
     let pretty = args.get(2) == Some(&Datum::Bool(true));
-    let printed = table.and_then(|table| ctx.catalog.printed(&table, text, pretty));
+    let printed = table.and_then(|table| {
+        let print = |text: &str| ctx.catalog.printed(&table, text, pretty);
+        // The key of an index or a partitioned table is a list of expressions.
+        print(text).or_else(|| {
+            let items: Option<Vec<String>> =
+                regs::list_items(text).into_iter().map(print).collect();
+            Some(items?.join(", "))
+        })
+    });
     printed.map_or_else(|| ctx.catalog.shown_expression(text), Ok).map(Datum::text)
 }
 
@@ -662,7 +674,21 @@ fn gen_random_uuid(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Uuid(bytes))
 }
 
+/// True if the second argument names a catalog whose objects belong to no database.
+fn names_shared_catalog(args: &[Datum]) -> bool {
+    matches!(args.get(1), Some(Datum::Text(catalog))
+        if ["pg_authid", "pg_database", "pg_tablespace"].contains(&&**catalog))
+}
+
 fn obj_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    if names_shared_catalog(args) { Ok(Datum::Null) } else { description(ctx, args) }
+}
+
+fn shobj_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    if names_shared_catalog(args) { description(ctx, args) } else { Ok(Datum::Null) }
+}
+
+fn description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let object = oid(args, 0)?;
     let at = |column: u16| ctx.catalog.comment(object, column);
     let comment = match args.get(1) {
@@ -708,7 +734,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1642, "pg_get_userbyid", &[OID], NAME, get_userbyid).stable(),
     scalar(1643, "pg_get_indexdef", &[OID], TEXT, get_indexdef).stable(),
     scalar(1716, "pg_get_expr", &[PG_NODE_TREE, OID], TEXT, get_expr).stable(),
-    scalar(1993, "shobj_description", &[OID, NAME], TEXT, obj_description).stable(),
+    scalar(1993, "shobj_description", &[OID, NAME], TEXT, shobj_description).stable(),
     scalar(2026, "pg_backend_pid", &[], INT4, backend_pid).stable(),
     scalar(2077, "current_setting", &[TEXT], TEXT, current_setting).stable(),
     scalar(2079, "pg_table_is_visible", &[OID], BOOL, table_is_visible).stable(),

@@ -69,6 +69,7 @@ fn has_newer_tokens(read: &Text<'_>, text: &str, tokens: &[TokenWithSpan]) -> bo
                             && has(Keyword::ESCAPE, &tokens[at..]))
                 }
                 Keyword::RETURNING => is(next, Keyword::WITH) || is(tokens.first(), Keyword::MERGE),
+                Keyword::FOR => is(next, Keyword::READ) && is(tokens.get(at + 2), Keyword::ONLY),
                 Keyword::MATCHED => is(next, Keyword::BY),
                 _ => xml::form_at(tokens, at).is_some(),
             },

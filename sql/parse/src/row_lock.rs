@@ -27,6 +27,11 @@ struct Clause {
 pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap) {
     let mut index = 0;
     while index < tokens.len() {
+        // FOR READ ONLY locks nothing.
+        if ["for", "read", "only"].iter().zip(index..).all(|(word, at)| is_word(tokens, at, word)) {
+            tokens.drain(index..index + 3);
+            continue;
+        }
         let Some(clause) = read(&tokens[index..]) else {
             index += 1;
             continue;
@@ -64,15 +69,15 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
     }
 }
 
+fn is_word(tokens: &[TokenWithSpan], at: usize, word: &str) -> bool {
+    matches!(tokens.get(at).map(|token| &token.token), Some(Token::Word(found))
+        if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
+}
+
 /// Matches a locking clause at the start of `tokens`. Leaves malformed ones for the parser to
 /// report.
 fn read(tokens: &[TokenWithSpan]) -> Option<Clause> {
-    let is = |at: usize, word: &str| match tokens.get(at).map(|token| &token.token) {
-        Some(Token::Word(found)) => {
-            found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word)
-        }
-        _ => false,
-    };
+    let is = |at: usize, word: &str| is_word(tokens, at, word);
     let (update, weaker, mut at) = match () {
         () if !is(0, "for") => return None,
         () if is(1, "update") => (true, false, 2),

@@ -82,6 +82,18 @@ pub struct Plan {
     pub statistics: Vec<StatisticsStamp>,
     /// Schemas and names that the binder searched in vain. A cached plan is rebuilt if one exists.
     pub absent_names: Vec<(String, String)>,
+    /// Set if the rows of a cursor carry what WHERE CURRENT OF needs.
+    pub cursor_source: Option<CursorSource>,
+}
+
+/// The table that a cursor's rows come from.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CursorSource {
+    /// The table, and those of its descendants that the query reads.
+    pub tables: Vec<TableId>,
+    /// The number of slots after the result columns. They hold the primary key, and then the OID of
+    /// the row's table if the query reads descendants.
+    pub width: usize,
 }
 
 /// Grows the stack, because the trees are as deep as the statement's nesting.
@@ -164,6 +176,7 @@ impl Plan {
             row_security: Vec::new(),
             statistics: Vec::new(),
             absent_names: Vec::new(),
+            cursor_source: None,
         }
     }
 }

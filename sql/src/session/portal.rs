@@ -10,12 +10,12 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::system::PostgresVersion;
 use sql_exec::Execution;
 use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement};
-use sql_plan::{Node, OutputColumn, Plan, node};
+use sql_plan::{CursorSource, OutputColumn, Plan};
 use sql_rows::Row;
 use sql_statement::clock_literals;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
@@ -254,7 +254,7 @@ pub(super) struct Portal {
     /// It was declared BINARY.
     pub(super) is_binary: bool,
     /// The source table, if the rows come from a single one.
-    pub(super) table: Option<Arc<TableDescriptor>>,
+    pub(super) source: Option<CursorSource>,
     /// The current row's number and primary key.
     pub(super) key: Option<(u64, Row)>,
     /// The command tag to send after the last row of an executed non-query statement.
@@ -284,7 +284,7 @@ impl Portal {
             kept: RowBuffer::default(),
             scroll: Scroll::Never,
             is_binary: false,
-            table: None,
+            source: None,
             key: None,
             tag: None,
             hold: false,
@@ -659,7 +659,7 @@ impl Session {
                 }
                 (portal.at, count) = (portal.at + 1, count + 1);
             }
-            if count > 0 && portal.table.is_some() {
+            if count > 0 && portal.source.is_some() {
                 portal.save_key();
             }
             portal.kept.forget(portal.scroll, portal.at);
@@ -733,7 +733,7 @@ impl Session {
                 // The portal outlives a rollback to the current savepoint.
                 open.catalog.keep_leases();
             }
-            portal.table = table_of(&plan);
+            portal.source.clone_from(&plan.cursor_source);
             let cx = &mut self.statement_context()?;
             let mut execution = Execution::new(&plan, &cx.memory());
             // The query must not see what its own functions write.
@@ -813,27 +813,5 @@ pub(super) fn stands_for(session: &Session, statement: &Statement) -> Option<Arc
             session.portals.get(name).map(|portal| portal.prepared.clone())
         }
         _ => None,
-    }
-}
-
-/// Returns the source table of a plan that appends primary keys to its rows.
-fn table_of(plan: &Plan) -> Option<Arc<TableDescriptor>> {
-    let mut node = &plan.root;
-    if node.types().len() <= plan.columns.len() {
-        return None;
-    }
-    loop {
-        node = match node {
-            Node::Scan(node::Scan { table, .. }) => return Some(table.clone()),
-            Node::Project(node::Project { input, .. })
-            | Node::Filter(node::Filter { input, .. })
-            | Node::Sort(node::Sort { input, .. })
-            | Node::LockSources(node::LockSources { input, .. })
-            | Node::LockRows(node::LockRows { input, .. })
-            | Node::Limit(node::Limit { input, .. }) => input,
-            // One table, read by several indexes.
-            Node::Append(node::Append { inputs, choice: None }) => inputs.first()?,
-            _ => return None,
-        };
     }
 }

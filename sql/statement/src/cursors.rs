@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::Execution;
 use sql_parse::{FetchDirection, Script};
-use sql_plan::{Node, OutputColumn, Plan};
+use sql_plan::{CursorSource, Node, OutputColumn, Plan, node};
 use sql_rows::Row;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -81,8 +81,8 @@ pub struct CursorRows {
     pub text: String,
     /// The result columns.
     pub columns: Vec<OutputColumn>,
-    /// If the query is a simple scan, its table and the number of columns in the primary key.
-    pub source: Option<(TableId, usize)>,
+    /// If the query is a simple scan, its table.
+    pub source: Option<CursorSource>,
     /// Each row's columns, then its primary key if the query is a simple scan, then object names.
     pub rows: Arc<VecDeque<Row>>,
     /// The rows that follow `rows`.
@@ -111,18 +111,31 @@ impl CursorRows {
     fn computed_rows(&self) -> usize {
         self.rows.len() + self.rest.as_ref().map_or(0, |rest| rest.lock().rows.len())
     }
+}
 
-    /// Returns [`CursorRows::source`] for a plan.
-    pub(crate) fn source_of(plan: &Plan) -> Option<(TableId, usize)> {
-        let (mut source, mut next) = (&plan.root, Some(&plan.root));
-        while let Some(node) = next.take() {
-            source = node;
-            node.inputs(&mut |input, _| next = next.or(Some(input)));
-        }
-        let Node::Scan(scan) = source else { return None };
-        let key_len = plan.root.types().len().saturating_sub(plan.columns.len());
-        (key_len > 0).then_some((scan.table.id, key_len))
+/// Returns the table that a statement with WHERE CURRENT OF writes, and whether it has leaves.
+pub fn positioned_target(plan: &Plan) -> SqlResult<(&TableDescriptor, bool)> {
+    match &plan.root {
+        Node::Update(node::Update { table, leaves, .. })
+        | Node::Delete(node::Delete { table, leaves, .. }) => Ok((&**table, leaves.is_some())),
+        _ => Err(SqlError::unsupported("WHERE CURRENT OF in a WITH query")),
     }
+}
+
+/// Converts the [key slots](CursorSource::width) of a cursor's row to the parameters of WHERE
+/// CURRENT OF for a [target](positioned_target).
+pub fn position_parameters(mut key: Row, (table, has_leaves): (&TableDescriptor, bool)) -> Row {
+    let width = table.primary().map_or(0, |primary| primary.key.len());
+    let own = Datum::Oid(table.id.0);
+    let oid = key.get(width).cloned().unwrap_or_else(|| own.clone());
+    key.truncate(width);
+    if has_leaves {
+        key.push(oid);
+    } else if oid != own {
+        // The row is in a table that the statement does not write.
+        key.fill(Datum::Null);
+    }
+    key
 }
 
 /// A position in a result.
@@ -208,7 +221,7 @@ impl Cursor {
             SqlError::new(SqlState::INVALID_CURSOR_STATE, format!("cursor \"{name}\" {what}"))
         };
         let result = &*self.result;
-        let Some((_, key_len)) = result.source.filter(|(id, _)| *id == table.id) else {
+        let Some(source) = result.source.as_ref().filter(|it| it.tables.contains(&table.id)) else {
             return Err(invalid(&format!(
                 "is not a simply updatable scan of table \"{}\"",
                 table.name
@@ -217,7 +230,7 @@ impl Cursor {
         let at = usize::try_from(self.position - 1 - result.discarded as i64).ok();
         let (row, width) = (at.and_then(|at| result.row(at)), result.columns.len());
         let saved = result.saved_key.as_ref().filter(|(at, _)| *at as i64 == self.position);
-        row.and_then(|row| row.get(width..width + key_len).map(<[Datum]>::to_vec))
+        row.and_then(|row| row.get(width..width + source.width).map(<[Datum]>::to_vec))
             .or_else(|| saved.map(|(_, key)| key.clone()))
             .ok_or_else(|| invalid("is not positioned on a row"))
     }

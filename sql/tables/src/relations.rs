@@ -187,6 +187,15 @@ pub(super) fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDe
     table.columns.iter().filter(|column| !column.hidden)
 }
 
+/// Also true for the constraints that PostgreSQL enforces with triggers.
+fn has_triggers(table: &TableDescriptor) -> bool {
+    let is_deferrable = |index: &IndexDescriptor| index.deferral != Deferral::Never;
+    !table.foreign_keys.is_empty()
+        || !table.references.is_empty()
+        || !table.triggers.is_empty()
+        || !table.is_partitioned() && table.indexes.iter().any(is_deferrable)
+}
+
 /// Adds a `pg_class` row. `composite` is the type for which `table` stands, if any.
 fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<UserType>) {
     let parents = rows.parents(table);
@@ -233,7 +242,7 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
                 },
             ),
         ),
-        ("relfilenode", Datum::Oid(table.id.0)),
+        ("relfilenode", Datum::Oid(if matches!(kind, 'c' | 'p' | 'v') { 0 } else { table.id.0 })),
         ("reltuples", Datum::Float4(tuples)),
         ("relpages", Datum::Int4(i32::try_from(pages).unwrap_or(i32::MAX))),
         ("relhasindex", Datum::Bool(named_indexes(table).next().is_some())),
@@ -241,14 +250,7 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
         ("reloptions", options(table)),
         ("relkind", letter(kind)),
         ("relnatts", Datum::Int2(last_attribute(table) as i16)),
-        (
-            "relhastriggers",
-            Datum::Bool(
-                !table.foreign_keys.is_empty()
-                    || !table.references.is_empty()
-                    || !table.triggers.is_empty(),
-            ),
-        ),
+        ("relhastriggers", Datum::Bool(has_triggers(table))),
         ("relchecks", Datum::Int2(table.checks.len() as i16)),
         ("relhasrules", Datum::Bool(table.view().is_some())),
         ("relrowsecurity", Datum::Bool(table.row_security.is_enabled)),
@@ -274,7 +276,11 @@ fn index_classes(rows: &mut Builder<'_>, table: &TableDescriptor, ctx: &EvalCont
             ("relnamespace", rows.schema_of(table)),
             ("relowner", Datum::Oid(table.rights.own.owner)),
             ("relam", Datum::Oid(index.method.oid())),
-            ("relfilenode", Datum::Oid(index.oid)),
+            ("relfilenode", Datum::Oid(if table.is_partitioned() { 0 } else { index.oid })),
+            (
+                "relhassubclass",
+                Datum::Bool(table.is_partitioned() && !table.family.children.is_empty()),
+            ),
             ("reltuples", Datum::Float4(rows.summary(table).analyzed_rows.unwrap_or(0) as f32)),
             ("relpersistence", persistence(table)),
             ("relkind", letter(if table.is_partitioned() { 'I' } else { 'i' })),
@@ -361,10 +367,14 @@ fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         attribute(rows, table.id.0, column.id.0 as i16, column, above, rights);
     }
     for index in named_indexes(table) {
+        let mut names = Vec::new();
         for (id, number) in index.declared().iter().map(|(id, _)| id).chain(&index.include).zip(1..)
         {
             if let Some(at) = table.position(*id) {
+                let name = index_attribute_name(&table.columns[at], &names);
+                names.push(name.clone());
                 let column = ColumnDescriptor {
+                    name,
                     default: None,
                     generated: None,
                     identity: None,
@@ -375,6 +385,20 @@ fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
             }
         }
     }
+}
+
+/// Names a column of an index. A number sets it apart from the `earlier` ones.
+fn index_attribute_name(column: &ColumnDescriptor, earlier: &[String]) -> String {
+    let base = match column.generated.as_deref().filter(|_| column.hidden) {
+        Some(expression) => sql_parse::index_column_name(expression),
+        None => column.name.clone(),
+    };
+    let (mut name, mut number) = (base.clone(), 0);
+    while earlier.contains(&name) {
+        number += 1;
+        name = format!("{base}{number}");
+    }
+    name
 }
 
 /// Returns a column's default or generation expression for `pg_attrdef`.
@@ -687,7 +711,7 @@ fn tables_view(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("tableowner", rows.known.owner(&table.rights.own)),
         ("hasindexes", Datum::Bool(named_indexes(table).next().is_some())),
         ("hasrules", Datum::Bool(false)),
-        ("hastriggers", Datum::Bool(!table.triggers.is_empty())),
+        ("hastriggers", Datum::Bool(has_triggers(table))),
         ("rowsecurity", Datum::Bool(table.row_security.is_enabled)),
     ]);
 }

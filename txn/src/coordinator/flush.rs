@@ -93,6 +93,11 @@ impl Txn {
         self.buffer.view()
     }
 
+    /// Returns the sequence number of the last buffered write, which no rollback lowers.
+    pub fn last_write(&self) -> u32 {
+        self.buffer.sequence()
+    }
+
     /// True while a [`WriteView`] exists. Writes that bypass the buffer could not be hidden from it.
     pub fn has_write_views(&self) -> bool {
         self.buffer.last_view().is_some()

@@ -14,7 +14,7 @@ use sql_values::types::Datum;
 use txn::{Mutant, Timestamp};
 
 use super::limit::bound;
-use super::recheck::{self, Locked};
+use super::recheck::{self, Locked, is_same};
 use super::{Op, lock_rows};
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
@@ -95,7 +95,7 @@ impl LockSources {
                     parts.push(lock(node, source, &mut rows, began, run).await?);
                 }
             }
-            let locked = match parts.iter().flatten().all(|part| part.changed.is_empty()) {
+            let locked = match parts.iter().flatten().all(Locked::is_unchanged) {
                 true => batch.retain(|at| rows[at].is_some())?,
                 false => Box::pin(self.recheck(node, rows, &parts, run)).await?,
             };
@@ -119,7 +119,7 @@ impl LockSources {
         for (at, row) in rows.into_iter().enumerate() {
             let Some(row) = row else { continue };
             let locked: Vec<Locked> = parts.iter().map(|parts| parts[at].clone()).collect();
-            let row = match locked.iter().all(|part| part.changed.is_empty()) {
+            let row = match locked.iter().all(Locked::is_unchanged) {
                 true => Some(row),
                 false if !run.txn.has_snapshot() => None,
                 false => recheck::row(node, row, &locked, &mut self.reruns, run).await?,
@@ -185,6 +185,12 @@ async fn lock(
     let compares = skips && (run.txn.has_snapshot() || run.txn.read_ts() != began);
     let mut parts = vec![Locked::default(); rows.len()];
     for (number, (at, stored)) in places.into_iter().zip(locked).enumerate() {
+        // The source row of a MERGE outlives a target row that another transaction has deleted.
+        let was_seen = matches!(seen.get(number), Some(Some(_)));
+        if node.merge_on.is_some() && stored.is_none() && was_seen {
+            parts[at].is_deleted = true;
+            continue;
+        }
         let (Some(row), Some(stored)) = (&rows[at], stored) else {
             rows[at] = None;
             continue;
@@ -209,15 +215,6 @@ async fn lock(
         parts[at].stored = Some(stored);
     }
     Ok(parts)
-}
-
-/// Unlike `==`, tells apart the two zeros, and equates NaN with itself.
-fn is_same(old: &Datum, new: &Datum) -> bool {
-    match (old, new) {
-        (Datum::Float4(old), Datum::Float4(new)) => old.to_bits() == new.to_bits(),
-        (Datum::Float8(old), Datum::Float8(new)) => old.to_bits() == new.to_bits(),
-        _ => old == new,
-    }
 }
 
 /// Returns the positions of the rows whose part of the source's table is to be locked, and their keys.

@@ -4,14 +4,15 @@
 //! The new version is paired with the same rows of the other tables. Usually no column has changed
 //! that the join uses, and the new values replace the old ones. Otherwise the join runs again, with
 //! the locked rows and their old partners in place of their tables. An anti join then sees no row, as
-//! in PostgreSQL.
+//! in PostgreSQL. A MERGE evaluates its join condition on the row instead, and treats the source row
+//! as unmatched if that fails or the target row is gone.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor};
 use sql_plan::{Effects, Expr, JoinKind, Node, node};
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::Datum;
+use sql_values::types::{Datum, Record, SqlType};
 
 use super::Input;
 use crate::context::Run;
@@ -29,6 +30,23 @@ pub(super) struct Locked {
     pub(super) stored: Option<Bytes>,
     /// The columns that differ from what the join saw, with their old values.
     pub(super) changed: Vec<(ColumnId, Datum)>,
+    /// Another transaction has deleted the target row of a MERGE.
+    pub(super) is_deleted: bool,
+}
+
+impl Locked {
+    pub(super) fn is_unchanged(&self) -> bool {
+        self.changed.is_empty() && !self.is_deleted
+    }
+}
+
+/// Unlike `==`, tells apart the two zeros, and equates NaN with itself.
+pub(super) fn is_same(old: &Datum, new: &Datum) -> bool {
+    match (old, new) {
+        (Datum::Float4(old), Datum::Float4(new)) => old.to_bits() == new.to_bits(),
+        (Datum::Float8(old), Datum::Float8(new)) => old.to_bits() == new.to_bits(),
+        _ => old == new,
+    }
 }
 
 /// Returns the row as it is with the locked versions, one for each source, or `None` if they no
@@ -43,13 +61,18 @@ pub(super) async fn row(
     let (input, origins) = join_of(node);
     let scans: Option<Vec<_>> = node.sources.iter().map(|it| scan_of(it, &origins)).collect();
     let Some(scans) = scans else { return restart(run).await };
+    if let Some(on) = &node.merge_on {
+        let target = scans.iter().copied().zip(locked).find(|(_, part)| !part.is_unchanged());
+        let Some((scan, part)) = target else { return Ok(Some(row)) };
+        return merged(node, on, row, (scan, part), &origins, run).await;
+    }
     let is_source = |scan: &node::Scan| scans.iter().any(|known| std::ptr::eq(*known, scan));
     // A value that is computed from a column needs the join to run again, as a condition does.
     let computed = (0..row.len()).filter(|slot| origins[*slot].iter().any(|it| !it.is_copy));
     let selections = lineage::selections(input, computed.collect(), &is_source);
     let changed_tables = locked.iter().filter(|it| !it.changed.is_empty()).count();
     let (mut needs_rerun, mut replacements) = (false, Vec::new());
-    for (scan, Locked { stored, changed }) in scans.iter().copied().zip(locked) {
+    for (scan, Locked { stored, changed, .. }) in scans.iter().copied().zip(locked) {
         let Some(stored) = stored.as_ref().filter(|_| !changed.is_empty()) else { continue };
         let selection = selections.iter().find(|it| it.scan == lineage::address(scan));
         let selection = selection.ok_or_else(|| SqlError::internal("a lock without a scan"))?;
@@ -89,11 +112,12 @@ pub(super) async fn row(
     let is_one_row = add_partners(node, input, &row, &origins, &mut replaced, run).await?;
     // As in PostgreSQL, functions are called again for this row. A join that reads further rows
     // would repeat their side effects too, of which a restart undoes the writes. A paused cursor
-    // cannot restart, which would repeat calls of `nextval` anyway.
-    let repeatable = if run.shared.is_paused { Effects::Sequence } else { Effects::None };
-    if !is_one_row && input.effects() > repeatable {
+    // cannot restart, so it fails only if the functions turn out to write.
+    let may_repeat = !is_one_row && input.effects() > Effects::None;
+    if may_repeat && !run.shared.is_paused {
         return restart(run).await;
     }
+    let last_write = run.txn.last_write();
     let is_fixed = |slot: &usize| {
         !origins[*slot].iter().any(|it| is_source(it.scan)) && !lineage::is_volatile(input, *slot)
     };
@@ -101,7 +125,55 @@ pub(super) async fn row(
     let outer = std::mem::replace(&mut run.shared.replaced, replaced);
     let found = rerun(input, &row, &fixed, &origins, run).await;
     run.shared.replaced = outer;
+    if may_repeat && found.is_ok() && run.txn.last_write() != last_write {
+        return restart(run).await;
+    }
     found
+}
+
+/// Returns the row of a MERGE with the locked version of its target row, or without a target row
+/// if that version fails the join condition `on`.
+async fn merged(
+    node: &node::LockSources,
+    on: &Expr,
+    mut row: Row,
+    (scan, locked): (&node::Scan, &Locked),
+    origins: &[Vec<Origin<'_>>],
+    run: &mut Run<'_>,
+) -> SqlResult<Option<Row>> {
+    let is_target = |origin: &Origin<'_>| std::ptr::eq(origin.scan, scan);
+    if let Some(stored) = &locked.stored {
+        let new = row::decode_row(&scan.table, stored)?;
+        let has_changed = |id: ColumnId| locked.changed.iter().any(|(known, _)| *known == id);
+        for (slot, all) in origins.iter().enumerate() {
+            let Some(origin) = all.iter().find(|it| is_target(it) && has_changed(it.column)) else {
+                continue;
+            };
+            row[slot] = match scan.table.position(origin.column) {
+                Some(at) if origin.is_copy => new[at].clone(),
+                // The slot after a leaf's OID holds its whole row.
+                _ if follows_oid(node, slot) && matches!(row[slot], Datum::Record(_)) => {
+                    let types = scan.table.columns.iter().map(|column| column.ty);
+                    Datum::Record(Record::named(new.clone(), None).with_types(types).into())
+                }
+                _ => return restart(run).await,
+            };
+        }
+        if run.holds(on, &row).await? {
+            return Ok(Some(row));
+        }
+    }
+    for (slot, all) in origins.iter().enumerate() {
+        let is_marker = matches!(node.target_marker, Some(Expr::Slot(at, _)) if at == slot);
+        if is_marker || all.iter().any(is_target) {
+            row[slot] = Datum::Null;
+        }
+    }
+    Ok(Some(row))
+}
+
+fn follows_oid(node: &node::LockSources, slot: usize) -> bool {
+    matches!(node.target_marker, Some(Expr::Slot(at, SqlType::Oid)) if at + 1 == slot)
 }
 
 /// Adds the other scans of a join to `replaced`, each with the stored row that it has contributed to
@@ -161,8 +233,10 @@ pub(super) async fn after_deletion(
     source: &node::LockSource,
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
-    // To MERGE, the source row now has no match.
-    if node.is_merge {
+    // To MERGE, the source row now has no match, unless the row is back under another key.
+    if node.is_key_fixed {
+        return Ok(());
+    } else if node.is_merge && node.merge_on.is_none() {
         return restart(run).await.map(drop);
     }
     let (input, origins) = join_of(node);
@@ -170,7 +244,7 @@ pub(super) async fn after_deletion(
     let selections = lineage::selections(input, Vec::new(), &|it| std::ptr::eq(it, scan));
     let is_lookup = selections.iter().any(|it| it.is_correlated);
     let by_primary_key = source.needs_recheck && scan.index == scan.table.primary_id();
-    match (source.needs_recheck, source.scan_may_lock) {
+    match (source.needs_recheck, source.scan_may_lock || node.is_merge) {
         // As in a scan that takes its own locks, a row with another primary key counts as deleted.
         _ if by_primary_key => Ok(()),
         // The spans of a lookup depend on an outer row that is gone, so they cannot be searched.
@@ -252,7 +326,7 @@ async fn closest(
     let mut best: Option<(Row, Vec<usize>)> = None;
     while let Some(row) = input.next(join, run).await? {
         let differing: Vec<usize> =
-            fixed.iter().copied().filter(|slot| row[*slot] != old[*slot]).collect();
+            fixed.iter().copied().filter(|slot| !is_same(&row[*slot], &old[*slot])).collect();
         if differing.is_empty() {
             return Ok(Some((row, differing)));
         }

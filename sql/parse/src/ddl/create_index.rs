@@ -131,6 +131,13 @@ fn part(column: &ast::IndexColumn) -> SqlResult<IndexPart> {
     })
 }
 
+/// Returns the name that an index's column gets from its stored expression.
+pub fn index_column_name(expression: &str) -> String {
+    let tree =
+        crate::source::Source::parse_all(expression, "an expression", |parser| parser.parse_expr());
+    tree.ok().and_then(|tree| label(&tree)).unwrap_or_else(|| "expr".into())
+}
+
 /// Returns the word that an expression contributes to a generated index name.
 fn label(mut expr: &ast::Expr) -> Option<String> {
     let mut cast = None;

@@ -58,7 +58,7 @@ pub use column::{
     ReferentialAction,
 };
 pub use comment::{Comment, CommentTarget};
-pub use create_index::{CreateIndex, ExclusionSpec, IndexPart};
+pub use create_index::{CreateIndex, ExclusionSpec, IndexPart, index_column_name};
 pub use create_table::CreateTable;
 pub use database::{
     AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase,

@@ -44,8 +44,8 @@ pub(super) fn not_null(cursor: &mut Cursor<'_>) -> SqlResult<Option<(String, Opt
     Ok(Some((column, name)))
 }
 
-/// Removes the clauses of CREATE TABLE and ALTER TABLE ... ADD that change nothing: ENFORCED, and
-/// a column's STORAGE and COMPRESSION. Refuses NOT ENFORCED and temporal keys.
+/// Removes the clauses of CREATE TABLE and ALTER TABLE ... ADD that change nothing: ENFORCED, a
+/// key's tablespace, and a column's STORAGE and COMPRESSION. Refuses NOT ENFORCED and temporal keys.
 pub(super) fn plain(
     cursor: &Cursor<'_>,
     tokens: &[TokenWithSpan],
@@ -59,6 +59,16 @@ pub(super) fn plain(
     while let Some(token) = tokens.get(rest.index) {
         if rest.is("without") && rest.is_at(1, "overlaps") {
             return Err(SqlError::unsupported("WITHOUT OVERLAPS"));
+        }
+        // An index may be named `tablespace`, but no name follows it then.
+        let mut ahead = Cursor { ..rest };
+        if ahead.eat("using index tablespace")
+            && !["deferrable", "initially", "not"].iter().any(|word| ahead.is(word))
+            && let Ok(name) = ahead.ident()
+        {
+            crate::storage::check_tablespace(&name)?;
+            rest.index = ahead.index;
+            continue;
         }
         let before = Cursor { index: rest.index.saturating_sub(1), ..rest };
         // These words are names in the first two places of a definition, and after certain tokens.

@@ -35,6 +35,13 @@ pub struct LockSources {
     pub has_not_in: bool,
     /// The rows go to a MERGE, which needs a source row even if its target no longer matches.
     pub is_merge: bool,
+    /// The join condition of that MERGE. Without it, a row that may no longer match restarts the
+    /// statement.
+    pub merge_on: Option<Expr>,
+    /// With `merge_on`: the slot that is NULL if a source row has no target row.
+    pub target_marker: Option<Expr>,
+    /// A target row cannot satisfy `merge_on` under another primary key.
+    pub is_key_fixed: bool,
     /// A row that fails this condition is yielded without a lock.
     pub only_if: Option<Expr>,
 }
@@ -61,13 +68,14 @@ pub struct LockSource {
 }
 
 shape! {
-    LockSources { input, sources, limit, offset, partner_keys, only_if }
+    LockSources { input, sources, limit, offset, partner_keys, only_if, merge_on, target_marker }
     inputs |visit| { visit(input, 0) }
     exprs |visit| {
         for LockSource { key, table_oid, unchanged, .. } in sources {
             key.into_iter().chain(table_oid).for_each(&mut *visit);
             unchanged.into_iter().for_each(|(_, value)| visit(value));
         }
+        merge_on.into_iter().chain(target_marker).for_each(&mut *visit);
         limit.into_iter().chain(offset).chain(partner_keys).chain(only_if).for_each(visit);
     }
 }
@@ -84,6 +92,9 @@ impl LockSources {
             partner_keys: Vec::new(),
             has_not_in: false,
             is_merge: false,
+            merge_on: None,
+            target_marker: None,
+            is_key_fixed: false,
             only_if: None,
         }
     }

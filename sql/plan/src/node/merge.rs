@@ -17,6 +17,9 @@ pub struct Merge {
     pub table: Arc<TableDescriptor>,
     /// All columns of the table in its order, NULL where no row of it matches, then the source's.
     pub input: Box<Node>,
+    /// The join condition over the input's slots, if it alone decides whether a changed target row
+    /// still matches its source row. The optimizer moves it to [`super::LockSources::merge_on`].
+    pub on: Option<Expr>,
     /// The clauses.
     pub clauses: Vec<MergeClause>,
     /// Generated columns, constraints and triggers.
@@ -53,9 +56,10 @@ pub enum MergeAction {
 }
 
 shape! {
-    Merge { input, clauses, rules, returning }
+    Merge { input, on, clauses, rules, returning }
     inputs |visit| { visit(input, 0) }
     exprs |visit| {
+        on.into_iter().for_each(&mut *visit);
         for MergeClause { condition, action, .. } in clauses {
             condition.into_iter().for_each(&mut *visit);
             match action {

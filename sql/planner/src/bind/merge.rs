@@ -113,6 +113,14 @@ impl Binder<'_> {
             let (on, place) = binder.located(&merge.on)?;
             binder.boolean(on, "JOIN/ON", place)
         })?;
+        // Views and policies select rows by further conditions. With BY SOURCE, a pair that no
+        // longer matches would become two rows.
+        let is_decisive = table.view_name().is_none()
+            && protected.is_none()
+            && has_source.is_none()
+            && !condition.has_subquery()
+            && !condition.is_volatile();
+        let retested = is_decisive.then(|| condition.clone());
         let (mut both, on) = (level.scope, Some(condition));
         let node = match (has(Case::NoSource), has(Case::NoTarget)) {
             (false, false) => pair(JoinKind::Inner, target.node, source.node, false, on),
@@ -156,7 +164,8 @@ impl Binder<'_> {
             None => None,
         };
         let (table, input) = (table.into_table(), Box::new(node));
-        Ok((Node::Merge(node::Merge { table, input, clauses, rules, leaves, returning }), columns))
+        let merge = node::Merge { table, input, on: retested, clauses, rules, leaves, returning };
+        Ok((Node::Merge(merge), columns))
     }
 
     /// Binds a WHEN clause. `has_source` is true or NULL, and is given if a row may lack its

@@ -195,7 +195,12 @@ pub(crate) fn bind_rows(
     binder.mode.gives_keys = gives_keys;
     let (root, columns) = binder.statement(query)?;
     let named = std::mem::take(&mut binder.origin.named);
-    Ok((binder.finish(root, columns)?, named))
+    // A set operation drops the keys of its inputs.
+    let source = binder.mode.cursor_source.take();
+    let source = source.filter(|it| root.types().len() == columns.len() + it.width);
+    let mut plan = binder.finish(root, columns)?;
+    plan.cursor_source = source;
+    Ok((plan, named))
 }
 
 /// Builds a parameter reference. Types such as `regclass` arrive as text and are cast at run time,
@@ -329,6 +334,8 @@ pub(crate) struct HiddenColumns {
 struct Mode {
     /// Appends the primary key to the rows of a top-level single-table query.
     gives_keys: bool,
+    /// The table whose key was appended.
+    cursor_source: Option<sql_plan::CursorSource>,
     /// See [`Environment::keeps_calls`].
     keeps_calls: bool,
     /// True for an expression outside a statement (`standalone`).

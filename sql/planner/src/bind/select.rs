@@ -12,7 +12,7 @@ use super::lock::{check_locks, not_lockable};
 use super::order_limit::{Tail, limited, sorted};
 use super::output::{self, Output};
 use super::window;
-use super::{Binder, current_of, set_returning};
+use super::{Binder, set_returning};
 
 impl Binder<'_> {
     /// Binds a SELECT with its ORDER BY and LIMIT.
@@ -63,7 +63,7 @@ impl Binder<'_> {
             && self.origin.view.is_none()
             && is_plain
         {
-            let key = current_of::key_of(&level.scope);
+            let key = self.cursor_key(&level.scope)?;
             parts.key = key.len();
             parts.extras.extend(key);
         }

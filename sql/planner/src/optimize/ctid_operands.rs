@@ -32,11 +32,22 @@ impl KeyKind {
 }
 
 /// Returns the kind of key, if a node's slot is a `ctid` that its inputs have passed on.
-fn kind_of_output(node: &Node, slot: usize) -> Option<KeyKind> {
+fn kind_of_output(node: &Node, slot: usize, ctes: &[Row]) -> Option<KeyKind> {
     grow_stack(|| match node {
         Node::Project(node::Project { exprs, .. }) => {
-            kind_of(exprs.get(slot)?, &|slot| kind_of_input(node, slot))
+            kind_of(exprs.get(slot)?, &|slot| kind_of_input(node, slot, ctes))
         }
+        Node::Aggregate(node::Aggregate { keys, .. }) => {
+            kind_of(keys.get(slot)?, &|slot| kind_of_input(node, slot, ctes))
+        }
+        Node::CteScan(scan) => *ctes.get(scan.index)?.get(slot)?,
+        Node::Append(append) => {
+            let kinds = append.inputs.iter().map(|input| kind_of_output(input, slot, ctes));
+            // The bounds for `bigint` keys cover the addresses of every kind.
+            let common = |a: KeyKind, b: KeyKind| if a == b { a } else { KeyKind::Bigint };
+            kinds.collect::<Option<Vec<_>>>()?.into_iter().reduce(common)
+        }
+        Node::SetOp(operation) => kind_of_output(&operation.left, slot, ctes),
         Node::Filter(_)
         | Node::Sort(_)
         | Node::Limit(_)
@@ -45,18 +56,18 @@ fn kind_of_output(node: &Node, slot: usize) -> Option<KeyKind> {
         | Node::LockRows(_)
         | Node::LockSources(_)
         | Node::Join(_)
-        | Node::Apply(_) => kind_of_input(node, slot),
+        | Node::Apply(_) => kind_of_input(node, slot, ctes),
         _ => None,
     })
 }
 
 /// The same for a slot of the row that the node's expressions read.
-fn kind_of_input(node: &Node, mut slot: usize) -> Option<KeyKind> {
+fn kind_of_input(node: &Node, mut slot: usize, ctes: &[Row]) -> Option<KeyKind> {
     let mut inputs = Vec::new();
     node.inputs(&mut |input, _| inputs.push(input));
     for input in inputs {
         match slot.checked_sub(input.types().len()) {
-            None => return kind_of_output(input, slot),
+            None => return kind_of_output(input, slot, ctes),
             Some(later) => slot = later,
         }
     }
@@ -71,9 +82,9 @@ fn kind_of(expr: &Expr, of_slot: &dyn Fn(usize) -> Option<KeyKind>) -> Option<Ke
 }
 
 /// Marks the result columns that show a `ctid` through a view, which no table stores.
-pub(super) fn mark_results(plan: &mut Plan) {
+fn mark_results(plan: &mut Plan, ctes: &[Row]) {
     for (slot, column) in plan.columns.iter_mut().enumerate() {
-        if column.ty == SqlType::Tid && kind_of_output(&plan.root, slot).is_some() {
+        if column.ty == SqlType::Tid && kind_of_output(&plan.root, slot, ctes).is_some() {
             column.source = None;
         }
     }
@@ -83,30 +94,42 @@ pub(super) fn mark_results(plan: &mut Plan) {
 type Row = Vec<Option<KeyKind>>;
 
 /// Rewrites the expressions of a plan and of its subqueries.
-pub(super) fn translate(node: &mut Node, facts: &Facts<'_>) {
-    translate_within(node, &[], facts);
+pub(super) fn translate(plan: &mut Plan, facts: &Facts<'_>) {
+    let mut ctes: Vec<Row> = Vec::new();
+    for cte in &mut plan.ctes {
+        translate_within(cte, &[], &ctes, facts);
+        let kinds = kinds_of(cte, &ctes);
+        ctes.push(kinds);
+    }
+    translate_within(&mut plan.root, &[], &ctes, facts);
+    mark_results(plan, &ctes);
+}
+
+/// Describes the rows of a node. `ctes` describes those of the statement's WITH queries.
+fn kinds_of(node: &Node, ctes: &[Row]) -> Row {
+    let types = node.types().into_iter().enumerate();
+    let slots = types.map(|(slot, ty)| (ty == SqlType::Tid).then_some(slot));
+    slots.map(|slot| kind_of_output(node, slot?, ctes)).collect()
 }
 
 /// `outer` has the rows of the enclosing queries, the nearest last.
-fn translate_within(node: &mut Node, outer: &[Row], facts: &Facts<'_>) {
+fn translate_within(node: &mut Node, outer: &[Row], ctes: &[Row], facts: &Facts<'_>) {
     let mut reads_addresses = false;
     node.exprs(&mut |expr| reads_addresses |= expr.any(&mut |part| part.ty() == SqlType::Tid));
     let mut rows = Vec::new();
     if reads_addresses || matches!(node, Node::Apply(_)) {
         let mut row = Row::new();
-        node.inputs(&mut |input, _| {
-            let types = input.types().into_iter().enumerate();
-            let slots = types.map(|(slot, ty)| (ty == SqlType::Tid).then_some(slot));
-            row.extend(slots.map(|slot| kind_of_output(input, slot?)));
-        });
+        node.inputs(&mut |input, _| row.extend(kinds_of(input, ctes)));
         rows = [outer, &[row]].concat();
     }
     if reads_addresses {
-        let translator = Translator { rows: &rows, facts };
+        let translator = Translator { rows: &rows, ctes, facts };
         node.exprs_mut().into_iter().for_each(|expr| translator.visit(expr));
     }
     for (input, further) in node.inputs_mut() {
-        grow_stack(|| translate_within(input, if further > 0 { &rows } else { outer }, facts));
+        grow_stack(|| {
+            translate_within(input, if further > 0 { &rows } else { outer }, ctes, facts)
+        });
     }
 }
 
@@ -126,6 +149,7 @@ fn is_column(expr: &Expr) -> bool {
 struct Translator<'a> {
     /// The rows of the enclosing queries, and then the row that the expressions read.
     rows: &'a [Row],
+    ctes: &'a [Row],
     facts: &'a Facts<'a>,
 }
 
@@ -140,7 +164,7 @@ impl Translator<'_> {
 
     fn visit(&self, expr: &mut Expr) {
         if let Expr::Subquery { plan, .. } = expr {
-            grow_stack(|| translate_within(plan, self.rows, self.facts));
+            grow_stack(|| translate_within(plan, self.rows, self.ctes, self.facts));
         }
         if let Expr::And(parts) = expr {
             self.end_ranges(parts);
@@ -165,7 +189,7 @@ impl Translator<'_> {
             Expr::Subquery { kind: SubqueryKind::In { input, .. }, plan, .. } => {
                 if let Some(kind) = self.kind(input) {
                     self.resolve_column(plan, kind != KeyKind::Bigint);
-                } else if let Some(kind) = kind_of_output(plan, 0) {
+                } else if let Some(kind) = kind_of_output(plan, 0, self.ctes) {
                     self.resolve_value(input, kind != KeyKind::Bigint);
                 }
             }
@@ -251,7 +275,7 @@ impl Translator<'_> {
 
     fn resolve_column(&self, plan: &mut Node, must_be_known: bool) {
         let args = vec![Expr::Slot(0, SqlType::Tid), flag(must_be_known)];
-        if kind_of_output(plan, 0).is_none()
+        if kind_of_output(plan, 0, self.ctes).is_none()
             && let Some(resolved) = call(tid::RESOLVE_FUNCTION, args, SqlType::Tid, self.facts)
         {
             let input = Box::new(super::take(plan));

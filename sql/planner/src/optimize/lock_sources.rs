@@ -18,7 +18,7 @@ use sql_plan::{Expr, JoinKind, Node, WaitPolicy};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
-use super::facts::Facts;
+use super::facts::{Comparison, Facts, conjuncts_of};
 use super::few_rows::few;
 use super::hidden_slots::{copy_of, expose, key_slots, oid_of};
 use super::late_locking::{below_projections, bound_sort};
@@ -148,9 +148,43 @@ fn lift_and_adjust(
 fn lift_to_merge(merge: &mut node::Merge, facts: &Facts<'_>) {
     let only_if = acts_on_target(&merge.clauses);
     let (width, is_selective) = (merge.table.columns.len(), only_if.is_some());
+    let table = &merge.table;
+    let key = table.primary().into_iter().flat_map(|index| &index.key);
+    let key: Vec<usize> = key.filter_map(|(id, _)| table.position(*id)).collect();
+    let marker = match merge.leaves {
+        Some(_) => Some(Expr::Slot(width, SqlType::Oid)),
+        None => key.first().map(|at| Expr::Slot(*at, table.columns[*at].ty)),
+    };
+    let on = merge.on.take().filter(|_| marker.is_some());
+    let is_fixed = |at: &usize| match table.columns[*at].hidden {
+        // No statement assigns to a hidden column, but the children may have keys of their own.
+        true => merge.leaves.is_none(),
+        false => on.as_ref().is_some_and(|on| equates(on, *at, width, facts)),
+    };
+    let is_key_fixed =
+        (merge.leaves.is_none() || table.is_partitioned()) && key.iter().all(is_fixed);
     lift_and_adjust(&mut merge.input, Consumer::Merge { width, is_selective }, facts, &|lock| {
         (lock.is_merge, lock.only_if) = (true, only_if.clone());
+        if on.is_some() {
+            (lock.merge_on, lock.target_marker) = (on.clone(), marker.clone());
+            lock.is_key_fixed = is_key_fixed;
+        }
     });
+}
+
+/// True if a condition equates a slot with a value that reads none of the first `width` slots.
+fn equates(condition: &Expr, slot: usize, width: usize, facts: &Facts<'_>) -> bool {
+    let fixes = |column: &Expr, value: &Expr| {
+        matches!(column, Expr::Slot(found, _) if *found == slot)
+            && value.slots().into_iter().all(|read| read >= width)
+    };
+    conjuncts_of(condition).iter().any(|part| match part {
+        Expr::Call { function, args, .. } => {
+            facts.comparison(function) == Some(Comparison::Equal)
+                && matches!(args.as_slice(), [a, b] if fixes(a, b) || fixes(b, a))
+        }
+        _ => false,
+    })
 }
 
 /// Returns the condition under which a MERGE updates or deletes a target row. Returns `None` if it

@@ -86,10 +86,7 @@ pub(crate) fn optimize_with(
         simplify::constants(cte, &facts)?;
     }
     simplify::constants(&mut plan.root, &facts)?;
-    for node in plan.ctes.iter_mut().chain([&mut plan.root]) {
-        ctid_operands::translate(node, &facts);
-    }
-    ctid_operands::mark_results(plan);
+    ctid_operands::translate(plan, &facts);
     grow_stack(|| {
         for cte in &mut plan.ctes {
             *cte = whole(take(cte), &facts);

@@ -49,7 +49,7 @@ fn is_not_exists(expr: &Expr) -> bool {
 pub(super) fn keep(node: Node, not_in: NotIn) -> Node {
     let mut node = over_inputs(node, &mut |input| keep(input, not_in));
     let Node::LockSources(lock) = &mut node else { return node };
-    // MERGE restarts instead of joining again.
+    // MERGE tests its condition on the row itself, or restarts.
     if lock.is_merge {
         return node;
     }

@@ -35,10 +35,10 @@ pub(crate) fn lend_cursors(session: &mut Session) {
             return None;
         }
         // As in a client's WHERE CURRENT OF, a cursor of an earlier transaction finds no row.
-        let table = portal.table.as_ref().filter(|_| !portal.held);
+        let source = portal.source.clone().filter(|_| !portal.held);
         let rows = CursorRows {
             columns: portal.prepared.shown().to_vec(),
-            source: table.and_then(|table| Some((table.id, table.primary()?.key.len()))),
+            source,
             rows: portal.kept.shared(),
             discarded: portal.kept.before(),
             saved_key: portal.key.clone(),

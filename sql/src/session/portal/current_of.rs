@@ -1,9 +1,10 @@
 //! WHERE CURRENT OF: which row a cursor is on.
 
 use sql_parse::{Query, Statement};
-use sql_plan::{Node, Plan, node};
+use sql_plan::Plan;
 use sql_planner::bind;
 use sql_rows::Row;
+use sql_statement::cursors::{position_parameters, positioned_target};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -17,9 +18,8 @@ fn invalid(text: String) -> SqlError {
 impl Portal {
     /// Returns the primary key that follows a row's visible columns.
     fn key_in(&self, row: &Row) -> Option<Row> {
-        let table = self.table.as_ref()?;
         let width = self.prepared.shown().len();
-        row.get(width..width + table.primary()?.key.len()).map(<[Datum]>::to_vec)
+        row.get(width..width + self.source.as_ref()?.width).map(<[Datum]>::to_vec)
     }
 
     /// Saves the current row's key, since the buffer may discard the row.
@@ -37,17 +37,14 @@ pub(crate) fn with_position(
     params: &[Datum],
 ) -> SqlResult<Option<Vec<Datum>>> {
     let Some(positioned) = query.source_map.current_of() else { return Ok(None) };
-    let (Node::Update(node::Update { table, .. }) | Node::Delete(node::Delete { table, .. })) =
-        &plan.root
-    else {
-        return Err(SqlError::unsupported("WHERE CURRENT OF in a WITH query"));
-    };
+    let target = positioned_target(plan)?;
+    let table = target.0;
     let name = &positioned.cursor;
     let portal = portals.get(name).ok_or_else(|| unknown_cursor(name))?;
     if portal.held {
         return Err(invalid(format!("cursor \"{name}\" is held from a previous transaction")));
     }
-    if portal.at > 0 && portal.table.as_ref().is_none_or(|of| of.id != table.id) {
+    if portal.at > 0 && portal.source.as_ref().is_none_or(|of| !of.tables.contains(&table.id)) {
         let locks = match portal.prepared.statement() {
             Some(Statement::Query(query)) => bind::first_lock(query).is_some(),
             _ => false,
@@ -67,6 +64,6 @@ pub(crate) fn with_position(
     let mut all = params.to_vec();
     all.truncate(positioned.parameters);
     all.resize(positioned.parameters, Datum::Null);
-    all.extend(key);
+    all.extend(position_parameters(key, target));
     Ok(Some(all))
 }

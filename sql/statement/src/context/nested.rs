@@ -12,7 +12,7 @@ use sql_catalog::function::SettingChange;
 use sql_exec::Execution;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Control, Ddl, Expression, Parsed, Query, Reset, SetValue, Show, Statement};
-use sql_plan::{Effects, Node, Plan, node};
+use sql_plan::{Effects, Node, Plan};
 use sql_planner::bind;
 use sql_rows::{OrSql, Row};
 use sql_system::settings::Settings;
@@ -24,7 +24,7 @@ use super::plan_writes::verb;
 use super::prepared::{self, CallArguments};
 use super::snapshots::SnapshotSource;
 use super::{StatementContext, explain, paused, restricted, schema_change, set_config};
-use crate::cursors::Rest;
+use crate::cursors::{Rest, position_parameters, positioned_target};
 use crate::plan_cache::Shape;
 use crate::sinks::send_row;
 
@@ -308,11 +308,7 @@ fn with_position(
     params: &[Datum],
 ) -> SqlResult<Option<Vec<Datum>>> {
     let Some(positioned) = query.source_map.current_of() else { return Ok(None) };
-    let (Node::Update(node::Update { table, .. }) | Node::Delete(node::Delete { table, .. })) =
-        &plan.root
-    else {
-        return Err(SqlError::unsupported("WHERE CURRENT OF in a WITH query"));
-    };
+    let target = positioned_target(plan)?;
     let variable = cx
         .arguments
         .as_ref()
@@ -322,7 +318,8 @@ fn with_position(
         _ => positioned.cursor.clone(),
     };
     let mut state = cx.open.call_state.lock();
-    Ok(Some([params, &state.cursors.get(&name)?.key(&name, table)?].concat()))
+    let key = state.cursors.get(&name)?.key(&name, target.0)?;
+    Ok(Some([params, &position_parameters(key, target)].concat()))
 }
 
 /// True for the statements that may change or drop a table.

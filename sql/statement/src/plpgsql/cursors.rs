@@ -129,7 +129,7 @@ impl Interpreter<'_, '_> {
         let result = CursorRows {
             text,
             columns: plan.columns.clone(),
-            source: CursorRows::source_of(&plan),
+            source: plan.cursor_source.clone(),
             rows: Arc::new(rows.into()),
             rest: rest.clone(),
             scrolls,
