@@ -6,8 +6,11 @@ use anyhow::{bail, ensure};
 use chrono::NaiveTime;
 
 use super::date::{self, DateOrder, DateTime};
+use super::list;
 use super::number::{DecimalMark, Number};
+use super::options::Import;
 use super::record::{Field, shown};
+use super::spelling::respelled;
 
 /// How a column's type affects the reading of its values.
 #[derive(Clone, Copy, PartialEq)]
@@ -42,6 +45,8 @@ pub(super) struct Conversion {
     pub mark: DecimalMark,
     pub order: DateOrder,
     pub precision: Option<Precision>,
+    /// True if a list in square brackets is an array.
+    pub takes_lists: bool,
 }
 
 /// The digits that a column keeps.
@@ -58,6 +63,7 @@ pub(super) enum Precision {
 pub(super) enum Change {
     Rounded,
     ZoneDropped,
+    UnitDropped,
     /// Not a change, but the spaces around unquoted text may be padding.
     SpacesKept,
 }
@@ -67,21 +73,32 @@ type Written = anyhow::Result<Option<Change>>;
 impl Conversion {
     /// Returns the conversion for values in SQL's own notation.
     pub(super) fn standard(kind: Kind) -> Self {
-        Conversion { kind, mark: DecimalMark::Point, order: DateOrder::Ymd, precision: None }
+        let (mark, order) = (DecimalMark::Point, DateOrder::Ymd);
+        Conversion { kind, mark, order, precision: None, takes_lists: false }
     }
 
     /// Appends a value, and returns how the column will change it.
-    pub(super) fn write(self, field: Field<'_>, nulls: &[String], out: &mut String) -> Written {
+    pub(super) fn write(self, field: Field<'_>, options: &Import, out: &mut String) -> Written {
         let is_text = self.kind == Kind::Text;
         let text = if is_text { field.text } else { field.text.trim() };
-        let is_null = text.is_empty() || nulls.iter().any(|null| null == text);
+        let is_null = text.is_empty() || options.null.iter().any(|null| null == text);
         if is_null && !(is_text && field.is_quoted) {
             out.push_str("\\N");
             Ok(None)
         } else if self.kind.is_number() {
-            self.write_number(text, out)
+            let Some(plain) = respelled(text, &options.unit, true) else {
+                return self.write_number(text, out);
+            };
+            let change = self.write_number(&plain.text, out)?;
+            Ok(change.or(plain.had_unit.then_some(Change::UnitDropped)))
         } else if self.kind.is_date() {
-            self.write_date(text, out)
+            let counted = options.serial_dates.and_then(|system| system.timestamp(text));
+            let plain = counted.or_else(|| Some(respelled(text, &[], true)?.text));
+            self.write_date(plain.as_deref().unwrap_or(text), out)
+        } else if self.takes_lists
+            && let Some(array) = list::to_array(text)
+        {
+            escape(&array, out).map(|()| None)
         } else if self.kind == Kind::Time {
             self.write_time(text, out)
         } else {
@@ -123,10 +140,15 @@ impl Conversion {
             None => {
                 let value = shown(text);
                 ensure!(DateTime::parse_any(text).is_none(), "{value} does not fit --date-order");
-                ensure!(
-                    date::is_order_independent(text),
-                    "{value} is not a valid date. If it marks a missing value, pass --null {value}"
-                );
+                if !date::is_order_independent(text) {
+                    let serial = Number::parse_any(text).map_or("", |_| {
+                        "; if it is a spreadsheet's count of days, pass --serial-dates 1900"
+                    });
+                    bail!(
+                        "{value} is not a valid date. \
+                        If it marks a missing value, pass --null {value}{serial}"
+                    );
+                }
                 escape(text, out)?;
                 let (time, zone) = date::time_and_zone(text);
                 (time.contains(|c| matches!(c, '1'..='9')), fraction_of(time), zone)

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use chrono::{Month, NaiveDate, NaiveTime};
+use chrono::{Month, NaiveDate, NaiveTime, TimeDelta};
 use clap::ValueEnum;
 
 use super::number::is_digits;
@@ -16,6 +16,37 @@ pub(super) enum DateOrder {
     /// 24/12/31
     Ymd,
 }
+
+/// The year from which a spreadsheet counts days.
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum DateSystem {
+    /// 45322 is 2024-01-31, as in most spreadsheets
+    #[value(name = "1900")]
+    From1900,
+    /// 43860 is 2024-01-31, as in Excel for Mac before 2011
+    #[value(name = "1904")]
+    From1904,
+}
+
+impl DateSystem {
+    /// Writes a count of days as a timestamp, to the millisecond that spreadsheets keep.
+    pub(super) fn timestamp(self, text: &str) -> Option<String> {
+        let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
+        let (start, first) = match self {
+            // Spreadsheets disagree about the days before March 1900.
+            DateSystem::From1900 => (NaiveDate::from_ymd_opt(1899, 12, 30)?, 61),
+            DateSystem::From1904 => (NaiveDate::from_ymd_opt(1904, 1, 1)?, 0),
+        };
+        let days = whole.parse::<i64>().ok().filter(|days| (first..=LAST_DAY).contains(days));
+        let days = days.filter(|_| is_digits(whole) && is_digits(fraction))?;
+        let millis = (format!("0.{fraction}").parse::<f64>().ok()? * 86_400_000.0).round() as i64;
+        let since = TimeDelta::days(days) + TimeDelta::milliseconds(millis);
+        Some(start.and_time(NaiveTime::MIN).checked_add_signed(since)?.to_string())
+    }
+}
+
+/// The highest count of days in a spreadsheet, at the end of the year 9999.
+const LAST_DAY: i64 = 2_958_465;
 
 /// As in PostgreSQL, two-digit years span 1970 to 2069.
 const CENTURY_PIVOT: i32 = 70;

@@ -117,6 +117,7 @@ impl Encoder<'_> {
             let what = match change {
                 Change::Rounded => "rounds",
                 Change::ZoneDropped => "drops the time zone of",
+                Change::UnitDropped => "drops the unit of",
                 Change::SpacesKept => "keeps the spaces around",
             };
             let (name, place) = (shown(&self.mappings[*at].name), self.source.place(*first_line));
@@ -130,7 +131,7 @@ impl Encoder<'_> {
             let start = out.len();
             for (at, Mapping { index, name, conversion, .. }) in self.mappings.iter().enumerate() {
                 let change = conversion
-                    .write(row.field(*index), &self.source.options.null, &mut out)
+                    .write(row.field(*index), self.source.options, &mut out)
                     .with_context(|| {
                         format!("{}, column {}", self.source.place(row.line), shown(name))
                     })?;
@@ -179,7 +180,9 @@ fn locate(mut failure: Failure, source: &Source<'_>) -> anyhow::Error {
     let Failure::Sql(report) = &mut failure else { return connection::error(failure) };
     if report.code == INVALID_TEXT_REPRESENTATION {
         report.hint.get_or_insert(
-            "Pass --null if it marks a missing value, or --header-rows if it is a heading.".into(),
+            "Pass --null if it marks a missing value, --unit with any text beside a number, \
+            or --header-rows if it is a heading."
+                .into(),
         );
     }
     match report.context.as_deref().and_then(|context| place_of(context, source)) {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use encoding_rs::Encoding;
 
-use super::date::DateOrder;
+use super::date::{DateOrder, DateSystem};
 use super::number::DecimalMark;
 
 /// The separator of a file with one column. UTF-8 never contains this byte.
@@ -79,6 +79,12 @@ pub(crate) struct Import {
     /// The order of day, month and year in dates. Detected by default.
     #[arg(long, value_name = "ORDER", ignore_case = true)]
     pub(super) date_order: Option<DateOrder>,
+    /// Read numbers in date and timestamp columns as a spreadsheet's days since this year.
+    #[arg(long, value_name = "YEAR")]
+    pub(super) serial_dates: Option<DateSystem>,
+    /// Leave out this text before or after a number, such as $ or kg. Can be repeated.
+    #[arg(long, value_name = "TEXT")]
+    pub(super) unit: Vec<String>,
     /// Has no effect: Parquet times are always cut to microseconds.
     #[arg(long = "truncate-nanoseconds", hide = true)]
     _truncate_nanoseconds: bool,

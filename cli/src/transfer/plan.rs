@@ -8,9 +8,10 @@ use super::csv::rows::{is_total, is_total_label};
 use super::names::{Known, NewNames};
 use super::number::DecimalMark;
 use super::profile::{ListContext, MarkContext, Profile};
-use super::record::{Record, shown};
+use super::record::{Field, Record, shown};
 use super::source::{Source, Structure};
-use super::target::Target;
+use super::spelling::respelled;
+use super::target::{Base, Target};
 use super::{names, progress};
 
 /// The most columns that the server allows in a table.
@@ -43,7 +44,7 @@ pub(super) fn plan(
         }
     };
     if matches!(source.structure, Structure::Csv(_)) {
-        profiles = survey_csv(source, headings.len())?;
+        profiles = survey_csv(source, headings.len(), table.is_some())?;
     }
     let wanted = wanted_names(source, &headings, &profiles, table)?;
     let mut mappings = match table {
@@ -67,7 +68,7 @@ pub(super) fn plan(
             if footer.columns[*index].sql_type != "text" || !(kind.is_number() || kind.is_date()) {
                 continue;
             } else if profiles.is_empty() {
-                profiles = survey(source, headings.len())?.profiles;
+                profiles = survey(source, headings.len(), table.is_some())?.profiles;
             }
         }
         let (profile, place) = (&profiles[*index], || format!("column {}", shown(name)));
@@ -94,15 +95,18 @@ struct Survey {
     last: Record,
 }
 
-/// Profiles every column.
-fn survey(source: &Source<'_>, width: usize) -> anyhow::Result<Survey> {
+/// Profiles every column. `is_typed` says that the table exists: only its types can show that
+/// full-width digits are meant as a number or date.
+fn survey(source: &Source<'_>, width: usize, is_typed: bool) -> anyhow::Result<Survey> {
     let mut profiles: Vec<_> = (0..width).map(|_| Profile::default()).collect();
     let (mut rows, mut row, mut last) = (source.rows()?, Record::default(), Record::default());
     let (bar, mut count) = (progress::bar("checking", Some(rows.progress().1)), 0_u64);
     while rows.read(&mut row)? {
         for (profile, field) in profiles.iter_mut().zip(row.fields()) {
             if !source.options.null.iter().any(|null| null == field.text.trim()) {
-                profile.add(row.line, field);
+                let plain = respelled(field.text.trim(), &source.options.unit, is_typed);
+                let text = plain.as_ref().map_or(field.text, |plain| plain.text.as_str());
+                profile.add(row.line, Field { text, is_quoted: field.is_quoted });
             }
         }
         std::mem::swap(&mut row, &mut last);
@@ -115,8 +119,8 @@ fn survey(source: &Source<'_>, width: usize) -> anyhow::Result<Survey> {
 }
 
 /// Profiles every column of a CSV file, and leaves out a final row of totals.
-fn survey_csv(source: &mut Source<'_>, width: usize) -> anyhow::Result<Vec<Profile>> {
-    let Survey { profiles, rows, last } = survey(source, width)?;
+fn survey_csv(source: &mut Source<'_>, width: usize, is_typed: bool) -> anyhow::Result<Vec<Profile>> {
+    let Survey { profiles, rows, last } = survey(source, width, is_typed)?;
     if source.options.footer_rows.is_some()
         || !last.values().any(is_total_label)
         || !is_total(&last, &mut *source.rows()?)?
@@ -133,7 +137,7 @@ fn survey_csv(source: &mut Source<'_>, width: usize) -> anyhow::Result<Vec<Profi
     if let Structure::Csv(layout) = &mut source.structure {
         layout.total_line = Some(last.line);
     }
-    Ok(survey(source, width)?.profiles)
+    Ok(survey(source, width, is_typed)?.profiles)
 }
 
 /// Lists the file's columns that are not skipped, each with its position and the name it asks for.
@@ -199,7 +203,9 @@ fn map_to_table(
         if *is_generated {
             eprintln!("note: skipped column {}, which the table generates", shown(name));
         } else {
-            let conversion = Conversion { precision: *precision, ..Conversion::standard(*kind) };
+            // An element of these types has square brackets of its own.
+            let takes_lists = target.is_array && !matches!(target.base, Base::Json | Base::Vector);
+            let conversion = Conversion { precision: *precision, takes_lists, ..Conversion::standard(*kind) };
             mappings.push(Mapping {
                 index,
                 name: name.clone(),
