@@ -58,7 +58,7 @@ macro_rules! children {
                     Expr::Subquery { kind, .. } => match kind {
                         SubqueryKind::In { input, .. } => visit(input),
                         SubqueryKind::Hashed { keys, .. } => keys.into_iter().for_each(visit),
-                        SubqueryKind::Scalar | SubqueryKind::Shared(_) | SubqueryKind::Exists | SubqueryKind::Array => {}
+                        SubqueryKind::Scalar | SubqueryKind::Shared(_) | SubqueryKind::Exists | SubqueryKind::Array | SubqueryKind::Any => {}
                     },
                 }
             }

@@ -235,6 +235,7 @@ impl ExprFormatter {
                     let keys: Vec<_> = keys.iter().map(|key| self.expr(key)).collect();
                     format!("({}) in (hashed subquery)", keys.join(", "))
                 }
+                SubqueryKind::Any => "any(subquery)".to_owned(),
                 SubqueryKind::Array => "array(subquery)".to_owned(),
             },
         }

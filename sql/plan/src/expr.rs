@@ -177,6 +177,9 @@ pub enum SubqueryKind {
     },
     /// The rows' only column as an array.
     Array,
+    /// The OR of the rows' only column, which is read up to the first true value. The plan holds a
+    /// volatile part of the outer expression, so it runs for each outer row even if it reads none.
+    Any,
 }
 
 /// An aggregate over a group.

@@ -137,6 +137,12 @@ impl Evaluator<'_> {
         answer: &SubqueryResult,
         row: &[Datum],
     ) -> Value<'e> {
+        // As in PostgreSQL, an empty subquery decides without the left side.
+        match answer {
+            SubqueryResult::Set(rows) if rows.is_empty() => return Ok(Datum::Bool(false)),
+            SubqueryResult::List(values) if values.is_empty() => return Ok(Datum::Bool(false)),
+            _ => {}
+        }
         let input = self.eval(input, row)?;
         Ok(match answer {
             SubqueryResult::Set(rows) => rows.test(std::slice::from_ref(&input), &self.ctx.eval)?,

@@ -1,7 +1,7 @@
 //! Runs subqueries in expressions on demand and caches their results.
 //!
 //! - Q1. A correlated subquery's result is valid for one row. An uncorrelated subquery runs once
-//!   per execution.
+//!   per execution, unless it is a [`SubqueryKind::Any`].
 //! - Q2. Results are keyed by the address of the plan, which neither moves nor changes during
 //!   execution. A subquery shared by several assignments to a row is keyed by its number.
 
@@ -80,7 +80,7 @@ impl Run<'_> {
                 return Err(SqlError::internal("expected a subquery expression"));
             };
             let id = identity(kind, plan);
-            let lasts = !self.is_correlated(plan);
+            let lasts = !matches!(kind, SubqueryKind::Any) && !self.is_correlated(plan);
             self.outer.push(row.to_vec());
             let answer = Box::pin(self.answer(kind, plan)).await;
             self.outer.pop();
@@ -186,9 +186,19 @@ impl Run<'_> {
         }
         let mut op = (self.shared.open)(plan);
         let mut held = self.shared.pool.reserve();
-        let mut values = Vec::new();
+        let (mut values, mut any) = (Vec::new(), Datum::Bool(false));
         while let Some(batch) = op.next(plan, self).await? {
             match kind {
+                SubqueryKind::Any => {
+                    for at in 0..batch.len() {
+                        match batch.datum(0, at)? {
+                            Datum::Bool(false) => {}
+                            Datum::Null => any = Datum::Null,
+                            found => return Ok(SubqueryResult::Value(found)),
+                        }
+                    }
+                    continue;
+                }
                 SubqueryKind::Exists => return Ok(SubqueryResult::Value(Datum::Bool(true))),
                 SubqueryKind::Scalar | SubqueryKind::Shared(_)
                     if values.len() + batch.len() > 1 =>
@@ -207,6 +217,7 @@ impl Run<'_> {
             }
         }
         Ok(match kind {
+            SubqueryKind::Any => SubqueryResult::Value(any),
             SubqueryKind::Exists => SubqueryResult::Value(Datum::Bool(false)),
             SubqueryKind::Scalar | SubqueryKind::Shared(_) => {
                 SubqueryResult::Value(values.pop().unwrap_or(Datum::Null))

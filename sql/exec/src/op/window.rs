@@ -4,10 +4,11 @@
 //! partitions, then computes the calls for each row as it emits that row.
 
 mod frame;
+mod lazy;
 mod segment;
 mod sliding;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Range;
 
 use sql_catalog::function::{Body, WindowFn, WindowRows};
@@ -18,6 +19,7 @@ use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
 use self::frame::{Frames, Offsets, PeerGroups, RowPosition, Rows, offsets};
+use self::lazy::Growing;
 use self::segment::{CallSlots, RowReader, Segment, Segments, call_slots};
 use self::sliding::Sliding;
 use super::user_aggregate::State;
@@ -27,14 +29,19 @@ use crate::context::Run;
 /// The state of one call within a partition.
 enum Call {
     Aggregate(Sliding),
+    /// A built-in aggregate with volatile arguments.
+    Growing(Growing),
     /// A user-defined aggregate: its last state, if any, and the rows that the state covers.
     Fold(Option<(State, Range<usize>)>),
     Window(WindowFn),
 }
 
 impl Call {
-    fn new(call: &AggregateCall, node: &node::Window) -> SqlResult<Call> {
+    fn new(call: &AggregateCall, slots: &CallSlots, node: &node::Window) -> SqlResult<Call> {
         match call.function.body {
+            Body::Aggregate(make) if slots.is_lazy => {
+                Ok(Call::Growing(Growing::new(make, &node.frame)))
+            }
             Body::Aggregate(make) => Ok(Call::Aggregate(Sliding::new(make, &node.frame))),
             Body::UserAggregate(_) => Ok(Call::Fold(None)),
             Body::Window(make) => Ok(Call::Window(make())),
@@ -66,6 +73,10 @@ struct View<'a> {
     slots: &'a CallSlots,
     /// The first failure to read an argument.
     error: OnceCell<SqlError>,
+    /// The volatile arguments that have been evaluated for this result, by row and position.
+    known: &'a [((usize, usize), Datum)],
+    /// The first one that the function has asked for in vain.
+    missing: Cell<Option<(usize, usize)>>,
 }
 
 impl WindowRows for View<'_> {
@@ -85,6 +96,13 @@ impl WindowRows for View<'_> {
         self.frame.nth(nth, from_end)
     }
     fn argument(&self, row: usize, argument: usize) -> Datum {
+        if self.slots.is_lazy {
+            let known = self.known.iter().find(|(place, _)| *place == (row, argument));
+            if known.is_none() && self.missing.get().is_none() {
+                self.missing.set(Some((row, argument)));
+            }
+            return known.map_or(Datum::Null, |(_, value)| value.clone());
+        }
         let Some(slot) = self.slots.args.clone().nth(argument) else { return Datum::Null };
         self.rows.borrow_mut().datum(slot, row).unwrap_or_else(|error| {
             self.error.get_or_init(|| error);
@@ -126,13 +144,16 @@ impl Partition {
         row.clear();
         for (number, call) in self.calls.iter_mut().enumerate() {
             ctx.interrupt.spend(1)?;
-            let slots = &setup.slots[number];
+            let (slots, written) = (&setup.slots[number], &node.calls[number]);
             row.push(match call {
                 Call::Aggregate(aggregate) => {
                     aggregate.value(&frame, reader, slots, ctx, &mut setup.held)?
                 }
+                Call::Growing(aggregate) => {
+                    Box::pin(aggregate.value(written, &frame, reader, &mut setup.held, run)).await?
+                }
                 Call::Fold(before) => {
-                    let fold = node.calls[number].fold.as_ref();
+                    let fold = written.fold.as_ref();
                     let fold =
                         fold.ok_or_else(|| SqlError::internal("missing aggregate functions"))?;
                     let run_of_rows = frame.run();
@@ -148,7 +169,12 @@ impl Partition {
                         None => (State::start(fold, run).await?, 0),
                     };
                     for new in frame.iter().filter(|row| *row >= end) {
-                        if let Some(args) = reader.args(slots, new)? {
+                        if slots.is_lazy {
+                            let args = Box::pin(lazy::arguments(written, reader, new, run)).await?;
+                            if let Some(args) = args {
+                                state.add(fold, &args, run).await?;
+                            }
+                        } else if let Some(args) = reader.args(slots, new)? {
                             state.add(fold, args, run).await?;
                         }
                     }
@@ -157,10 +183,29 @@ impl Partition {
                     value
                 }
                 Call::Window(function) => {
-                    let (rows, error) = (RefCell::new(&mut *reader), OnceCell::new());
-                    let view = View { rows, place: &place, frame: &frame, slots, error };
-                    let value = function(&view);
-                    view.error.into_inner().map_or(value, Err)?
+                    // A function keeps its state when an argument is NULL, so it can be called
+                    // again once a missing argument has been evaluated.
+                    let mut known: Vec<((usize, usize), Datum)> = Vec::new();
+                    loop {
+                        let (value, missing) = {
+                            let view = View {
+                                rows: RefCell::new(&mut *reader),
+                                place: &place,
+                                frame: &frame,
+                                slots,
+                                error: OnceCell::new(),
+                                known: &known,
+                                missing: Cell::new(None),
+                            };
+                            let value = function(&view);
+                            let missing = view.missing.get();
+                            (view.error.into_inner().map_or(value, Err)?, missing)
+                        };
+                        let Some((there, nth)) = missing else { break value };
+                        let Some(expr) = written.args.get(nth) else { break value };
+                        let found = Box::pin(lazy::argument(expr, reader, there, run)).await?;
+                        known.push(((there, nth), found));
+                    }
                 }
             });
         }
@@ -215,7 +260,8 @@ impl Window {
                 && let Some(count) = segment.partitions.pop_front()
             {
                 segment.rows.base += partition.count;
-                let calls = node.calls.iter().map(|call| Call::new(call, node));
+                let calls = node.calls.iter().zip(&setup.slots);
+                let calls = calls.map(|(call, slots)| Call::new(call, slots, node));
                 let calls = calls.collect::<SqlResult<_>>()?;
                 *partition = Partition { count, calls, ..Partition::default() };
                 setup.held.clear();

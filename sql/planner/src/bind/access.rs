@@ -429,8 +429,26 @@ pub(super) fn field_at(budget: &mut Budget, row: &Expr, at: usize, ty: SqlType) 
         {
             field_at(budget, inner, at, ty)
         }
+        // The cast only names the row's type, and must not make the other fields' calls happen.
+        Expr::Cast { input, ty: SqlType::Composite(_), .. }
+        | Expr::Checked { input, ty: SqlType::Composite(_), rule: None }
+            if is_volatile_row(input, at, ty) =>
+        {
+            field_at(budget, input, at, ty)
+        }
         row => Ok(Expr::Field(Box::new(budget.copy(row)?), at, ty)),
     }
+}
+
+/// Returns whether this is a volatile row constructor whose field `at` has the type `ty`.
+fn is_volatile_row(mut row: &Expr, at: usize, ty: SqlType) -> bool {
+    while let Expr::Cast { input, ty: SqlType::Composite(_), .. }
+    | Expr::Checked { input, ty: SqlType::Composite(_), rule: None } = row
+    {
+        row = input;
+    }
+    matches!(row, Expr::Row(parts, _) if parts.get(at).is_some_and(|part| part.ty() == ty))
+        && row.is_volatile()
 }
 
 /// Returns error 42804 for a type mismatch in a subscripted assignment.

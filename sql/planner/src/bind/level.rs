@@ -148,6 +148,8 @@ pub(crate) const SETS: usize = 1 << 41;
 pub(crate) const WINDOWS: usize = 1 << 42;
 /// The first placeholder slot for GROUPING calls.
 pub(crate) const GROUPINGS: usize = 1 << 43;
+/// The first placeholder slot for volatile direct arguments. It occurs only within aggregates.
+pub(crate) const DIRECT_ARGUMENTS: usize = 1 << 44;
 
 impl Level {
     /// Returns whether `expr` reads a column of this level, including through placeholder calls.

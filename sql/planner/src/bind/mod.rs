@@ -22,6 +22,7 @@ mod current_of;
 mod definition;
 mod delete;
 mod deparse;
+mod direct_arguments;
 mod domain;
 mod expr;
 mod extension;

@@ -7,10 +7,10 @@ use sql_values::types::pattern::pattern_of;
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast;
 
-use super::aggregate::nested_aggregate;
+use super::aggregate::{nested_aggregate, query_of};
 use super::comparable::constant;
 use super::level::{AGGREGATES, Levels};
-use super::{Binder, LocatedExpr, output};
+use super::{Binder, LocatedExpr, direct_arguments, output};
 
 /// A WITHIN GROUP key and its value in the hypothetical row.
 struct Pair {
@@ -53,13 +53,13 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         // Direct arguments are per-group values, like expressions outside aggregates.
         set_in_aggregate(&mut self.levels, false);
-        let direct = self.arguments(name, &list.args, position)?;
+        let mut direct = self.arguments(name, &list.args, position)?;
         let nested = |expr: &Expr| expr.slots().iter().any(|slot| *slot >= AGGREGATES);
         if direct.iter().any(|(expr, _)| nested(expr)) {
             return Err(nested_aggregate(position));
         }
         set_in_aggregate(&mut self.levels, true);
-        let mut columns = Vec::with_capacity(call.within_group.len());
+        let mut columns: Vec<LocatedExpr> = Vec::with_capacity(call.within_group.len());
         let mut options = Vec::with_capacity(call.within_group.len());
         for key in &call.within_group {
             columns.push(self.located(&key.expr)?);
@@ -68,7 +68,10 @@ impl Binder<'_> {
         let filter = self.filter(call)?;
         set_in_aggregate(&mut self.levels, false);
         if let Some(level) = self.levels.last_mut() {
-            level.direct.extend(direct.iter().map(|(expr, _)| expr.clone()));
+            let is_own = query_of(columns.iter().map(|(expr, _)| expr).chain(&filter)) == 0;
+            for (argument, _) in &mut direct {
+                direct_arguments::register(level, argument, is_own);
+            }
         }
         if matches!(name, "rank" | "dense_rank" | "percent_rank" | "cume_dist") {
             let pairs = self.pair_arguments(name, direct, columns, &options, position)?;

@@ -12,7 +12,7 @@ use super::lock::{check_locks, not_lockable};
 use super::order_limit::{Tail, limited, sorted};
 use super::output::{self, Output};
 use super::window;
-use super::{Binder, set_returning};
+use super::{Binder, direct_arguments, set_returning};
 
 impl Binder<'_> {
     /// Binds a SELECT with its ORDER BY and LIMIT.
@@ -49,6 +49,7 @@ impl Binder<'_> {
         }
         if grouped {
             node = set_returning::expand_grouped(node, &mut parts, &mut level);
+            node = direct_arguments::compute(self.resolver.functions, node, &parts, &mut level)?;
             node = add_aggregation(&mut self.origin, node, &mut parts, &mut level)?;
         }
         if !tail.locks.is_empty() && !level.windows.is_empty() {

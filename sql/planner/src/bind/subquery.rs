@@ -2,6 +2,9 @@
 //!
 //! Where IN, ANY and ALL have no direct plan form, their three-valued result is built from EXISTS.
 //! For ANY: true if some row compares true, else NULL if some row compares NULL, else false.
+//!
+//! A volatile left side is computed as often as in PostgreSQL: once for an uncorrelated IN, which
+//! PostgreSQL hashes, and otherwise for each row of the subquery until one decides.
 
 use sql_parse::source_map::SourceMap;
 use sql_plan::{Expr, Node, OutputColumn, SubqueryKind, node};
@@ -171,7 +174,10 @@ impl Binder<'_> {
             )
             .at_if(position));
         }
+        let is_volatile = input.0.is_volatile();
+        let is_repeated = is_volatile && (name != "=" || all || plan.is_correlated());
         if let ([column], "=", false) = (columns.as_slice(), name, all)
+            && !is_repeated
             && !column.ty.is_geometric()
             && !matches!(input.0, Expr::Row(_, None))
         {
@@ -181,11 +187,13 @@ impl Binder<'_> {
             let kind = SubqueryKind::In { input: Box::new(input), equals };
             return Ok(Expr::Subquery { kind, plan: Box::new(plan), ty: SqlType::Bool });
         }
-        // Inside the subquery, a volatile operand would be computed for each of its rows instead of
+        // With the operand inside it, an uncorrelated subquery would repeat its own volatile calls
         // for each outer row.
         if let [column] = columns.as_slice()
             && input.0.ty() != SqlType::Record
-            && input.0.is_volatile()
+            && is_volatile
+            && plan.is_volatile()
+            && !plan.is_correlated()
             && !matches!(column.ty.underlying(), SqlType::Array(_))
             && let Some(ty) = column.ty.array()
         {
@@ -195,6 +203,8 @@ impl Binder<'_> {
         // The comparison runs inside the subquery, one correlation level deeper.
         let (mut left, place) = input;
         left.lift(1);
+        let fields = if is_volatile && !is_repeated { take_volatile(&mut left) } else { Vec::new() };
+        let plan = if fields.is_empty() { plan } else { lifted(plan)? };
         self.levels.last_mut().into_iter().for_each(|level| level.reaches_in = true);
         let slots = columns.iter().enumerate();
         let right = if width == 1 && !matches!(left, Expr::Row(_, None)) {
@@ -210,6 +220,10 @@ impl Binder<'_> {
             )
             .at_if(position));
         }
+        if is_volatile && fields.is_empty() {
+            let not = |expr: Expr| if all { Expr::Not(Box::new(expr)) } else { expr };
+            return Ok(not(any(plan, not(test))));
+        }
         let again = self.budget.copy(&test)?;
         let decides = if all { Expr::Not(Box::new(again)) } else { again };
         let filtered = |plan: Node, predicate: Expr| {
@@ -219,12 +233,52 @@ impl Binder<'_> {
         let unknown = filtered(plan, Expr::IsNull(Box::new(test)));
         let value = |value: bool| Expr::Const(Datum::Bool(value), SqlType::Bool);
         let null = Expr::Const(Datum::Null, SqlType::Bool);
-        Ok(Expr::Case {
+        let result = Expr::Case {
             branches: vec![(decided, value(!all)), (unknown, null)],
             otherwise: Some(Box::new(value(all))),
             ty: SqlType::Bool,
-        })
+        };
+        if fields.is_empty() {
+            return Ok(result);
+        }
+        let types = fields.iter().map(Expr::ty).collect();
+        Ok(any(Node::Values(node::Values { rows: vec![fields], types }), result))
     }
+}
+
+/// Takes the volatile fields out of a row constructor, for a row of their own that lies between the
+/// outer query and the subquery. The constructor then reads them from that row.
+fn take_volatile(row: &mut Expr) -> Vec<Expr> {
+    let is_taken = |part: &Expr| part.is_volatile() && part.ty() != SqlType::Record;
+    let mut taken = Vec::new();
+    if let Expr::Row(parts, None) = row
+        && parts.iter().any(is_taken)
+    {
+        for part in parts {
+            if is_taken(part) {
+                let field = Expr::Outer { level: 0, slot: taken.len(), ty: part.ty() };
+                taken.push(std::mem::replace(part, field));
+            } else {
+                part.lift(1);
+            }
+        }
+    }
+    taken
+}
+
+/// Rewrites a subquery's plan for use one correlation level deeper.
+fn lifted(plan: Node) -> SqlResult<Node> {
+    let mut subquery = exists(plan);
+    subquery.lift(1);
+    match subquery {
+        Expr::Subquery { plan, .. } => Ok(*plan),
+        _ => Err(SqlError::internal("expected a subquery expression")),
+    }
+}
+
+fn any(rows: Node, test: Expr) -> Expr {
+    let plan = Node::Project(node::Project { input: Box::new(rows), exprs: vec![test] });
+    Expr::Subquery { kind: SubqueryKind::Any, plan: Box::new(plan), ty: SqlType::Bool }
 }
 
 fn exists(plan: Node) -> Expr {

@@ -232,6 +232,7 @@ impl<'p> ExprPrinter<'p> {
                 match kind {
                     SubqueryKind::Scalar | SubqueryKind::Shared(_) => format!("({name})"),
                     SubqueryKind::Exists => format!("EXISTS({name})"),
+                    SubqueryKind::Any => format!("(ANY {name})"),
                     SubqueryKind::Array => format!("ARRAY({name})"),
                     SubqueryKind::Hashed { keys, .. } => {
                         let keys: Vec<_> = keys.iter().map(|key| self.expr(key, row)).collect();

@@ -39,6 +39,11 @@ impl Rows {
         }
     }
 
+    /// Returns the ranges in order. Some may be empty.
+    pub(super) fn ranges(&self) -> [Range<usize>; 3] {
+        self.0.clone()
+    }
+
     /// Iterates over the rows in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = usize> {
         self.0.iter().cloned().flatten()

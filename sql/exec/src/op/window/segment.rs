@@ -30,6 +30,8 @@ pub(super) struct CallSlots {
     pub(super) args: Range<usize>,
     /// The slot after the arguments tells whether the row passes the call's FILTER.
     has_filter: bool,
+    /// True if the call is volatile. It then has no slots, because its arguments are not buffered.
+    pub(super) is_lazy: bool,
 }
 
 /// Returns each call's slots. A buffered row has the `width` input slots, the first sort key if
@@ -37,9 +39,12 @@ pub(super) struct CallSlots {
 pub(super) fn call_slots(node: &node::Window, width: usize) -> Vec<CallSlots> {
     let mut end = width + node.order.len().min(1);
     let slots = node.calls.iter().map(|call| {
+        if call.is_volatile() {
+            return CallSlots { args: end..end, has_filter: false, is_lazy: true };
+        }
         let (args, has_filter) = (end..end + call.args.len(), call.filter.is_some());
         end = args.end + usize::from(has_filter);
-        CallSlots { args, has_filter }
+        CallSlots { args, has_filter, is_lazy: false }
     });
     slots.collect()
 }
@@ -242,6 +247,9 @@ async fn arguments(batch: &Batch, node: &node::Window, run: &mut Run<'_>) -> Sql
     let pool = run.ctx.eval.memory;
     let mut all = Batch::nulls(&[], batch.len());
     for call in &node.calls {
+        if call.is_volatile() {
+            continue;
+        }
         let types: Vec<SqlType> = call.args.iter().map(Expr::ty).collect();
         let (mut values, mut places) = (RowBuffer::new(&types, pool), vec![NONE; batch.len()]);
         let mut arguments = Arguments::of(call, batch, run).await?;
