@@ -141,9 +141,10 @@ impl Conversion {
                 let value = shown(text);
                 ensure!(DateTime::parse_any(text).is_none(), "{value} does not fit --date-order");
                 if !date::is_order_independent(text) {
-                    let serial = Number::parse_any(text).map_or("", |_| {
-                        "; if it is a spreadsheet's count of days, pass --serial-dates 1900"
-                    });
+                    let serial = Number::parse_any(text).map_or(
+                        "",
+                        |_| "; if it is a spreadsheet's count of days, pass --serial-dates 1900",
+                    );
                     bail!(
                         "{value} is not a valid date. \
                         If it marks a missing value, pass --null {value}{serial}"

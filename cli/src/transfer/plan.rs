@@ -119,7 +119,11 @@ fn survey(source: &Source<'_>, width: usize, is_typed: bool) -> anyhow::Result<S
 }
 
 /// Profiles every column of a CSV file, and leaves out a final row of totals.
-fn survey_csv(source: &mut Source<'_>, width: usize, is_typed: bool) -> anyhow::Result<Vec<Profile>> {
+fn survey_csv(
+    source: &mut Source<'_>,
+    width: usize,
+    is_typed: bool,
+) -> anyhow::Result<Vec<Profile>> {
     let Survey { profiles, rows, last } = survey(source, width, is_typed)?;
     if source.options.footer_rows.is_some()
         || !last.values().any(is_total_label)
@@ -205,7 +209,8 @@ fn map_to_table(
         } else {
             // An element of these types has square brackets of its own.
             let takes_lists = target.is_array && !matches!(target.base, Base::Json | Base::Vector);
-            let conversion = Conversion { precision: *precision, takes_lists, ..Conversion::standard(*kind) };
+            let conversion =
+                Conversion { precision: *precision, takes_lists, ..Conversion::standard(*kind) };
             mappings.push(Mapping {
                 index,
                 name: name.clone(),

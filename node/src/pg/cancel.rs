@@ -125,6 +125,7 @@ pub(super) struct CancelHandle {
     pub(super) signals: Signals,
     pub(super) addresses: Option<Addresses>,
     pub(super) tls: Option<Arc<TlsInfo>>,
+    pub(super) system_user: Option<String>,
 }
 
 impl Remote for CancelHandle {
@@ -143,6 +144,10 @@ impl Remote for CancelHandle {
 
     fn tls(&self) -> Option<&TlsInfo> {
         self.tls.as_deref()
+    }
+
+    fn system_user(&self) -> Option<String> {
+        self.system_user.clone()
     }
 }
 

@@ -64,6 +64,10 @@ pub trait SessionState: Sync {
     fn addresses(&self) -> Option<Addresses> {
         None
     }
+    /// How the client authenticated, as `method:identity`, unless it was trusted.
+    fn system_user(&self) -> Option<String> {
+        None
+    }
     /// When the node was started, in microseconds since 2000-01-01 UTC.
     fn node_started(&self) -> Option<i64> {
         None

@@ -116,16 +116,19 @@ pub trait CatalogView: Send + Sync {
     ) -> SqlResult<Option<Descriptor>> {
         Ok(None)
     }
-    /// Looks up a collation. Built-in collations take precedence and have no descriptor.
+    /// Looks up a collation. Built-in ones have no descriptor, and all but the newer take precedence.
     fn collation(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<FoundCollation>> {
         if let Some(def) =
             CollationDef::named(name).filter(|def| schema.is_none_or(|schema| schema == def.schema))
         {
             return Ok(Some((def.kept()?, None)));
         }
-        Ok(self
-            .collation_descriptor(schema, name)?
-            .and_then(|found| Some((found.collation()?.clone(), Some(found)))))
+        if let Some(found) = self.collation_descriptor(schema, name)? {
+            return Ok(found.collation().cloned().map(|own| (own, Some(found))));
+        }
+        let newer = CollationDef::newer(name)
+            .filter(|def| schema.is_none_or(|schema| schema == def.schema));
+        newer.map(|def| Ok((def.kept()?, None))).transpose()
     }
     /// Every collation, with its owner.
     fn collations(&self) -> SqlResult<Vec<(CollationDef, u32)>> {

@@ -4,10 +4,11 @@ use sql_values::types::json::Writer;
 use sql_values::types::{Datum, SqlType};
 
 const PATH: &[&str] = &["target", "path", "vars", "silent"];
+const MATCH: &[&str] = &["string", "pattern", "flags"];
 
 /// Argument names, in order, of the functions that support named notation. PostgreSQL names the
 /// arguments of more functions, but those names are rarely used.
-static NAMES: [(&str, &[&str]); 29] = [
+static NAMES: [(&str, &[&str]); 38] = [
     ("array_sort", &["array", "descending", "nulls_first"]),
     ("is_normalized", &["", ""]),
     ("json_populate_record", &["base", "from_json", "use_json_as_text"]),
@@ -40,6 +41,15 @@ static NAMES: [(&str, &[&str]); 29] = [
     ("pg_stat_statements_reset", &["userid", "dbid", "queryid"]),
     ("pg_terminate_backend", &["pid", "timeout"]),
     ("random_normal", &["mean", "stddev"]),
+    ("regexp_count", &["string", "pattern", "start", "flags"]),
+    ("regexp_instr", &["string", "pattern", "start", "N", "endoption", "flags", "subexpr"]),
+    ("regexp_like", MATCH),
+    ("regexp_match", MATCH),
+    ("regexp_matches", MATCH),
+    ("regexp_replace", &["string", "pattern", "replacement", "start", "N", "flags"]),
+    ("regexp_split_to_array", MATCH),
+    ("regexp_split_to_table", MATCH),
+    ("regexp_substr", &["string", "pattern", "start", "N", "flags", "subexpr"]),
 ];
 
 /// The names of a function's arguments, if they are known.

@@ -6,7 +6,9 @@
 //! parsing.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::datetime::{DAY, SECOND, civil_from_days, month_days};
+use sql_values::types::datetime::{
+    DAY, SECOND, Zone, abbreviations, check_timestamp, civil_from_days, month_days,
+};
 
 use super::to_char::{DAYS, FIELDS, JULIAN_EPOCH, MONTHS, ROMAN, julian_day};
 
@@ -60,6 +62,8 @@ struct Fields {
     zone_sign: i32,
     zone_hour: i32,
     zone_minute: i32,
+    /// The zone of an abbreviation.
+    zone: Option<Zone>,
     calendar: Option<Calendar>,
 }
 
@@ -417,24 +421,23 @@ impl<'t> Reader<'t> {
                 }
                 self.fields.micro = value.wrapping_mul(10i32.pow(6 - length.min(6) as u32));
             }
-            "TZ" | "OF" => {
+            // A JSON path may run on a node of an earlier release, which lacks these fields.
+            "TZ" | "OF" if self.is_standard => {
                 let text = format!("formatting field \"{shown}\" is only supported in to_char");
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
             }
-            "TZH" => {
-                let before = self.text[..self.at].chars().next_back();
-                self.fields.zone_sign = match self.rest().chars().next() {
-                    Some(sign @ ('+' | '-' | ' ')) => {
-                        self.at += 1;
-                        if sign == '-' { -1 } else { 1 }
-                    }
-                    // The skipped separator was a minus sign.
-                    _ if self.skipped > 0 && before == Some('-') => -1,
-                    _ => 1,
-                };
-                let (value, _) = self.number(node, 2)?;
-                Self::set(&mut self.fields.zone_hour, value, shown)?;
+            "TZ" if self.rest().starts_with(|c: char| c.is_ascii_alphabetic()) => {
+                self.abbreviation(shown)?;
             }
+            "TZ" | "OF" => {
+                self.zone_hour(node)?;
+                if self.rest().starts_with(':') {
+                    self.at += 1;
+                    let (value, _) = self.number(node, 2)?;
+                    Self::set(&mut self.fields.zone_minute, value, shown)?;
+                }
+            }
+            "TZH" => self.zone_hour(node)?,
             "TZM" => {
                 if self.fields.zone_sign == 0 {
                     self.fields.zone_sign = 1;
@@ -501,6 +504,38 @@ impl<'t> Reader<'t> {
                 Self::set(field, value, shown)?;
             }
         }
+        Ok(())
+    }
+
+    /// Reads the sign and the hours of an offset.
+    fn zone_hour(&mut self, node: &Field<'_>) -> SqlResult<()> {
+        let before = self.text[..self.at].chars().next_back();
+        self.fields.zone_sign = match self.rest().chars().next() {
+            Some(sign @ ('+' | '-' | ' ')) => {
+                self.at += 1;
+                if sign == '-' { -1 } else { 1 }
+            }
+            // The skipped separator was a minus sign.
+            _ if self.skipped > 0 && before == Some('-') => -1,
+            _ => 1,
+        };
+        let (value, _) = self.number(node, 2)?;
+        Self::set(&mut self.fields.zone_hour, value, node.shown)
+    }
+
+    /// Reads the longest abbreviation of a time zone that the text begins with.
+    fn abbreviation(&mut self, shown: &str) -> SqlResult<()> {
+        let rest = self.rest();
+        let begins = |name: &&str| {
+            rest.get(..name.len()).is_some_and(|head| head.eq_ignore_ascii_case(name))
+        };
+        let names = abbreviations().map(|(name, ..)| name).filter(begins);
+        let name = names.max_by_key(|name| name.len()).ok_or_else(|| {
+            invalid(format!("invalid value \"{rest}\" for \"{shown}\""))
+                .detail("Time zone abbreviation is not recognized.")
+        })?;
+        self.at += name.len();
+        (self.fields.zone, self.fields.zone_sign) = (Zone::find(name), 0);
         Ok(())
     }
 
@@ -669,6 +704,10 @@ impl Fields {
         let micros = seconds * SECOND + fraction;
         debug_assert!(micros < DAY);
         let days = julian_day(year, month, day) - JULIAN_EPOCH;
+        let east = east.or_else(|| {
+            let local = check_timestamp(i128::from(days) * i128::from(DAY) + i128::from(micros));
+            self.zone.as_ref().map(|zone| zone.offset_for_local(local.unwrap_or(0)))
+        });
         Ok(ParsedDateTime { days, micros, east, digits: self.micro_digits })
     }
 

@@ -28,6 +28,7 @@ mod encoding;
 mod extension;
 mod hash;
 mod information_schema;
+mod integer_bytes;
 mod integral;
 mod notify;
 mod numeric;

@@ -43,6 +43,7 @@ static FAMILIES: &[&[Function]] = &[
     hash::FUNCTIONS,
     record_image::FUNCTIONS,
     crate::input_check::FUNCTIONS,
+    crate::integer_bytes::FUNCTIONS,
     integral::FUNCTIONS,
     large_object::FUNCTIONS,
     lsn::FUNCTIONS,

@@ -45,6 +45,10 @@ fn query(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(ctx.session.statement().map_or(Datum::Null, Datum::text))
 }
 
+fn system_user(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(ctx.session.system_user().map_or(Datum::Null, Datum::text))
+}
+
 fn trigger_depth(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(ctx.session.trigger_depth()))
 }
@@ -112,4 +116,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3820, "pg_last_wal_receive_lsn", &[], PG_LSN, always_null).volatile(),
     scalar(3821, "pg_last_wal_replay_lsn", &[], PG_LSN, always_null).volatile(),
     scalar(3830, "pg_last_xact_replay_timestamp", &[], TIMESTAMPTZ, always_null).volatile(),
+    scalar(6311, "system_user", &[], TEXT, system_user).stable(),
 ];

@@ -60,6 +60,8 @@ pub trait Remote: Send + Sync {
     fn addresses(&self) -> Option<Addresses>;
     /// Returns the TLS session of an encrypted connection.
     fn tls(&self) -> Option<&TlsInfo>;
+    /// Returns how the client authenticated, as `method:identity`, unless it was trusted.
+    fn system_user(&self) -> Option<String>;
 }
 
 /// A TLS session, as `pg_stat_ssl` shows it.

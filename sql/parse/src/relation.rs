@@ -4,9 +4,10 @@ use std::ops::ControlFlow;
 
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use sqlparser::ast::{self, AccessExpr, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
+use sqlparser::ast::{self, AccessExpr, Expr, FunctionArg, FunctionArguments};
 use sqlparser::tokenizer::Span;
 
+use crate::dialect::operators::plain_call;
 use crate::display::{Edits, edited};
 use crate::name::fold;
 use crate::source::Source;
@@ -92,29 +93,11 @@ pub(crate) fn plainly(expr: &Expr) -> String {
                 let name = if *shorthand { "substr" } else { "substring" };
                 let args = [Some(&*expr), substring_from.as_ref(), substring_for.as_ref()];
                 let args = args.into_iter().flatten().map(|arg| (**arg).clone());
-                *part = call(name, args);
+                *part = plain_call(ast::Ident::new(name), args.collect());
             }
             _ => {}
         }
         ControlFlow::Continue(())
     });
     expr.to_string()
-}
-
-fn call(name: &str, args: impl Iterator<Item = Expr>) -> Expr {
-    let arg = |arg| FunctionArg::Unnamed(FunctionArgExpr::Expr(arg));
-    Expr::Function(ast::Function {
-        name: ast::ObjectName::from(ast::Ident::new(name)),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(ast::FunctionArgumentList {
-            duplicate_treatment: None,
-            args: args.map(arg).collect(),
-            clauses: Vec::new(),
-        }),
-        filter: None,
-        null_treatment: None,
-        over: None,
-        within_group: Vec::new(),
-    })
 }

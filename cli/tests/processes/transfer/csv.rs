@@ -174,3 +174,35 @@ fn files_beyond_the_limits_are_refused_by_name() {
     let equal = line("a", 1_600, ",") + &line("1", 1_600, ",");
     assert!(fixture.notes("t", equal.as_bytes(), "--dry-run").contains("\"a_1600\" bigint)"));
 }
+
+#[test]
+fn typed_columns_read_other_spellings_or_name_the_option() {
+    let fixture = Fixture::new();
+    fixture.node.sql("CREATE TABLE t (n numeric, d timestamp, a text[], m int[])");
+    let file = r#"n,d,a,m
+１２３４．５,２０２４-01-31,"['it\'s', ""a,b"", None, '\u00e9']","[[1, 2], [3, null]]"
+1,2024-02-01,"[None, two words]",{7}
+"#;
+    fixture.import("t", file.as_bytes(), "").unwrap();
+    let rows = "SELECT concat_ws(' ', n, d, to_json(a), m) FROM t ORDER BY n";
+    let loaded = fixture.node.sql(rows);
+    for row in [
+        r#"1 2024-02-01 00:00:00 ["None","two words"] {7}"#,
+        r#"1234.5 2024-01-31 00:00:00 ["it's","a,b",null,"é"] {{1,2},{3,NULL}}"#,
+    ] {
+        assert!(loaded.contains(row), "{row}: {loaded}");
+    }
+    for (file, option, flags, row) in [
+        ("n\n-$1.5\n", "--unit", "--unit $", "-1.5"),
+        ("n\n2.5 kg\n", "--unit", "--unit $ --unit kg", "2.5"),
+        ("d\n45322.75\n", "--serial-dates", "--serial-dates 1900", "2024-01-31 18:00:00"),
+        ("d\n43860\n", "--serial-dates", "--serial-dates 1904", "2024-01-31 00:00:00"),
+    ] {
+        fixture.node.sql("DELETE FROM t");
+        let error = fixture.import("t", file.as_bytes(), "").unwrap_err();
+        assert!(error.contains(option), "{error}");
+        let notes = fixture.notes("t", file.as_bytes(), flags);
+        assert_eq!(notes.contains("drops the unit of 1 value"), option == "--unit", "{notes}");
+        assert_eq!(fixture.node.sql(rows).trim(), row);
+    }
+}

@@ -55,6 +55,19 @@ impl Attempt {
     pub(super) fn note(&mut self, field: &'static str, value: &str) {
         self.0.push((field, value[..value.floor_char_boundary(NAME_BYTES)].to_owned()));
     }
+
+    /// Returns the value of `system_user` after a login that succeeded.
+    pub(super) fn system_user(&self, arrival: &Arrival) -> Option<String> {
+        let noted = |name: &str| {
+            self.0.iter().find(|(field, _)| *field == name).map(|(_, value)| value.as_str())
+        };
+        let method = noted("method").filter(|method| *method != Method::Trust.name())?;
+        let identity = match method == Method::Cert.name() {
+            true => arrival.tls.as_ref()?.client.as_ref()?.subject.as_str(),
+            false => noted("user")?,
+        };
+        Some(format!("{method}:{identity}"))
+    }
 }
 
 /// Runs the exchange that the rules require, up to but excluding AuthenticationOk. Reading the

@@ -169,11 +169,13 @@ impl<F: SessionFactory> Server<F> {
         let welcomed = self.clock.timeout(limit, welcome).await;
         let end = match welcomed {
             Some(Ok(Some((mut session, registration, permit)))) => {
+                let system_user = attempt.system_user(&arrival);
                 self.audit.record(attempt, &arrival, Ok(registration.pid), &self.clock);
                 let mut handles = session.attach(Arc::new(CancelHandle {
                     signals: registration.signals.clone(),
                     addresses: arrival.addresses,
                     tls: arrival.tls,
+                    system_user,
                 }));
                 if let Some(interrupt) = handles.interrupt.take() {
                     registration.signals.cancel.attach(interrupt);
@@ -230,7 +232,8 @@ where
     /// Returns a function that ends the session, as `pg_terminate_backend` does.
     pub fn terminator(&self) -> impl FnOnce() + Send + use<T, S> {
         let signals = self.registration.signals.clone();
-        move || sql::session::Remote::end(&CancelHandle { signals, addresses: None, tls: None })
+        let handle = CancelHandle { signals, addresses: None, tls: None, system_user: None };
+        move || sql::session::Remote::end(&handle)
     }
 
     /// Replaces the stream with the result of `change`.

@@ -3,6 +3,8 @@
 //! Users of those releases could define functions with the same names, so a user's function that
 //! fits a call hides these. Bound SQL qualifies them with `pg_ext_core`.
 
+use sql_values::types::SqlType;
+
 /// The names, each with the OIDs of its newer overloads. SQL/JSON syntax has no OID.
 const NEWER: &[(&str, &[u32])] = &[
     ("any_value", &[6291]),
@@ -10,6 +12,9 @@ const NEWER: &[(&str, &[u32])] = &[
     ("array_sample", &[6216]),
     ("array_shuffle", &[6215]),
     ("array_sort", &[6388, 6389, 6390]),
+    ("bytea_int2", &[6370]),
+    ("bytea_int4", &[6371]),
+    ("bytea_int8", &[6372]),
     ("casefold", &[6412]),
     ("crc32", &[6364]),
     ("crc32c", &[6365]),
@@ -19,6 +24,9 @@ const NEWER: &[(&str, &[u32])] = &[
     ("erfc", &[6220]),
     ("gamma", &[6383]),
     ("generate_series", &[6274]),
+    ("int2_bytea", &[6367]),
+    ("int4_bytea", &[6368]),
+    ("int8_bytea", &[6369]),
     ("json", &[]),
     ("json_agg_strict", &[6276]),
     ("json_array", &[]),
@@ -64,6 +72,7 @@ const NEWER: &[(&str, &[u32])] = &[
     ("sql_json_table", &[12_802]),
     ("sql_json_table_stable", &[12_803]),
     ("sql_json_unique_keys", &[12_809]),
+    ("system_user", &[6311]),
     ("timezone", &[6334, 6335, 6336]),
     ("to_bin", &[6330, 6331]),
     ("to_oct", &[6332, 6333]),
@@ -82,4 +91,18 @@ pub fn overloads(name: &str) -> Option<&'static [u32]> {
 /// Returns whether a function is a newer one.
 pub fn contains(name: &str, oid: u32) -> bool {
     overloads(name).is_some_and(|oids| oids.contains(&oid))
+}
+
+/// Returns the function of an explicit cast that PostgreSQL 18 added. `pg_cast` does not list these,
+/// so a user can define the same cast, as in PostgreSQL 15.
+pub fn cast(from: SqlType, to: SqlType) -> Option<u32> {
+    Some(match (from, to) {
+        (SqlType::Int2, SqlType::Bytea) => 6367,
+        (SqlType::Int4, SqlType::Bytea) => 6368,
+        (SqlType::Int8, SqlType::Bytea) => 6369,
+        (SqlType::Bytea, SqlType::Int2) => 6370,
+        (SqlType::Bytea, SqlType::Int4) => 6371,
+        (SqlType::Bytea, SqlType::Int8) => 6372,
+        _ => return None,
+    })
 }

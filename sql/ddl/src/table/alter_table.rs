@@ -45,37 +45,39 @@ impl Run for AlterTable {
     const NAME: &str = "ALTER TABLE";
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        // The tag repeats the statement's keyword, whichever kind of relation it finds.
+        let tag = format!("ALTER {}", self.kind.unwrap_or("table").to_ascii_uppercase());
         if self.if_exists
             && cx.find_table(&self.name).await?.is_none()
             && lookup::find_index(cx, &self.name).await?.is_none()
         {
             let text = format!("relation \"{}\" does not exist, skipping", self.name.name);
-            return Ok((Self::NAME.into(), vec![notice(text)]));
+            return Ok((tag, vec![notice(text)]));
         }
         check_kind(cx, self).await?;
         let found = match cx.find_table(&self.name).await? {
             Some(found) if found.object_kind() != ObjectKind::Table => {
                 let renamed = Box::pin(bodies::before_rename(cx, &found, &self.actions)).await?;
-                let done = alter_other(cx, &found, self).await?;
+                alter_other(cx, &found, self).await?;
                 Box::pin(bodies::follow_rename(cx, renamed, &found, &self.actions)).await?;
-                return Ok(done);
+                return Ok((tag, Vec::new()));
             }
             Some(_) => cx.stored_table(&self.name).await?,
             None => match self.actions.as_slice() {
                 [AlterAction::Rename(to)] => {
-                    return index::rename_index(cx, &self.name, to).await;
+                    return Ok((tag, index::rename_index(cx, &self.name, to).await?.1));
                 }
                 [AlterAction::AttachIndex(part)] => {
                     propagate::attach_index(cx, &self.name, part).await?;
-                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                    return Ok((tag, Vec::new()));
                 }
                 [AlterAction::Options { options, is_reset }] => {
                     index::set_index_options(cx, &self.name, options, *is_reset).await?;
-                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                    return Ok((tag, Vec::new()));
                 }
                 [AlterAction::Nothing | AlterAction::TuneColumn { .. } | AlterAction::Owner(_)] => {
                     lookup::index_or_primary(cx, &self.name, true).await?;
-                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                    return Ok((tag, Vec::new()));
                 }
                 _ => cx.stored_table(&self.name).await?,
             },
@@ -85,9 +87,9 @@ impl Run for AlterTable {
         online::check_no_validation(cx, old.id).await?;
         cx.open.alone &= old.family.children.is_empty();
         if let Some(notices) = Box::pin(cx.alter_by_transition(&old, self)).await? {
-            return Ok((Self::NAME.into(), notices));
+            return Ok((tag, notices));
         }
-        Ok((Self::NAME.into(), take_actions(cx, &old, self).await?))
+        Ok((tag, take_actions(cx, &old, self).await?))
     }
 
     fn runs_alone(&self) -> Option<&'static str> {
@@ -552,7 +554,7 @@ async fn alter_other(
     cx: &mut StatementContext<'_>,
     found: &Table,
     alter: &AlterTable,
-) -> SqlResult<Done> {
+) -> SqlResult<()> {
     let kind = found.object_kind();
     for action in &alter.actions {
         match action {
@@ -598,10 +600,7 @@ async fn alter_other(
             }
         }
     }
-    Ok((
-        format!("ALTER {}", if kind == ObjectKind::Sequence { "TABLE" } else { kind.keyword() }),
-        Vec::new(),
-    ))
+    Ok(())
 }
 
 /// Runs SET NOT NULL or DROP NOT NULL.

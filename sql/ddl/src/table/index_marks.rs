@@ -50,18 +50,21 @@ impl Run for Cluster {
 }
 
 async fn vacuum_full(cx: &mut StatementContext<'_>, vacuum: &FullVacuum) -> SqlResult<Done> {
+    let (allowed, mut warnings) = statistics::tables_to_vacuum(cx, &vacuum.tables).await?;
     let mut tables = Vec::new();
-    for (name, _) in &vacuum.tables {
-        tables.push(cx.find_table(name).await?.ok_or_else(|| undefined(name))?.id);
+    for named in &allowed {
+        let table = cx.find_table(&named.name).await?.ok_or_else(|| undefined(&named.name))?;
+        if !(named.only && table.is_partitioned()) {
+            tables.push(table.id);
+        }
     }
-    if tables.is_empty() {
+    if vacuum.tables.is_empty() {
         tables = tables_to_renew(cx, false).await?;
     }
     // This comes first, while the transaction has written nothing and can use another one.
-    let mut warnings = match vacuum.analyze {
-        true => Box::pin(statistics::analyze(cx, &vacuum.tables)).await?,
-        false => Vec::new(),
-    };
+    if vacuum.analyze && (vacuum.tables.is_empty() || !allowed.is_empty()) {
+        warnings.extend(Box::pin(statistics::analyze(cx, &allowed)).await?);
+    }
     warnings.extend(Box::pin(renew_computed_indexes(cx, tables)).await?);
     Ok(("VACUUM".into(), warnings))
 }

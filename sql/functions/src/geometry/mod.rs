@@ -142,7 +142,7 @@ fn circle_contains(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn polygon_has(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let is_near = bounds(args, 0)?.overlaps(bounds(args, 1)?);
-    Ok(Datum::Bool(is_near && polygon(ctx, args, 0)?.has(point(args, 1)?)))
+    Ok(Datum::Bool(is_near && polygon(ctx, args, 0)?.has(point(args, 1)?)?))
 }
 
 fn polygon_contains(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -174,7 +174,7 @@ fn box_distance(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// The distance from a polygon to a point or circle.
 fn polygon_distance(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Circle { center, radius } = circle(args, 1)?;
-    distance(args, polygon(ctx, args, 0)?.distance(center) - radius)
+    distance(args, polygon(ctx, args, 0)?.distance(center)? - radius)
 }
 
 fn center(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

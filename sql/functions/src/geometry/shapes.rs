@@ -150,31 +150,49 @@ struct Line {
 
 impl Line {
     /// Returns the line through a point that rises by `rise` over `run`.
-    fn through(point: Point, rise: f64, run: f64) -> Line {
+    fn through(point: Point, rise: f64, run: f64) -> SqlResult<Line> {
         if run.abs() <= TOLERANCE {
-            return Line { a: -1.0, b: 0.0, c: point.x };
+            return Ok(Line { a: -1.0, b: 0.0, c: point.x });
         }
-        let slope = if rise.abs() <= TOLERANCE { 0.0 } else { rise / run };
-        Line { a: slope, b: -1.0, c: point.y - slope * point.x }
+        let slope = if rise.abs() <= TOLERANCE { 0.0 } else { quotient(rise, run)? };
+        Ok(Line { a: slope, b: -1.0, c: point.y - product(slope, point.x)? })
     }
 
     /// Returns the intersection, which is not finite for parallel lines.
-    fn meet(self, other: Line) -> Point {
+    fn meet(self, other: Line) -> SqlResult<Point> {
         let (one, two) = if self.b == 0.0 { (other, self) } else { (self, other) };
-        let x = (one.b * two.c - two.b * one.c) / (one.a * two.b - two.a * one.b);
-        Point { x, y: -(one.a * x + one.c) / one.b }
+        let determinant = one.a * two.b - two.a * one.b;
+        if determinant == 0.0 {
+            return Ok(Point { x: f64::NAN, y: f64::NAN });
+        }
+        let x = quotient(one.b * two.c - two.b * one.c, determinant)?;
+        Ok(Point { x, y: -(product(one.a, x)? + one.c) / one.b })
     }
 }
 
 /// Like [`Point::distance_to`], but finds the nearest point by intersecting the edge with its
-/// perpendicular, which rounds as PostgreSQL does.
-fn reported_distance(point: Point, (from, to): Edge) -> f64 {
+/// perpendicular, which rounds and leaves the range of `double precision` as PostgreSQL does.
+fn reported_distance(point: Point, (from, to): Edge) -> SqlResult<f64> {
     let step = from.minus(to);
-    let foot = Line::through(from, step.y, step.x).meet(Line::through(point, step.x, -step.y));
+    let foot = Line::through(from, step.y, step.x)?.meet(Line::through(point, step.x, -step.y)?)?;
     if !equal(foot.distance(from) + foot.distance(to), from.distance(to)) {
-        return point.distance(from).min(point.distance(to));
+        return Ok(point.distance(from).min(point.distance(to)));
     }
-    point.distance([from, to].into_iter().find(|end| end.is_same(foot)).unwrap_or(foot))
+    Ok(point.distance([from, to].into_iter().find(|end| end.is_same(foot)).unwrap_or(foot)))
+}
+
+/// Fails if an edge passes a point so that deciding on which side leaves the range of
+/// `double precision`. An edge that lies wholly to one side needs no such product.
+fn check_passing(point: Point, (from, to): Edge) -> SqlResult<()> {
+    let (from, to) = (from.minus(point), to.minus(point));
+    let passes = less(from.y.min(to.y), 0.0) && less(0.0, from.y.max(to.y));
+    let is_right = at_most(0.0, to.x) && less(0.0, from.x);
+    let is_left = less(to.x, 0.0) && at_most(from.x, 0.0);
+    if passes && !is_right && !is_left {
+        product(to.x - from.x, to.y)?;
+        product(to.y - from.y, to.x)?;
+    }
+    Ok(())
 }
 
 fn along((from, to): Edge, share: f64) -> Point {
@@ -189,12 +207,16 @@ fn crossing(edge: Edge, other: Edge) -> Option<f64> {
     shares.iter().all(|share| (0.0..=1.0).contains(share)).then_some(shares[0])
 }
 
-fn gap(a: Edge, b: Edge) -> f64 {
+fn gap(a: Edge, b: Edge) -> SqlResult<f64> {
     if crossing(a, b).is_some() {
-        return 0.0;
+        return Ok(0.0);
     }
     let ends = [(a.0, b), (a.1, b), (b.0, a), (b.1, a)];
-    ends.into_iter().map(|(end, edge)| reported_distance(end, edge)).fold(f64::NAN, f64::min)
+    least_of(ends.into_iter().map(|(end, edge)| reported_distance(end, edge)))
+}
+
+fn least_of(mut distances: impl Iterator<Item = SqlResult<f64>>) -> SqlResult<f64> {
+    distances.try_fold(f64::NAN, |least, distance| Ok(least.min(distance?)))
 }
 
 /// A box, or the bounding box of another value.
@@ -313,36 +335,38 @@ impl Polygon {
     }
 
     /// True for a point on the boundary, or with a winding number other than zero.
-    pub(super) fn has(&self, point: Point) -> bool {
+    pub(super) fn has(&self, point: Point) -> SqlResult<bool> {
         let mut winding = 0;
         for (from, to) in self.edges() {
+            check_passing(point, (from, to))?;
             if point.distance_to((from, to)) <= TOLERANCE {
-                return true;
+                return Ok(true);
             }
             let side = to.minus(from).cross(point.minus(from));
             winding += i32::from(from.y <= point.y && point.y < to.y && side > 0.0);
             winding -= i32::from(to.y <= point.y && point.y < from.y && side < 0.0);
         }
-        winding != 0
+        Ok(winding != 0)
     }
 
-    pub(super) fn distance(&self, point: Point) -> f64 {
-        if self.has(point) {
-            return 0.0;
+    pub(super) fn distance(&self, point: Point) -> SqlResult<f64> {
+        if self.has(point)? {
+            return Ok(0.0);
         }
-        self.edges().map(|edge| reported_distance(point, edge)).fold(f64::NAN, f64::min)
+        least_of(self.edges().map(|edge| reported_distance(point, edge)))
     }
 
     /// Returns the distance to another polygon, which is zero if they overlap.
     pub(super) fn gap(&self, ctx: &EvalContext<'_>, other: &Polygon) -> SqlResult<f64> {
-        let has_first = |a: &Polygon, b: &Polygon| b.0.first().is_some_and(|first| a.has(*first));
-        if has_first(self, other) || has_first(other, self) {
+        let has_first =
+            |a: &Polygon, b: &Polygon| b.0.first().map_or(Ok(false), |first| a.has(*first));
+        if has_first(self, other)? || has_first(other, self)? {
             return Ok(0.0);
         }
         let mut least = f64::NAN;
         for edge in self.edges() {
             other.spend(ctx)?;
-            least = other.edges().map(|theirs| gap(edge, theirs)).fold(least, f64::min);
+            least = least.min(least_of(other.edges().map(|theirs| gap(edge, theirs)))?);
             if least <= TOLERANCE {
                 return Ok(0.0);
             }
@@ -364,7 +388,7 @@ impl Polygon {
             let middles = cuts.windows(2).map(|piece| along(edge, (piece[0] + piece[1]) / 2.0));
             for point in middles.chain([edge.0]) {
                 self.spend(ctx)?;
-                if !self.has(point) {
+                if !self.has(point)? {
                     return Ok(false);
                 }
             }

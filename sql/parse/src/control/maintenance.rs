@@ -5,7 +5,7 @@ use sqlparser::tokenizer::Token;
 
 use crate::Name;
 use crate::cursor::Cursor;
-use crate::ddl::reindex::options;
+use crate::ddl::reindex::{Maintained, options};
 
 /// VACUUM, with or without ANALYZE; no tables means all.
 #[derive(Clone, Debug)]
@@ -15,7 +15,7 @@ pub struct Vacuum {
     /// FULL. Such a statement runs as a [`Cluster`](crate::Cluster).
     pub(crate) is_full: bool,
     /// The tables, each with the columns to analyze. No columns means all.
-    pub tables: Vec<(Name, Vec<String>)>,
+    pub tables: Vec<Maintained>,
 }
 
 impl Vacuum {
@@ -31,7 +31,7 @@ impl Vacuum {
         }
         analyze |= cursor.eat("analyze") || cursor.eat("analyse");
         let tables = maintained(cursor)?;
-        if !analyze && tables.iter().any(|(_, columns)| !columns.is_empty()) {
+        if !analyze && tables.iter().any(|table| !table.columns.is_empty()) {
             let text = "ANALYZE option must be specified when a column list is provided";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
@@ -43,7 +43,7 @@ impl Vacuum {
 #[derive(Clone, Debug)]
 pub struct Analyze {
     /// The tables, each with its columns. No columns means all.
-    pub tables: Vec<(Name, Vec<String>)>,
+    pub tables: Vec<Maintained>,
 }
 
 impl Analyze {
@@ -122,16 +122,23 @@ impl LockTable {
 }
 
 /// Parses a table list with optional column lists.
-fn maintained(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(Name, Vec<String>)>> {
+fn maintained(cursor: &mut Cursor<'_>) -> SqlResult<Vec<Maintained>> {
     if cursor.at_end() {
         return Ok(Vec::new());
     }
     cursor.list(|cursor| {
+        let start = cursor.index;
+        let only = cursor.eat("only") && !cursor.at_end() && Cursor { ..*cursor }.name().is_ok();
+        if !only {
+            // Without a name after it, the word is a table's name, as in earlier releases.
+            cursor.index = start;
+        }
         let (name, mut columns) = (cursor.name()?, Vec::new());
+        cursor.eat_token(&Token::Mul);
         if cursor.eat_token(&Token::LParen) {
             columns = cursor.list(|cursor| cursor.ident())?;
             cursor.expect_token(&Token::RParen)?;
         }
-        Ok((name, columns))
+        Ok(Maintained { name, only, columns })
     })
 }

@@ -165,6 +165,9 @@ fn label(mut expr: &ast::Expr) -> Option<String> {
             ast::Expr::Function(call) => return name::parts(&call.name).ok()?.pop(),
             ast::Expr::Substring { shorthand: true, .. } => return Some("substr".into()),
             ast::Expr::Substring { .. } => return Some("substring".into()),
+            ast::Expr::BinaryOp { op: ast::BinaryOperator::Overlaps, .. } => {
+                return Some("overlaps".into());
+            }
             ast::Expr::Extract { .. } => return Some("extract".into()),
             ast::Expr::AtTimeZone { .. } => return Some("timezone".into()),
             ast::Expr::Case { .. } => return cast.or_else(|| Some("case".into())),

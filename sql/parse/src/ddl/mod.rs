@@ -81,7 +81,7 @@ pub use partition::{PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart
 pub use persistence::{CommitAction, PersistenceSpec, TEMPORARY_SCHEMA};
 pub use policy::{AlterPolicy, CreatePolicy, DropPolicy, PolicySpec};
 pub use range::NewRange;
-pub use reindex::{Cluster, FullVacuum, Reindex, ReindexTarget};
+pub use reindex::{Cluster, FullVacuum, Maintained, Reindex, ReindexTarget};
 pub use role::{
     AlterRole, AlterRoleAction, CreateRole, DropOwned, DropRole, ReassignOwned, RoleOptionsSpec,
     RoleSpec,

@@ -65,7 +65,18 @@ pub struct FullVacuum {
     /// Gather statistics too.
     pub analyze: bool,
     /// The tables, each with the columns to analyze. No tables means all.
-    pub tables: Vec<(Name, Vec<String>)>,
+    pub tables: Vec<Maintained>,
+}
+
+/// A table of VACUUM or ANALYZE.
+#[derive(Clone, Debug)]
+pub struct Maintained {
+    /// The table.
+    pub name: Name,
+    /// ONLY: excludes its partitions and children.
+    pub only: bool,
+    /// The columns to analyze. No columns means all.
+    pub columns: Vec<String>,
 }
 
 impl Cluster {

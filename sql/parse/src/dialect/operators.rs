@@ -15,7 +15,7 @@
 
 use sql_values::stack::grow_stack;
 use sqlparser::ast::{
-    BinaryOperator, CastKind, Expr, Ident, Interval, TrimWhereField, UnaryOperator,
+    self, BinaryOperator, CastKind, Expr, Ident, Interval, TrimWhereField, UnaryOperator,
 };
 use sqlparser::dialect::Precedence;
 use sqlparser::keywords::Keyword;
@@ -389,11 +389,40 @@ fn position(dialect: &Postgres, parser: &mut Parser<'_>) -> Result<Expr, ParserE
     Ok(Expr::Position { expr, r#in })
 }
 
+/// Builds a call with positional arguments and no clauses.
+pub(crate) fn plain_call(name: Ident, args: Vec<Expr>) -> Expr {
+    let arg = |arg| ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(arg));
+    Expr::Function(ast::Function {
+        name: ast::ObjectName::from(name),
+        uses_odbc_syntax: false,
+        parameters: ast::FunctionArguments::None,
+        args: ast::FunctionArguments::List(ast::FunctionArgumentList {
+            duplicate_treatment: None,
+            args: args.into_iter().map(arg).collect(),
+            clauses: Vec::new(),
+        }),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
+    })
+}
+
 /// `SUBSTRING(text …)` with FROM and FOR in any order, with SIMILAR and ESCAPE, or with commas.
 fn substring(dialect: &Postgres, parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
-    parser.advance_token();
+    let name = Ident::with_span(parser.next_token().span, "substring");
     parser.advance_token();
     let expr = Box::new(parser.parse_expr()?);
+    // Without keywords it is an ordinary call, which a user's function may take.
+    if !dialect.is_earlier && matches!(parser.peek_token_ref().token, Token::Comma | Token::RParen)
+    {
+        let mut args = vec![*expr];
+        while parser.consume_token(&Token::Comma) {
+            args.push(parser.parse_expr()?);
+        }
+        parser.expect_token(&Token::RParen)?;
+        return Ok(plain_call(name, args));
+    }
     let (mut substring_from, mut substring_for) = (None, None);
     let is_similar = parser.parse_keyword(Keyword::SIMILAR);
     let special = is_similar || parser.consume_token(&Token::Comma);

@@ -290,9 +290,15 @@ impl Binder<'_> {
                 }
             }
         }
+        // These names are newer than the functions, so a user's function keeps such a call.
+        let has_newer_names = !named.is_empty() && name.starts_with("regexp_");
         let has_order = super::extension::has_built_in_arguments(&self.resolver, callee)
+            && !(has_newer_names && self.has_rivals(callee))
             && (self.resolver.functions.argument_names(name).is_some() && !named.is_empty()
                 || self.resolver.functions.defaults(name).is_some());
+        if has_order && has_newer_names {
+            self.origin.record_newer_write();
+        }
         let arranged =
             has_order.then(|| in_order(name, args.clone(), named.clone(), self.resolver.functions));
         let (names, more): (Vec<_>, Vec<_>) = named.into_iter().unzip();
@@ -951,6 +957,10 @@ pub(crate) fn in_order(
             Some(place @ None) => *place = Some(arg),
             _ => return Err(missing()),
         }
+    }
+    // One overload of `regexp_replace` has flags, but neither a start nor a count.
+    if function == "regexp_replace" && matches!(places[..], [_, _, _, None, None, Some(_)]) {
+        places.drain(3..5);
     }
     let defaults = functions.defaults(function).unwrap_or_default();
     let known = functions.functions(function);

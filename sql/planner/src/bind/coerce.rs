@@ -1,7 +1,7 @@
 //! Type coercion and casts.
 
 use sql_catalog::CatalogPreload;
-use sql_catalog::function::{CastContext, CastMethod, ParamType};
+use sql_catalog::function::{CastContext, CastMethod, ParamType, newer};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{
@@ -66,6 +66,16 @@ impl Binder<'_> {
         }
         let converted = match self.cast_route(from, to, context)? {
             Route::BuiltIn if self.resolver.has_built_in_cast(from, to, context) => Err(expr),
+            Route::BuiltIn
+                if explicit
+                    && let Some(oid) = newer::cast(from.base(), to.base())
+                    && let Some(function) = self.resolver.functions.function(oid) =>
+            {
+                self.origin.record_newer_write();
+                let call =
+                    Expr::Call { function: function.into(), args: vec![expr], ty: to.base() };
+                Ok(fold_constant(&self.resolver, call, position)?)
+            }
             Route::BuiltIn | Route::Refused => return Ok(None),
             Route::Function(function) => {
                 Ok(self.call_cast_function(function, (expr, position), to, explicit)?)

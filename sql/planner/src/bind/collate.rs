@@ -12,7 +12,9 @@ use sql_values::case::CaseRules;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
 use sql_values::types::pattern::pattern_of;
-use sql_values::types::{DEFAULT_COLLATION, Datum, Derivation, SqlType, TextOrder, TypeId};
+use sql_values::types::{
+    CollationDef, DEFAULT_COLLATION, Datum, Derivation, SqlType, TextOrder, TypeId,
+};
 use sqlparser::ast;
 
 use super::comparable::{constant, internal_function};
@@ -167,6 +169,9 @@ impl Binder<'_> {
         let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(&name))?;
         if let Some(made) = made {
             self.resolver.depend(&made);
+        }
+        if CollationDef::is_newer(collation.def.oid) {
+            self.origin.record_newer_write();
         }
         with_collation(value, Some(Derivation::Explicit(collation.handle())))
     }

@@ -18,7 +18,8 @@ const ROW_NUMBER: u32 = 3100;
 /// Registers a direct argument with its query. With `is_own`, which says that the aggregate belongs
 /// to that query, a volatile one becomes a placeholder.
 pub(super) fn register(level: &mut Level, argument: &mut Expr, is_own: bool) {
-    let repeated = level.direct.iter().position(|known| level.clause.repeats() && known == argument);
+    let repeated =
+        level.direct.iter().position(|known| level.clause.repeats() && known == argument);
     let at = repeated.unwrap_or(level.direct.len());
     if repeated.is_none() {
         level.direct.push(argument.clone());
@@ -78,12 +79,17 @@ pub(super) fn compute(
     };
     let mut values = Vec::with_capacity(used.len());
     for argument in used.into_iter().map(|at| &level.direct[at]) {
-        values.push(call(ANY_VALUE, vec![argument.clone()], Some(is_first.clone()), argument.ty())?);
+        values.push(call(
+            ANY_VALUE,
+            vec![argument.clone()],
+            Some(is_first.clone()),
+            argument.ty(),
+        )?);
     }
     // Leaving out a key only makes groups share a value, whereas a group must not be divided.
     let keys = parts.groups.iter().enumerate();
-    let keys =
-        keys.filter(|(at, key)| !key.is_volatile() && parts.sets.iter().all(|set| set.contains(at)));
+    let keys = keys
+        .filter(|(at, key)| !key.is_volatile() && parts.sets.iter().all(|set| set.contains(at)));
     let partition = keys.map(|(_, key)| key.clone()).collect();
     let window = Window { partition, order: Vec::new(), frame: Frame::DEFAULT };
     if !window.partition.is_empty() {
@@ -92,7 +98,8 @@ pub(super) fn compute(
     }
     for calls in [vec![call(ROW_NUMBER, Vec::new(), None, SqlType::Int8)?], values] {
         let Window { partition, order, frame } = window.clone();
-        input = Node::Window(node::Window { input: Box::new(input), partition, order, frame, calls });
+        input =
+            Node::Window(node::Window { input: Box::new(input), partition, order, frame, calls });
     }
     Ok(input)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_catalog::system::PostgresVersion;
 use sql_parse::source_map::SourceMap;
 use sql_parse::{Overriding, name};
 use sql_plan::{Expr, Node, OnConflict, OutputColumn, node};
@@ -109,10 +110,40 @@ impl Binder<'_> {
         Ok((Node::Insert(insert), columns))
     }
 
+    /// Returns the identity column of an ancestor that fills a partition's column, as it does from
+    /// PostgreSQL 17 on. In PostgreSQL 15 the column is NULL, which a trigger may rely on.
+    fn inherited_identity(
+        &mut self,
+        table: &TableDescriptor,
+        column: &ColumnDescriptor,
+    ) -> SqlResult<Option<ColumnDescriptor>> {
+        let parent_of = |table: &TableDescriptor| {
+            table.family.parents.first().copied().filter(|_| table.family.is_partition)
+        };
+        let mut next = parent_of(table).filter(|_| {
+            column.default.is_none()
+                && column.not_null
+                && self.resolver.catalog.postgres_version() > PostgresVersion::V15
+        });
+        while let Some(id) = next {
+            let Some(parent) = self.resolver.catalog.table_by_id(id)? else { break };
+            self.resolver.depend(&parent);
+            let own = parent.columns.iter().find(|own| !own.hidden && own.name == column.name);
+            if let Some(own) = own.filter(|own| own.identity.is_some()) {
+                return Ok(Some(own.clone()));
+            }
+            next = parent_of(&parent);
+        }
+        Ok(None)
+    }
+
     /// The default of each column.
     pub(super) fn default_values(&mut self, target: &Target) -> SqlResult<Vec<Expr>> {
         let default = |(at, column): (usize, &ColumnDescriptor)| match target.inserted_default(at) {
-            None => self.default_of(column),
+            None => match self.inherited_identity(target, column)? {
+                Some(identity) => self.default_of(&identity),
+                None => self.default_of(column),
+            },
             Some(text) => {
                 self.default_of(&ColumnDescriptor { default: Some(text.clone()), ..column.clone() })
             }

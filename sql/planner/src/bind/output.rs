@@ -54,6 +54,7 @@ fn named(expr: &ast::Expr) -> Option<DerivedName> {
                 _ => Some(DerivedName { text: "case".into(), guess: true }),
             };
         }
+        E::BinaryOp { op: ast::BinaryOperator::Overlaps, .. } => "overlaps".into(),
         E::Exists { .. } => "exists".into(),
         E::Array(_) => "array".into(),
         E::Tuple(_) => "row".into(),

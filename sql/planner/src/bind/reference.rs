@@ -81,6 +81,11 @@ impl Binder<'_> {
         {
             return self.system_column(table, name, position);
         }
+        // Earlier releases accepted this word as a name, so every other meaning comes first.
+        if name == "system_user" {
+            self.origin.record_newer_write();
+            return self.invoke(name, Vec::new(), None);
+        }
         let error =
             SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
                 .at_if(position);

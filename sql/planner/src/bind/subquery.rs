@@ -203,7 +203,8 @@ impl Binder<'_> {
         // The comparison runs inside the subquery, one correlation level deeper.
         let (mut left, place) = input;
         left.lift(1);
-        let fields = if is_volatile && !is_repeated { take_volatile(&mut left) } else { Vec::new() };
+        let fields =
+            if is_volatile && !is_repeated { take_volatile(&mut left) } else { Vec::new() };
         let plan = if fields.is_empty() { plan } else { lifted(plan)? };
         self.levels.last_mut().into_iter().for_each(|level| level.reaches_in = true);
         let slots = columns.iter().enumerate();

@@ -12,6 +12,7 @@ use sql_catalog::descriptor::{Descriptor, IndexDescriptor};
 use sql_catalog::system::PostgresVersion;
 use sql_parse::earlier::is_newer_syntax;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::CollationDef;
 use txn::version::{Gate, GateError, NodeVersion};
 
 mod newer_expressions;
@@ -49,6 +50,14 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         is_needed: |table| table.relation().is_some_and(|it| it.family.departures > 0),
     },
     GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: has_newer_settings },
+    GatedVersion {
+        byte: 22,
+        gate: Gate::NewerSql,
+        is_needed: |table| {
+            let mut collations = types_in(table).filter_map(|ty| ty.collation());
+            collations.any(|it| CollationDef::is_newer(it.def.oid))
+        },
+    },
     GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: reads_newer_catalog },
     GatedVersion {
         byte: 22,

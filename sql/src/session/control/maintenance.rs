@@ -1,8 +1,8 @@
 //! Tables as a whole: VACUUM, ANALYZE, CHECKPOINT, LOCK TABLE.
 
 use sql_exec::sink::ResultSink;
-use sql_parse::{Analyze, Checkpoint, LockTable, Name, Vacuum};
-use sql_statement::context::{StatementContext, statistics, undefined};
+use sql_parse::{Analyze, Checkpoint, LockTable, Maintained, Vacuum};
+use sql_statement::context::{StatementContext, statistics};
 use sql_values::error::SqlResult;
 
 use super::{Run, Tag};
@@ -12,9 +12,13 @@ impl Run for Vacuum {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         // Garbage collection is continuous, so there is nothing to vacuum.
         session.forbid_transaction("VACUUM")?;
-        match self.analyze {
-            true => analyze(session, &self.tables, sink).await?,
-            false => check_tables(&mut session.statement_context()?, &self.tables).await?,
+        session.find_schema_of_user().await?;
+        let (tables, warnings) =
+            statistics::tables_to_vacuum(&mut session.statement_context()?, &self.tables).await?;
+        warnings.into_iter().try_for_each(|warning| session.notify(warning, sink))?;
+        // An empty list would mean all tables.
+        if self.analyze && (self.tables.is_empty() || !tables.is_empty()) {
+            analyze(session, &tables, sink).await?;
         }
         Ok("VACUUM".into())
     }
@@ -29,7 +33,7 @@ impl Run for Analyze {
 
 async fn analyze(
     session: &mut Session,
-    tables: &[(Name, Vec<String>)],
+    tables: &[Maintained],
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
     session.find_schema_of_user().await?;
@@ -58,14 +62,4 @@ async fn as_current_role(session: &mut Session) -> SqlResult<StatementContext<'_
     let mut cx = session.statement_context()?;
     cx.current_role = cx.current_role().await?;
     Ok(cx)
-}
-
-async fn check_tables(
-    cx: &mut StatementContext<'_>,
-    tables: &[(Name, Vec<String>)],
-) -> SqlResult<()> {
-    for (name, _) in tables {
-        cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
-    }
-    Ok(())
 }

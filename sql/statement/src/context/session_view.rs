@@ -57,6 +57,11 @@ impl SessionState for SessionView<'_> {
         self.session.engine.activities.find(self.session.connection_id)?.addresses()
     }
 
+    fn system_user(&self) -> Option<String> {
+        let activity = self.session.engine.activities.find(self.session.connection_id)?;
+        activity.connection?.system_user()
+    }
+
     fn statement(&self) -> Option<String> {
         Some(self.session.engine.activities.find(self.session.connection_id)?.query)
     }

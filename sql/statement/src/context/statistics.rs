@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
-use sql_parse::Name;
+use sql_parse::Maintained;
 use sql_plan::{Expr, Node, Plan};
 use sql_schema::statistics::{DEFAULT_TARGET, Record, Sampler, has_rows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -32,7 +32,7 @@ const SUMMARY_COLUMNS: [&str; 6] = [
 #[txn::boxed]
 pub async fn analyze(
     cx: &mut StatementContext<'_>,
-    names: &[(Name, Vec<String>)],
+    names: &[Maintained],
 ) -> SqlResult<Vec<SqlError>> {
     super::loads::apply_all(cx).await?;
     let mut warnings = Vec::new();
@@ -58,9 +58,35 @@ pub async fn analyze(
     Ok(warnings)
 }
 
+/// Returns the named tables that the role may vacuum, and warnings about the others.
+#[txn::boxed]
+pub async fn tables_to_vacuum(
+    cx: &mut StatementContext<'_>,
+    names: &[Maintained],
+) -> SqlResult<(Vec<Maintained>, Vec<SqlError>)> {
+    let role = cx.current_role().await?.bound;
+    let roles = if role.is_some() { cx.roles().await? } else { None };
+    let database = roles.as_ref().and_then(|roles| roles.roles()).map(|roles| &roles.database);
+    let (mut allowed, mut warnings) = (Vec::new(), Vec::new());
+    for named in names {
+        let mark = cx.open.catalog.mark_locks();
+        let table = cx.find_table(&named.name).await?.ok_or_else(|| undefined(&named.name))?;
+        let is_owner = role.as_ref().is_none_or(|role| {
+            role.owns(&table.rights.own) || database.is_some_and(|rights| role.owns(rights))
+        });
+        if is_owner {
+            allowed.push(named.clone());
+        } else {
+            cx.open.catalog.release_leases(&mut cx.open.txn, mark);
+            warnings.push(skipped(&table, "only table or database owner can vacuum it"));
+        }
+    }
+    Ok((allowed, warnings))
+}
+
 async fn tables_to_analyze(
     cx: &mut StatementContext<'_>,
-    names: &[(Name, Vec<String>)],
+    names: &[Maintained],
     warnings: &mut Vec<SqlError>,
 ) -> SqlResult<Vec<(Arc<TableDescriptor>, Vec<String>)>> {
     let role = cx.current_role().await?.bound;
@@ -79,8 +105,8 @@ async fn tables_to_analyze(
         });
         return Ok(tables.map(|table| (table.clone(), Vec::new())).collect());
     }
-    let mut unvisited = Vec::new();
-    for (name, columns) in names {
+    let (mut unvisited, mut alone) = (Vec::new(), Vec::new());
+    for Maintained { name, only, columns } in names {
         let mark = cx.open.catalog.mark_locks();
         let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
         if !may_analyze(&table) {
@@ -88,7 +114,7 @@ async fn tables_to_analyze(
             warnings.push(skipped(&table, "only table or database owner can analyze it"));
         } else if table.is_stored() {
             check_columns(&table, columns)?;
-            unvisited.push((table, columns));
+            if *only { alone.push((table, columns)) } else { unvisited.push((table, columns)) }
         } else if !table.is_virtual() {
             warnings.push(skipped(&table, "cannot analyze non-tables or special system tables"));
         }
@@ -102,6 +128,7 @@ async fn tables_to_analyze(
             }
         }
     }
+    tables.extend(alone.into_iter().map(|(table, columns)| ((table.id, columns), table)));
     tables.retain(|_, table| has_rows(table));
     Ok(tables.into_iter().map(|((_, columns), table)| (table, columns.clone())).collect())
 }

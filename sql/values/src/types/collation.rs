@@ -35,6 +35,9 @@ const BYTEWISE: [(u32, &str, &str); 5] = [
     (12_340, "ucs_basic", "C"),
     (12_341, "C.utf8", "C.utf8"),
 ];
+/// Collations of PostgreSQL 16 and 17: oid, name, locale, and whether ICU provides the order.
+const NEWER: [(u32, &str, &str, bool); 2] =
+    [(811, "pg_c_utf8", "C.utf8", false), (963, "unicode", "und", true)];
 /// Locales of PostgreSQL 15's ICU collations. Oids derive from list positions and are persisted, so
 /// only append.
 const LOCALES: &str = include_str!("collation/locales.txt");
@@ -104,20 +107,36 @@ impl CollationDef {
             .into_iter()
             .map(move |(oid, name, locale)| def(oid, name.to_owned(), locale, false));
         let locales = (FIRST_ICU_OID..).zip(LOCALES.split_whitespace());
-        bytewise.chain(
-            locales
-                .map(move |(oid, locale)| def(oid, format!("{locale}{ICU_SUFFIX}"), locale, true)),
-        )
+        let icu = locales
+            .map(move |(oid, locale)| def(oid, format!("{locale}{ICU_SUFFIX}"), locale, true));
+        let newer = NEWER
+            .into_iter()
+            .map(move |(oid, name, locale, is_icu)| def(oid, name.to_owned(), locale, is_icu));
+        bytewise.chain(icu).chain(newer)
+    }
+
+    /// Returns whether releases before cluster version 3 lack the built-in collation.
+    pub fn is_newer(oid: u32) -> bool {
+        NEWER.iter().any(|(newer, ..)| *newer == oid)
+    }
+
+    /// Looks up such a collation by name. A user's collation of that name hides it.
+    pub fn newer(name: &str) -> Option<CollationDef> {
+        let (oid, ..) = NEWER.iter().find(|(_, newer, ..)| *newer == name)?;
+        CollationDef::of_oid(*oid).cloned()
     }
 
     /// Looks up a built-in collation by OID.
     pub fn of_oid(oid: u32) -> Option<&'static CollationDef> {
-        static ALL: LazyLock<Vec<CollationDef>> =
-            LazyLock::new(|| CollationDef::built_in().collect());
+        static ALL: LazyLock<Vec<CollationDef>> = LazyLock::new(|| {
+            let mut all: Vec<CollationDef> = CollationDef::built_in().collect();
+            all.sort_unstable_by_key(|def| def.oid);
+            all
+        });
         ALL.binary_search_by_key(&oid, |def| def.oid).ok().map(|at| &ALL[at])
     }
 
-    /// Looks up a built-in collation by name.
+    /// Looks up a built-in collation by name, except for the [newer](CollationDef::newer) ones.
     pub fn named(name: &str) -> Option<CollationDef> {
         let count = if name.ends_with(ICU_SUFFIX) { usize::MAX } else { BYTEWISE.len() };
         CollationDef::built_in().take(count).find(|def| def.name == name)
