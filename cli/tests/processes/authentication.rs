@@ -139,6 +139,9 @@ fn the_shell_reads_variables_and_a_private_password_file_and_cancels_over_tls() 
         text(&output.stdout) + &text(&output.stderr)
     };
     assert_eq!(user(&[("PGPASSWORD", "p:w")]), "ann\n");
+    let with_password = [&variables[..], &[("PGPASSWORD", "p:w")]].concat();
+    let output = shell(&["-e", "SELECT system_user"], &with_password);
+    assert_eq!(text(&output.stdout), "scram-sha-256:ann\n");
     let file = directory.path().join(".pgpass");
     std::fs::write(&file, format!("*:{port}:*:ann:p\\:w\n")).unwrap();
     std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();

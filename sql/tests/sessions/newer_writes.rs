@@ -13,6 +13,11 @@ async fn stored_definitions_wait_for_the_upgrade_to_be_finalized() {
     let gated = [
         "create table u (a int, b int generated always as (a))",
         "alter table t add b int generated always as (a) virtual",
+        "create view who as select system_user",
+        "create view bytes as select a::bytea from t",
+        "create view named as select regexp_like(string => a::text, pattern => '1') from t",
+        "create view ordered as select a::text collate unicode < 'b' as is_less from t",
+        "create table words (word text collate pg_c_utf8)",
         "create function f() returns int begin atomic update t set a = 1 returning old.a; end",
         "create procedure p() begin atomic
             merge into t using (select 1) s on true when not matched by source then delete; end",
@@ -41,4 +46,31 @@ async fn a_virtual_column_survives_a_restore() {
     let kind =
         "select attgenerated from pg_attribute where attrelid = 't'::regclass and attname = 'b'";
     assert_eq!(first(&mut restored, kind).await, "v");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_users_objects_hide_newer_ones_of_the_same_name() {
+    let mut root = super::new_session();
+    ok(&mut root, "create collation unicode (locale = 'C')").await;
+    assert_eq!(first(&mut root, "select 'a' < 'B' collate unicode").await, "f");
+    assert_eq!(first(&mut root, "select 'a' < 'B' collate pg_catalog.unicode").await, "t");
+    let own = "create function regexp_count(string text, pattern text) returns int return 42";
+    ok(&mut root, own).await;
+    assert_eq!(first(&mut root, "select regexp_count(string => 'a', pattern => 'a')").await, "42");
+    assert_eq!(first(&mut root, "select system_user from (select 1 system_user) q").await, "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_tag_of_alter_repeats_its_keyword() {
+    let mut root = super::new_session();
+    ok(&mut root, "create table t (a int); create index i on t (a); create view v as table t")
+        .await;
+    for (text, tag) in [
+        ("alter index t rename to u", "ALTER INDEX"),
+        ("alter table i rename to j", "ALTER TABLE"),
+        ("alter table v rename to w", "ALTER TABLE"),
+        ("alter view if exists missing rename to x", "ALTER VIEW"),
+    ] {
+        assert_eq!(ok(&mut root, text).await.pop().unwrap(), tag);
+    }
 }
