@@ -16,6 +16,7 @@ use sql_catalog::function::Callable;
 use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_planner::bind;
+use sql_schema::level::Level;
 use sql_schema::{comments, links};
 use sql_statement::context::StatementContext;
 use sql_system::operator_classes::extensions_of;
@@ -31,7 +32,7 @@ use crate::errors::notice;
 use crate::object_address::{ObjectAddress, Part, foreign_key, trigger};
 use crate::recursion::Cascade;
 use crate::table::{foreign_key, index, inherit, policy, propagate, statistics_object, trigger};
-use crate::{bodies, definition, rights, rows, type_users};
+use crate::{bodies, definition, level, object_locks, rights, rows, type_users};
 
 /// Maximum lines in an error detail.
 const MAX_LINES: usize = 100;
@@ -154,7 +155,7 @@ impl Cascade for StatementContext<'_> {
                         remove_part(self, table.id, part).await?;
                     }
                     ObjectAddress::Routine(group, oid) if !is_column => {
-                        remove_routine(self, group.id, *oid).await?
+                        remove_routine(self, group, *oid).await?
                     }
                     ObjectAddress::DomainCheck(domain, name) if !is_column => {
                         remove_domain_check(self, domain.id, name).await?
@@ -170,7 +171,7 @@ impl Cascade for StatementContext<'_> {
         }
         for address in gone {
             if let ObjectAddress::Object(table) = address {
-                let table = self.follow_object_change(table.id).await?;
+                let table = object_locks::lock_for_drop(self, table).await?;
                 Catalog::of(self).drop_object(&table)?;
                 Catalog::of(self).forget_comment(table.id.0).await?;
             }
@@ -554,8 +555,12 @@ async fn remove_part(cx: &mut StatementContext<'_>, table: TableId, part: &Part)
 }
 
 /// Removes a function, and its descriptor with the last overload.
-async fn remove_routine(cx: &mut StatementContext<'_>, group: TableId, oid: u32) -> SqlResult<()> {
-    let old = cx.follow_object_change(group).await?;
+async fn remove_routine(
+    cx: &mut StatementContext<'_>,
+    group: &Descriptor,
+    oid: u32,
+) -> SqlResult<()> {
+    let old = object_locks::lock_for_drop(cx, group).await?;
     let (mut catalog, mut new) = (Catalog::of(cx), old.clone());
     new.overloads_mut()?.retain(|routine| routine.oid != oid);
     new.rights.parts.remove(&oid);
@@ -568,13 +573,18 @@ async fn remove_domain_check(
     id: TableId,
     name: &str,
 ) -> SqlResult<()> {
+    let outer = object_locks::admit_queries(cx);
     let old = cx.follow_object_change(id).await?;
     let Some(UserType::Domain(domain)) = old.user_type() else {
         return Err(SqlError::internal("expected a domain"));
     };
     let mut domain = domain.cloned();
     domain.checks.to_mut().retain(|check| check.name != name);
-    definition::put_type(cx, &old, UserType::Domain(domain.kept()?)).await
+    // A statement that still applies the check stores no invalid value.
+    level::narrow_to(&mut Catalog::of(cx), Level::Privileges);
+    definition::put_type(cx, &old, UserType::Domain(domain.kept()?)).await?;
+    cx.open.catalog.set_change_level(outer);
+    Ok(())
 }
 
 /// Fails with 2BP01 for a surviving identity column's sequence or a partition's inherited

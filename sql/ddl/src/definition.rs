@@ -16,8 +16,9 @@ use sql_catalog::function::ParamType;
 use sql_catalog::system;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, BoundDefinition, ConstantMode, Usage};
-use sql_schema::level::agree_outside_strings;
+use sql_schema::level::{Level, agree_outside_strings};
 use sql_schema::links;
+use sql_schema::store::concurrent_change;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{CompositeType, Field, SqlType, TextFormat, UserType};
@@ -299,7 +300,18 @@ async fn rebind(
 
 /// Writes the definitions of `new` to the current version of its descriptor.
 async fn store(cx: &mut StatementContext<'_>, new: &Descriptor) -> SqlResult<()> {
+    let level = cx.open.catalog.change_level();
+    if new.is_type() {
+        // DDL that copies the domain counts as a writer of it, and must wait.
+        cx.open.catalog.set_change_level(level.min(Level::Writes));
+    }
     let old = cx.follow_object_change(new.id).await?;
+    cx.open.catalog.set_change_level(level);
+    let sites = |it: &Descriptor| -> Vec<Site> { it.definitions().iter().map(|it| it.0).collect() };
+    if sites(&old) != sites(new) {
+        // The descriptor was only browsed, and has changed since.
+        return Err(concurrent_change());
+    }
     let mut table = old.clone();
     table.is_unbound = new.is_unbound;
     if let (Some(view), Some(own)) = (new.view(), table.relation_mut()) {
@@ -412,15 +424,15 @@ pub(crate) async fn convert_to(
     convert(cx, &users, new).await
 }
 
-/// Returns the descriptors that [`convert_to`] would change for a renamed label of `new`, and whether
-/// all their users can keep the older version meanwhile.
+/// Returns the descriptors that [`convert_to`] would change for the next version of a type, and
+/// whether all their users can keep the older version meanwhile.
 pub(crate) async fn spelling(
     cx: &mut StatementContext<'_>,
     new: UserType,
-    label: &str,
+    word: &str,
 ) -> SqlResult<(Vec<TableId>, bool)> {
     let (mut found, mut admits_users) = (Vec::new(), true);
-    for user in mentioning(&mut Catalog::of(cx), label).await? {
+    for user in mentioning(&mut Catalog::of(cx), word).await? {
         if user.is_unbound {
             admits_users = false;
             continue;
@@ -428,34 +440,22 @@ pub(crate) async fn spelling(
         let converted = rebind(cx, &user, Some(new)).await?;
         if converted.differs {
             found.push(user.id);
-            admits_users &= spells_own_copy(&user, &converted.table, new.oid());
+            admits_users &= differs_in_constants(&user, &converted.table);
         }
     }
     Ok((found, admits_users))
 }
 
-/// Returns whether each definition that differs takes its labels from the table's own copy of the
-/// enum `oid`. Every version of the descriptor is then consistent by itself.
-fn spells_own_copy(old: &Descriptor, new: &Descriptor, oid: u32) -> bool {
-    let Some(table) = old.relation().filter(|table| table.view().is_none()) else { return false };
-    let has_copy = table.columns.iter().any(|column| column.ty.holds(oid));
-    // Queries match the hidden columns of a parent and its children by their text.
-    let is_alone = !table.has_family() && table.family.parents.is_empty();
+/// Returns whether a descriptor differs only in string constants, so that a statement notices if it
+/// combines the old one with the new type (V1 of `sql_schema::store::one_version`).
+fn differs_in_constants(old: &Descriptor, new: &Descriptor) -> bool {
+    // A job binds the definitions of a table in its own transactions.
+    let has_job =
+        old.relation().is_some_and(|it| !it.building.is_empty() || it.layout.transition.is_some());
     let mut pairs = old.definitions().into_iter().zip(new.definitions());
-    table.building.is_empty()
-        && table.layout.transition.is_none()
-        && pairs.all(|((site, before), (_, after))| {
-            let is_own = match site {
-                Site::Default(at) => table.columns[at].ty.holds(oid),
-                Site::Check(_) | Site::Trigger(_) => has_copy,
-                Site::Generated(_) => has_copy && is_alone,
-                _ => false,
-            };
-            before == after
-                || is_own
-                    && agree_outside_strings(before, after)
-                    && references(before).iter().all(|it| it.descriptor == TableId(oid))
-        })
+    !has_job
+        && pairs.all(|((_, before), (_, after))| agree_outside_strings(before, after))
+        && Level::Privileges.permits(old, new)
 }
 
 async fn convert(

@@ -24,6 +24,7 @@ mod errors;
 
 mod catalog;
 mod level;
+mod object_locks;
 mod type_users;
 
 mod columns;

@@ -1,11 +1,8 @@
 //! Finds and updates the descriptors that embed a user-defined type or a row type.
 
 use sql_catalog::descriptor::family::{Bound, BoundValue, Partitioning};
-use sql_catalog::descriptor::{
-    ColumnId, Descriptor, ObjectDefinition, RelationKind, TableDescriptor, TableId,
-};
+use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectDefinition, TableDescriptor, TableId};
 use sql_catalog::system;
-use sql_schema::level::Level;
 use sql_schema::links;
 use sql_schema::store::{concurrent_change, copies_in};
 use sql_statement::context::StatementContext;
@@ -38,14 +35,7 @@ pub(crate) async fn put_users_of_type(
     ty: UserType,
 ) -> SqlResult<()> {
     for (user, _) in users_of_type(&mut Catalog::of(cx), ty).await? {
-        let level = cx.open.catalog.change_level();
-        // Views, functions and other types convert values to a domain without being written.
-        if level == Level::Writes && user.relation().is_none_or(|it| it.kind != RelationKind::Table)
-        {
-            cx.open.catalog.set_change_level(Level::Structure);
-        }
         let old = cx.follow_object_change(user.id).await?;
-        cx.open.catalog.set_change_level(level);
         put_user_of_type(&mut Catalog::of(cx), &old, ty)?;
     }
     Ok(())
@@ -89,12 +79,31 @@ pub(crate) async fn renew_copied_types(catalog: &mut Catalog<'_>) -> SqlResult<(
             continue;
         }
         let found = catalog.store.descriptor_for_writes(catalog.txn, TableId(oid)).await?;
+        // The copy may come from a variable or a parameter, which keeps no change waiting.
+        if catalog.store.was_dropped(TableId(oid)) {
+            return Err(concurrent_change());
+        }
         let Some(ty) = found.and_then(|found| found.user_type()) else { continue };
+        if copies_in(&user).any(|copy| lacks_constraint(copy, ty)) {
+            return Err(concurrent_change());
+        }
         if copies_in(&user).any(|copy| copy.ty().is_other_version_of(ty.ty())) {
             put_user_of_type(catalog, &user, ty)?;
         }
     }
     Ok(())
+}
+
+/// Returns whether the values of an outdated copy of a domain may violate its `current` version.
+fn lacks_constraint(copy: UserType, current: UserType) -> bool {
+    match (copy, current) {
+        (UserType::Domain(old), UserType::Domain(new)) if copy == current => {
+            let (old, new) = (old.get(), new.get());
+            new.not_null && !old.not_null
+                || new.checks.iter().any(|check| old.checks.iter().all(|it| it.oid != check.oid))
+        }
+        _ => false,
+    }
 }
 
 /// Keeps the labels in a new definition's constants from being renamed until the commit. Fails with

@@ -16,7 +16,9 @@
 
 use std::collections::BTreeSet;
 
-use sql_catalog::descriptor::definition::map_references;
+use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, references};
+use sql_catalog::descriptor::extension::types_in;
+use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
 use sql_catalog::descriptor::{Descriptor, Header, RelationKind, TableDescriptor};
 use sql_values::types::{SqlType, UserType};
@@ -27,11 +29,13 @@ use sql_values::types::{SqlType, UserType};
 pub enum Level {
     /// Everything that a query depends on: names, columns, existing indexes, the storage layout.
     Structure = 0,
-    /// Foreign keys, triggers, the constraints of domains, and further indexes.
+    /// Foreign keys, triggers, the constraints of domains, and further indexes. Also the existence
+    /// of an object without rows, of which only DDL counts as a writer (`store::objects`).
     Writes = 1,
     /// Privileges, roles, and what a running statement can do without: the names of schemas,
     /// indexes, types and functions, storage parameters, whether a constraint is validated,
-    /// function bodies, enum labels, and children that join or leave (`store::children`).
+    /// the definitions of functions, enum labels, further attributes, and children that join or
+    /// leave (`store::children`).
     Privileges = 2,
 }
 
@@ -72,14 +76,17 @@ impl Level {
     }
 
     /// Whether a change at this level may turn `old` into `new`.
-    pub(crate) fn permits(self, old: &Descriptor, new: &Descriptor) -> bool {
+    pub fn permits(self, old: &Descriptor, new: &Descriptor) -> bool {
         if self == Level::Structure {
             return true;
         }
         let old = &with_labels_of(new, old);
         // Two versions of a type are equal.
         let may_redefine = old.is_type() && old.user_type() == new.user_type()
-            || old.is_routine_group() && keeps_interfaces(old.routines(), new.routines());
+            || old.is_routine_group()
+                && old.routines().iter().all(|it| new.routine(it.oid).is_some())
+            || old.cast().is_some()
+            || self == Level::Writes && is_object(old);
         let mut expected = match (old.relation().zip(new.relation()), new.definition()) {
             (Some((old, new)), _) => Descriptor::from(self.with_permitted_changes(old, new)),
             (None, Some(definition)) if may_redefine => old.with_definition(definition.clone()),
@@ -116,6 +123,10 @@ impl Level {
         }
         for (key, new) in expected.foreign_keys.iter_mut().zip(&new.foreign_keys) {
             key.validated = new.validated;
+        }
+        for (trigger, new) in expected.triggers.iter_mut().zip(&new.triggers) {
+            // A function that is renamed among overloads moves to another descriptor.
+            trigger.function.group = new.function.group;
         }
         renew_types(&mut expected, new);
         let kept: BTreeSet<_> = new.family.children.iter().map(|child| child.table).collect();
@@ -158,17 +169,27 @@ pub fn agree_outside_strings(one: &str, other: &str) -> bool {
     outside(one) == outside(other)
 }
 
-/// Returns `old` with the definitions of `new` that differ only in the names after object IDs or, in
-/// a table with an enum, in constants that may be its labels.
+/// Returns whether a descriptor defines an object without rows, such as a function or a type.
+pub(crate) fn is_object(descriptor: &Descriptor) -> bool {
+    !descriptor.is_relation() && descriptor.id != ROLES
+}
+
+/// Returns `old` with the definitions of `new` that differ only in the names after object IDs, in the
+/// descriptors of functions, or in constants that may be of a user-defined type.
 fn with_labels_of(new: &Descriptor, old: &Descriptor) -> Descriptor {
-    let unlabelled = |text| map_references(text, |object, _| Some(object.qualifier()));
+    let identity = |object: ObjectRef| object.routine.unwrap_or(object.descriptor.0).to_string();
+    let unlabelled = |text| map_references(text, |object, _| Some(identity(object)));
     let mut relabelled = old.clone();
     let mut types = old.columns().iter().flat_map(|column| column.ty.user_types());
-    let has_labels = types.any(|ty| matches!(ty, UserType::Enum(_)));
-    let agree =
-        |one: &str, other: &str| one == other || has_labels && agree_outside_strings(one, other);
+    let has_labels = types.any(|ty| matches!(ty, UserType::Enum(_) | UserType::Composite(_)));
     for ((site, before), (_, after)) in old.definitions().into_iter().zip(new.definitions()) {
-        if before != after && agree(&unlabelled(before), &unlabelled(after)) {
+        if before == after {
+            continue;
+        }
+        let reads_others = matches!(site, Site::View | Site::Policy(..) | Site::Statistics(_));
+        let may_spell = has_labels || reads_others || !references(before).is_empty();
+        let (one, other) = (unlabelled(before), unlabelled(after));
+        if one == other || may_spell && agree_outside_strings(&one, &other) {
             // After a failure the definitions differ, and the change is refused.
             let _ = relabelled.set_definition(site, after.to_owned());
         }
@@ -180,6 +201,10 @@ fn with_labels_of(new: &Descriptor, old: &Descriptor) -> Descriptor {
 fn renew_types(table: &mut TableDescriptor, new: &TableDescriptor) {
     // Two versions of a type are equal.
     for (column, new) in table.columns.iter_mut().zip(&new.columns) {
+        if column.ty.is_other_version_of(new.ty) {
+            // A new attribute pads this value.
+            column.missing.clone_from(&new.missing);
+        }
         if column.ty == new.ty {
             column.ty = new.ty;
         }
@@ -189,8 +214,9 @@ fn renew_types(table: &mut TableDescriptor, new: &TableDescriptor) {
     }
 }
 
-/// Whether a plan that was made for the `old` overloads may call the `new` ones.
-pub fn keeps_interfaces(old: &[RoutineDescriptor], new: &[RoutineDescriptor]) -> bool {
+/// Whether the `new` overloads differ from the `old` ones at most in their bodies, settings and
+/// volatility, and in further overloads.
+pub(crate) fn keeps_interfaces(old: &[RoutineDescriptor], new: &[RoutineDescriptor]) -> bool {
     let is_kept = |(old, new): (&RoutineDescriptor, &RoutineDescriptor)| {
         // Each call looks up the body and the settings.
         let RoutineDescriptor { language, form, is_bound, .. } = *new;
@@ -210,15 +236,18 @@ pub(crate) fn generation(descriptor: &Descriptor) -> usize {
     descriptor.relation().map_or(0, |table| table.family.generation())
 }
 
-/// Returns the domains in the types of a table's columns.
+/// Returns whether a type, or the element type of an array, is user-defined.
+pub(crate) fn is_user_defined(ty: SqlType) -> bool {
+    UserType::of(ty).or_else(|| UserType::of(ty.element()?)).is_some()
+}
+
+/// Returns the domains of which a descriptor holds a copy.
 fn domains_in(table: &Descriptor) -> impl Iterator<Item = UserType> + '_ {
-    let types = table.columns().iter().map(|column| column.ty);
-    let own =
-        types.filter(|ty| UserType::of(*ty).or_else(|| UserType::of(ty.element()?)).is_some());
+    let own = types_in(table).filter(|ty| is_user_defined(*ty));
     own.flat_map(SqlType::user_types).filter(|ty| matches!(ty, UserType::Domain(_)))
 }
 
-/// Whether two tables hold different versions of a domain.
+/// Whether two descriptors hold different versions of a domain.
 pub(crate) fn differ_in_domains(one: &Descriptor, other: &Descriptor) -> bool {
     domains_in(one).any(|one| domains_in(other).any(|it| one.ty().is_other_version_of(it.ty())))
 }
@@ -231,5 +260,5 @@ pub(crate) fn reads_alike(one: &Descriptor, other: &Descriptor) -> bool {
         && (Level::Writes.agrees(one, other)
             || Level::Structure.agrees(one, other)
                 && one.indexes().len() == other.indexes().len()
-                && !differ_in_domains(one, other))
+                && (is_object(one) || !differ_in_domains(one, other)))
 }

@@ -17,6 +17,8 @@ mod dependents;
 mod fork;
 mod glance;
 mod locks;
+mod objects;
+mod one_version;
 mod overloads;
 mod publish;
 mod release;
@@ -47,7 +49,7 @@ use crate::deadlock::Holder;
 pub use crate::deadlock::SessionWaits;
 use crate::lease::Leases;
 use crate::lease_state::Lease;
-use crate::level::{Level, reads_alike};
+use crate::level::{Level, is_object, reads_alike};
 use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::statistics::TxnStatistics;
@@ -99,6 +101,8 @@ struct Used {
     is_glanced: bool,
     /// The current statement has not yet looked for newer privileges.
     is_stale: bool,
+    /// It is stale only because the statement has waited, and may be in use (`one_version`).
+    is_rechecked: bool,
     /// The transaction may have accessed rows with it, rather than only looked it up.
     is_in_use: bool,
     /// The transaction found no fence on the table, and its commit depends on that.
@@ -123,6 +127,7 @@ impl Used {
             is_browsed: false,
             is_glanced: false,
             is_stale: false,
+            is_rechecked: false,
             is_in_use: false,
             is_unfenced: false,
             stays_childless: false,
@@ -197,6 +202,8 @@ pub struct TxnCatalog {
     databases: Option<Vec<Database>>,
     used: BTreeMap<TableId, Used>,
     names: BTreeMap<QualifiedName, TableId>,
+    /// Leased objects that another transaction has dropped (`objects`).
+    dropped: Vec<TableId>,
     /// Changed or created here: never leased.
     changing: BTreeSet<TableId>,
     /// Tables whose schema locks are released at commit.
@@ -258,6 +265,7 @@ impl TxnCatalog {
             databases: None,
             used: BTreeMap::new(),
             names: BTreeMap::new(),
+            dropped: Vec::new(),
             changing: BTreeSet::new(),
             entered: BTreeMap::new(),
             mark: LockMark::default(),
@@ -314,7 +322,7 @@ impl TxnCatalog {
     pub fn begin_statement(&mut self) {
         self.forget_glances();
         for used in self.used.values_mut() {
-            (used.is_stale, used.is_in_use) = (true, true);
+            (used.is_stale, used.is_rechecked, used.is_in_use) = (true, false, true);
         }
     }
 
@@ -368,6 +376,9 @@ impl TxnCatalog {
     }
 
     fn enter(&mut self, mut used: Used) {
+        if self.was_dropped(used.table.id) {
+            return;
+        }
         if let Some(presence) = &self.presence {
             used.table = presence.seen(used.table);
         }
@@ -531,8 +542,12 @@ impl TxnCatalog {
 
     /// Returns whether a schema change must acquire this descriptor before using it. A query
     /// acquires its tables after binding instead, so a `regclass` alone waits for no change.
+    /// Any statement must look again at an object that may have been dropped (D1, D2 of `objects`).
     pub fn must_acquire(&self, id: TableId) -> bool {
-        self.statement.changes_schema && self.used.get(&id).is_some_and(|used| used.is_browsed)
+        self.used.get(&id).is_some_and(|used| match self.statement.changes_schema {
+            true => used.is_browsed || used.admits_drop(),
+            false => used.is_stale && used.admits_drop(),
+        })
     }
 
     /// Allocates IDs outside the transaction, so changes to different tables do not contend. Unused
@@ -655,7 +670,8 @@ impl TxnCatalog {
     }
 
     fn drop_descriptor(&mut self, txn: &mut Txn, table: &Descriptor) -> SqlResult<()> {
-        if self.entered.get(&table.id).is_some_and(|entered| entered.level != Level::Structure) {
+        let needed = if is_object(table) { Level::Writes } else { Level::Structure };
+        if self.entered.get(&table.id).is_some_and(|entered| entered.level > needed) {
             return Err(SqlError::internal("a table is dropped without waiting for its readers"));
         }
         self.has_written_names = true;
@@ -702,7 +718,8 @@ impl TxnCatalog {
         let used = self
             .used
             .iter()
-            .filter(|(id, used)| **id != ROLES && !used.is_browsed && !self.changing.contains(id));
+            .filter(|(id, used)| **id != ROLES && !used.is_browsed && !self.changing.contains(id))
+            .filter(|(_, used)| !used.admits_drop());
         let (keys, tables): (Vec<_>, Vec<_>) =
             used.map(|(id, used)| (keys::descriptor(self.database, *id), &used.table)).unzip();
         let mut beside = self.leases.db().begin(TxnOptions::default());
@@ -749,6 +766,9 @@ impl TxnCatalog {
             }
             let Some(lease) = lease.as_mut().filter(|lease| lease.end <= read_ts) else { continue };
             lease.end = lease.end.max(self.leases.extended(lease).await.unwrap_or_default());
+            if objects::is_void(&self.leases, lease, read_ts).await? {
+                lease.end = Timestamp::MAX;
+            }
             if lease.end <= read_ts && !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
                 return Err(sql_rows::from_txn(TxnError::DeadlineExceeded));
             }
@@ -804,6 +824,12 @@ impl TxnCatalog {
                 let end = self.leases.extended_at(lease, now).await;
                 read_at = (end == Some(lease.end)).then_some(now);
                 lease.end = lease.end.max(end.unwrap_or_default());
+                if lease.end == Timestamp::MAX
+                    || is_object(&lease.table)
+                        && Box::pin(objects::is_void(&self.leases, lease, now)).await?
+                {
+                    continue;
+                }
                 if !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
                     txn.commit_before(CommitDeadline::clone(&lease.deadline));
                 }
@@ -820,6 +846,7 @@ impl TxnCatalog {
         let Some(at) = committed else { return };
         self.leases.relied_on_at(at);
         self.statistics.committed(at);
+        self.clear_leases_of_dropped();
         for prefix in pending_drops {
             pending_drops::clear(&self.leases, prefix);
         }
@@ -831,7 +858,9 @@ impl Drop for TxnCatalog {
         if !self.committing {
             return;
         }
-        for lease in self.used.values().flat_map(Used::leases) {
+        // A lease without an end is that of a dropped object.
+        let leases = self.used.values().flat_map(Used::leases);
+        for lease in leases.filter(|lease| lease.end != Timestamp::MAX) {
             self.leases.doubt(lease);
         }
     }

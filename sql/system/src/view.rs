@@ -258,8 +258,11 @@ impl<'a> StatementCatalog<'a> {
 
     fn stored_in(&self, schema: &str, name: &str) -> Option<Descriptor> {
         let found = self.by_name().get(&(schema, name)).map(|table| Descriptor::clone(table));
-        if found.as_ref().is_none_or(|table| self.catalog.must_acquire(table.id)) {
-            self.miss(Missing::Name((schema.to_owned(), name.to_owned())));
+        match &found {
+            Some(table) if !self.catalog.must_acquire(table.id) => {}
+            // The name may lead to another object by now, and this one would stay known.
+            Some(object) if !object.is_relation() => self.miss(Missing::Id(object.id)),
+            _ => self.miss(Missing::Name((schema.to_owned(), name.to_owned()))),
         }
         // The plan that is being bound may contain any of its types.
         found.inspect(|table| table.types.hold())

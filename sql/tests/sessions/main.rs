@@ -40,6 +40,7 @@ mod locks;
 mod logins;
 mod monitoring;
 mod newer_writes;
+mod object_changes;
 mod parameters;
 mod partition_changes;
 mod partition_locks;

@@ -112,15 +112,13 @@ async fn an_open_transaction_follows_the_labels_in_a_table_definition() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_label_in_a_view_is_renamed_behind_its_users() {
+async fn a_label_in_a_view_is_renamed_beside_its_users() {
     let setup = "create type mood as enum ('sad'); create table t (m mood default 'sad');
         create view v as select m from t where m = 'sad'";
     let [changer, user] = &mut *pair(setup).await;
     let rename = "alter type mood rename value 'sad' to 'low'";
     ok(user, "begin; select from t").await;
-    assert_eq!(outcome(changer, rename, LONG).await, "waits");
-    ok(user, "commit").await;
-    ok(changer, rename).await;
+    assert_eq!(outcome(changer, rename, 5_000).await, "00000");
     ok(user, "insert into t default values").await;
     assert_eq!(first(user, "select m from v").await, "low");
 }

@@ -27,8 +27,6 @@ async fn the_next_statement_calls_a_replaced_function() {
         let overload = "create function f(int) returns int language sql as 'select 7'";
         assert_eq!(outcome(changer, overload, LONG).await, "00000");
         assert_eq!(ok(user, "select f(1)").await[0], "7", "{level}");
-        // Plans depend on whether a function is strict.
-        assert_eq!(outcome(changer, "alter function f() strict", LONG).await, "waits");
         ok(user, "commit").await;
     }
 }

@@ -30,10 +30,6 @@ async fn others_pass_while_a_change_waits_for_a_long_transaction() {
         "create index concurrently on t (n)",
         "drop index concurrently old",
         "create table heir () inherits (t)",
-        "alter function f(int) rename to g",
-        "alter function f(text) strict",
-        "drop function f(bool)",
-        "alter type mood rename value 'sad' to 'low'",
     ] {
         let [changer, holder, user] = &mut *sessions().await;
         ok(holder, &format!("begin isolation level read committed; {USE}")).await;

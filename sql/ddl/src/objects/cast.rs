@@ -24,7 +24,7 @@ use crate::change::{Done, Run};
 use crate::errors::{duplicate_object, invalid_object, skipping, undefined_object, wrong_type};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
-use crate::{definition, lookup};
+use crate::{definition, lookup, object_locks};
 
 async fn resolve(cx: &mut StatementContext<'_>, specs: &CastTypes) -> SqlResult<[SqlType; 2]> {
     let mut types = [SqlType::Unknown; 2];
@@ -273,8 +273,8 @@ impl Run for DropCast {
                 vec![skipping(&error)]
             }
             found => {
-                // The schema lock prevents new uses of the cast.
-                let found = cx.follow_object_change(found?.id).await?;
+                // The schema lock prevents new dependencies on the cast.
+                let found = object_locks::lock_for_drop(cx, &found?).await?;
                 cx.drop_all(vec![ObjectAddress::Object(found)], self.cascade).await?
             }
         };

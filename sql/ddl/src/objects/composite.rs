@@ -163,10 +163,10 @@ pub(super) async fn alter_composite(
     let ty = CompositeType { fields: Cow::Owned(fields), ..handle.cloned() }.kept()?;
     match action {
         AlterTypeAction::RenameField { from, .. } => {
-            definition::convert_to(cx, UserType::Composite(ty), from).await?;
+            Box::pin(types::respell(cx, old.id, UserType::Composite(ty), from)).await?;
         }
         AlterTypeAction::AddField(_) => {
-            definition::convert_to(cx, UserType::Composite(ty), "").await?;
+            Box::pin(types::respell(cx, old.id, UserType::Composite(ty), "")).await?;
         }
         _ => {}
     }

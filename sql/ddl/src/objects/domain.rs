@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterDomain, AlterDomainAction, CreateDomain};
 use sql_planner::bind::{self, Environment};
-use sql_schema::level::Level;
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DomainCheck, DomainType, SqlType, UserType};
@@ -20,7 +19,7 @@ use crate::errors::{
     undefined_type, wrong_type,
 };
 use crate::names::MAX_NAME;
-use crate::{definition, level, lookup, relocate, type_users};
+use crate::{definition, level, lookup, object_locks, relocate, type_users};
 
 impl Run for CreateDomain {
     const NAME: &str = "CREATE DOMAIN";
@@ -158,7 +157,11 @@ async fn alter_domain(
     );
     let old = match is_passive {
         true => level::begin_passive_change_of_type(cx, found.id).await?,
-        false => cx.begin_object_change(found.id).await?,
+        false => {
+            // A new constraint concerns only DDL, and the writers of the tables that store the domain.
+            object_locks::admit_queries(cx);
+            cx.begin_object_change(found.id).await?
+        }
     };
     let (mut ty, loaded) = (before.cloned(), before.get());
     let before: &DomainType = &loaded;
@@ -213,10 +216,6 @@ async fn alter_domain(
     }
     let wants_values = ty.not_null && !before.not_null;
     let ty = UserType::Domain(ty.kept()?);
-    if !is_passive {
-        // A new constraint concerns only the writers of the tables that store the domain.
-        level::narrow_to(&mut Catalog::of(cx), Level::Writes);
-    }
     definition::put_type(cx, &old, ty).await?;
     check_domain(cx, ty).await?;
     if wants_values || demanded.is_some() {

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use sql_catalog::descriptor::TableId;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
 use sql_schema::level::Level;
@@ -15,7 +14,7 @@ use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{Done, Run};
 use crate::errors::{duplicate_object, invalid_value, notice, undefined_type, wrong_type};
-use crate::{definition, level, lookup, relocate, type_users};
+use crate::{definition, level, lookup, relocate};
 
 /// Longest label, in bytes.
 const MAX_LABEL: usize = 63;
@@ -117,6 +116,9 @@ async fn alter_type(
         AlterTypeAction::Add { .. } | AlterTypeAction::RenameValue { .. } => {
             matches!(found.user_type(), Some(UserType::Enum(_)))
         }
+        AlterTypeAction::AddField(_) | AlterTypeAction::RenameField { .. } => {
+            matches!(found.user_type(), Some(UserType::Composite(_)))
+        }
         _ => false,
     };
     let old = if is_passive {
@@ -188,35 +190,8 @@ async fn alter_type(
     }
     let ty = UserType::Enum(ty.kept()?);
     if let AlterTypeAction::RenameValue { from, .. } = action {
-        Box::pin(respell(cx, old.id, ty, from)).await?;
+        Box::pin(types::respell(cx, old.id, ty, from)).await?;
     }
     definition::put_type(cx, &old, ty).await?;
     Ok(Vec::new())
-}
-
-/// Gives the stored definitions that contain a renamed label its new text.
-async fn respell(
-    cx: &mut StatementContext<'_>,
-    id: TableId,
-    ty: UserType,
-    label: &str,
-) -> SqlResult<()> {
-    let (mut ids, admits_users) = definition::spelling(cx, ty, label).await?;
-    if admits_users {
-        return definition::convert_to(cx, ty, label).await.map(drop);
-    }
-    // A view, for one, reads its labels with another descriptor's copy of the type. All of them
-    // must then change together for every user.
-    let passive = cx.open.catalog.set_change_level(Level::Structure);
-    if !ids.is_empty() && level::has_narrow_levels(&cx.open.txn) {
-        let users = type_users::users_of_type(&mut Catalog::of(cx), ty).await?;
-        ids.extend(users.iter().map(|(user, _)| user.id).chain([id]));
-        Box::pin(level::lock_when_unused(cx, &ids, Level::Structure)).await?;
-    }
-    if definition::convert_to(cx, ty, label).await? {
-        cx.follow_object_change(id).await?;
-    } else {
-        cx.open.catalog.set_change_level(passive);
-    }
-    Ok(())
 }

@@ -18,7 +18,7 @@ use crate::errors::{
 };
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
-use crate::{relocate, rights};
+use crate::{object_locks, relocate, rights};
 
 pub(super) fn is_built_in(name: &str) -> bool {
     EXTENSIONS.iter().any(|(_, known, _)| *known == name)
@@ -178,6 +178,7 @@ impl Run for AlterExtension {
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let name = &self.name;
+        object_locks::admit_queries(cx);
         match (Extension::named(name).zip(find(cx, name).await?), &self.schema) {
             (Some((extension, found)), Some(schema)) => {
                 check_type_names(&mut Catalog::of(cx), extension, schema).await?;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use sql_catalog::descriptor::definition::{ObjectRef, references};
+use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::routine::{
     BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor, group_name,
@@ -20,7 +20,7 @@ use sql_parse::{
     Reset, RoutineBody, RoutineOptions, SetValue, SettingClause,
 };
 use sql_planner::bind::{self, Environment};
-use sql_schema::level::{Level, keeps_interfaces};
+use sql_schema::level::Level;
 use sql_schema::store::TxnCatalog;
 use sql_statement::context::authority::denied;
 use sql_statement::context::nested::is_utility;
@@ -40,7 +40,7 @@ use crate::errors::{invalid_value, no_schema, notice, undefined_object, wrong_ty
 use crate::lookup::{self, word};
 use crate::object_address::{ObjectAddress, shown};
 use crate::recursion::Cascade;
-use crate::{bodies, definition, level, names, rights};
+use crate::{bodies, definition, level, names, object_locks, rights};
 
 impl Run for CreateRoutine {
     const NAME: &str = "CREATE FUNCTION";
@@ -324,18 +324,7 @@ pub(super) async fn add_routine(
     };
     let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
     let is_same = |known: &&RoutineDescriptor| known.inputs().map(|it| it.ty).eq(inputs.clone());
-    // Callers need not wait for a further overload or another body.
-    let is_compatible = found.routines().iter().find(is_same).is_none_or(|known| {
-        let next = RoutineDescriptor { oid: known.oid, ..routine.clone() };
-        keeps_interfaces(std::slice::from_ref(known), &[next])
-    });
-    let wanted =
-        if is_compatible && !found.is_unbound { Level::Privileges } else { Level::Structure };
-    let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
-    if cx.open.catalog.change_level() == Level::Privileges {
-        // The steps below start from the locked version, so a concurrent replacement is no conflict.
-        cx.open.catalog.do_without_lease(&mut cx.open.txn, found.id);
-    }
+    let outer = admit_callers(cx, &found);
     let old = match found.routines().iter().find(is_same) {
         // This is refused below.
         Some(_) if !replace => found,
@@ -364,11 +353,19 @@ pub(super) async fn add_routine(
         }
     }
     cx.open.catalog.set_change_level(outer);
-    if !keeps_interfaces(old.routines(), table.routines()) {
-        // Another change came first, so the choice of level may no longer hold.
-        cx.follow_object_change(old.id).await?;
-    }
     Catalog::of(cx).update(&old, table)
+}
+
+/// Makes the statement's next change of a function wait for no transaction. Returns the previous
+/// level.
+fn admit_callers(cx: &mut StatementContext<'_>, group: &Descriptor) -> Level {
+    let wanted = if group.is_unbound { Level::Structure } else { Level::Privileges };
+    let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
+    if cx.open.catalog.change_level() == Level::Privileges {
+        // The change starts from the locked version, so a concurrent one is no conflict.
+        cx.open.catalog.do_without_lease(&mut cx.open.txn, group.id);
+    }
+    outer
 }
 
 /// Returns a new function's privileges, unless they are the defaults.
@@ -572,19 +569,7 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         }
         return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
     };
-    // Callers need not wait for another volatility, other settings, name or owner.
-    let is_compatible = !group.is_unbound
-        && match &alter.action {
-            AlterRoutineAction::Options(it) => it.strict.is_none() && it.others.is_empty(),
-            AlterRoutineAction::Rename(_)
-            | AlterRoutineAction::SetSchema(_)
-            | AlterRoutineAction::Owner(_) => true,
-        };
-    let wanted = if is_compatible { Level::Privileges } else { Level::Structure };
-    let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
-    if cx.open.catalog.change_level() == Level::Privileges {
-        cx.open.catalog.do_without_lease(&mut cx.open.txn, group.id);
-    }
+    let outer = admit_callers(cx, &group);
     let old = rights::begin_change_of_routine(cx, group.id, oid).await?;
     cx.open.catalog.set_change_level(outer);
     let mut table = old.clone();
@@ -601,9 +586,6 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         }
         AlterRoutineAction::Options(options) => {
             set_options(cx, &mut table.routines_mut()[at], options).await?;
-            if !keeps_interfaces(old.routines(), table.routines()) {
-                cx.follow_object_change(old.id).await?;
-            }
             return Catalog::of(cx).update(&old, table);
         }
         AlterRoutineAction::Rename(name) => (old.schema.clone(), name.clone()),
@@ -622,10 +604,11 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
     if target.is_none() && old.routines().len() == 1 {
         return Box::pin(rename_group(cx, &old, &schema, &name)).await;
     }
-    // Move the function to the descriptor for its new name. Its callers know only the old one.
+    // Move the function to the descriptor for its new name. Open DDL may refer to the old one.
     let moved = Callable { group: old.id.0, oid };
-    Box::pin(lock_for_move(cx, moved, target.as_ref().map(|target| target.id))).await?;
-    cx.follow_object_change(old.id).await?;
+    object_locks::lock_for_drop(cx, &old).await?;
+    // A statement that meets both sides of the move fails to bind, and starts again.
+    level::narrow_to(&mut Catalog::of(cx), Level::Privileges);
     let mut routine = table.overloads_mut()?.remove(at);
     bodies::rename_function(cx, &mut routine, old.routine_name(), &name).await?;
     let rights = table.rights.parts.remove(&oid).map(|rights| (oid, rights));
@@ -691,26 +674,6 @@ async fn rename_group(
     Ok(())
 }
 
-/// Locks all that changes when a function moves to the descriptor `target`, or to a new one.
-async fn lock_for_move(
-    cx: &mut StatementContext<'_>,
-    moved: Callable,
-    target: Option<TableId>,
-) -> SqlResult<()> {
-    if !level::has_narrow_levels(&cx.open.txn) {
-        return Ok(());
-    }
-    Catalog::of(cx).search_dependents().await?;
-    let function = ObjectRef { descriptor: TableId(moved.group), routine: Some(moved.oid) };
-    let calls = |user: &&Descriptor| {
-        user.definitions().iter().any(|(_, text)| references(text).contains(&function))
-            || followed(user, moved, 0) != **user
-    };
-    let users = cx.open.catalog.known().filter(calls).map(|user| user.id);
-    let ids: Vec<TableId> = users.chain([function.descriptor]).chain(target).collect();
-    level::lock_when_unused(cx, &ids, Level::Structure).await
-}
-
 /// Returns a descriptor whose triggers, aggregates and casts find a function in another `group`.
 fn followed(user: &Descriptor, moved: Callable, group: u32) -> Descriptor {
     let mut user = user.clone();
@@ -757,8 +720,10 @@ async fn drop_routines(
         match if lacks_type { None } else { found? } {
             Some((group, oid)) => {
                 cx.check_may_drop(&ObjectAddress::Routine(group.clone(), oid)).await?;
+                let outer = object_locks::admit_queries(cx);
                 level::lock_one_when_unused(cx, group.id).await?;
                 let group = cx.begin_object_change(group.id).await?;
+                cx.open.catalog.set_change_level(outer);
                 dropped.push(ObjectAddress::Routine(group, oid));
             }
             None if drop.if_exists => {

@@ -25,7 +25,7 @@ use crate::errors::{
 };
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
-use crate::{names, relocate};
+use crate::{names, object_locks, relocate};
 
 /// The most dictionaries for one token type.
 const MAX_DICTIONARIES: usize = 100;
@@ -237,6 +237,7 @@ impl Run for AlterSearchObject {
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let found = find_stored(cx, self.kind, &self.name).await?;
+        object_locks::admit_queries(cx);
         let old = cx.begin_object_change(found.id).await?;
         let (mut new, mut notices) = (old.clone(), Vec::new());
         match (&self.action, new.definition_mut()) {
@@ -290,8 +291,10 @@ impl Run for DropSearchObject {
                 found => {
                     let found = found?;
                     cx.check_may_drop(&ObjectAddress::Object(found.clone())).await?;
-                    // The schema lock prevents new uses of the object.
-                    dropped.push(ObjectAddress::Object(cx.follow_object_change(found.id).await?));
+                    // The schema lock prevents new dependencies on the object.
+                    dropped.push(ObjectAddress::Object(
+                        object_locks::lock_for_drop(cx, &found).await?,
+                    ));
                 }
             }
         }

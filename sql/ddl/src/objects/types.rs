@@ -2,13 +2,14 @@
 //!
 //! Like a table, a type has a descriptor, a name and leases. Columns and dependent types embed its
 //! definition, so their descriptors are self-contained. Changing a type updates all dependents in
-//! one transaction, holding their schema locks.
+//! one transaction, holding their schema locks. Only a change that rewrites rows waits for queries.
 
 use std::borrow::Cow;
 
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{Drop, DropDomain, DropType, Name};
+use sql_schema::level::Level;
 use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
 use sql_values::types::{Identity, UserType};
@@ -18,7 +19,7 @@ use crate::change::{Done, Run};
 use crate::errors::{notice, type_exists, undefined_type, wrong_type};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
-use crate::{definition, lookup, names};
+use crate::{definition, level, lookup, names, object_locks, type_users};
 
 impl Run for DropType {
     const NAME: &str = "DROP TYPE";
@@ -49,9 +50,11 @@ async fn drop_types(
             Some(found) if is_domain && !matches!(found.user_type(), Some(UserType::Domain(_))) => {
                 return Err(wrong_type(format!("\"{}\" is not a domain", name.name)));
             }
-            // The schema lock prevents new uses of the type.
+            // The schema lock prevents new dependencies on the type.
             Some(found) => {
-                dropped.push(ObjectAddress::Object(cx.begin_object_change(found.id).await?))
+                let outer = object_locks::admit_queries(cx);
+                dropped.push(ObjectAddress::Object(cx.begin_object_change(found.id).await?));
+                cx.open.catalog.set_change_level(outer);
             }
             None if drop.if_exists => {
                 let text = format!("type \"{}\" does not exist, skipping", name.name);
@@ -82,6 +85,35 @@ pub(super) async fn create_type(
     let kind = ObjectDefinition::Type(make(oid, &schema)?);
     let table = Descriptor::object(TableId(oid), &schema, &name.name, kind);
     Catalog::of(cx).create(table)
+}
+
+/// Converts the stored definitions that contain `word` to the next version of the type `id`.
+pub(super) async fn respell(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+    ty: UserType,
+    word: &str,
+) -> SqlResult<()> {
+    let (mut ids, admits_users) = definition::spelling(cx, ty, word).await?;
+    if admits_users {
+        return match ids.is_empty() {
+            true => Ok(()),
+            false => definition::convert_to(cx, ty, word).await.map(drop),
+        };
+    }
+    // A statement could not tell the versions apart, so they must change together for every user.
+    let passive = cx.open.catalog.set_change_level(Level::Structure);
+    if !ids.is_empty() && level::has_narrow_levels(&cx.open.txn) {
+        let users = type_users::users_of_type(&mut Catalog::of(cx), ty).await?;
+        ids.extend(users.iter().map(|(user, _)| user.id).chain([id]));
+        Box::pin(level::lock_when_unused(cx, &ids, Level::Structure)).await?;
+    }
+    if definition::convert_to(cx, ty, word).await? {
+        cx.follow_object_change(id).await?;
+    } else {
+        cx.open.catalog.set_change_level(passive);
+    }
+    Ok(())
 }
 
 /// Returns the identity of a new type, whose array type has the next OID.

@@ -31,8 +31,8 @@ impl Binder<'_> {
             return self.coerce_value(expr, to, context, position);
         }
         let value = match expr.ty().uncollated() == to.uncollated() {
-            true => Some(expr),
-            false => self.coerce_value(expr, to.uncollated(), context, position)?,
+            true if !expr.ty().uncollated().has_other_domain_than(to.uncollated()) => Some(expr),
+            _ => self.coerce_value(expr, to.uncollated(), context, position)?,
         };
         let is_explicit = matches!(own, Some(Derivation::Explicit(_)));
         let labelled = |value: Expr| match to {
@@ -53,6 +53,10 @@ impl Binder<'_> {
     ) -> SqlResult<Option<Expr>> {
         let from = expr.ty();
         let explicit = context == CastContext::Explicit;
+        if from.has_other_domain_than(to) {
+            // The value predates a change of the domain, which has waited only for writers.
+            return self.with_domain_checks(expr, to).map(Some);
+        }
         if from == to {
             return Ok(Some(expr));
         }

@@ -24,7 +24,7 @@ use txn::version::{Gate, NodeVersion};
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
 use crate::deadlock::{Holder, SessionWaits, Waiter};
 use crate::lease_state::Lease;
-use crate::level::{Level, differ_in_domains, generation, reads_alike};
+use crate::level::{Level, differ_in_domains, generation, keeps_interfaces, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
 use crate::table_lock::TableLocks;
@@ -106,6 +106,7 @@ impl TxnCatalog {
         let is_renamed = attempt == MAX_NAMESAKES - 1 && !self.is_past;
         if !is_renamed && (attempt > 1 || !self.may_begin_later(txn)) {
             let found = self.peek_name(txn, schema, name).await?;
+            let found = found.filter(|object| !self.was_dropped(object.table));
             if found.is_some() || self.is_past {
                 return Ok(found);
             }
@@ -185,6 +186,9 @@ impl TxnCatalog {
     pub async fn descriptor_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
         if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
+        }
+        if self.was_dropped(id) {
+            return Ok(None);
         }
         if self.used.get(&id).is_none_or(|used| used.is_browsed) && !self.adopt_cached(txn, id) {
             Box::pin(self.fetch(txn, id)).await?;
@@ -312,7 +316,8 @@ impl TxnCatalog {
                 // A cached plan may lead here although the name means another table in the
                 // snapshot.
                 None => {
-                    self.peek_name(txn, &lease.table.schema, &lease.table.name).await?.is_none()
+                    let named = self.peek_name(txn, &lease.table.schema, &lease.table.name).await?;
+                    named.is_none_or(|object| self.was_dropped(object.table))
                 }
             };
             if is_usable && !was_loading {
@@ -445,6 +450,10 @@ impl TxnCatalog {
             }
         } else if lease.is_none() {
             lease = Box::pin(self.wait_for_lease(txn, id, Level::Writes)).await?.0;
+            let admits_drop = self.used.get(&id).is_some_and(Used::admits_drop);
+            if lease.is_none() && admits_drop && self.notice_drop(txn, id).await? {
+                return Ok(());
+            }
             if self.may_begin_later(txn) {
                 txn.try_catch_up().await.or_sql()?;
             }
@@ -481,7 +490,7 @@ impl TxnCatalog {
     /// for may have replaced them too.
     fn recheck_functions(&mut self) {
         let groups = self.used.values_mut().filter(|used| used.table.is_routine_group());
-        groups.for_each(|used| used.is_stale = true);
+        groups.for_each(|used| used.is_rechecked |= !std::mem::replace(&mut used.is_stale, true));
     }
 
     /// Waits for a `Writes` lease on a table that has only been looked up, and acquires it again.
@@ -489,9 +498,13 @@ impl TxnCatalog {
     /// The transaction holds no lease on the table meanwhile. The change that it waits for may go on
     /// to alter the structure, and would otherwise wait for it in turn.
     async fn queue_as_writer(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Lease>> {
+        let admits_drop = self.used.get(&id).is_some_and(Used::admits_drop);
         self.holder.holdings().leases.remove(&id.0);
         self.forget(id);
         let lease = self.wait_for_lease(txn, id, Level::Writes).await?.0;
+        if lease.is_none() && admits_drop && self.notice_drop(txn, id).await? {
+            return Ok(None);
+        }
         lease.iter().for_each(|lease| self.note_held(txn, lease));
         self.fetch(txn, id).await?;
         self.refresh_privileges(txn, id).await?;
@@ -499,7 +512,7 @@ impl TxnCatalog {
     }
 
     /// Brings the privileges of a table up to date, once per statement (U3).
-    async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+    pub(super) async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         let Some(used) = self.used.get(&id).filter(|used| used.is_stale) else { return Ok(()) };
         let is_leased = used.lease.is_some();
         let (mut current, mut stays_childless, mut is_unlocked) = (None, false, false);
@@ -510,6 +523,9 @@ impl TxnCatalog {
             if current.is_none() {
                 current = Box::pin(self.read_committed_descriptor(txn, id)).await?;
             }
+        }
+        if current.is_none() && self.used.get(&id).is_some_and(Used::admits_drop) {
+            return Box::pin(self.note_drop(txn, id)).await;
         }
         let (mut is_usable, mut in_snapshot) = (false, None);
         if let (true, Some(used), Some(current)) = (is_leased, self.used.get(&id), &current) {
@@ -539,7 +555,10 @@ impl TxnCatalog {
                 used.table = current;
             }
             // A grant on the new definition must not reveal what the old one showed.
-            Some(current) if !Level::Structure.agrees(&used.table, &current) => {
+            Some(current)
+                if !Level::Structure.agrees(&used.table, &current)
+                    || !keeps_interfaces(used.table.routines(), current.routines()) =>
+            {
                 used.table.rights.intersect(&current.rights, current.securable());
             }
             Some(current) => used.table.rights.clone_from(&current.rights),
@@ -556,7 +575,7 @@ impl TxnCatalog {
         let mut has_changed = false;
         for (id, version) in versions {
             self.refresh_privileges(txn, id).await?;
-            has_changed |= self.known_by_id(id).is_some_and(|table| table.version != version);
+            has_changed |= self.known_by_id(id).is_none_or(|table| table.version != version);
         }
         Ok(has_changed)
     }

@@ -34,6 +34,8 @@ impl TxnCatalog {
         if self.schemas.is_some() {
             return Ok(());
         }
+        // Every browse starts here.
+        self.refresh_objects(txn).await?;
         let rows = txn.peek_span(keys::schemas(self.database), MAX_TABLES).await.or_sql()?;
         let schemas = rows.iter().filter_map(|(key, value)| {
             let name = keys::schema_in(key)?;

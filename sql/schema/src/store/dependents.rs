@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql_catalog::descriptor::cast::UserCast;
-use sql_catalog::descriptor::definition::{providers, references};
+use sql_catalog::descriptor::definition::{ObjectRef, providers, references};
 use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};
 use sql_catalog::descriptor::text_search::search_objects_in;
 use sql_catalog::descriptor::{Descriptor, ROW_TYPE_BIT, TableId};
@@ -60,6 +60,22 @@ fn depends_on(user: &Descriptor, object: &Descriptor) -> bool {
             || named.any(|reference| reference.descriptor == object.id))
 }
 
+/// Returns whether two versions of a descriptor name the same functions. A new function body, and a
+/// function's move to another descriptor, have a narrower level than other new dependencies.
+fn call_alike(one: &Descriptor, other: &Descriptor) -> bool {
+    let named = |user: &Descriptor| -> Vec<ObjectRef> {
+        let mut all: Vec<ObjectRef> = Vec::new();
+        for (_, text) in user.definitions() {
+            all.extend(references(text));
+        }
+        for trigger in user.relation().into_iter().flat_map(|table| &table.triggers) {
+            all.push(ObjectRef::to(TableId(trigger.function.group)));
+        }
+        all
+    };
+    one.routines() == other.routines() && one.cast() == other.cast() && named(one) == named(other)
+}
+
 /// Returns the copies that a descriptor holds of types that have descriptors of their own.
 pub fn copies_in(table: &Descriptor) -> impl Iterator<Item = UserType> + '_ {
     types_in(table).flat_map(SqlType::user_types).filter(|ty| match ty {
@@ -103,12 +119,8 @@ impl Searches {
             user.is_unbound || self.changed.values().any(|(object, _)| depends_on(user, object))
         };
         match seen {
-            // A new function body has a narrower level, and may have other dependencies.
-            Some(seen)
-                if Level::Writes.agrees(seen, current) && seen.routines() == current.routines() =>
-            {
-                false
-            }
+            Some(seen) if seen.version == current.version => false,
+            Some(seen) if Level::Writes.agrees(seen, current) && call_alike(seen, current) => false,
             seen => concerns(current) || seen.is_some_and(concerns),
         }
     }

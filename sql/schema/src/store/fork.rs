@@ -21,6 +21,7 @@ impl TxnCatalog {
             databases: None,
             used: self.used.clone(),
             names: self.names.clone(),
+            dropped: self.dropped.clone(),
             changing: self.changing.clone(),
             entered: self.entered.clone(),
             mark: self.mark,

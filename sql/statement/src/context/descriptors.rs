@@ -54,6 +54,7 @@ pub(crate) async fn bind<T>(
     let mut policies = PolicyDecisions::default();
     policies.is_historical = cx.open.past().is_some();
     while repeated < MAX_REPEATED_ROUNDS {
+        cx.open.catalog.check_one_version(&cx.open.txn).await?;
         let (missing, failure) = {
             let view =
                 cx.view(&absent).with_policies(&policies).with_interrupt(cx.session.interrupt);
@@ -74,6 +75,7 @@ pub(crate) async fn bind<T>(
             // An index may have been added or renamed since an earlier statement leased its table.
             match cx.open.catalog.refresh_leased(&mut cx.open.txn).await? {
                 true => continue,
+                false if cx.open.catalog.has_broken_reference() => return Err(concurrent_change()),
                 false => return Err(error),
             }
         }

@@ -221,6 +221,7 @@ impl StatementContext<'_> {
             // The binder may have seen descriptors that were only browsed. Each round acquires one.
             let (mut bound, absent) = descriptors::bind(self, parameters, browses, &plan).await?;
             if self.is_current(&bound).await? {
+                self.open.catalog.check_one_version(&self.open.txn).await?;
                 let is_cacheable = absent.is_some();
                 bound.absent_names = absent.unwrap_or_default();
                 return Ok((bound, is_cacheable));

@@ -68,6 +68,7 @@ impl PrivilegeCheck for PlanCheck<'_, '_> {
             (None, None) => self.bound.clone(),
             (None, Some((group, oid))) => {
                 let group = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, group).await?;
+                let group = group.filter(|group| group.routine(oid).is_some());
                 let group = group.ok_or_else(concurrent_change)?;
                 cx.bounds_of(group.rights.of_routine(oid).owner).await?
             }
@@ -104,6 +105,16 @@ pub(super) async fn check_need(
         return if may_read { Ok(()) } else { Err(denied_for(&table)) };
     }
     let found = cx.open.catalog.descriptor_by_id(&mut cx.open.txn, need.table).await?;
+    // A function's privileges leave with it, and the plan may contain its body.
+    let has_left = match &found {
+        Some(group) => {
+            need.routine.is_some_and(|oid| group.is_routine_group() && group.routine(oid).is_none())
+        }
+        None => cx.open.catalog.was_dropped(need.table),
+    };
+    if has_left && !cx.open.catalog.is_changed(need.table) {
+        return Err(concurrent_change());
+    }
     let Some(mut table) = found else { return Ok(()) };
     if cx.open.catalog.may_be_outdated(&cx.open.txn, table.id) {
         let is_met = |table: &Descriptor, role: &Authority| is_met(need, table, role);

@@ -25,7 +25,7 @@ use sql_parse::{Parsed, Statement};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
 use sql_rows::OrSql;
-use sql_schema::store::SchemaLocks;
+use sql_schema::store::{SchemaLocks, concurrent_change};
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
@@ -356,14 +356,23 @@ impl StatementContext<'_> {
         let Body::UserFunction(ref written) = call.function.body else {
             return Err(SqlError::internal("a function without statements"));
         };
-        let group = TableId(written.group);
-        let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, group).await?;
+        let id = TableId(written.group);
+        let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, id).await?;
         if call.function.result == ParamType::Exact(SqlType::Trigger) {
             let text = "trigger functions can only be called as triggers";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
         let found =
             group.as_ref().and_then(|group| Some((group, group.routine(call.function.oid)?)));
+        // Another transaction may have dropped, moved or redefined the function since it was planned.
+        let is_outdated = found.is_none_or(|(_, routine)| {
+            let is_volatile = call.function.volatility == Volatility::Volatile;
+            routine.strict && !call.function.strict
+                || is_volatile && routine.writes && !written.writes
+        });
+        if is_outdated && !self.open.catalog.is_changed(id) {
+            return Err(concurrent_change());
+        }
         let (group, routine) = found.ok_or_else(|| {
             let text = format!("function {} does not exist any more", call.function.name);
             SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
@@ -539,7 +548,8 @@ impl StatementContext<'_> {
         from: SqlType,
         to: SqlType,
     ) -> SqlResult<Datum> {
-        if from == to || value.is_null() && !matches!(to, SqlType::Domain(_)) {
+        let is_same = from == to && !from.has_other_domain_than(to);
+        if is_same || value.is_null() && !matches!(to, SqlType::Domain(_)) {
             return Ok(value);
         }
         if let (Datum::Record(values), SqlType::Record, SqlType::Composite(row)) =

@@ -267,6 +267,10 @@ impl StatementContext<'_> {
         let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, group).await?;
         let found = group.as_ref().and_then(|group| Some((group, group.routine(function.oid)?)));
         let Some((group, routine)) = found else {
+            if !self.open.catalog.is_changed(TableId(function.group)) {
+                // A rename has moved the function since the statement acquired the table.
+                return Err(sql_schema::store::concurrent_change());
+            }
             let text = format!("trigger \"{}\" has no function any more", firing.trigger.name);
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text));
         };

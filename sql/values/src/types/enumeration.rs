@@ -9,6 +9,7 @@
 //!   added.
 //! - E4. A new label waits for no statement, so one may meet a value that its version of the type
 //!   lacks. Decoding then fails with 40001 ([`SqlType::adopt_stored`]), and a retry has the label.
+//!   The same holds for a new attribute of a composite type.
 
 use std::borrow::Cow;
 
@@ -20,6 +21,8 @@ use crate::accounts::string_bytes;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::loaded::{Definition, Handle, Loaded, load};
 
+/// The row types of tables and queries have OIDs from here on. Their changes wait for statements.
+const FIRST_ROW_TYPE_OID: u32 = 1 << 30;
 /// The smallest sort key digit. No key ends in it, so there is always room before a key.
 const FIRST_DIGIT: u16 = 2;
 const DIGITS: u32 = 254;
@@ -207,15 +210,57 @@ impl SqlType {
 }
 
 impl SqlType {
-    /// Like [`SqlType::adopt`], but fails with 40001 for an unknown label (E4).
+    /// Like [`SqlType::adopt`], but fails with 40001 for an unknown label or attribute (E4).
     pub fn adopt_stored(self, value: Datum) -> SqlResult<Datum> {
+        let lacks_attribute = self.lacks_attribute(&value);
         let value = self.adopt(value);
-        if !self.lacks_label(&value) {
-            return Ok(value);
-        }
-        let text = "could not serialize access: an enum gained a label during the statement";
+        let text = match (lacks_attribute, self.lacks_label(&value)) {
+            (false, false) => return Ok(value),
+            (true, _) => {
+                "could not serialize access: a type gained an attribute during the statement"
+            }
+            (_, true) => "could not serialize access: an enum gained a label during the statement",
+        };
         Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
             .hint("The transaction might succeed if retried."))
+    }
+
+    /// Returns whether adopting a stored value would lose a field that is not NULL.
+    fn lacks_attribute(self, value: &Datum) -> bool {
+        match (self, value) {
+            (SqlType::Domain(domain), value) => domain.get().over.lacks_attribute(value),
+            (SqlType::Composite(handle), Datum::Record(values)) => {
+                let ty = handle.get();
+                let mut fields = values.iter().zip(ty.fields.iter());
+                let has_more = values.iter().skip(ty.fields.len()).any(|value| !value.is_null());
+                has_more && handle.oid() < FIRST_ROW_TYPE_OID
+                    || fields.any(|(value, it)| it.ty.lacks_attribute(value))
+            }
+            (SqlType::Range(of), Datum::Range(range)) => {
+                let Some((lower, upper)) = &range.bounds else { return false };
+                let mut bounds = lower.value.iter().chain(upper.value.iter());
+                bounds.any(|value| of.get().subtype.lacks_attribute(value))
+            }
+            (SqlType::Multirange(of), Datum::Array(ranges)) => {
+                ranges.iter().any(|range| SqlType::Range(of).lacks_attribute(range))
+            }
+            (SqlType::Array(element), Datum::Array(values)) if element.user.is_some() => {
+                values.iter().any(|value| element.scalar().lacks_attribute(value))
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether two versions of a type contain different versions of a domain. A value of one
+    /// may then violate the other.
+    pub fn has_other_domain_than(self, other: SqlType) -> bool {
+        if !self.is_other_version_of(other) {
+            return false;
+        }
+        let others = other.user_types();
+        let mut domains =
+            self.user_types().into_iter().filter(|it| matches!(it, UserType::Domain(_)));
+        domains.any(|one| others.iter().any(|it| one.ty().is_other_version_of(it.ty())))
     }
 
     /// Returns whether an adopted value still holds a sort key without a label.

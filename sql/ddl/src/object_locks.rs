@@ -1,0 +1,32 @@
+//! Schema locks on functions, types and other objects without rows.
+//!
+//! As in PostgreSQL, a change of such an object waits for no query. It waits for open DDL that has
+//! looked the object up, which counts as a writer of it (D1 of `sql_schema::store::objects`).
+
+use sql_catalog::descriptor::Descriptor;
+use sql_schema::level::Level;
+use sql_statement::context::StatementContext;
+use sql_values::error::SqlResult;
+
+use crate::catalog::Catalog;
+use crate::level;
+
+/// Makes the statement's further changes wait only for DDL. Returns the previous level.
+pub(crate) fn admit_queries(cx: &mut StatementContext<'_>) -> Level {
+    level::narrow_to(&mut Catalog::of(cx), Level::Writes)
+}
+
+/// Locks a descriptor in order to drop it, or one of its functions. The caller has checked its
+/// privileges.
+pub(crate) async fn lock_for_drop(
+    cx: &mut StatementContext<'_>,
+    object: &Descriptor,
+) -> SqlResult<Descriptor> {
+    if object.is_relation() {
+        return cx.follow_object_change(object.id).await;
+    }
+    let outer = admit_queries(cx);
+    let locked = cx.follow_object_change(object.id).await;
+    cx.open.catalog.set_change_level(outer);
+    locked
+}
