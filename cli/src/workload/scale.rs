@@ -199,6 +199,10 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     let data =
         Data { scale: options.scale * f64::from(size), branches: BRANCHES * u64::from(size) };
     let mut db = server.connect().await?;
+    if size > 1 && options.warm_up > 0 {
+        // A range that splits before it has all of its replicas needs a move for each new range.
+        settle(&mut db).await?;
+    }
     load(&mut db, data, options).await?;
     let mut clients = Vec::new();
     for number in 0..size * CLIENTS_PER_NODE {
