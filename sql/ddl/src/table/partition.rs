@@ -21,6 +21,7 @@ use sql_schema::store::concurrent_change;
 use sql_statement::context::{StatementContext, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
+use txn::Mutant;
 
 use super::key::{MAX_KEY, check_ordered};
 use super::online;
@@ -440,7 +441,12 @@ async fn begin_change_of_new_partition(
     let table = cx.begin_change(id).await?;
     if table.is_partitioned() {
         for below in Catalog::of(cx).tables_below(id).await? {
-            cx.begin_change(below).await?;
+            let old = cx.begin_change(below).await?;
+            // A new version stops a direct writer that has given up its lease, and has none on
+            // the parent (Q2 of `sql_statement::context::pruned`).
+            if !cx.open.txn.mutation(Mutant::ParentBoundUnchecked) {
+                Catalog::of(cx).update(&old, (*old).clone())?;
+            }
         }
     }
     cx.open.catalog.set_change_level(outer);

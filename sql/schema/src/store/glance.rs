@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use txn::db::Txn;
+use txn::version::Gate;
 
 use super::acquire::{Found, decoded};
 use super::{TxnCatalog, Used};
@@ -38,6 +39,8 @@ impl TxnCatalog {
     /// Returns whether the statement can still use a descriptor without acquiring it.
     pub fn may_glance_at(&self, id: TableId) -> bool {
         id != ROLES
+            // An earlier release changes a bound under the lock of the parent alone.
+            && self.leases.db().version().is_active(Gate::ScopedLocks)
             && !self.statement.changes_schema
             && !self.is_exclusive(id)
             && self.used.get(&id).is_none_or(|used| used.is_browsed)

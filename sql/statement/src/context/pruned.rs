@@ -6,8 +6,8 @@
 //!   acquired. The optimizer removes no scan because of the scanned table's own constraints, so only
 //!   the bounds in the parent matter.
 //! - Q2. A parent is left out only if it supplies nothing but the bound of a partition that the
-//!   transaction holds for writing. Any change of that bound waits for the partition's writers,
-//!   unless it is a default one. The committed version must be the plan's.
+//!   transaction holds for writing. Any change of that bound drains the partition and gives it
+//!   a new version, unless it is a default one. The committed version must be the plan's.
 
 use std::collections::BTreeSet;
 
