@@ -317,6 +317,8 @@ mutants! {
     DefaultBoundUnchecked "default-bound-unchecked" Nowhere 0;
     /// Breaks Q2 of `sql_statement::context::pruned`: a writer takes its bound from its snapshot.
     ParentBoundUnchecked "parent-bound-unchecked" Nowhere 0;
+    /// Breaks V1 of `sql_schema::store::one_version`: a statement reads a new view with old labels.
+    SpellingUnchecked "spelling-unchecked" Nowhere 0;
     /// A delegate renews a claim whose row has changed (breaks R1 of `sql_schema::renewals`). Seeds
     /// seldom delay a renewal past a release, so a test in that module covers this.
     RenewalUnchecked "renewal-unchecked" Nowhere 0;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{
-    ObjectRef, Site, map_provided, map_references, references, type_reference,
+    ObjectRef, Site, map_provided, map_references, type_reference,
 };
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::view::ViewDescriptor;

@@ -2,8 +2,11 @@
 //!
 //! The expected results are PostgreSQL's, unless a comment says otherwise.
 
+use txn::Mutant;
+use txn_testing::LocalCluster;
+
 use super::lock_levels::{LONG, pair};
-use super::{first, ok, outcome, pause, state};
+use super::{engine, first, ok, outcome, pause, session, state};
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
 
@@ -33,9 +36,12 @@ async fn check(setup: &str, (query, before): (&str, &str), change: &str, after: 
         ok(user, "savepoint s").await;
         match outcome(user, query, LONG).await {
             "00000" => assert_eq!(first(user, query).await, after, "{case}"),
-            failure => assert_eq!(failure, after, "{case}"),
+            failure => {
+                assert_eq!(failure, after, "{case}");
+                ok(user, "rollback to s").await;
+            }
         }
-        ok(user, "rollback to s; commit").await;
+        ok(user, "commit").await;
         assert_eq!(first(changer, "select count(*) from log").await, "1", "{case}");
     }
 }
@@ -156,13 +162,17 @@ async fn a_running_statement_does_not_read_a_new_view_with_old_labels() {
             'begin perform from t; perform pg_sleep(4); return (select id from v); end'";
     let swap = "alter type mood rename value 'sad' to 'x';
         alter type mood rename value 'glad' to 'sad'; alter type mood rename value 'x' to 'glad'";
-    let [changer, user] = &mut *pair(setup).await;
-    let change = async {
-        pause(500).await;
-        outcome(changer, swap, 3_000).await
-    };
-    let (found, end) = tokio::join!(Box::pin(first(user, "select late()")), Box::pin(change));
-    assert_eq!((found.as_str(), end), ("1", "00000"));
+    let mutated = LocalCluster::with_mutant(Mutant::SpellingUnchecked);
+    for (cluster, expected) in [(LocalCluster::new(), "1"), (mutated, "2")] {
+        let [changer, user] = &mut *Box::new([(); 2].map(|()| session(&engine(&cluster))));
+        ok(changer, setup).await;
+        let change = async {
+            pause(500).await;
+            outcome(changer, swap, 3_000).await
+        };
+        let (found, end) = tokio::join!(Box::pin(first(user, "select late()")), Box::pin(change));
+        assert_eq!((found.as_str(), end), (expected, "00000"));
+    }
 }
 
 /// The update is bound before the attribute exists, and then gets the newest version of the row.

@@ -15,6 +15,7 @@ use sql_catalog::descriptor::extension::types_in;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_values::error::SqlResult;
 use sql_values::types::UserType;
+use txn::Mutant;
 use txn::db::Txn;
 
 use super::{TxnCatalog, Used, concurrent_change, copies_in};
@@ -137,7 +138,8 @@ impl TxnCatalog {
             }
         }
         // An old snapshot agrees with every descriptor that has not changed since.
-        if has_old_lease && has_current || has_old && has_ahead {
+        let is_mixed = has_old_lease && has_current || has_old && has_ahead;
+        if is_mixed && !self.leases.env().mutation(Mutant::SpellingUnchecked) {
             return Err(concurrent_change());
         }
         Ok(())
