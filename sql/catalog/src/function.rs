@@ -359,6 +359,8 @@ pub struct UserFunction {
     pub is_procedure: bool,
     /// True if the body may write.
     pub writes: bool,
+    /// True if it runs with its owner's privileges.
+    pub is_definer: bool,
 }
 
 /// A function's OID, with its descriptor ID if user-defined.

@@ -138,6 +138,20 @@ async fn an_old_snapshot_does_not_make_a_dropped_overload_public() {
     assert_eq!(state(user, "select f(1)").await, "42501");
 }
 
+/// PostgreSQL goes on calling the function as the invoker.
+#[tokio::test(start_paused = true)]
+async fn an_open_cursor_does_not_gain_the_privileges_of_a_new_definer() {
+    let setup = "create role app; create function who() returns text language plpgsql
+        as 'begin return current_user; end'";
+    let [changer, user] = &mut *pair(setup).await;
+    ok(user, "set role app").await;
+    ok(user, "begin; declare c cursor for select who() from generate_series(1, 5000)").await;
+    assert_eq!(first(user, "fetch c").await, "app");
+    ok(changer, "revoke all on function who from public; alter function who security definer")
+        .await;
+    assert_eq!(state(user, "fetch all c").await, "40001");
+}
+
 /// PostgreSQL stores the invalid value.
 #[tokio::test(start_paused = true)]
 async fn a_variable_does_not_carry_a_value_past_a_new_domain_constraint() {

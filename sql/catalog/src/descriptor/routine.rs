@@ -183,10 +183,16 @@ impl RoutineDescriptor {
         })
     }
 
+    /// Returns whether it is SECURITY DEFINER.
+    pub fn is_definer(&self) -> bool {
+        self.options.iter().any(|option| option == "SECURITY DEFINER")
+    }
+
     /// Returns the signature of this routine. `group` is its descriptor.
     pub fn function(&self, group: &Descriptor) -> SqlResult<FunctionRef> {
-        // Versions that differ only in the body or the options share a signature.
-        let signature = (self.oid, &self.parameters, self.result, &self.aggregate);
+        // Versions that differ only in the body or the planner's estimates share a signature.
+        let signature =
+            (self.oid, &self.parameters, self.result, &self.aggregate, self.is_definer());
         let flags = (self.is_set, self.is_procedure, self.writes, self.strict, self.volatility);
         let content = format!("function {} {} {signature:?} {flags:?}", group.id.0, group.name);
         FunctionRef::define(content, || self.signature(group))
@@ -214,6 +220,7 @@ impl RoutineDescriptor {
                 is_set: self.is_set,
                 is_procedure: self.is_procedure,
                 writes: self.writes,
+                is_definer: self.is_definer(),
             })),
             Some(aggregate) => {
                 let AggregateDescriptor { state, start, step, end, end_takes_all } =

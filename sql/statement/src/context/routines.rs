@@ -370,7 +370,10 @@ impl StatementContext<'_> {
             routine.strict && !call.function.strict
                 || is_volatile && routine.writes && !written.writes
         });
-        if is_outdated && !self.open.catalog.is_changed(id) {
+        // The caller's privilege was checked on a version that did not act as its owner.
+        let is_raised =
+            found.is_some_and(|(_, routine)| routine.is_definer() && !written.is_definer);
+        if is_raised || is_outdated && !self.open.catalog.is_changed(id) {
             return Err(concurrent_change());
         }
         let (group, routine) = found.ok_or_else(|| {
@@ -409,7 +412,7 @@ impl StatementContext<'_> {
         if !self.calls.is_read_only {
             (self.calls.pin, self.calls.snapshot) = (None, SnapshotSource::Transaction);
         }
-        match routine.options.iter().any(|option| option == "SECURITY DEFINER") {
+        match routine.is_definer() {
             true => self.definer(group.rights.of_routine(routine.oid).owner).await.map(Some),
             false => Ok(None),
         }
