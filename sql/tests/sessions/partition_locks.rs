@@ -79,6 +79,20 @@ async fn a_plan_obeys_the_changes_of_a_partition_that_it_had_left_out() {
     assert_eq!(state(changer, "insert into t values (3, 1)").await, "23505");
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_old_snapshot_binds_a_partition_whose_label_has_been_renamed() {
+    let setup = "create type mood as enum ('sad', 'glad'); create table log (n int);
+        create table t (id int, m text) partition by list (id);
+        create table a partition of t (check (m::mood <> 'sad')) for values in (1);
+        create table b partition of t for values in (2)";
+    let [changer, user] = &mut *pair(setup).await;
+    ok(user, "begin isolation level repeatable read; select 'glad'::mood from log").await;
+    pause(600).await;
+    ok(changer, "alter type mood rename value 'sad' to 'low'").await;
+    let end = outcome(user, "insert into t values (2, 'glad'); commit", LONG).await;
+    assert_eq!(end, "00000");
+}
+
 /// PostgreSQL admits these writes in a session that has cached the partition's bound.
 #[tokio::test(start_paused = true)]
 async fn a_new_partition_and_the_direct_writers_of_its_siblings_do_not_wait() {

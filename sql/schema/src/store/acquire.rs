@@ -572,7 +572,7 @@ impl TxnCatalog {
     pub async fn refresh_leased(&mut self, txn: &mut Txn) -> SqlResult<bool> {
         let leased = self.used.iter().filter(|(id, used)| **id != ROLES && used.lease.is_some());
         let versions: Vec<_> = leased.map(|(id, used)| (*id, used.table.version)).collect();
-        let mut has_changed = false;
+        let mut has_changed = self.acquire_outdated_glances(txn).await?;
         for (id, version) in versions {
             self.refresh_privileges(txn, id).await?;
             has_changed |= self.known_by_id(id).is_none_or(|table| table.version != version);

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_values::error::SqlResult;
 use txn::db::Txn;
 use txn::version::Gate;
 
@@ -81,6 +82,21 @@ impl TxnCatalog {
         let Some(table) = found else { return self.descriptor_by_id(txn, id).await };
         self.enter(Used { is_browsed: true, is_glanced: true, ..Used::of(table) });
         Ok(self.known_by_id(id).cloned())
+    }
+
+    /// Acquires the descriptors whose glances a later commit has outdated, and returns whether there
+    /// were any. Their definitions may not bind beside leased descriptors, which are current.
+    pub(super) async fn acquire_outdated_glances(&mut self, txn: &mut Txn) -> SqlResult<bool> {
+        let glanced = self.used.values().filter(|used| used.is_glanced);
+        let versions: Vec<_> = glanced.map(|used| (used.table.id, used.table.version)).collect();
+        let mut has_changed = false;
+        for (id, version) in versions {
+            if self.committed_descriptor(txn, id).await?.is_some_and(|it| it.version != version) {
+                self.descriptor_by_id(txn, id).await?;
+                has_changed = true;
+            }
+        }
+        Ok(has_changed)
     }
 
     /// Forgets what earlier statements have glanced at, which may no longer match its relatives.
