@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::engine::{DiskSpace, EngineStats};
 use crate::ids::{NodeId, RangeId, ReplicaId};
+use crate::placement::Usage;
 use crate::range::bootstrap::META_RANGE;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::nodes::{DiskStatus, MembershipStatus};
@@ -141,6 +142,12 @@ pub fn take_key_sample(store: &StoreHandle) -> (u64, Vec<Vec<u8>>) {
 /// Returns the requests that each local replica has served as leaseholder.
 pub fn requests(store: &StoreHandle) -> Vec<(RangeId, u64)> {
     store.shared.table().iter().map(|(range, state)| (range, state.tracker.begun())).collect()
+}
+
+/// Returns the counters from which placement estimates the load of each range that is leased here.
+pub fn usage(store: &StoreHandle) -> Vec<(RangeId, Usage)> {
+    let (served, _) = store.served(RangeId(0), usize::MAX);
+    served.into_iter().map(|counts| (counts.range, counts.usage)).collect()
 }
 
 /// Describes the local replicas. The node that counts the meta range adds the directory's ranges

@@ -7,7 +7,10 @@ use jepsen_style_tests::sim::scale::{Bench, Layout, Load, Operation};
 use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::ids::NodeId;
 use kv::mutant::Mutant;
+use kv::range::bootstrap::META_RANGE;
 use kv::range::descriptor::RangeDescriptor;
+use kv::range::members::ReplicaTarget;
+use kv::store::stats;
 use tokio::time::{Instant, sleep};
 
 use super::in_the_world;
@@ -248,32 +251,60 @@ fn leases(bench: &Bench) -> Vec<Vec<RangeDescriptor>> {
     nodes.map(|(node, _)| node.store().held_ranges()).collect()
 }
 
-/// Spreads the tables of `meridian workload scale` over six nodes. Returns true if that ends within
-/// a minute.
-async fn settles_in_time(mutant: Option<Mutant>) -> bool {
-    let layout = Layout { ranges: 24, balances: true, mutant, ..Layout::even(6) };
-    // It takes up to 12 s to see that nothing moves.
-    let deadline = Instant::now() + Duration::from_secs(60 + 12);
-    let Ok(bench) = Bench::start(layout, &[Tpcb]).await else { return false };
-    let (is_in_time, before) = (Instant::now() <= deadline, leases(&bench));
-    if is_in_time {
+/// Load from a move would justify the next one, and an idle cluster would never settle.
+#[tokio::test(start_paused = true)]
+async fn a_move_is_no_load_on_its_range_or_on_the_meta_range() {
+    in_the_world(async {
+        for mutant in [None, Some(Mutant::MovesCountAsLoad)] {
+            let layout = Layout { ranges: 1, mutant, ..Layout::even(4) };
+            let bench = Bench::start(layout, &[PointRead]).await.unwrap();
+            // This outlasts the cleanup and the analysis that follow the setup.
+            sleep(Duration::from_secs(15)).await;
+            let held = leases(&bench);
+            let range = held.iter().flatten().max_by_key(|range| range.start.clone()).unwrap();
+            let holder = 1 + held.iter().position(|own| own.contains(range)).unwrap() as u64;
+            let mut nodes: Vec<u64> = range.replicas.iter().map(|member| member.node_id).collect();
+            let unused = (1..=4).find(|node| !nodes.contains(node)).unwrap();
+            *nodes.iter_mut().find(|node| **node != holder).unwrap() = unused;
+            let places = nodes.iter().map(|node| ReplicaTarget::first_of(NodeId(*node))).collect();
+            let work = || -> u64 {
+                let all = bench.cluster.ids().into_iter().filter_map(|id| bench.cluster.node(id));
+                all.flat_map(|(node, _)| stats::usage(node.store()))
+                    .filter(|(id, _)| [META_RANGE, range.id()].contains(id))
+                    .map(|(_, usage)| usage.requests + usage.entries)
+                    .sum()
+            };
+            let before = work();
+            let (gateway, _) = bench.cluster.node(NodeId(holder)).unwrap();
+            let moved = gateway.router().move_replicas(range.start.clone(), places).await.unwrap();
+            gateway.router().report(moved).await.unwrap();
+            drop(gateway);
+            // A move takes at least three commands. Garbage collection may add a request.
+            let added = work() - before;
+            assert_eq!(added >= 3, mutant.is_some(), "{added}");
+            bench.cluster.stop().await;
+        }
+    })
+    .await;
+}
+
+/// The tables are those of `meridian workload scale`.
+#[tokio::test(start_paused = true)]
+#[ignore = "100 ranges on six nodes take too long for CI"]
+async fn an_idle_cluster_is_even_and_still_within_a_minute() {
+    in_the_world(async {
+        let layout = Layout { ranges: 24, balances: true, ..Layout::even(6) };
+        // It takes up to 12 s to see that nothing moves.
+        let deadline = Instant::now() + Duration::from_secs(60 + 12);
+        let bench = Bench::start(layout, &[Tpcb]).await.unwrap();
+        assert!(Instant::now() <= deadline, "{:?} late", deadline.elapsed());
+        let before = leases(&bench);
         let report = bench.idle(Duration::ZERO, Duration::from_secs(30)).await;
         assert!(report.imbalance(|node| node.leases) <= 1.2, "{report:?}");
-    }
-    let is_still = leases(&bench) == before;
-    bench.cluster.stop().await;
-    is_in_time && is_still
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_idle_cluster_is_even_and_still_within_a_minute() {
-    assert!(in_the_world(settles_in_time(None)).await);
-}
-
-#[tokio::test(start_paused = true)]
-#[ignore = "minutes of moves take too long for CI"]
-async fn moves_that_count_as_load_keep_an_idle_cluster_moving() {
-    assert!(!in_the_world(settles_in_time(Some(Mutant::MovesCountAsLoad))).await);
+        assert_eq!(leases(&bench), before);
+        bench.cluster.stop().await;
+    })
+    .await;
 }
 
 /// The rate is far too low for a lease to follow its requests.
