@@ -6,8 +6,9 @@ use sql_catalog::system;
 use sql_schema::links;
 use sql_schema::store::{concurrent_change, copies_in};
 use sql_statement::context::StatementContext;
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
+use txn::db::Isolation;
 
 use crate::catalog::Catalog;
 use crate::change::Table;
@@ -81,17 +82,28 @@ pub(crate) async fn renew_copied_types(catalog: &mut Catalog<'_>) -> SqlResult<(
         let found = catalog.store.descriptor_for_writes(catalog.txn, TableId(oid)).await?;
         // The copy may come from a variable or a parameter, which keeps no change waiting.
         if catalog.store.was_dropped(TableId(oid)) {
-            return Err(concurrent_change());
+            return Err(outdated_value(catalog));
         }
         let Some(ty) = found.and_then(|found| found.user_type()) else { continue };
         if copies_in(&user).any(|copy| lacks_constraint(copy, ty)) {
-            return Err(concurrent_change());
+            return Err(outdated_value(catalog));
         }
         if copies_in(&user).any(|copy| copy.ty().is_other_version_of(ty.ty())) {
             put_user_of_type(catalog, &user, ty)?;
         }
     }
     Ok(())
+}
+
+/// The error for a value whose type has been dropped or constrained since it was computed.
+fn outdated_value(catalog: &Catalog<'_>) -> SqlError {
+    if catalog.txn.isolation() != Isolation::ReadCommitted {
+        return concurrent_change();
+    }
+    // READ COMMITTED would repeat only the statement, and a cursor gives it the same value again.
+    let text = "the type of a value has changed since the value was computed";
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+        .hint("The transaction might succeed if retried.")
 }
 
 /// Returns whether the values of an outdated copy of a domain may violate its `current` version.

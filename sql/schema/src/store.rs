@@ -706,7 +706,7 @@ impl TxnCatalog {
         self.browsed_keys.clear();
         (self.schemas, self.comments, self.databases) = (None, None, None);
         self.used.retain(|_, used| used.lease.is_some());
-        self.used.values_mut().for_each(|used| used.is_stale = true);
+        self.used.values_mut().for_each(|used| (used.is_stale, used.is_rechecked) = (true, false));
         let used = &self.used;
         self.names.retain(|_, id| used.contains_key(id));
     }

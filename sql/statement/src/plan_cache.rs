@@ -63,6 +63,18 @@ pub enum Shape {
     ForRole(String, Box<Shape>),
 }
 
+impl Shape {
+    /// Returns the types to which the output is cast.
+    pub(crate) fn results(&self) -> &[SqlType] {
+        match self {
+            Shape::As(types) => types,
+            Shape::Value(ty) => std::slice::from_ref(ty),
+            Shape::ForRole(_, shape) => shape.results(),
+            Shape::Plain | Shape::Without(_) | Shape::WithKeys | Shape::Template(_) => &[],
+        }
+    }
+}
+
 /// An LRU cache of plans.
 #[derive(Default)]
 pub struct Plans {
@@ -74,6 +86,8 @@ pub struct Plans {
 
 struct CachedPlan {
     plan: Arc<Plan>,
+    /// The result types in its key. Keys do not tell the versions of a type apart.
+    results: Vec<SqlType>,
     /// The time of its last use.
     used: u64,
     /// Its key in `by_use`. Only eviction brings it up to `used`, which keeps lookups cheap.
@@ -117,6 +131,11 @@ impl Plans {
     /// Returns a plan and marks it as used.
     pub fn get(&mut self, key: &PlanKey) -> Option<Arc<Plan>> {
         let kept = self.by_key.get_mut(key)?;
+        // The plan has the constraints and labels of its result types, but depends on no descriptor.
+        let mut results = kept.results.iter().zip(key.shape.results());
+        if results.any(|(old, new)| old.is_other_version_of(*new)) {
+            return None;
+        }
         self.clock += 1;
         kept.used = self.clock;
         Some(kept.plan.clone())
@@ -132,7 +151,8 @@ impl Plans {
         self.clock += 1;
         self.bytes += bytes;
         self.by_use.insert(self.clock, key.clone());
-        self.by_key.insert(key, CachedPlan { plan, used: self.clock, listed: self.clock, bytes });
+        let (results, used) = (key.shape.results().to_vec(), self.clock);
+        self.by_key.insert(key, CachedPlan { plan, results, used, listed: used, bytes });
         while (self.by_key.len() > MAX_PLANS || self.bytes > MAX_PLANS_BYTES)
             && let Some((_, oldest)) = self.by_use.pop_first()
         {

@@ -138,7 +138,6 @@ async fn an_old_snapshot_does_not_make_a_dropped_overload_public() {
     assert_eq!(state(user, "select f(1)").await, "42501");
 }
 
-/// PostgreSQL goes on calling the function as the invoker.
 #[tokio::test(start_paused = true)]
 async fn an_open_cursor_does_not_gain_the_privileges_of_a_new_definer() {
     let setup = "create role app; create function who() returns text language plpgsql
@@ -149,7 +148,58 @@ async fn an_open_cursor_does_not_gain_the_privileges_of_a_new_definer() {
     assert_eq!(first(user, "fetch c").await, "app");
     ok(changer, "revoke all on function who from public; alter function who security definer")
         .await;
-    assert_eq!(state(user, "fetch all c").await, "40001");
+    assert_eq!(ok(user, "fetch all c").await[4_998], "app");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_trigger_follows_its_renamed_function() {
+    let setup = "create table t (n int); create table log (n int);
+        create function note() returns trigger language plpgsql
+            as 'begin insert into log values (new.n); return null; end';
+        create function note(int) returns int return 1;
+        create constraint trigger note after insert on t initially deferred
+            for each row execute function note()";
+    let [changer, user] = &mut *pair(setup).await;
+    ok(user, "begin isolation level read committed; insert into t values (7)").await;
+    assert_eq!(outcome(changer, "alter function note() rename to record", 5_000).await, "00000");
+    assert_eq!(outcome(user, "select from log; commit", 5_000).await, "00000");
+    assert_eq!(first(user, "table log").await, "7");
+}
+
+/// PostgreSQL stores the invalid value.
+#[tokio::test(start_paused = true)]
+async fn a_cursor_does_not_carry_a_value_past_a_new_domain_constraint() {
+    for (write, end) in [
+        ("insert into t values (r.n)", "23514"),
+        ("execute 'create table u as select $1 n' using r.n", "55000"),
+    ] {
+        let [changer, user] = &mut *pair("create domain d as int; create table t (n d)").await;
+        ok(user, "begin isolation level read committed; declare k cursor for select 0::d n").await;
+        ok(user, "select 1").await;
+        ok(changer, "alter domain d add check (value > 0)").await;
+        let body =
+            format!("declare k refcursor = 'k'; r record; begin fetch k into r; {write}; end");
+        assert_eq!(outcome(user, &format!("do $b$ {body} $b$"), 5_000).await, end, "{write}");
+    }
+}
+
+/// The statements in these bodies do not name the type to which their values are converted.
+#[tokio::test(start_paused = true)]
+async fn a_cached_conversion_in_a_function_follows_its_type() {
+    let setup = "create domain amount as int; create type mood as enum ('sad');
+        create function variable() returns int language plpgsql as 'declare n amount = 0; begin return n; end';
+        create function result() returns amount language plpgsql as 'begin return 0; end';
+        create function last() returns amount language sql as 'select 1; select 0';
+        create function label() returns mood language plpgsql as 'begin return ''sad''; end'";
+    let [changer, user] = &mut *pair(setup).await;
+    ok(user, "select variable(), result(), last(), label()").await;
+    ok(changer, "alter domain amount add check (value > 0)").await;
+    ok(changer, "alter type mood rename value 'sad' to 'low'").await;
+    for (name, end) in
+        [("variable", "23514"), ("result", "23514"), ("last", "23514"), ("label", "22P02")]
+    {
+        assert_eq!(state(user, &format!("select {name}()")).await, end, "{name}");
+    }
 }
 
 /// PostgreSQL stores the invalid value.

@@ -45,13 +45,8 @@ pub(super) fn owning<T>(
     shape: &Shape,
     bind: impl FnOnce() -> T,
 ) -> (T, Held) {
-    let results: &[SqlType] = match shape {
-        Shape::As(types) => types,
-        Shape::Value(ty) => std::slice::from_ref(ty),
-        _ => &[],
-    };
     Held::collect(|| {
-        parameters.iter().chain(results).for_each(|ty| ty.hold());
+        parameters.iter().chain(shape.results()).for_each(|ty| ty.hold());
         bind()
     })
 }

@@ -370,10 +370,7 @@ impl StatementContext<'_> {
             routine.strict && !call.function.strict
                 || is_volatile && routine.writes && !written.writes
         });
-        // The caller's privilege was checked on a version that did not act as its owner.
-        let is_raised =
-            found.is_some_and(|(_, routine)| routine.is_definer() && !written.is_definer);
-        if is_raised || is_outdated && !self.open.catalog.is_changed(id) {
+        if is_outdated && !self.open.catalog.is_changed(id) {
             return Err(concurrent_change());
         }
         let (group, routine) = found.ok_or_else(|| {
@@ -381,7 +378,8 @@ impl StatementContext<'_> {
             SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
         })?;
         let (pin, snapshot) = (self.calls.pin, self.calls.snapshot);
-        let definer = self.enter_routine(group, routine).await?;
+        // The caller's privilege may have been checked before the function became SECURITY DEFINER.
+        let definer = self.enter_routine(group, routine).await?.filter(|_| written.is_definer);
         // The function may have become VOLATILE since this statement or cursor was planned.
         if call.function.volatility != Volatility::Volatile || routine.writes && !written.writes {
             self.calls.is_read_only = true;

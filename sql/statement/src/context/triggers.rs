@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::trigger::{Event, Timing};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::Volatility;
 use sql_exec::changes::{QueuedTrigger, TransitionTables, TriggerCall, TriggerQueue};
 use sql_plan::Plan;
@@ -250,6 +250,28 @@ impl StatementContext<'_> {
         done.map(|_| ())
     }
 
+    /// Returns the descriptor to which another transaction's rename has moved a trigger's function,
+    /// since this one acquired the table.
+    async fn group_after_move(
+        &mut self,
+        firing: &TriggerCall<'_>,
+    ) -> SqlResult<Option<Descriptor>> {
+        let (catalog, txn) = (&mut self.open.catalog, &mut self.open.txn);
+        if catalog.is_changed(firing.table.id) {
+            return Ok(None);
+        }
+        let table = catalog.committed_descriptor(txn, firing.table.id).await?;
+        let Some(table) = table.and_then(Descriptor::into_relation) else { return Ok(None) };
+        let trigger = table.triggers.iter().find(|trigger| trigger.oid == firing.trigger.oid);
+        let moved = trigger.map(|it| it.function).filter(|it| *it != firing.trigger.function);
+        let Some(moved) = moved else { return Ok(None) };
+        match catalog.descriptor_by_id(txn, TableId(moved.group)).await? {
+            Some(group) if group.routine(moved.oid).is_some() => Ok(Some(group)),
+            // The statement has acquired that descriptor before the move.
+            _ => Err(sql_schema::store::concurrent_change()),
+        }
+    }
+
     /// Runs a trigger function, which returns a row or NULL.
     pub(crate) async fn run_trigger(&mut self, firing: &TriggerCall<'_>) -> SqlResult<Datum> {
         let function = firing.trigger.function;
@@ -263,14 +285,13 @@ impl StatementContext<'_> {
         if function.group == 0 {
             return suppress(firing);
         }
-        let group = TableId(function.group);
-        let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, group).await?;
+        let id = TableId(function.group);
+        let mut group = self.open.catalog.descriptor_by_id(&mut self.open.txn, id).await?;
+        if group.as_ref().is_none_or(|group| group.routine(function.oid).is_none()) {
+            group = Box::pin(self.group_after_move(firing)).await?;
+        }
         let found = group.as_ref().and_then(|group| Some((group, group.routine(function.oid)?)));
         let Some((group, routine)) = found else {
-            if !self.open.catalog.is_changed(TableId(function.group)) {
-                // A rename has moved the function since the statement acquired the table.
-                return Err(sql_schema::store::concurrent_change());
-            }
             let text = format!("trigger \"{}\" has no function any more", firing.trigger.name);
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text));
         };

@@ -72,6 +72,7 @@ pub(super) fn evaluate(
     let cx = &*call.cx;
     let simple = call.simple.get(text).filter(|simple| {
         simple.cast == cast
+            && !simple.cast.zip(cast).is_some_and(|(old, new)| old.is_other_version_of(new))
             && simple.names == call.names
             && simple.types.iter().eq(call.variables.iter().map(|variable| &variable.ty))
             && simple.latest_setting == cx.open.assignments.latest()

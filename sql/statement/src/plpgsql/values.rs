@@ -415,7 +415,7 @@ impl Interpreter<'_, '_> {
         ty: Option<SqlType>,
     ) -> SqlResult<(Datum, SqlType)> {
         if let Some((value, found)) = self.known(text)
-            && ty.is_none_or(|ty| ty == found)
+            && ty.is_none_or(|ty| ty == found && !found.has_other_domain_than(ty))
         {
             return Ok((value, found));
         }
