@@ -179,6 +179,13 @@ async fn a_wrong_clock_stops_its_node_at_once() {
             let cluster = start(16, 2, mutant).await.cluster;
             let wrong = NodeId(3);
             let clock = cluster.node(wrong).unwrap().0.env().clock.clone();
+            // Any answer has a clock reading. These stay fresh for the rest of the test, and their
+            // links have paused again before the clock goes wrong.
+            let reports = cluster.node(wrong).unwrap().0.db().reports().clone();
+            let peers = cluster.ids().into_iter().filter(|id| *id != wrong);
+            join_all(peers.map(|id| reports.ask(id, "unknown", Bytes::new(), SECOND))).await;
+            drop(reports);
+            sleep(Duration::from_millis(2_200)).await;
             cluster.set_failing(wrong, true);
             cluster.set_clock_error(wrong, error_ms);
             sleep(SECOND).await;
