@@ -98,12 +98,15 @@ impl TxnCatalog {
         stale.map(|used| used.table.id).collect()
     }
 
-    /// After the commit: deletes the lease rows of the dropped objects in the background.
+    /// After the commit: forgets the node's leases on the dropped objects, and deletes all their
+    /// lease rows in the background.
     pub(super) fn clear_leases_of_dropped(&self) {
         for &id in self.changing.iter().filter(|id| !self.used.contains_key(*id)) {
             if !self.searches.committed(id).is_some_and(is_object) {
                 continue;
             }
+            // Other nodes keep the descriptor in memory until their leases expire.
+            self.leases.withdraw(id, Level::Structure);
             let (leases, object) = (Arc::clone(&self.leases), self.place(id));
             let task = async move {
                 let options = TxnOptions::default();
