@@ -269,6 +269,7 @@ impl Rewriter {
             not_null_name: _,
             identity: _,
             inherited: _,
+            tuning: _,
         } = column;
         self.sql(default.iter_mut().chain(generated));
         if let Some(value) = missing {

@@ -31,7 +31,7 @@ use std::sync::Arc;
 use sql_values::extension::Extension;
 use sql_values::types::{Held, Loaded, NamedCollation, UserType};
 
-pub use column::{CheckDescriptor, ColumnDescriptor, Identity};
+pub use column::{CheckDescriptor, ColumnDescriptor, ColumnTuning, Identity};
 use database::{DatabaseId, QualifiedTableId};
 pub use index::{Deferral, IndexDescriptor};
 pub use named::{Object, ObjectKind};

@@ -80,6 +80,10 @@ fn range_bound(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(tid::range_bound(&args[0], is_set(args, 1)))
 }
 
+fn range_bounds(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    array(args, 0)?.map(|value| Ok(tid::range_bound(value, is_set(args, 1)))).map(Datum::Array)
+}
+
 fn range_end(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(tid::range_end(&args[0], &args[1]))
 }
@@ -122,4 +126,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(tid::RANGE_BOUND_FUNCTION, "meridian_ctid_bound", &[ROW_ID, BOOL], ROW_ID, range_bound).stable(),
     scalar(tid::RANGE_END_FUNCTION, "meridian_ctid_end", &[ROW_ID, ROW_ID], ROW_ID, range_end).stable(),
     scalar(tid::KEY_LIMIT_FUNCTION, "meridian_ctid_limit", &[ROW_ID, BOOL, BOOL], INT8, key_limit).stable(),
+    scalar(tid::RANGE_BOUNDS_FUNCTION, "meridian_ctid_bound", &[ROW_IDS, BOOL], ROW_IDS, range_bounds).stable(),
 ];

@@ -323,6 +323,21 @@ struct Column {
     /// Since version 22.
     #[prost(string, optional, tag = "411")]
     not_null_name: Option<String>,
+    /// Since version 22: a letter, as in `attstorage`.
+    #[prost(uint32, optional, tag = "790")]
+    storage: Option<u32>,
+    /// Since version 22: a letter, as in `attcompression`.
+    #[prost(uint32, optional, tag = "791")]
+    compression: Option<u32>,
+    /// Since version 22.
+    #[prost(int32, optional, tag = "792")]
+    statistics: Option<i32>,
+    /// Since version 22.
+    #[prost(string, repeated, tag = "793")]
+    option_names: Vec<String>,
+    /// Since version 22: one for each name.
+    #[prost(string, repeated, tag = "794")]
+    option_values: Vec<String>,
     /// Since version 5: the column's enum type or enum element type.
     #[prost(message, optional, tag = "20")]
     enumeration: Option<Enumeration>,
@@ -476,6 +491,11 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         generated: column.generated.clone(),
         is_virtual: column.is_virtual,
         not_null_name: column.not_null_name.clone(),
+        storage: column.tuning.storage.map(u32::from),
+        compression: column.tuning.compression.map(u32::from),
+        statistics: column.tuning.statistics,
+        option_names: column.tuning.options.iter().map(|(name, _)| name.clone()).collect(),
+        option_values: column.tuning.options.iter().map(|(_, value)| value.clone()).collect(),
         enumeration: enum_of(column.ty).map(encode_enum),
         made: made_of(column.ty),
         collation: collation_of(column.ty),
@@ -789,6 +809,12 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
             generated: column.generated,
             is_virtual: column.is_virtual,
             not_null_name: column.not_null_name,
+            tuning: sql_catalog::descriptor::ColumnTuning {
+                storage: column.storage.and_then(char::from_u32),
+                compression: column.compression.and_then(char::from_u32),
+                statistics: column.statistics,
+                options: column.option_names.into_iter().zip(column.option_values).collect(),
+            },
             inherited: column.inherited,
         })
     });

@@ -118,6 +118,9 @@ impl Level {
             index.name.clone_from(&new.name);
             index.options.clone_from(&new.options);
         }
+        for (column, new) in expected.columns.iter_mut().zip(&new.columns) {
+            column.tuning.clone_from(&new.tuning);
+        }
         for (check, new) in expected.checks.iter_mut().zip(&new.checks) {
             check.validated = new.validated;
         }

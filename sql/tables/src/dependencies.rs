@@ -274,6 +274,9 @@ fn relation_dependencies(rows: &mut Builder<'_>, table: &TableDescriptor, schema
         for column in check.columns.iter().map(|id| id.0).chain(whole) {
             depends(rows, (oids::PG_CONSTRAINT, check_oid(table, at), 0), column_of(column), 'a');
         }
+        for column in &check.columns {
+            depends(rows, (oids::PG_CONSTRAINT, check_oid(table, at), 0), column_of(column.0), 'n');
+        }
     }
     for index in named_indexes(table) {
         let class = if index.constraint { oids::PG_CONSTRAINT } else { oids::PG_CLASS };

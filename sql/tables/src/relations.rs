@@ -7,8 +7,8 @@ use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, Deferral, Descriptor, Identity, IndexDescriptor, Persistence,
-    RelationKind, TableDescriptor,
+    ColumnDescriptor, ColumnId, ColumnTuning, Deferral, Descriptor, Identity, IndexDescriptor,
+    Persistence, RelationKind, TableDescriptor,
 };
 use sql_catalog::function::{EvalContext, ParamType};
 use sql_catalog::partition::bound_text;
@@ -305,7 +305,7 @@ fn attribute(
         ("attrelid", Datum::Oid(relation)),
         ("attname", text(column.name.as_str())),
         ("atttypid", Datum::Oid(ty.oid())),
-        ("attstattarget", Datum::Int4(-1)),
+        ("attstattarget", Datum::Int4(column.tuning.statistics.unwrap_or(-1))),
         ("attlen", Datum::Int2(ty.typlen())),
         ("attnum", Datum::Int2(number)),
         ("attndims", Datum::Int4(i32::from(matches!(ty.uncollated(), SqlType::Array(_))))),
@@ -313,8 +313,9 @@ fn attribute(
         ("atttypmod", Datum::Int4(ty.typmod())),
         ("attbyval", Datum::Bool(ty.is_by_value())),
         ("attalign", letter(ty.def().align)),
-        ("attstorage", letter(storage(ty))),
-        ("attcompression", text("")),
+        ("attstorage", letter(column.tuning.storage.unwrap_or_else(|| storage(ty)))),
+        ("attcompression", column.tuning.compression.map_or_else(|| text(""), letter)),
+        ("attoptions", option_array(&column.tuning.options)),
         ("attnotnull", Datum::Bool(column.not_null)),
         ("atthasdef", Datum::Bool(shown_default(column).is_some())),
         (
@@ -379,6 +380,11 @@ fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
                     generated: None,
                     identity: None,
                     inherited: false,
+                    tuning: ColumnTuning {
+                        statistics: None,
+                        options: Vec::new(),
+                        ..table.columns[at].tuning
+                    },
                     ..table.columns[at].clone()
                 };
                 attribute(rows, index.oid, number, &column, 0, None);

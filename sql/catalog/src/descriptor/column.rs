@@ -32,6 +32,22 @@ pub struct ColumnDescriptor {
     pub identity: Option<Identity>,
     /// True if the column is only inherited, not declared locally.
     pub inherited: bool,
+    /// Settings that only the catalogs show.
+    pub tuning: ColumnTuning,
+}
+
+/// A column's settings for PostgreSQL's storage and statistics. They have no effect, and are
+/// recorded so that a dump keeps them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ColumnTuning {
+    /// `attstorage`, or `None` for the type's own.
+    pub storage: Option<char>,
+    /// `attcompression`, or `None` for the default.
+    pub compression: Option<char>,
+    /// `attstattarget`, or `None` for the default.
+    pub statistics: Option<i32>,
+    /// The names and values in `attoptions`.
+    pub options: Vec<(String, String)>,
 }
 
 /// The source of an identity column's values.
@@ -96,6 +112,7 @@ impl ColumnDescriptor {
             not_null_name: None,
             identity: None,
             inherited: false,
+            tuning: ColumnTuning::default(),
         }
     }
 }

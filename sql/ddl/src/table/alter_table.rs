@@ -305,7 +305,9 @@ impl Alter for StatementContext<'_> {
                 Err(wrong_type(format!("\"{}\" is not an index", old.name)))
             }
             AlterAction::Nothing => Ok(()),
-            AlterAction::TuneColumn { column, parameters } => tune_column(&old, column, parameters),
+            AlterAction::TuneColumn { column, change } => {
+                super::column_tuning::alter(self, &old, column, change)
+            }
             AlterAction::EnableRowSecurity(is_enabled) => {
                 table.row_security.is_enabled = *is_enabled;
                 Catalog::of(self).update(&old, table)
@@ -661,12 +663,6 @@ async fn defer_not_null(
     }
     table.checks.push(check);
     Catalog::of(cx).update(old, table)
-}
-
-/// Validates a column's settings, which have no effect.
-fn tune_column(table: &Table, name: &str, parameters: &[(String, String)]) -> SqlResult<()> {
-    column(table, name)?;
-    storage_parameters::check_column(parameters)
 }
 
 /// Renames a column, including in stored expression texts.

@@ -231,6 +231,10 @@ async fn convert_table(
         table.columns[at].ty = ty;
         if conversion.is_generation {
             table.columns[at].generated.clone_from(&conversion.using);
+        } else {
+            // As in PostgreSQL, the new type brings its own storage.
+            table.columns[at].tuning.storage = None;
+            table.columns[at].tuning.compression = None;
         }
         if !matches!(found.ty.uncollated(), SqlType::Domain(_)) {
             // A bare NULL means no default, and must not become one under the new type.

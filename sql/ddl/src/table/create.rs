@@ -88,6 +88,7 @@ pub(crate) async fn create_table(
     for column in &columns {
         generated::generate(cx, &mut table, column).await?;
     }
+    super::column_tuning::copy(&cx.open.txn, &mut table, &sources, &models);
     generated::bind_columns(cx, &mut table, 0).await?;
     column_type::check_generated(cx, &table).await?;
     table.columns.iter_mut().for_each(|column| column.inherited = only.contains(&column.name));

@@ -645,6 +645,10 @@ async fn change_below(
         | AlterAction::SetDefault { .. }
         | AlterAction::SetNotNull { .. }
         | AlterAction::SetExpression { .. }
+        | AlterAction::TuneColumn {
+            change: sql_parse::TuningChange::Statistics(_) | sql_parse::TuningChange::Storage(_),
+            ..
+        }
         | AlterAction::DropExpression { .. } => {
             cx.alter(old.clone(), action, notices).await?;
         }

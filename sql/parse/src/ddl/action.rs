@@ -16,6 +16,21 @@ use crate::Name;
 use crate::cursor::Cursor;
 use crate::types::NamedType;
 
+/// A change of a column's settings for storage and statistics. `None` stands for DEFAULT.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TuningChange {
+    /// SET STATISTICS.
+    Statistics(Option<i32>),
+    /// SET STORAGE, with the letter in `attstorage`.
+    Storage(Option<char>),
+    /// SET COMPRESSION, with the letter in `attcompression`.
+    Compression(Option<char>),
+    /// SET `(…)`.
+    Set(Vec<(String, String)>),
+    /// RESET `(…)`.
+    Reset(Vec<(String, String)>),
+}
+
 /// The option of DETACH PARTITION.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DetachMode {
@@ -189,12 +204,12 @@ pub enum AlterAction {
     },
     /// An action that is accepted and ignored, such as SET TABLESPACE.
     Nothing,
-    /// ALTER COLUMN … SET STATISTICS, STORAGE, COMPRESSION or `(…)`, which are only validated.
+    /// ALTER COLUMN … SET STATISTICS, STORAGE, COMPRESSION or `(…)`, and RESET `(…)`.
     TuneColumn {
         /// The column.
         column: String,
-        /// The parameters of SET `(…)`.
-        parameters: Vec<(String, String)>,
+        /// The setting.
+        change: TuningChange,
     },
     /// ALTER COLUMN … ADD GENERATED … AS IDENTITY.
     AddIdentity {
@@ -246,24 +261,23 @@ fn of_storage(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     Ok(Some(AlterAction::Nothing))
 }
 
-/// Parses and validates a clause that tunes PostgreSQL's storage or statistics of a column.
-/// Returns its parameters, or `None` for another clause.
-fn column_tuning(cursor: &mut Cursor<'_>) -> SqlResult<Option<Vec<(String, String)>>> {
+/// Parses a clause that tunes PostgreSQL's storage or statistics of a column, if one is next.
+fn column_tuning(cursor: &mut Cursor<'_>) -> SqlResult<Option<TuningChange>> {
     let has_list = cursor.rest().get(1).is_some_and(|token| token.token == Token::LParen);
-    if cursor.eat("set statistics") {
-        super::statistics::target(cursor)?;
+    Ok(Some(if cursor.eat("set statistics") {
+        let target = super::statistics::target(cursor)?;
+        TuningChange::Statistics((target >= 0).then_some(target))
     } else if cursor.eat("set storage") {
-        table_element::storage(cursor)?;
+        TuningChange::Storage(table_element::storage(cursor)?)
     } else if cursor.eat("set compression") {
-        table_element::compression(cursor)?;
+        TuningChange::Compression(table_element::compression(cursor)?)
     } else if has_list && cursor.eat("set") {
-        return super::view::option_list(cursor).map(Some);
+        TuningChange::Set(super::view::option_list(cursor)?)
     } else if cursor.eat("reset") {
-        super::view::option_list(cursor)?;
+        TuningChange::Reset(super::view::option_list(cursor)?)
     } else {
         return Ok(None);
-    }
-    Ok(Some(Vec::new()))
+    }))
 }
 
 /// Parses an action. Returns `None` if it is left to sqlparser.
@@ -359,8 +373,8 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         })?;
         return Ok(Some(AlterAction::SetExpression { column, expr: expr.to_string() }));
     }
-    let Some(parameters) = column_tuning(cursor)? else { return Ok(None) };
-    cursor.finish().map(|()| Some(AlterAction::TuneColumn { column, parameters }))
+    let Some(change) = column_tuning(cursor)? else { return Ok(None) };
+    cursor.finish().map(|()| Some(AlterAction::TuneColumn { column, change }))
 }
 
 /// Parses a ROW LEVEL SECURITY action, if one is next.

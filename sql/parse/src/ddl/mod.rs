@@ -48,7 +48,7 @@ use sql_values::stack::Tree;
 use sqlparser::ast;
 use sqlparser::tokenizer::TokenWithSpan;
 
-pub use action::{AlterAction, DetachMode};
+pub use action::{AlterAction, DetachMode, TuningChange};
 pub use aggregate::CreateAggregate;
 pub use alter_table::AlterTable;
 pub use cast::{CastMethodSpec, CastTypes, CreateCast, DropCast};

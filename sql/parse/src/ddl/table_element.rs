@@ -8,22 +8,27 @@ use crate::cursor::Cursor;
 const STORAGE_TYPES: [&str; 5] = ["plain", "external", "extended", "main", "default"];
 const COMPRESSION_METHODS: [&str; 3] = ["pglz", "lz4", "default"];
 
-fn one_of(cursor: &mut Cursor<'_>, what: &str, choices: &[&str]) -> SqlResult<()> {
+fn one_of(cursor: &mut Cursor<'_>, what: &str, choices: &[&str]) -> SqlResult<String> {
     let word = cursor.ident()?;
     if choices.contains(&word.as_str()) {
-        return Ok(());
+        return Ok(word);
     }
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid {what} \"{word}\"")))
 }
 
-/// Validates the word after STORAGE.
-pub(super) fn storage(cursor: &mut Cursor<'_>) -> SqlResult<()> {
-    one_of(cursor, "storage type", &STORAGE_TYPES)
+/// Parses the word after STORAGE into its letter in `attstorage`, or `None` for DEFAULT.
+pub(super) fn storage(cursor: &mut Cursor<'_>) -> SqlResult<Option<char>> {
+    Ok(match one_of(cursor, "storage type", &STORAGE_TYPES)?.as_str() {
+        "default" => None,
+        "extended" => Some('x'),
+        word => word.chars().next(),
+    })
 }
 
-/// Validates the word after COMPRESSION.
-pub(super) fn compression(cursor: &mut Cursor<'_>) -> SqlResult<()> {
-    one_of(cursor, "compression method", &COMPRESSION_METHODS)
+/// Parses the word after COMPRESSION into its letter in `attcompression`, or `None` for DEFAULT.
+pub(super) fn compression(cursor: &mut Cursor<'_>) -> SqlResult<Option<char>> {
+    let word = one_of(cursor, "compression method", &COMPRESSION_METHODS)?;
+    Ok(word.chars().next().filter(|_| word != "default"))
 }
 
 /// Parses the table constraint `[CONSTRAINT name] NOT NULL column`, if it is next, and returns the

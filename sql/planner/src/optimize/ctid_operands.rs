@@ -185,7 +185,13 @@ impl Translator<'_> {
             Expr::InList { input, list, .. } => {
                 list.iter_mut().for_each(|value| self.resolve(input, value));
             }
-            Expr::Quantified { input, array, .. } => self.resolve(input, array),
+            Expr::Quantified { input, array, function, .. } => {
+                self.resolve(input, array);
+                if self.facts.comparison(function).is_some_and(|it| it != Comparison::Equal) {
+                    let ty = array.ty();
+                    self.place(input, array, tid::RANGE_BOUNDS_FUNCTION, ty);
+                }
+            }
             Expr::Subquery { kind: SubqueryKind::In { input, .. }, plan, .. } => {
                 if let Some(kind) = self.kind(input) {
                     self.resolve_column(plan, kind != KeyKind::Bigint);
@@ -230,9 +236,16 @@ impl Translator<'_> {
             return;
         }
         self.resolve(address, value);
-        if let Some(kind) = self.kind(address).filter(|_| is_range) {
+        if is_range {
+            self.place(address, value, tid::RANGE_BOUND_FUNCTION, SqlType::Tid);
+        }
+    }
+
+    /// Places a bound of `address`, or an array of them, among the rows.
+    fn place(&self, address: &Expr, value: &mut Expr, function: u32, ty: SqlType) {
+        if let Some(kind) = self.kind(address) {
             let args = vec![value.clone(), flag(kind != KeyKind::Other)];
-            if let Some(bound) = call(tid::RANGE_BOUND_FUNCTION, args, SqlType::Tid, self.facts) {
+            if let Some(bound) = call(function, args, ty, self.facts) {
                 *value = bound;
             }
         }

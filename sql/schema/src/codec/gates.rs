@@ -8,7 +8,7 @@ use sql_catalog::descriptor::extension::{installed_by, is_recent, types_in};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::RowSecurity;
-use sql_catalog::descriptor::{Descriptor, IndexDescriptor};
+use sql_catalog::descriptor::{ColumnTuning, Descriptor, IndexDescriptor};
 use sql_catalog::system::PostgresVersion;
 use sql_parse::earlier::is_newer_syntax;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -65,6 +65,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         is_needed: |table| {
             table.columns().iter().any(|it| it.is_virtual || it.not_null_name.is_some())
         },
+    },
+    GatedVersion {
+        byte: 22,
+        gate: Gate::NewerSql,
+        is_needed: |table| table.columns().iter().any(|it| it.tuning != ColumnTuning::default()),
     },
     GatedVersion {
         byte: 21,

@@ -33,6 +33,8 @@ pub const RANGE_BOUND_FUNCTION: u32 = 90_106;
 pub const RANGE_END_FUNCTION: u32 = 90_107;
 /// The OID of the function for [`key_limit`].
 pub const KEY_LIMIT_FUNCTION: u32 = 90_108;
+/// The OID of the function that applies [`range_bound`] to an array.
+pub const RANGE_BOUNDS_FUNCTION: u32 = 90_109;
 
 /// Marks an `xmin` that is a digest of a stored row. Transactions store only 31 bits.
 pub const DIGEST_BIT: u32 = 1 << 31;
