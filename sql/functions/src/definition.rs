@@ -131,9 +131,7 @@ fn index_column_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Dat
         }
         ("distance_orderable", Some(_)) => Datum::Bool(false),
         ("returnable", _) if is_kept => Datum::Bool(true),
-        ("orderable" | "distance_orderable" | "search_array" | "search_nulls", None) if is_kept => {
-            Datum::Bool(false)
-        }
+        ("orderable" | "distance_orderable", None) if is_kept => Datum::Bool(false),
         _ => Datum::Null,
     })
 }

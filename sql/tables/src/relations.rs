@@ -96,6 +96,11 @@ impl SystemTables<'_> {
                 rows.families.insert(*id, parent);
             }
         }
+        if rows.table.name == "pg_index" {
+            for table in tables.iter().filter(|table| named_indexes(table).next().is_some()) {
+                load_partitions(rows, table, ctx)?;
+            }
+        }
         for table in tables {
             add(rows, table);
             if rows.table.name == "pg_class" {
@@ -444,6 +449,31 @@ fn expressions(table: &TableDescriptor, index: &IndexDescriptor) -> Datum {
     if texts.is_empty() { Datum::Null } else { text(texts.join(", ")) }
 }
 
+/// Adds the partitions at all levels below a table to `rows.families`.
+fn load_partitions(
+    rows: &mut Builder<'_>,
+    table: &TableDescriptor,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<()> {
+    for child in table.family.present().filter(|_| table.is_partitioned()) {
+        if let Some(partition) = ctx.catalog.table_by_id(child.table)? {
+            load_partitions(rows, &partition, ctx)?;
+            rows.families.insert(child.table, partition);
+        }
+    }
+    Ok(())
+}
+
+/// Returns false for an index `ON ONLY` a table of which some partition has no part of it yet.
+fn is_complete(rows: &Builder<'_>, table: &TableDescriptor, index: u32) -> bool {
+    let mut partitions = table.family.present().filter_map(|it| rows.families.get(&it.table));
+    !table.is_partitioned()
+        || partitions.all(|partition| {
+            let part = partition.indexes.iter().find(|part| part.parent == Some(index));
+            part.is_some_and(|part| is_complete(rows, partition, part.oid))
+        })
+}
+
 fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
     for index in named_indexes(table) {
         let key = index.declared().iter();
@@ -468,7 +498,7 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
             ("indimmediate", Datum::Bool(index.deferral == Deferral::Never)),
             ("indisclustered", Datum::Bool(table.clustered_index == Some(index.oid))),
             ("indisreplident", Datum::Bool(table.replica_index == Some(index.oid))),
-            ("indisvalid", Datum::Bool(true)),
+            ("indisvalid", Datum::Bool(is_complete(rows, table, index.oid))),
             ("indisready", Datum::Bool(true)),
             ("indislive", Datum::Bool(true)),
             ("indkey", Datum::Array(numbers(table, index).into())),
