@@ -28,6 +28,7 @@ pub(crate) fn plain_spec(name: &str, ty: SqlType) -> ColumnSpec {
         generated: Vec::new(),
         computed: None,
         is_virtual: false,
+        tuning: Vec::new(),
     }
 }
 

@@ -383,6 +383,7 @@ impl Alter for StatementContext<'_> {
         let not_null_name =
             super::not_null_names::storable(&self.open.txn, spec.not_null_name.as_deref());
         add_column(&mut table, &ColumnSpec { not_null: false, not_null_name, ..spec.clone() })?;
+        super::column_tuning::declare(&self.open.txn, &mut table, spec);
         let id = ColumnId(old.next_column);
         let prepared =
             change::dry_run(self.open, old.id).and_then(|notes| notes.prepared(id)).cloned();

@@ -2,15 +2,14 @@
 //!
 //! Until the upgrade is finalized they are validated and ignored, as in the previous release.
 
-use sql_catalog::descriptor::TableDescriptor;
-use sql_parse::{LikePart, TuningChange};
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_parse::{ColumnSpec, TuningChange};
 use sql_statement::context::StatementContext;
 use sql_values::error::SqlResult;
 use txn::db::Txn;
 use txn::version::Gate;
 
 use super::index::change_options;
-use super::like::LikeSource;
 use super::storage_parameters;
 use crate::catalog::Catalog;
 use crate::change::Table;
@@ -18,6 +17,21 @@ use crate::columns::column;
 
 /// PostgreSQL lowers a greater statistics target to this one.
 const MAX_STATISTICS_TARGET: i32 = 10_000;
+
+fn apply(column: &mut ColumnDescriptor, change: &TuningChange) {
+    // PostgreSQL could not restore a dump that sets these for a type of fixed length.
+    let is_variable = column.ty.underlying().typlen() < 0;
+    let tuning = &mut column.tuning;
+    match change {
+        TuningChange::Statistics(target) => {
+            tuning.statistics = target.map(|target| target.min(MAX_STATISTICS_TARGET));
+        }
+        TuningChange::Storage(letter) => tuning.storage = letter.filter(|_| is_variable),
+        TuningChange::Compression(letter) => tuning.compression = letter.filter(|_| is_variable),
+        TuningChange::Set(options) => change_options(&mut tuning.options, options, false),
+        TuningChange::Reset(options) => change_options(&mut tuning.options, options, true),
+    }
+}
 
 /// Applies a change to a column of one table.
 pub(super) fn alter(
@@ -27,55 +41,40 @@ pub(super) fn alter(
     change: &TuningChange,
 ) -> SqlResult<()> {
     let found = column(old, name)?;
-    let mut tuning = found.tuning.clone();
-    // PostgreSQL could not restore a dump that sets these for a type of fixed length.
-    let is_variable = found.ty.underlying().typlen() < 0;
-    match change {
-        TuningChange::Statistics(target) => {
-            tuning.statistics = target.map(|target| target.min(MAX_STATISTICS_TARGET));
-        }
-        TuningChange::Storage(letter) => tuning.storage = letter.filter(|_| is_variable),
-        TuningChange::Compression(letter) => tuning.compression = letter.filter(|_| is_variable),
-        TuningChange::Set(options) => {
-            storage_parameters::check_column(options)?;
-            change_options(&mut tuning.options, options, false);
-        }
-        TuningChange::Reset(options) => change_options(&mut tuning.options, options, true),
+    if let TuningChange::Set(options) = change {
+        storage_parameters::check_column(options)?;
     }
-    if tuning == found.tuning || !cx.open.txn.version().is_active(Gate::NewerSql) {
+    let mut changed = found.clone();
+    apply(&mut changed, change);
+    if changed.tuning == found.tuning || !cx.open.txn.version().is_active(Gate::NewerSql) {
         return Ok(());
     }
     let mut table = (**old).clone();
     if let Some(at) = table.position(found.id) {
-        table.columns[at].tuning = tuning;
+        table.columns[at] = changed;
     }
     Catalog::of(cx).update(old, table)
 }
 
-/// Gives a new table's columns the storage and compression of its parents and LIKE sources.
-/// `sources` holds both kinds, and `models` the latter.
-pub(super) fn copy(
-    txn: &Txn,
-    table: &mut TableDescriptor,
-    sources: &[Table],
-    models: &[LikeSource<'_>],
-) {
-    if !txn.version().is_active(Gate::NewerSql) {
-        return;
-    }
-    for source in sources {
-        let model = models.iter().find(|(model, _)| model.id == source.id);
-        let includes =
-            |part: LikePart| model.is_none_or(|(_, like)| like.including.contains(&part));
-        for from in source.columns.iter().filter(|column| !column.hidden) {
-            let storage = from.tuning.storage.filter(|_| includes(LikePart::Storage));
-            let compression = from.tuning.compression.filter(|_| includes(LikePart::Compression));
-            if (storage.is_some() || compression.is_some())
-                && let Some(own) = table.columns.iter_mut().find(|own| own.name == from.name)
-            {
-                own.tuning.storage = own.tuning.storage.or(storage);
-                own.tuning.compression = own.tuning.compression.or(compression);
-            }
+/// Gives the column that was just added the settings in its definition.
+pub(super) fn declare(txn: &Txn, table: &mut TableDescriptor, spec: &ColumnSpec) {
+    if txn.version().is_active(Gate::NewerSql)
+        && let Some(added) = table.columns.last_mut()
+    {
+        for change in &spec.tuning {
+            apply(added, change);
         }
     }
+}
+
+/// Returns the settings that a child table or a LIKE clause takes from a column.
+pub(super) fn copied(
+    column: &ColumnDescriptor,
+    with_storage: bool,
+    with_compression: bool,
+) -> Vec<TuningChange> {
+    let storage = with_storage.then_some(TuningChange::Storage(column.tuning.storage));
+    let compression =
+        with_compression.then_some(TuningChange::Compression(column.tuning.compression));
+    storage.into_iter().chain(compression).collect()
 }

@@ -84,11 +84,11 @@ pub(crate) async fn create_table(
         let column = &column;
         check_spec(&table, column)?;
         add_column(&mut table, column)?;
+        super::column_tuning::declare(&cx.open.txn, &mut table, column);
     }
     for column in &columns {
         generated::generate(cx, &mut table, column).await?;
     }
-    super::column_tuning::copy(&cx.open.txn, &mut table, &sources, &models);
     generated::bind_columns(cx, &mut table, 0).await?;
     column_type::check_generated(cx, &table).await?;
     table.columns.iter_mut().for_each(|column| column.inherited = only.contains(&column.name));

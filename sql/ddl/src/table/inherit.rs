@@ -77,6 +77,7 @@ fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
         default: column.default.clone().filter(|_| column.identity.is_none()),
         computed: column.generated.clone(),
         is_virtual: column.is_virtual,
+        tuning: super::column_tuning::copied(column, true, true),
         ..plain_spec(&column.name, column.ty)
     }
 }
@@ -247,6 +248,7 @@ pub(super) async fn with_parents(
             default: own.default.or(known.default.take()),
             computed: own.computed.or(known.computed.take()),
             generated: own.generated,
+            tuning: [known.tuning.clone(), own.tuning].concat(),
             ..known.clone()
         };
     }

@@ -138,6 +138,11 @@ async fn column_like(
         generated,
         is_virtual: column.is_virtual && computed.is_some(),
         computed,
+        tuning: super::column_tuning::copied(
+            column,
+            including(LikePart::Storage),
+            including(LikePart::Compression),
+        ),
         ..plain_spec(&column.name, column.ty)
     })
 }

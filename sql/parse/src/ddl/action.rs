@@ -10,26 +10,11 @@ use super::identity::{IdentityChange, always, changes, in_parentheses};
 use super::partition::{PartitionBound, bound};
 use super::role::RoleSpec;
 use super::sequence::SequenceOption;
-use super::table_element;
+use super::table_element::{self, TuningChange};
 use super::trigger::{Triggers, deferrable};
 use crate::Name;
 use crate::cursor::Cursor;
 use crate::types::NamedType;
-
-/// A change of a column's settings for storage and statistics. `None` stands for DEFAULT.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TuningChange {
-    /// SET STATISTICS.
-    Statistics(Option<i32>),
-    /// SET STORAGE, with the letter in `attstorage`.
-    Storage(Option<char>),
-    /// SET COMPRESSION, with the letter in `attcompression`.
-    Compression(Option<char>),
-    /// SET `(…)`.
-    Set(Vec<(String, String)>),
-    /// RESET `(…)`.
-    Reset(Vec<(String, String)>),
-}
 
 /// The option of DETACH PARTITION.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

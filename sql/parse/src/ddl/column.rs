@@ -13,6 +13,7 @@ pub use sqlparser::ast::{DeferrableInitial, ReferentialAction};
 use super::buckets::Storage;
 use super::create_index::{ExclusionSpec, descends};
 use super::identity::{ExtractedClauses, Generated};
+use super::table_element::TuningChange;
 use crate::Name;
 use crate::name::{fold, object};
 use crate::source_map::SourceMap;
@@ -45,6 +46,8 @@ pub struct ColumnSpec {
     pub computed: Option<String>,
     /// The generated column is VIRTUAL.
     pub is_virtual: bool,
+    /// STORAGE and COMPRESSION. A later one overrides an earlier one.
+    pub tuning: Vec<TuningChange>,
 }
 
 /// A constraint definition.
@@ -195,6 +198,7 @@ pub(super) fn column_spec(
         computed: None,
         is_virtual: false,
         not_null_name: None,
+        tuning: clauses.tuning.iter().filter(|it| it.0 == name).map(|it| it.1.clone()).collect(),
     };
     for option in &column.options {
         let constraint = option.name.as_ref().map(fold);

@@ -47,6 +47,8 @@ pub(super) struct ExtractedClauses {
     pub(super) column_buckets: VecDeque<buckets::Storage>,
     /// The storage clauses of each table-level PRIMARY KEY, UNIQUE and EXCLUDE.
     pub(super) table_buckets: VecDeque<buckets::Storage>,
+    /// Each STORAGE and COMPRESSION clause, with the name of its column.
+    pub(super) tuning: Vec<(String, super::table_element::TuningChange)>,
 }
 
 /// Parses the tokens after extracting identity options (which sqlparser accepts in only one order),
@@ -55,8 +57,8 @@ pub(super) fn tree(
     cursor: &Cursor<'_>,
     tokens: &[TokenWithSpan],
 ) -> SqlResult<(Tree<ast::Statement>, ExtractedClauses)> {
-    let tokens = &super::table_element::plain(cursor, tokens)?[..];
     let mut clauses = ExtractedClauses::default();
+    let tokens = &super::table_element::plain(cursor, tokens, &mut clauses.tuning)?[..];
     let mut kept = Vec::with_capacity(tokens.len());
     let mut part = Cursor { source: cursor.source, tokens, end: cursor.end, index: 0 };
     while let Some(token) = tokens.get(part.index) {

@@ -48,7 +48,7 @@ use sql_values::stack::Tree;
 use sqlparser::ast;
 use sqlparser::tokenizer::TokenWithSpan;
 
-pub use action::{AlterAction, DetachMode, TuningChange};
+pub use action::{AlterAction, DetachMode};
 pub use aggregate::CreateAggregate;
 pub use alter_table::AlterTable;
 pub use cast::{CastMethodSpec, CastTypes, CreateCast, DropCast};
@@ -98,6 +98,7 @@ pub use sequence::{
 pub use split_at::SplitAt;
 pub use statistics::{AlterStatistics, AlterStatisticsAction, CreateStatistics, DropStatistics};
 pub use stored_settings::{AlterDatabaseSettings, AlterRoleSettings};
+pub use table_element::TuningChange;
 pub use text_search::{
     AlterSearchAction, AlterSearchObject, CreateSearchObject, DropSearchObject, MappingChange,
     SearchOption,

@@ -8,6 +8,21 @@ use crate::cursor::Cursor;
 const STORAGE_TYPES: [&str; 5] = ["plain", "external", "extended", "main", "default"];
 const COMPRESSION_METHODS: [&str; 3] = ["pglz", "lz4", "default"];
 
+/// A change of a column's settings for storage and statistics. `None` stands for DEFAULT.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TuningChange {
+    /// SET STATISTICS.
+    Statistics(Option<i32>),
+    /// SET STORAGE, with the letter in `attstorage`.
+    Storage(Option<char>),
+    /// SET COMPRESSION, with the letter in `attcompression`.
+    Compression(Option<char>),
+    /// SET `(…)`.
+    Set(Vec<(String, String)>),
+    /// RESET `(…)`.
+    Reset(Vec<(String, String)>),
+}
+
 fn one_of(cursor: &mut Cursor<'_>, what: &str, choices: &[&str]) -> SqlResult<String> {
     let word = cursor.ident()?;
     if choices.contains(&word.as_str()) {
@@ -49,11 +64,12 @@ pub(super) fn not_null(cursor: &mut Cursor<'_>) -> SqlResult<Option<(String, Opt
     Ok(Some((column, name)))
 }
 
-/// Removes the clauses of CREATE TABLE and ALTER TABLE ... ADD that change nothing: ENFORCED, a
-/// key's tablespace, and a column's STORAGE and COMPRESSION. Refuses NOT ENFORCED and temporal keys.
+/// Removes ENFORCED and a key's tablespace from CREATE TABLE and ALTER TABLE ... ADD, and moves the
+/// columns' STORAGE and COMPRESSION to `tuning`. Refuses NOT ENFORCED and temporal keys.
 pub(super) fn plain(
     cursor: &Cursor<'_>,
     tokens: &[TokenWithSpan],
+    tuning: &mut Vec<(String, TuningChange)>,
 ) -> SqlResult<Vec<TokenWithSpan>> {
     let mut rest = Cursor { source: cursor.source, tokens, end: cursor.end, index: 0 };
     let element_depth = usize::from(rest.is("create"));
@@ -94,7 +110,16 @@ pub(super) fn plain(
                 rest.is(word) && values.iter().any(|value| rest.is_at(1, value))
             };
             if has("storage", &STORAGE_TYPES) || has("compression", &COMPRESSION_METHODS) {
-                rest.index += 2;
+                let is_storage = rest.is("storage");
+                rest.index += 1;
+                let change = match is_storage {
+                    true => TuningChange::Storage(storage(&mut rest)?),
+                    false => TuningChange::Compression(compression(&mut rest)?),
+                };
+                let mut definition = Cursor { index: start.unwrap_or_default(), ..rest };
+                if let Ok(column) = definition.ident() {
+                    tuning.push((column, change));
+                }
                 continue;
             }
             if is_enforceable && rest.eat("enforced") {
