@@ -11,6 +11,7 @@ pub(crate) mod run;
 pub(crate) mod scale;
 pub(crate) mod shapes;
 pub(crate) mod sim;
+mod watchdog;
 
 use std::path::Path;
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use jepsen_style_tests::client::ClientInterface;
@@ -15,7 +14,9 @@ use jepsen_style_tests::sim::{Parts, SearchQueue, SeedOptions, SeedOutcome, run_
 use kv::mutant::Mutant;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Real time after which a seed counts as hung: dozens of times the slowest seed's duration.
+use super::watchdog::{ThreadTimes, watch};
+
+/// A seed that runs or blocks for this long counts as hung: dozens of times the slowest seed's duration.
 const MAX_SEED: Duration = Duration::from_secs(600);
 
 /// Minimum batch size that must reach every counted path.
@@ -151,9 +152,9 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
                     }
                     let trace = sim.hashes || (sim.trace.is_some() && seed == last);
                     let log = sim.log.filter(|_| seed == last);
-                    let begin = thread_cpu();
+                    let begin = ThreadTimes::current().running();
                     let mut outcome = run_watched(&SeedOptions { trace, log, ..sim.options(seed) });
-                    outcome.report.cpu = thread_cpu().saturating_sub(begin);
+                    outcome.report.cpu = ThreadTimes::current().running().saturating_sub(begin);
                     report(&outcome, sim);
                     let hash = xxh3_64(&outcome.trace);
                     hashes.lock().expect("reporting does not panic").insert(seed, hash);
@@ -245,17 +246,14 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
 /// Runs a seed under a watchdog. A loop that never advances simulated time hits no timeout and its
 /// thread cannot be stopped, so the watchdog prints the seed and exits.
 fn run_watched(options: &SeedOptions) -> SeedOutcome {
-    let (_running, ended) = mpsc::channel::<()>();
     let (seed, mutant) = (options.seed, options.mutant);
     let through = options.through().name();
-    std::thread::spawn(move || {
-        if ended.recv_timeout(MAX_SEED) == Err(RecvTimeoutError::Timeout) {
-            let mutant = mutant.map_or(String::new(), |mutant| format!(" with {}", mutant.name()));
-            println!(
-                "VIOLATED: seed {seed} through {through}{mutant} has not ended after {MAX_SEED:?}"
-            );
-            std::process::exit(1);
-        }
+    let _running = watch(MAX_SEED, move || {
+        let mutant = mutant.map_or(String::new(), |mutant| format!(" with {}", mutant.name()));
+        println!(
+            "VIOLATED: seed {seed} through {through}{mutant} has not ended after {MAX_SEED:?}"
+        );
+        std::process::exit(1);
     });
     run_seed(options)
 }
@@ -296,11 +294,4 @@ fn print_hashes(hashes: &BTreeMap<u64, u64>) {
         all.extend(hash.to_be_bytes());
     }
     println!("traces of all: {:016x}", xxh3_64(&all));
-}
-
-/// Processor time of this thread, from the kernel's accounting; zero where there is none.
-fn thread_cpu() -> Duration {
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let nanos = text.split_whitespace().next().and_then(|nanos| nanos.parse().ok());
-    Duration::from_nanos(nanos.unwrap_or(0))
 }
