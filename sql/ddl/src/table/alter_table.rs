@@ -18,6 +18,7 @@ use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
+use super::column_tuning::{self, tune_column};
 use super::create::{add_column, check_not_system_column};
 use super::foreign_key::{self, deferral_of};
 use super::generated::{self, check_no_identity, check_spec};
@@ -305,9 +306,7 @@ impl Alter for StatementContext<'_> {
                 Err(wrong_type(format!("\"{}\" is not an index", old.name)))
             }
             AlterAction::Nothing => Ok(()),
-            AlterAction::TuneColumn { column, change } => {
-                super::column_tuning::alter(self, &old, column, change)
-            }
+            AlterAction::TuneColumn { column, change } => tune_column(self, &old, column, change),
             AlterAction::EnableRowSecurity(is_enabled) => {
                 table.row_security.is_enabled = *is_enabled;
                 Catalog::of(self).update(&old, table)
@@ -383,7 +382,7 @@ impl Alter for StatementContext<'_> {
         let not_null_name =
             super::not_null_names::storable(&self.open.txn, spec.not_null_name.as_deref());
         add_column(&mut table, &ColumnSpec { not_null: false, not_null_name, ..spec.clone() })?;
-        super::column_tuning::declare(&self.open.txn, &mut table, spec);
+        column_tuning::declare(&self.open.txn, &mut table, spec);
         let id = ColumnId(old.next_column);
         let prepared =
             change::dry_run(self.open, old.id).and_then(|notes| notes.prepared(id)).cloned();

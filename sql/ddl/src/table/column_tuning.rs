@@ -34,7 +34,7 @@ fn apply(column: &mut ColumnDescriptor, change: &TuningChange) {
 }
 
 /// Applies a change to a column of one table.
-pub(super) fn alter(
+pub(super) fn tune_column(
     cx: &mut StatementContext<'_>,
     old: &Table,
     name: &str,
