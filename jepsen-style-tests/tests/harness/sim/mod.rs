@@ -354,7 +354,12 @@ async fn slow_move_ends(mutant: Option<Mutant>) -> bool {
     }
     spare.iter().for_each(|id| cluster.restart(*id));
     tokio::time::sleep(Duration::from_secs(90)).await;
-    let known = gateway.store().directory_from(&[SYSTEM_PREFIX], prefixes.len());
+    // Only the replicas of the meta range have the directory, and that range may have moved too.
+    let nodes = ALL.into_iter().filter_map(|id| cluster.node(id));
+    let known: Vec<_> = nodes
+        .flat_map(|(node, _)| node.store().directory_from(&[SYSTEM_PREFIX], prefixes.len()))
+        .collect();
+    assert!(!known.is_empty());
     let mut members = known.iter().flat_map(|range| &range.replicas);
     let has_ended =
         members.any(|own| own.kind() == ReplicaKind::Voter && spare.contains(&own.node()));
