@@ -80,8 +80,13 @@ fn range_bound(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(tid::range_bound(&args[0], is_set(args, 1)))
 }
 
-fn range_bounds(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    array(args, 0)?.map(|value| Ok(tid::range_bound(value, is_set(args, 1)))).map(Datum::Array)
+fn range_bounds(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    ctx.reserve(heap_bytes(&args[0]))?;
+    let placed = |value: &Datum| {
+        let bound = tid::range_bound(value, is_set(args, 1));
+        ctx.reserve(heap_bytes(&bound)).map(|()| bound)
+    };
+    array(args, 0)?.map(placed).map(Datum::Array)
 }
 
 fn range_end(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

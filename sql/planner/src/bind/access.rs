@@ -258,6 +258,11 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let (name, ty) = column;
         let position = value.1;
+        // After several assignments to parts of a domain's value, only the last result is checked.
+        let before = match before {
+            Expr::Checked { input, ty: SqlType::Domain(_), .. } => *input,
+            before => before,
+        };
         match chain.first() {
             None => self.assign(value.0, name, ty, position),
             Some(AccessExpr::Dot(ast::Expr::Identifier(field))) => {
@@ -328,6 +333,13 @@ impl Binder<'_> {
                         let inner = Expr::Subscript(inner, places.clone(), element);
                         self.assign_to_path((name, of_part), inner, rest, value)?
                     }
+                };
+                // The result has the array's type, and as a domain it would count as checked.
+                let before = match before.ty().uncollated() {
+                    SqlType::Domain(_) => {
+                        self.explicit_cast(before, ty.underlying(), None, None)?
+                    }
+                    _ => before,
                 };
                 let (array, value) = (Box::new(before), Box::new(value));
                 let changed = Expr::Changed { array, places, is_slice, value };

@@ -37,7 +37,9 @@ use super::nested::{self, Wanted};
 use super::sequences::StatementSequences;
 use super::set_config::{self, Clauses};
 use super::snapshots::SnapshotSource;
-use super::sql_result::{self, PausedSet, ResultShape};
+pub(crate) use super::sql_result::columns_of;
+pub use super::sql_result::is_row;
+use super::sql_result::{self, PausedSet, ResultShape, UntypedRows};
 use super::transaction::{OpenTxn, Outer};
 use super::{SessionContext, StatementContext, schema_change};
 use crate::call_state::Location;
@@ -74,16 +76,6 @@ pub fn query_of(statement: &Parsed) -> SqlResult<&sql_parse::Query> {
 pub fn arguments_of(name: &str, routine: &RoutineDescriptor) -> Arc<Arguments> {
     let names = routine.inputs().map(|input| input.name.clone()).collect();
     Arc::new(Arguments { function: name.to_owned(), names, ..Arguments::default() })
-}
-
-/// Returns whether the result column types are known regardless of the arguments.
-pub(crate) fn has_types(columns: &[SqlType]) -> bool {
-    !columns.is_empty() && !columns.contains(&SqlType::Unknown)
-}
-
-/// Returns whether `ty` is a composite or record type.
-pub fn is_row(ty: SqlType) -> bool {
-    matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record)
 }
 
 /// The number of nested calls, and the rules for the statements of the innermost one.
@@ -388,13 +380,19 @@ impl StatementContext<'_> {
         let mut cx = self.as_role(definer.as_ref());
         cx.arguments = Some(arguments_of(&call.function.name, routine));
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
-        match routine.language {
-            // SET clauses end with this request, so later rows would be computed without them.
+        let row_domain = sql_result::row_domain(routine, &call);
+        let values = match routine.language {
             Language::Sql => {
-                cx.run_statements(routine, &call, set.filter(|_| routine.settings.is_empty())).await
+                // SET clauses and the check below end with this request, so later rows would miss them.
+                let set = set.filter(|_| routine.settings.is_empty() && row_domain.is_none());
+                cx.run_statements(routine, &call, set).await?
             }
-            Language::Procedural => Box::pin(cx.run_procedural(routine, &call)).await,
+            Language::Procedural => Box::pin(cx.run_procedural(routine, &call)).await?,
+        };
+        if let Some(domain) = row_domain {
+            Box::pin(sql_result::check_rows(&mut cx, &call, domain, &values)).await?;
         }
+        Ok(values)
     }
 
     /// Applies a function's volatility, and returns its owner if it is SECURITY DEFINER.
@@ -462,8 +460,19 @@ impl StatementContext<'_> {
         let settings = set_config::current(self).await?;
         let settings = settings.as_deref();
         let (plan, names) = set_config::using(self, settings).plan_of_result(last, call).await?;
-        let outcome =
+        let untyped = match (plan.columns.as_slice(), &names) {
+            ([only], None) if only.ty == SqlType::Record => {
+                UntypedRows::of(only, call, self.result_type(call).await?)
+            }
+            _ => None,
+        };
+        // Rows that are fetched later would miss the conversion.
+        let wanted = if untyped.is_some() && set.is_some() { Wanted::All } else { wanted };
+        let mut outcome =
             nested::run_plan(self, settings, query_of(last)?, plan, &call.args, wanted).await?;
+        if let Some(untyped) = untyped {
+            Box::pin(untyped.convert(self, &mut outcome.rows)).await?;
+        }
         let shape = ResultShape {
             types: outcome.columns.iter().map(|(_, ty)| *ty).collect(),
             names,
@@ -478,11 +487,7 @@ impl StatementContext<'_> {
 
     /// Returns the type of a call's result. A table's row type has the table's current columns.
     pub(crate) async fn result_type(&mut self, call: &UserFunctionCall) -> SqlResult<SqlType> {
-        let result = match (call.function.result, call.result.as_slice()) {
-            (ParamType::Exact(ty), _) => ty,
-            (_, [ty]) => *ty,
-            _ => SqlType::Record,
-        };
+        let result = sql_result::declared_type(call);
         if let SqlType::Composite(row) = result
             && let Some((id, _)) = system::table_of_row_type(row.oid())
             && id >= FIRST_USER_OID
@@ -503,19 +508,11 @@ impl StatementContext<'_> {
         let query = query_of(statement)?;
         let function = &call.function;
         let result = self.result_type(call).await?;
-        let fields: Option<Vec<SqlType>> = match result.underlying() {
-            SqlType::Composite(ty) => Some(ty.get().fields.iter().map(|field| field.ty).collect()),
-            SqlType::Record if has_types(&function.columns) => Some(function.columns.to_vec()),
-            SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
-                Some(call.result.clone())
-            }
-            SqlType::Record => None,
-            ty => {
-                let plan =
-                    self.plan_shaped(query, &statement.text, &call.types, Shape::As(vec![ty]));
-                return Ok((plan.await?.0, None));
-            }
-        };
+        if !is_row(result) {
+            let shape = Shape::As(vec![result.uncollated()]);
+            let plan = self.plan_shaped(query, &statement.text, &call.types, shape);
+            return Ok((plan.await?.0, None));
+        }
         let plan = self.plan(query, &statement.text, &call.types).await?;
         let is_whole = matches!(plan.columns.as_slice(), [only] if is_row(only.ty));
         if is_whole {
@@ -532,7 +529,7 @@ impl StatementContext<'_> {
         };
         let own = || plan.columns.iter().map(|column| Arc::from(column.name.as_str())).collect();
         let names = declared.unwrap_or_else(own);
-        match fields {
+        match columns_of(call, result) {
             Some(types) => {
                 let shape = Shape::As(types);
                 let plan = self.plan_shaped(query, &statement.text, &call.types, shape).await?.0;

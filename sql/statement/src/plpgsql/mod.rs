@@ -42,7 +42,7 @@ use sql_values::types::{Datum, Derivation, SqlType};
 use crate::call_state::{Frame, Location};
 use crate::context::StatementContext;
 use crate::context::nested::Wanted;
-use crate::context::routines::{check_quotes, is_row};
+use crate::context::routines::{check_quotes, columns_of, is_row};
 use crate::parse_cache::MAX_ENTRY_BYTES;
 use procedure::{Checkpoint, Position};
 use values::Variable;
@@ -204,8 +204,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         let types: Vec<String> = routine.inputs().map(|input| input.ty.name()).collect();
         let signature = format!("{}({})", call.function.name, types.join(","));
         let result = cx.result_type(call).await?;
-        let mut interpreter =
-            Interpreter::of(cx, signature, result::columns_of(call, result), result);
+        let mut interpreter = Interpreter::of(cx, signature, columns_of(call, result), result);
         if let sql_catalog::function::Body::UserFunction(ref written) = call.function.body {
             interpreter.function = Some((written.group, routine.oid));
         }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::function::UserFunctionCall;
 use sql_parse::procedural::{Block, Rows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{datum_bytes, row_bytes};
@@ -11,22 +10,7 @@ use sql_values::types::{Datum, Names, Record, SqlType};
 
 use super::{Flow, Interpreter, pace};
 use crate::context::nested::Wanted;
-use crate::context::routines::{has_types, is_row};
 use crate::plan_cache::Shape;
-
-/// The types of the columns of a call's result, if it has rows.
-pub(super) fn columns_of(call: &UserFunctionCall, result: SqlType) -> Option<Vec<SqlType>> {
-    match result.underlying() {
-        SqlType::Composite(ty) => Some(ty.get().fields.iter().map(|field| field.ty).collect()),
-        SqlType::Record if has_types(&call.function.columns) => {
-            Some(call.function.columns.to_vec())
-        }
-        SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
-            Some(call.result.clone())
-        }
-        _ => None,
-    }
-}
 
 impl Interpreter<'_, '_> {
     /// Runs the function body and returns its results.
