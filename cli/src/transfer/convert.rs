@@ -66,6 +66,8 @@ pub(super) enum Change {
     UnitDropped,
     /// Not a change, but the spaces around unquoted text may be padding.
     SpacesKept,
+    /// Not a change, but a program that quotes every field writes NULL as `""` too.
+    EmptyKept,
 }
 
 type Written = anyhow::Result<Option<Change>>;

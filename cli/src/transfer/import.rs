@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use tokio::runtime::Runtime;
 
-use super::convert::Change;
+use super::convert::{Change, Kind};
 use super::names::Known;
 use super::options::Import;
 use super::plan::{Mapping, plan};
@@ -119,10 +119,18 @@ impl Encoder<'_> {
                 Change::ZoneDropped => "drops the time zone of",
                 Change::UnitDropped => "drops the unit of",
                 Change::SpacesKept => "keeps the spaces around",
+                Change::EmptyKept => "has the empty string, not NULL, as",
             };
             let (name, place) = (shown(&self.mappings[*at].name), self.source.place(*first_line));
             eprintln!("note: column {name} {what} {}, first on {place}", counted(*count, "value"));
         }
+    }
+
+    /// Returns whether all fields of a CSV row are quoted, although some of them are not text.
+    fn quotes_everything(&self, row: &Record) -> bool {
+        matches!(self.source.structure, Structure::Csv(_))
+            && row.fields().all(|field| field.is_quoted)
+            && self.mappings.iter().any(|mapping| mapping.conversion.kind != Kind::Text)
     }
 
     fn next_chunk(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
@@ -135,7 +143,9 @@ impl Encoder<'_> {
                     .with_context(|| {
                         format!("{}, column {}", self.source.place(row.line), shown(name))
                     })?;
-                if let Some(change) = change {
+                let is_empty = conversion.kind == Kind::Text && row.field(*index).text.is_empty();
+                let kept = (is_empty && self.quotes_everything(&row)).then_some(Change::EmptyKept);
+                if let Some(change) = change.or(kept) {
                     self.changes.entry((at, change)).or_default().add(row.line);
                 }
                 out.push('\t');

@@ -41,6 +41,7 @@ fn rows_and_values_are_read_as_their_writers_meant_them() {
         ("Parts,\ncode,name\nA1,nut\nB2,pin\n", "(A1,nut) (B2,pin)", "1 line (line 1) above"),
         ("a,n\nx,#DIV/0!\ny,1\nz,2\n", "(x,#DIV/0!) (y,1) (z,2)", "is text because of"),
         ("a,b\n1,x \n2,y\n", "(1,\"x \") (2,y)", "keeps the spaces around 1 value"),
+        ("\"a\",\"b\"\n\"1\",\"\"\n\"2\",\"y\"\n", "(1,\"\") (2,y)", "empty string, not NULL"),
         ("Keys,Values\ncode,n\nA1,2\nB7,3\n", "(A1,2) (B7,3)", "1 line (line 1) above"),
         ("a,b\nx\0\0,1\ny,2\0\n", "(x,1) (y,2)", "2 runs (the first on line 2) of NUL"),
         ("store,1,2\np,15,25\nq,35,45\n", "(p,15,25) (q,35,45)", "header on line 1"),
