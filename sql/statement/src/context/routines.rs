@@ -381,7 +381,7 @@ impl StatementContext<'_> {
         cx.arguments = Some(arguments_of(&call.function.name, routine));
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
         let row_domain = sql_result::row_domain(routine, &call);
-        let values = match routine.language {
+        let mut values = match routine.language {
             Language::Sql => {
                 // SET clauses and the check below end with this request, so later rows would miss them.
                 let set = set.filter(|_| routine.settings.is_empty() && row_domain.is_none());
@@ -391,6 +391,10 @@ impl StatementContext<'_> {
         };
         if let Some(domain) = row_domain {
             Box::pin(sql_result::check_rows(&mut cx, &call, domain, &values)).await?;
+        }
+        // A last statement without rows gives NULL, which is still a row in FROM.
+        if values.is_empty() && !routine.is_set && !routine.is_procedure {
+            values.push(Datum::Null);
         }
         Ok(values)
     }
