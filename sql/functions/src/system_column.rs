@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::heap_bytes;
+use sql_values::memory::{datum_bytes, heap_bytes};
 use sql_values::types::tid::aliases::is_alias;
 use sql_values::types::{Datum, SqlType, TextFormat, TypeId, tid};
 
@@ -81,10 +81,11 @@ fn range_bound(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn range_bounds(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    // The bounds are collected in a list, and then copied into the array.
     ctx.reserve(heap_bytes(&args[0]))?;
     let placed = |value: &Datum| {
         let bound = tid::range_bound(value, is_set(args, 1));
-        ctx.reserve(heap_bytes(&bound)).map(|()| bound)
+        ctx.reserve_piece(datum_bytes(&bound)).map(|()| bound)
     };
     array(args, 0)?.map(placed).map(Datum::Array)
 }
