@@ -185,6 +185,9 @@ mutants! {
     /// A replica move is abandoned when its request ends (breaks P5 of `service::placement`).
     /// Seeded ranges copy too quickly, so the harness's `sim::tests` covers this.
     MovesForgotten "moves-forgotten" Nowhere 0;
+    /// The commands of moves count as a range's load (see `placement::load`). Seeds do not wait for
+    /// placement to settle, so the harness's `sim::scale` covers this.
+    MovesCountAsLoad "moves-count-as-load" Nowhere 0;
     /// A request is sent elsewhere after the leaseholder reports an unknown outcome (breaks
     /// I2 of `kv::router`).
     UnknownSentElsewhere "unknown-sent-elsewhere" Keys 60;
@@ -239,6 +242,10 @@ mutants! {
     CarriedChangesDropped "carried-changes-dropped" Keys 10;
     /// A carried request is answered before its carrier commits (breaks D2 of `server::deferred`).
     CarriedAnsweredEarly "carried-answered-early" Keys 10;
+    /// A write replaces a committed intent without committing it (breaks H3 of `server::handoff`).
+    HandoffDropsWrite "handoff-drops-write" Keys 10;
+    /// A locking read takes a committed intent for aborted (breaks H2 of `server::handoff`).
+    HandoffReadsStale "handoff-reads-stale" Keys 10;
     /// A reader without an anchor stays out of the wait-for graph (breaks N3 of `coordinator::wait`).
     /// Seeds seldom form such a cycle: see `sql/tests/sessions/wait_cycles.rs`.
     ReaderOutsideWaitGraph "reader-outside-wait-graph" Nowhere 0;
@@ -308,6 +315,10 @@ mutants! {
     LockNotAnnounced "lock-not-announced" Nowhere 0;
     /// Breaks G4 of `sql_schema::store::children`: a writer trusts its bound of a default partition.
     DefaultBoundUnchecked "default-bound-unchecked" Nowhere 0;
+    /// Breaks Q2 of `sql_statement::context::pruned`: a writer takes its bound from its snapshot.
+    ParentBoundUnchecked "parent-bound-unchecked" Nowhere 0;
+    /// Breaks V1 of `sql_schema::store::one_version`: a statement reads a new view with old labels.
+    SpellingUnchecked "spelling-unchecked" Nowhere 0;
     /// A delegate renews a claim whose row has changed (breaks R1 of `sql_schema::renewals`). Seeds
     /// seldom delay a renewal past a release, so a test in that module covers this.
     RenewalUnchecked "renewal-unchecked" Nowhere 0;
@@ -541,6 +552,8 @@ mutants! {
     RunRetryUnrecognised "run-retry-unrecognised" Ingestion 30;
     /// A run loses the keys beyond its first range (breaks I3 of `command::ingest`).
     RunCutAtRangeEnd "run-cut-at-range-end" Ingestion 10;
+    /// A repeated part's run is written without a comparison (breaks I3 of `command::ingest`).
+    RunRepeatOverlooked "run-repeat-overlooked" Ingestion 30;
     /// A span is removed before its GC age has passed (breaks G1 of `mvcc::garbage`).
     SpanClearedEarly "span-cleared-early" Ingestion 10;
     /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).
@@ -551,14 +564,18 @@ mutants! {
     ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
     /// A row call changes the version at its own timestamp instead of the newest (breaks
     /// I1 of `command::modify_row`). The uncertainty interval hides this unless the call is later
-    /// than the maximum clock offset, so `sql/tests/sessions/row_calls.rs` delays one.
-    RowCallReadsSnapshot "row-call-reads-snapshot" Nowhere 0;
+    /// than the maximum clock offset, so a drill delays one.
+    RowCallReadsSnapshot "row-call-reads-snapshot" Keys 10;
     /// A row call that changes nothing skips the timestamp cache (breaks
     /// I2 of `command::modify_row`).
-    RowCallReadForgotten "row-call-read-forgotten" Sql 30;
+    RowCallReadForgotten "row-call-read-forgotten" Keys 10;
     /// A statement runs again after its row call's response was lost (breaks
     /// R2 of `coordinator::row_call`).
-    RowCallSentAgain "row-call-sent-again" Sql 30;
+    RowCallSentAgain "row-call-sent-again" Keys 10;
+    /// A row call with ON CONFLICT keeps a row that another transaction has locked (breaks
+    /// I5 of `command::modify_row`). The result is serializable, so no history shows it: see
+    /// `sql/tests/sessions/row_calls.rs`.
+    RowCallPassesLock "row-call-passes-lock" Nowhere 0;
     /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
 }

@@ -10,6 +10,7 @@ mod delivery;
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use kv::version::Gate;
 use tokio::sync::oneshot;
 
 pub(crate) use self::clear::clear_span;
+pub use crate::api::RunSource;
 use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::coordinator::TxnError;
 use crate::coordinator::sender::Sender;
@@ -31,6 +33,10 @@ const RUN_BYTES: usize = 8 << 20;
 const RUNS_IN_FLIGHT: usize = 3;
 /// The longest wait for a split and scatter. A replica move may queue behind other snapshots.
 const SCATTER_WAIT: Duration = Duration::from_millis(500);
+/// The wait for all ranges that are prepared together, beyond [`SCATTER_WAIT`] for each.
+const PREPARATION_WAIT: Duration = Duration::from_secs(10);
+/// The most range boundaries at which [`Ingester::align`] ends runs. Each may take a lookup.
+const BOUNDS_MAX: usize = 64;
 
 /// How a load treats a key that already has a value. A deleted key counts as absent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,9 +96,12 @@ pub struct Ingester {
     sender: Sender,
     options: IngestOptions,
     fence: Option<Timestamp>,
+    source: Option<RunSource>,
     current: RunBuilder,
     /// The weight at which `current` is full.
     limit: usize,
+    /// The range boundaries that no key has passed yet, the highest first.
+    bounds: Vec<Bytes>,
     full: VecDeque<Run>,
     in_flight: VecDeque<oneshot::Receiver<Result<Ingested, IngestError>>>,
     /// The highest end key of the runs sent so far.
@@ -109,8 +118,10 @@ impl Ingester {
             sender,
             options,
             fence: None,
+            source: None,
             current: RunBuilder::default(),
             limit: RUN_BYTES,
+            bounds: Vec::new(),
             full: VecDeque::new(),
             in_flight: VecDeque::new(),
             frontier: Bytes::new(),
@@ -125,17 +136,48 @@ impl Ingester {
         self.fence = Some(ts);
     }
 
+    /// Marks later runs as one part of a divided load. The caller makes the promises of
+    /// [`RunSource`], so a key that two parts share is not reported as a duplicate.
+    pub fn set_source(&mut self, source: RunSource) {
+        self.source = Some(source);
+    }
+
     /// Starts a new range at the first run. The parts of a divided load would otherwise all begin
     /// in one range.
     pub fn start_own_range(&mut self) {
         self.since_split = u64::MAX / 2;
     }
 
-    /// Starts a range at `key` on a less loaded node, for a load whose runs will overlap. A failure
-    /// only makes the load slower.
+    /// Starts a range at each of the ascending keys and spreads them over the nodes, for a load
+    /// whose runs will overlap. A failure only makes the load slower.
     #[kv::boxed]
-    pub async fn prepare_range(&self, key: Bytes) {
-        split_and_scatter(&self.sender, key).await;
+    pub async fn prepare_ranges(&self, keys: Vec<Bytes>) {
+        let clock = &self.sender.env.clock;
+        let deadline = clock.monotonic() + PREPARATION_WAIT;
+        for key in keys {
+            // A split during the previous move would leave both sides with its learner.
+            let wait = deadline.saturating_sub(clock.monotonic()).max(SCATTER_WAIT);
+            split_and_scatter(&self.sender, key, wait).await;
+        }
+    }
+
+    /// Ends later runs at the boundaries of the ranges in `span`. A run that crosses one is encoded
+    /// twice, and may leave a piece that is too small for the engine to ingest.
+    #[kv::boxed]
+    pub async fn align(&mut self, span: Range<Bytes>) {
+        let deadline = self.sender.env.clock.monotonic() + self.sender.config.op_timeout;
+        let (mut bounds, mut key) = (Vec::new(), span.start);
+        while bounds.len() < BOUNDS_MAX {
+            // The delivery of a run reports a range that cannot be found.
+            let Ok(range) = self.sender.lookup(&key, deadline).await else { break };
+            if range.end >= span.end {
+                break;
+            }
+            key = range.end.clone();
+            bounds.push(key.clone());
+        }
+        bounds.reverse();
+        self.bounds = bounds;
     }
 
     /// Buffers a pair. Keys should ascend: a lower key starts a new run, and overlapping runs are
@@ -151,6 +193,9 @@ impl Ingester {
                 self.cut(self.limit);
             }
             Ordering::Greater => {}
+        }
+        while self.bounds.pop_if(|bound| &bound[..] <= key).is_some() {
+            self.cut(0);
         }
         // A run goes to one range at once, so keep it well below the range's size limit.
         if self.current.last_key().is_empty() {
@@ -175,8 +220,9 @@ impl Ingester {
             self.wait(RUNS_IN_FLIGHT - 1).await?;
             self.split_ahead(&run).await;
             let (env, existing) = (&self.sender.env, self.options.existing);
+            let (sender, source) = (self.sender.clone(), self.source.clone());
             let work =
-                delivery::deliver(self.sender.clone(), run, env.clock.now(), self.fence, existing);
+                delivery::deliver(sender, run, env.clock.now(), self.fence, existing, source);
             self.in_flight.push_back(spawn_owned(env, "ingest", work));
             // Remove the run only once its task exists, so that a cancelled call loses none.
             self.full.pop_front();
@@ -241,7 +287,7 @@ impl Ingester {
             let target = self.range_bytes_max(&run.start) / 4 * 3;
             // Split before the data arrives: an empty range moves to another node cheaply.
             if self.since_split > 0 && self.since_split + bytes > target {
-                split_and_scatter(&self.sender, run.start.clone()).await;
+                split_and_scatter(&self.sender, run.start.clone(), SCATTER_WAIT).await;
                 self.since_split = 0;
             }
             self.since_split += bytes;
@@ -250,8 +296,8 @@ impl Ingester {
     }
 }
 
-/// Starts a split and scatter in the background, and waits briefly for it.
-async fn split_and_scatter(sender: &Sender, key: Bytes) {
+/// Starts a split and scatter in the background, and waits at most `wait` for it.
+async fn split_and_scatter(sender: &Sender, key: Bytes, wait: Duration) {
     let (split, (done, finished)) =
         (sender.routing().split_and_scatter(key), oneshot::channel::<()>());
     let task = async move {
@@ -261,7 +307,7 @@ async fn split_and_scatter(sender: &Sender, key: Bytes) {
         drop(done);
     };
     sender.env.tasks.spawn("scatter", Box::pin(task));
-    sender.env.clock.timeout(SCATTER_WAIT, finished).await;
+    sender.env.clock.timeout(wait, finished).await;
 }
 
 fn check_pair(key: &[u8], value: &[u8]) -> Result<(), TxnError> {

@@ -170,6 +170,27 @@ fn the_scan_drill_passes_and_finds_each_pushdown_mutant() {
 }
 
 #[test]
+fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
+    let violations = |seed, mutant| {
+        let parts = Parts::CommitDrills;
+        run_seed(&SeedOptions { seed, mutant, parts, ..Default::default() }).violations.concat()
+    };
+    for seed in 1..=2 {
+        assert_eq!(violations(seed, None), "", "seed {seed}");
+    }
+    for (mutant, rule) in [
+        (Mutant::RowCallReadsSnapshot, "I1 of command::modify_row"),
+        (Mutant::RowCallReadForgotten, "I1 of command::put"),
+        (Mutant::RowCallSentAgain, "M3 of coordinator::commit"),
+        (Mutant::HandoffReadsStale, "H2 of server::handoff"),
+        (Mutant::HandoffDropsWrite, "C1 of coordinator::cleanup"),
+    ] {
+        let found = (1..=5).map(|seed| violations(seed, Some(mutant))).find(|it| !it.is_empty());
+        assert!(found.as_ref().is_some_and(|it| it.starts_with(rule)), "{mutant:?}: {found:?}");
+    }
+}
+
+#[test]
 fn recovery_yields_a_prefix_and_its_checker_finds_mutants() {
     let violations = |seed, mutant| {
         let options = SeedOptions { seed, mutant, parts: Parts::Recovery, ..Default::default() };

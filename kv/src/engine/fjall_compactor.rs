@@ -4,13 +4,14 @@
 //! snapshot reads any more. fjall's worker only flushes, because a damaged block in one of its
 //! compactions would poison the database. Here it only delays compactions until it is repaired.
 //!
-//! Each ingested table overlaps most of level 1, because it also holds range metadata. During a
-//! bulk load, the threads therefore wait for three times as many tables before they merge them.
+//! Each ingestion adds two tables that overlap most of level 1. During a bulk load, the threads
+//! therefore wait for three times as many tables, and merge them into a level of their own if they
+//! can (`fjall_tiers`).
 
 #![expect(clippy::disallowed_methods, reason = "the real engine has real threads")]
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -21,9 +22,8 @@ use super::EngineError;
 use super::fjall_manifest::IDLE;
 use super::fjall_reclaim::{SnapshotEpochs, delete_obsolete};
 use super::fjall_suspects::Suspects;
+use super::fjall_tiers::{L1_BYTES, Shape};
 
-/// The size of level 1. Each further level is ten times as large.
-const L1_BYTES: u64 = 64 << 20;
 /// Tables in level 0 that start a compaction.
 const L0_TABLES: u8 = 4;
 /// Runs in level 0 at which bulk writers wait.
@@ -32,10 +32,11 @@ const L0_RUNS_CONGESTED: usize = 21;
 const BULK_PAUSE: Duration = Duration::from_secs(2);
 /// How often an idle thread looks for work.
 const POLL: Duration = Duration::from_millis(500);
+/// Runs in level 0 up to which a step on the tiers waits for other compactions to end.
+const L0_RUNS_PATIENT: usize = 18;
 
-/// The compaction strategy. Both variants have the same level sizes.
-fn strategy(is_bulk: bool) -> Arc<Leveled> {
-    let tables = if is_bulk { 3 * L0_TABLES } else { L0_TABLES };
+/// The strategy that compacts level 0 at `tables`. The level sizes do not depend on that number.
+fn strategy(tables: u8) -> Arc<Leveled> {
     let strategy = Leveled::default().with_l0_threshold(tables);
     Arc::new(strategy.with_table_target_size(L1_BYTES / u64::from(tables)))
 }
@@ -57,6 +58,10 @@ struct Shared {
     epochs: Arc<SnapshotEpochs>,
     suspects: Arc<Suspects>,
     last_ingestion: Mutex<Option<Instant>>,
+    /// The sequence number after the last ingestion of a run.
+    load_end: AtomicU64,
+    /// Shared by compactions. A step on the tiers holds it exclusively (T1 of `fjall_tiers`).
+    turn: RwLock<()>,
     running: AtomicUsize,
     is_stopped: AtomicBool,
     failure: OnceLock<EngineError>,
@@ -76,6 +81,8 @@ impl Compactor {
             epochs: epochs.clone(),
             suspects: suspects.clone(),
             last_ingestion: Mutex::default(),
+            load_end: AtomicU64::new(0),
+            turn: RwLock::default(),
             running: AtomicUsize::new(0),
             is_stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
@@ -90,10 +97,18 @@ impl Compactor {
     }
 
     /// Wakes the threads after an ingestion.
-    pub(super) fn note_ingestion(&self) {
+    pub(super) fn note_ingestion(&self, has_run: bool) {
+        if has_run {
+            self.shared.load_end.store(self.shared.db.visible_seqno(), Ordering::SeqCst);
+        }
         let last = &self.shared.last_ingestion;
         *last.lock().expect("lock poisoned") = Some(Instant::now());
         self.threads.iter().for_each(|handle| handle.thread().unpark());
+    }
+
+    /// Lets the caller run compactions of its own while it holds the guard.
+    pub(super) fn share_turn(&self) -> RwLockReadGuard<'_, ()> {
+        self.shared.turn.read().expect("lock poisoned")
     }
 
     /// Returns true while one of the threads, or fjall's worker, compacts.
@@ -153,10 +168,31 @@ impl Shared {
     fn compact(&self) -> fjall::Result<bool> {
         let last = *self.last_ingestion.lock().expect("lock poisoned");
         let is_bulk = last.is_some_and(|last| last.elapsed() < BULK_PAUSE);
+        let tables = if is_bulk { 3 * L0_TABLES } else { L0_TABLES };
         let tree = &self.space.tree;
         let before = tree.current_version().id();
-        tree.compact(strategy(is_bulk), self.epochs.turn(self.db.visible_seqno()))?;
+        // Level 0 must not wait for the end of a long compaction, or writes would stall.
+        let is_left_to_tiers = self.shape().step(tables).is_some()
+            && (self.step_tiers(tables)? || tree.l0_run_count() < L0_RUNS_PATIENT);
+        // If the turn is taken, another thread works on the tiers, and compacts afterwards.
+        if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {
+            tree.compact(strategy(tables), self.epochs.turn(self.db.visible_seqno()))?;
+        }
         delete_obsolete(&self.db, &self.space, &self.epochs)?;
         Ok(tree.current_version().id() != before)
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::of(&self.space, self.load_end.load(Ordering::SeqCst))
+    }
+
+    /// Runs the step on the tiers that is due. Returns false if another compaction is running.
+    fn step_tiers(&self, tables: u8) -> fjall::Result<bool> {
+        let Ok(_alone) = self.turn.try_write() else { return Ok(false) };
+        // The levels may have changed before the turn was taken.
+        if let Some(step) = self.shape().step(tables) {
+            self.space.tree.compact(Arc::new(step), self.epochs.turn(self.db.visible_seqno()))?;
+        }
+        Ok(true)
     }
 }

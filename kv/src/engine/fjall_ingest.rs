@@ -8,10 +8,13 @@
 //!   that number would fall, and the replay would restore deleted keys.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use fjall::{AbstractTree, Database, Keyspace};
+use fjall::{AbstractTree, Database, Keyspace, SeqNo};
 
 use super::batch::check_key;
+use super::bulk::Group;
+use super::fjall_tiers::Shape;
 use super::{EngineBatch, EngineError, EngineOp, EngineSnapshot};
 use crate::keys::Space;
 
@@ -23,10 +26,47 @@ const FLUSH_BYTES_MAX: u64 = 32 << 20;
 const L0_RUNS_MAX: usize = 26;
 /// The length at which fjall creates a journal. A longer one is due to be sealed.
 const JOURNAL_BYTES: u64 = 64 << 20;
+/// A run may be this many times smaller than other ingested batches, if its compaction is cheap.
+const SMALL_RUN_FACTOR: usize = 4;
+/// The older bytes that this compaction may rewrite, for each byte of the run's weight.
+const REWRITTEN_FACTOR: u64 = 4;
+/// A run waits one [`ROOM_POLL`] for this much of its weight, which the journal and the memtable
+/// would take about as long to write.
+const WEIGHT_PER_POLL: usize = 128 << 10;
+const ROOM_POLL: Duration = Duration::from_millis(5);
+/// Keeps that wait well below the disk watch's threshold.
+const ROOM_POLLS_MAX: usize = 64;
+
+/// Returns true if ingesting the batch costs less than the journal and the memtable would.
+pub(super) fn is_worthwhile(space: &Keyspace, batch: &EngineBatch, bytes_min: usize) -> bool {
+    let Some(weight) = batch.bulk_weight() else { return false };
+    // Every few ingestions cause a compaction of level 0, however small they are.
+    weight >= bytes_min
+        || batch.has_run()
+            && weight >= bytes_min / SMALL_RUN_FACTOR
+            && Shape::of(space, SeqNo::MAX).rewritten_bytes() <= REWRITTEN_FACTOR * weight as u64
+}
+
+fn has_room(space: &Keyspace) -> bool {
+    space.sealed_memtable_count() == 0 && space.tree.l0_run_count() < L0_RUNS_MAX
+}
+
+/// Waits briefly for the flush or compaction that keeps a run from being ingested. Only leaseholders
+/// delay runs, and the journal would cost a follower that is behind several times as much.
+#[expect(clippy::disallowed_methods, reason = "the real engine waits for a real thread")]
+pub(super) fn await_room(space: &Keyspace, batch: &EngineBatch) {
+    let weight = batch.bulk_weight().filter(|_| batch.has_run()).unwrap_or(0);
+    for _ in 0..ROOM_POLLS_MAX.min(weight / WEIGHT_PER_POLL) {
+        if has_room(space) {
+            return;
+        }
+        std::thread::sleep(ROOM_POLL);
+    }
+}
 
 /// Returns true if an ingestion would be quick. Otherwise the batch must use the journal.
 pub(super) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
-    if space.sealed_memtable_count() > 0 || space.tree.l0_run_count() >= L0_RUNS_MAX {
+    if !has_room(space) {
         return Ok(false);
     }
     let is_large = space.tree.active_memtable().size() > FLUSH_BYTES_MAX;
@@ -37,14 +77,17 @@ pub(super) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
     Ok(!is_large)
 }
 
-/// Ingests a batch whose operations commute ([`EngineBatch::is_disjoint`]), and passes each key to
-/// `on_write`. The caller excludes other writers, and `view` shows the current state.
+/// Ingests a batch with its [`EngineBatch::sorted_bulk`], and passes each key to `on_write`. The
+/// caller excludes other writers, and `view` shows the current state.
 pub(super) fn write(
     space: &Keyspace,
     view: &dyn EngineSnapshot,
     batch: &EngineBatch,
+    bulk: &[Group<'_>],
     on_write: impl Fn(&[u8]),
 ) -> Result<(), EngineError> {
+    // The ingestion would flush at its end (N2), in one long step with the syncs of its own files.
+    space.tree.flush_active_memtable(0).map_err(fjall::Error::from)?;
     // `Keyspace::start_ingestion` would request a compaction each time (`fjall_compactor`).
     let mut tables = space.tree.ingestion().map_err(fjall::Error::from)?;
     let mut write = |key: &[u8], value: Option<&[u8]>| -> Result<(), EngineError> {
@@ -63,11 +106,11 @@ pub(super) fn write(
     let mut sorted = BTreeMap::from([(MARKER, Some(&b""[..]))]);
     sorted.extend(points);
     let mut points = sorted.into_iter().peekable();
-    for (span, op) in batch.sorted_bulk() {
-        while let Some((key, value)) = points.next_if(|(key, _)| *key < &span.start[..]) {
+    for group in bulk {
+        while let Some((key, value)) = points.next_if(|(key, _)| *key < &group.span.start[..]) {
             write(key, value)?;
         }
-        op.expand(view, &mut write)?;
+        group.expand(view, &mut write)?;
     }
     points.try_for_each(|(key, value)| write(key, value))?;
     Ok(tables.finish().map_err(fjall::Error::from)?)

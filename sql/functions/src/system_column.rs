@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::heap_bytes;
+use sql_values::memory::{datum_bytes, heap_bytes};
 use sql_values::types::tid::aliases::is_alias;
 use sql_values::types::{Datum, SqlType, TextFormat, TypeId, tid};
 
@@ -80,6 +80,16 @@ fn range_bound(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(tid::range_bound(&args[0], is_set(args, 1)))
 }
 
+fn range_bounds(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    // The bounds are collected in a list, and then copied into the array.
+    ctx.reserve(heap_bytes(&args[0]))?;
+    let placed = |value: &Datum| {
+        let bound = tid::range_bound(value, is_set(args, 1));
+        ctx.reserve_piece(datum_bytes(&bound)).map(|()| bound)
+    };
+    array(args, 0)?.map(placed).map(Datum::Array)
+}
+
 fn range_end(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(tid::range_end(&args[0], &args[1]))
 }
@@ -122,4 +132,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(tid::RANGE_BOUND_FUNCTION, "meridian_ctid_bound", &[ROW_ID, BOOL], ROW_ID, range_bound).stable(),
     scalar(tid::RANGE_END_FUNCTION, "meridian_ctid_end", &[ROW_ID, ROW_ID], ROW_ID, range_end).stable(),
     scalar(tid::KEY_LIMIT_FUNCTION, "meridian_ctid_limit", &[ROW_ID, BOOL, BOOL], INT8, key_limit).stable(),
+    scalar(tid::RANGE_BOUNDS_FUNCTION, "meridian_ctid_bound", &[ROW_IDS, BOOL], ROW_IDS, range_bounds).stable(),
 ];

@@ -7,8 +7,8 @@ use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, Deferral, Descriptor, Identity, IndexDescriptor, Persistence,
-    RelationKind, TableDescriptor,
+    ColumnDescriptor, ColumnId, ColumnTuning, Deferral, Descriptor, Identity, IndexDescriptor,
+    Persistence, RelationKind, TableDescriptor,
 };
 use sql_catalog::function::{EvalContext, ParamType};
 use sql_catalog::partition::bound_text;
@@ -94,6 +94,11 @@ impl SystemTables<'_> {
         for id in tables.iter().flat_map(|table| &table.family.parents) {
             if let Some(parent) = ctx.catalog.table_by_id(*id)? {
                 rows.families.insert(*id, parent);
+            }
+        }
+        if rows.table.name == "pg_index" {
+            for table in tables.iter().filter(|table| named_indexes(table).next().is_some()) {
+                load_partitions(rows, table, ctx)?;
             }
         }
         for table in tables {
@@ -187,6 +192,15 @@ pub(super) fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDe
     table.columns.iter().filter(|column| !column.hidden)
 }
 
+/// Also true for the constraints that PostgreSQL enforces with triggers.
+fn has_triggers(table: &TableDescriptor) -> bool {
+    let is_deferrable = |index: &IndexDescriptor| index.deferral != Deferral::Never;
+    !table.foreign_keys.is_empty()
+        || !table.references.is_empty()
+        || !table.triggers.is_empty()
+        || !table.is_partitioned() && table.indexes.iter().any(is_deferrable)
+}
+
 /// Adds a `pg_class` row. `composite` is the type for which `table` stands, if any.
 fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<UserType>) {
     let parents = rows.parents(table);
@@ -233,7 +247,7 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
                 },
             ),
         ),
-        ("relfilenode", Datum::Oid(table.id.0)),
+        ("relfilenode", Datum::Oid(if matches!(kind, 'c' | 'p' | 'v') { 0 } else { table.id.0 })),
         ("reltuples", Datum::Float4(tuples)),
         ("relpages", Datum::Int4(i32::try_from(pages).unwrap_or(i32::MAX))),
         ("relhasindex", Datum::Bool(named_indexes(table).next().is_some())),
@@ -241,14 +255,7 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
         ("reloptions", options(table)),
         ("relkind", letter(kind)),
         ("relnatts", Datum::Int2(last_attribute(table) as i16)),
-        (
-            "relhastriggers",
-            Datum::Bool(
-                !table.foreign_keys.is_empty()
-                    || !table.references.is_empty()
-                    || !table.triggers.is_empty(),
-            ),
-        ),
+        ("relhastriggers", Datum::Bool(has_triggers(table))),
         ("relchecks", Datum::Int2(table.checks.len() as i16)),
         ("relhasrules", Datum::Bool(table.view().is_some())),
         ("relrowsecurity", Datum::Bool(table.row_security.is_enabled)),
@@ -274,7 +281,11 @@ fn index_classes(rows: &mut Builder<'_>, table: &TableDescriptor, ctx: &EvalCont
             ("relnamespace", rows.schema_of(table)),
             ("relowner", Datum::Oid(table.rights.own.owner)),
             ("relam", Datum::Oid(index.method.oid())),
-            ("relfilenode", Datum::Oid(index.oid)),
+            ("relfilenode", Datum::Oid(if table.is_partitioned() { 0 } else { index.oid })),
+            (
+                "relhassubclass",
+                Datum::Bool(table.is_partitioned() && !table.family.children.is_empty()),
+            ),
             ("reltuples", Datum::Float4(rows.summary(table).analyzed_rows.unwrap_or(0) as f32)),
             ("relpersistence", persistence(table)),
             ("relkind", letter(if table.is_partitioned() { 'I' } else { 'i' })),
@@ -299,7 +310,7 @@ fn attribute(
         ("attrelid", Datum::Oid(relation)),
         ("attname", text(column.name.as_str())),
         ("atttypid", Datum::Oid(ty.oid())),
-        ("attstattarget", Datum::Int4(-1)),
+        ("attstattarget", Datum::Int4(column.tuning.statistics.unwrap_or(-1))),
         ("attlen", Datum::Int2(ty.typlen())),
         ("attnum", Datum::Int2(number)),
         ("attndims", Datum::Int4(i32::from(matches!(ty.uncollated(), SqlType::Array(_))))),
@@ -307,8 +318,9 @@ fn attribute(
         ("atttypmod", Datum::Int4(ty.typmod())),
         ("attbyval", Datum::Bool(ty.is_by_value())),
         ("attalign", letter(ty.def().align)),
-        ("attstorage", letter(storage(ty))),
-        ("attcompression", text("")),
+        ("attstorage", letter(column.tuning.storage.unwrap_or_else(|| storage(ty)))),
+        ("attcompression", column.tuning.compression.map_or_else(|| text(""), letter)),
+        ("attoptions", option_array(&column.tuning.options)),
         ("attnotnull", Datum::Bool(column.not_null)),
         ("atthasdef", Datum::Bool(shown_default(column).is_some())),
         (
@@ -361,20 +373,43 @@ fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         attribute(rows, table.id.0, column.id.0 as i16, column, above, rights);
     }
     for index in named_indexes(table) {
+        let mut names = Vec::new();
         for (id, number) in index.declared().iter().map(|(id, _)| id).chain(&index.include).zip(1..)
         {
             if let Some(at) = table.position(*id) {
+                let name = index_attribute_name(&table.columns[at], &names);
+                names.push(name.clone());
                 let column = ColumnDescriptor {
+                    name,
                     default: None,
                     generated: None,
                     identity: None,
                     inherited: false,
+                    tuning: ColumnTuning {
+                        statistics: None,
+                        options: Vec::new(),
+                        ..table.columns[at].tuning
+                    },
                     ..table.columns[at].clone()
                 };
                 attribute(rows, index.oid, number, &column, 0, None);
             }
         }
     }
+}
+
+/// Names a column of an index. A number sets it apart from the `earlier` ones.
+fn index_attribute_name(column: &ColumnDescriptor, earlier: &[String]) -> String {
+    let base = match column.generated.as_deref().filter(|_| column.hidden) {
+        Some(expression) => sql_parse::index_column_name(expression),
+        None => column.name.clone(),
+    };
+    let (mut name, mut number) = (base.clone(), 0);
+    while earlier.contains(&name) {
+        number += 1;
+        name = format!("{base}{number}");
+    }
+    name
 }
 
 /// Returns a column's default or generation expression for `pg_attrdef`.
@@ -414,6 +449,31 @@ fn expressions(table: &TableDescriptor, index: &IndexDescriptor) -> Datum {
     if texts.is_empty() { Datum::Null } else { text(texts.join(", ")) }
 }
 
+/// Adds the partitions at all levels below a table to `rows.families`.
+fn load_partitions(
+    rows: &mut Builder<'_>,
+    table: &TableDescriptor,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<()> {
+    for child in table.family.present().filter(|_| table.is_partitioned()) {
+        if let Some(partition) = ctx.catalog.table_by_id(child.table)? {
+            load_partitions(rows, &partition, ctx)?;
+            rows.families.insert(child.table, partition);
+        }
+    }
+    Ok(())
+}
+
+/// Returns false for an index `ON ONLY` a table of which some partition has no part of it yet.
+fn is_complete(rows: &Builder<'_>, table: &TableDescriptor, index: u32) -> bool {
+    let mut partitions = table.family.present().filter_map(|it| rows.families.get(&it.table));
+    !table.is_partitioned()
+        || partitions.all(|partition| {
+            let part = partition.indexes.iter().find(|part| part.parent == Some(index));
+            part.is_some_and(|part| is_complete(rows, partition, part.oid))
+        })
+}
+
 fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
     for index in named_indexes(table) {
         let key = index.declared().iter();
@@ -438,7 +498,7 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
             ("indimmediate", Datum::Bool(index.deferral == Deferral::Never)),
             ("indisclustered", Datum::Bool(table.clustered_index == Some(index.oid))),
             ("indisreplident", Datum::Bool(table.replica_index == Some(index.oid))),
-            ("indisvalid", Datum::Bool(true)),
+            ("indisvalid", Datum::Bool(is_complete(rows, table, index.oid))),
             ("indisready", Datum::Bool(true)),
             ("indislive", Datum::Bool(true)),
             ("indkey", Datum::Array(numbers(table, index).into())),
@@ -687,7 +747,7 @@ fn tables_view(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("tableowner", rows.known.owner(&table.rights.own)),
         ("hasindexes", Datum::Bool(named_indexes(table).next().is_some())),
         ("hasrules", Datum::Bool(false)),
-        ("hastriggers", Datum::Bool(!table.triggers.is_empty())),
+        ("hastriggers", Datum::Bool(has_triggers(table))),
         ("rowsecurity", Datum::Bool(table.row_security.is_enabled)),
     ]);
 }

@@ -436,3 +436,99 @@ async fn an_insert_with_a_generated_uuid_or_without_a_key_is_one_request() {
         assert_eq!(stored, returned);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn on_conflict_takes_calls_with_the_ordinary_results() {
+    let tables = "create type mood as enum ('sad', 'ok');
+        create table u (k int primary key, v int not null check (v < 9), m mood,
+            twice int generated always as (v * 2) stored);
+        create table x (k int primary key, v int unique);
+        insert into u values (0, 0); insert into x values (0, 0)";
+    let add = "on conflict (k) do update set v = u.v + excluded.v, m = excluded.m";
+    let statements = [
+        (format!("insert into u values (1, 1, 'sad') {add} returning *, xmax = 0"), 1),
+        (format!("insert into u values (1, 2, 'ok') {add} returning *, xmax = 0, v + k"), 1),
+        (
+            format!("insert into u values (1, 1) {add} where u.twice < excluded.twice returning v"),
+            1,
+        ),
+        (format!("insert into u values (1, 4) {add} where u.twice < excluded.twice"), 1),
+        // The updated row fails the check, and then the proposed one.
+        (format!("insert into u values (1, 2) {add}"), 1),
+        (format!("insert into u values (1, 9) {add}"), 0),
+        ("insert into u values (1, 7) on conflict (k) do update set v = 7 returning v".into(), 1),
+        ("insert into u values (1, 0) on conflict (k) do update set v = null".into(), 1),
+        ("insert into u values (1, 0) on conflict do nothing returning k".into(), 1),
+        ("insert into u values (2, 0) on conflict (k) do nothing returning k".into(), 1),
+        ("insert into u values (2, 0) on conflict (k) do update set k = 3".into(), 0),
+        ("insert into x values (1, 0) on conflict do nothing".into(), 0),
+        ("select * from u order by k".into(), 0),
+        ("select n_tup_ins, n_tup_upd from pg_stat_user_tables where relname = 'u'".into(), 0),
+    ];
+    let mut histories = Vec::new();
+    for mode in ["off", "on"] {
+        let cluster = LocalCluster::new();
+        let mut client = session(&gateway(&cluster));
+        ok(&mut client, tables).await;
+        ok(&mut client, &format!("set scan_pushdown = {mode}")).await;
+        ok(&mut client, "update u set v = v; update x set v = v").await;
+        let mut history = Vec::new();
+        for (statement, expected) in &statements {
+            let earlier = calls(&cluster);
+            history.push(run(&mut client, statement).await);
+            let expected = *expected * usize::from(mode == "on");
+            assert_eq!(calls(&cluster) - earlier, expected, "{statement}");
+        }
+        assert_eq!(rows(&mut client, "select k, v from u order by k").await, ["0,0", "1,7", "3,0"]);
+        histories.push(history);
+    }
+    assert_eq!(histories[0], histories[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upsert_with_a_lost_response_returns_the_row_that_it_wrote() {
+    let cluster = LocalCluster::new();
+    let (mut client, _) = counters(&cluster).await;
+    let upsert = "insert into t values (4, 1) on conflict (k) do update set v = t.v + 1
+        returning v, xmax = 0";
+    for expected in ["1,t", "2,f"] {
+        fail(&cluster, "modify", SendFault::Unanswered);
+        assert_eq!(ok(&mut client, upsert).await, [expected, "INSERT 0 1"]);
+    }
+    assert_eq!(calls(&cluster), 2);
+}
+
+/// A call to a silent node could end only as unknown, where the read of the ordinary path times out.
+#[tokio::test(start_paused = true)]
+async fn a_timeout_on_a_silent_range_gives_a_known_outcome_in_both_protocols() {
+    let cluster = LocalCluster::new();
+    let (mut client, _) = counters(&cluster).await;
+    ok(&mut client, "set statement_timeout = 5000").await;
+    fail(&cluster, "lock", SendFault::Silent);
+    assert_eq!(state(&mut client, INCREMENT).await, "57014");
+    fail(&cluster, "lock", SendFault::Silent);
+    client.parse("", INCREMENT, &[]).await.expect("Parse succeeds");
+    client.bind("", "", &[]).await.expect("Bind succeeds");
+    let executed = client.execute("", 0, true, &mut Transcript::default()).await.map(drop);
+    assert_eq!(executed.map_err(|error| code_of(error.state)), Err("57014"));
+    assert_eq!(calls(&cluster), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_conflict_waits_for_a_locked_row_that_it_would_keep() {
+    for action in ["do nothing", "do update set v = 7 where t.v = 5"] {
+        for mutant in [None, Some(Mutant::RowCallPassesLock)] {
+            let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+            let (mut client, mut holder) = counters(&cluster).await;
+            ok(&mut holder, "begin; delete from t where k = 1").await;
+            let commit = async {
+                pause(50).await;
+                ok(&mut holder, "commit").await
+            };
+            let insert = format!("insert into t values (1, 9) on conflict (k) {action}");
+            let (tag, _) = tokio::join!(ok(&mut client, &insert), commit);
+            let expected = if mutant.is_none() { "INSERT 0 1" } else { "INSERT 0 0" };
+            assert_eq!((&*tag[0], calls(&cluster)), (expected, 1), "{action}");
+        }
+    }
+}

@@ -93,6 +93,11 @@ impl Txn {
         self.buffer.view()
     }
 
+    /// Returns the sequence number of the last buffered write, which no rollback lowers.
+    pub fn last_write(&self) -> u32 {
+        self.buffer.sequence()
+    }
+
     /// True while a [`WriteView`] exists. Writes that bypass the buffer could not be hidden from it.
     pub fn has_write_views(&self) -> bool {
         self.buffer.last_view().is_some()
@@ -115,7 +120,13 @@ impl Txn {
         if self.try_catch_up().await? {
             self.state.begin_statement(&self.sender.env);
         }
-        Ok(OuterReads(self.state.reads.clone()))
+        Ok(self.reads_so_far())
+    }
+
+    /// Returns the read set, so that [`Txn::end_nested_statement`] can leave later reads out of it.
+    /// At SERIALIZABLE, only reads whose outcome no other transaction can change may be left out.
+    pub fn reads_so_far(&self) -> OuterReads {
+        OuterReads(self.state.reads.clone())
     }
 
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.

@@ -41,6 +41,7 @@ fn rows_and_values_are_read_as_their_writers_meant_them() {
         ("Parts,\ncode,name\nA1,nut\nB2,pin\n", "(A1,nut) (B2,pin)", "1 line (line 1) above"),
         ("a,n\nx,#DIV/0!\ny,1\nz,2\n", "(x,#DIV/0!) (y,1) (z,2)", "is text because of"),
         ("a,b\n1,x \n2,y\n", "(1,\"x \") (2,y)", "keeps the spaces around 1 value"),
+        ("\"a\",\"b\"\n\"1\",\"\"\n\"2\",\"y\"\n", "(1,\"\") (2,y)", "empty string, not NULL"),
         ("Keys,Values\ncode,n\nA1,2\nB7,3\n", "(A1,2) (B7,3)", "1 line (line 1) above"),
         ("a,b\nx\0\0,1\ny,2\0\n", "(x,1) (y,2)", "2 runs (the first on line 2) of NUL"),
         ("store,1,2\np,15,25\nq,35,45\n", "(p,15,25) (q,35,45)", "header on line 1"),
@@ -173,4 +174,36 @@ fn files_beyond_the_limits_are_refused_by_name() {
     }
     let equal = line("a", 1_600, ",") + &line("1", 1_600, ",");
     assert!(fixture.notes("t", equal.as_bytes(), "--dry-run").contains("\"a_1600\" bigint)"));
+}
+
+#[test]
+fn typed_columns_read_other_spellings_or_name_the_option() {
+    let fixture = Fixture::new();
+    fixture.node.sql("CREATE TABLE t (n numeric, d timestamp, a text[], m int[])");
+    let file = r#"n,d,a,m
+１２３４．５,２０２４-01-31,"['it\'s', ""a,b"", None, '\u00e9']","[[1, 2], [3, null]]"
+1,2024-02-01,"[None, two words]",{7}
+"#;
+    fixture.import("t", file.as_bytes(), "").unwrap();
+    let rows = "SELECT concat_ws(' ', n, d, to_json(a), m) FROM t ORDER BY n";
+    let loaded = fixture.node.sql(rows);
+    for row in [
+        r#"1 2024-02-01 00:00:00 ["None","two words"] {7}"#,
+        r#"1234.5 2024-01-31 00:00:00 ["it's","a,b",null,"é"] {{1,2},{3,NULL}}"#,
+    ] {
+        assert!(loaded.contains(row), "{row}: {loaded}");
+    }
+    for (file, option, flags, row) in [
+        ("n\n-$1.5\n", "--unit", "--unit $", "-1.5"),
+        ("n\n2.5 kg\n", "--unit", "--unit $ --unit kg", "2.5"),
+        ("d\n45322.75\n", "--serial-dates", "--serial-dates 1900", "2024-01-31 18:00:00"),
+        ("d\n43860\n", "--serial-dates", "--serial-dates 1904", "2024-01-31 00:00:00"),
+    ] {
+        fixture.node.sql("DELETE FROM t");
+        let error = fixture.import("t", file.as_bytes(), "").unwrap_err();
+        assert!(error.contains(option), "{error}");
+        let notes = fixture.notes("t", file.as_bytes(), flags);
+        assert_eq!(notes.contains("drops the unit of 1 value"), option == "--unit", "{notes}");
+        assert_eq!(fixture.node.sql(rows).trim(), row);
+    }
 }

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use jepsen_style_tests::sim::scale::Operation::{PointRead, SerialInsert, Tpcb, Update};
+use jepsen_style_tests::sim::scale::Operation::{Pairs, PointRead, SerialInsert, Tpcb, Update};
 use jepsen_style_tests::sim::scale::{Bench, Layout, Load, Operation};
 use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::ids::NodeId;
 use kv::mutant::Mutant;
+use kv::range::bootstrap::META_RANGE;
+use kv::range::descriptor::RangeDescriptor;
+use kv::range::members::ReplicaTarget;
+use kv::store::stats;
 use tokio::time::{Instant, sleep};
 
 use super::in_the_world;
@@ -39,9 +43,11 @@ async fn tpcb_on_one_node_takes_one_sync_and_no_intents() {
 async fn tpcb_on_three_nodes_takes_five_entries() {
     in_the_world(async {
         let bench = Bench::start(Layout::even(3), &[Tpcb]).await.unwrap();
-        let report = bench.run(Load::busy(Tpcb, SESSIONS, 10)).await.unwrap();
-        let entries = report.busiest(|node| node.entries) / report.transactions as f64;
-        assert!(entries <= 5.0, "{entries} entries: {report:?}");
+        for sessions in [SESSIONS, 2 * SESSIONS] {
+            let report = bench.run(Load::busy(Tpcb, sessions, 10)).await.unwrap();
+            let entries = report.busiest(|node| node.entries) / report.transactions as f64;
+            assert!(entries <= 5.0, "{sessions} sessions, {entries} entries: {report:?}");
+        }
         bench.cluster.stop().await;
     })
     .await;
@@ -172,7 +178,7 @@ async fn assert_scales(operation: Operation, sizes: [u64; 2]) {
         PointRead => 75,
         Update => 60,
         SerialInsert => 30,
-        Tpcb => 8,
+        Tpcb | Pairs => 8,
     };
     let mut costs = Vec::new();
     for size in sizes {
@@ -234,6 +240,101 @@ async fn load_is_even_a_minute_after_it_starts_and_after_a_node_joins() {
                 bench.join(late);
             }
         }
+        bench.cluster.stop().await;
+    })
+    .await;
+}
+
+/// Returns the ranges that each node serves.
+fn leases(bench: &Bench) -> Vec<Vec<RangeDescriptor>> {
+    let nodes = bench.cluster.ids().into_iter().filter_map(|id| bench.cluster.node(id));
+    nodes.map(|(node, _)| node.store().held_ranges()).collect()
+}
+
+/// Load from a move would justify the next one, and an idle cluster would never settle.
+#[tokio::test(start_paused = true)]
+async fn a_move_is_no_load_on_its_range_or_on_the_meta_range() {
+    in_the_world(async {
+        for mutant in [None, Some(Mutant::MovesCountAsLoad)] {
+            let layout = Layout { ranges: 1, mutant, ..Layout::even(4) };
+            let bench = Bench::start(layout, &[PointRead]).await.unwrap();
+            // This outlasts the cleanup and the analysis that follow the setup.
+            sleep(Duration::from_secs(15)).await;
+            let held = leases(&bench);
+            let range = held.iter().flatten().max_by_key(|range| range.start.clone()).unwrap();
+            let holder = 1 + held.iter().position(|own| own.contains(range)).unwrap() as u64;
+            let mut nodes: Vec<u64> = range.replicas.iter().map(|member| member.node_id).collect();
+            let unused = (1..=4).find(|node| !nodes.contains(node)).unwrap();
+            *nodes.iter_mut().find(|node| **node != holder).unwrap() = unused;
+            let places = nodes.iter().map(|node| ReplicaTarget::first_of(NodeId(*node))).collect();
+            let work = || -> u64 {
+                let all = bench.cluster.ids().into_iter().filter_map(|id| bench.cluster.node(id));
+                all.flat_map(|(node, _)| stats::usage(node.store()))
+                    .filter(|(id, _)| [META_RANGE, range.id()].contains(id))
+                    .map(|(_, usage)| usage.requests + usage.entries)
+                    .sum()
+            };
+            let before = work();
+            let (gateway, _) = bench.cluster.node(NodeId(holder)).unwrap();
+            let moved = gateway.router().move_replicas(range.start.clone(), places).await.unwrap();
+            gateway.router().report(moved).await.unwrap();
+            drop(gateway);
+            // A move takes at least three commands. Garbage collection may add a request.
+            let added = work() - before;
+            assert_eq!(added >= 3, mutant.is_some(), "{added}");
+            bench.cluster.stop().await;
+        }
+    })
+    .await;
+}
+
+/// The tables are those of `meridian workload scale`.
+#[tokio::test(start_paused = true)]
+#[ignore = "100 ranges on six nodes take too long for CI"]
+async fn an_idle_cluster_is_even_and_still_within_a_minute() {
+    in_the_world(async {
+        let layout = Layout { ranges: 24, balances: true, ..Layout::even(6) };
+        // It takes up to 12 s to see that nothing moves.
+        let deadline = Instant::now() + Duration::from_secs(60 + 12);
+        let bench = Bench::start(layout, &[Tpcb]).await.unwrap();
+        assert!(Instant::now() <= deadline, "{:?} late", deadline.elapsed());
+        let before = leases(&bench);
+        let report = bench.idle(Duration::ZERO, Duration::from_secs(30)).await;
+        assert!(report.imbalance(|node| node.leases) <= 1.2, "{report:?}");
+        assert_eq!(leases(&bench), before);
+        bench.cluster.stop().await;
+    })
+    .await;
+}
+
+/// The rate is far too low for a lease to follow its requests.
+#[tokio::test(start_paused = true)]
+async fn ranges_that_commit_together_gather_within_a_minute() {
+    in_the_world(async {
+        let layout = Layout { ranges: 6, balances: true, ..Layout::even(3) };
+        let bench = Bench::start(layout, &[Pairs]).await.unwrap();
+        let load = |seconds: u32| Load {
+            period: Duration::from_millis(125),
+            ..Load::busy(Pairs, 1, seconds * 8)
+        };
+        let before = bench.run(load(4)).await.unwrap();
+        bench.run(load(40)).await.unwrap();
+        let gathered = leases(&bench);
+        let after = bench.run(load(4)).await.unwrap();
+        let calls = [&before, &after].map(|report| report.total(|node| node.calls));
+        assert!(calls[1] * 3.0 <= calls[0] * 2.0, "{calls:?}");
+        assert!(after.imbalance(|node| node.requests) <= 1.2, "{after:?}");
+        assert!(after.imbalance(|node| node.leases) <= 1.2, "{after:?}");
+        // The last twelve ranges are the two tables, whose orders are opposite.
+        let mut held = Vec::new();
+        for (node, ranges) in (1_u64..).zip(&gathered) {
+            held.extend(ranges.iter().map(|range| (range.start.clone(), node)));
+        }
+        held.sort();
+        let holders: Vec<u64> = held[held.len() - 12..].iter().map(|(_, node)| *node).collect();
+        assert_eq!(holders, [1, 1, 2, 2, 3, 3, 3, 3, 2, 2, 1, 1]);
+        bench.run(load(10)).await.unwrap();
+        assert_eq!(leases(&bench), gathered);
         bench.cluster.stop().await;
     })
     .await;

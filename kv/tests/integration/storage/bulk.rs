@@ -147,3 +147,57 @@ fn clearing_frees_tables_and_the_journal() {
     let rest = allocated(dir.path());
     assert!(rest < full / 10, "{rest} of {full} bytes are left");
 }
+
+#[test]
+fn compacted_loads_hide_older_versions_after_a_restart_and_a_reclamation() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(5), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| ingest(batch, &mut model, 0..1_000, &rng));
+    reclaim(&engine);
+    for round in 0..12 {
+        apply(&engine, |batch| put(batch, &mut model, 40 + round, &rng));
+        apply(&engine, |batch| match round % 2 {
+            0 => ingest(batch, &mut model, round..round + 20, &rng),
+            _ => clear(batch, &mut model, 10 + round..45),
+        });
+        // Twelve tables start a compaction even during a load.
+        let is_compacted = |_| {
+            std::thread::sleep(Duration::from_millis(2));
+            engine.stats().level0_runs < 12
+        };
+        assert!((0..60_000).any(is_compacted), "level 0 is never compacted");
+        assert!(contents(&*engine.snapshot()) == model, "round {round}");
+    }
+    drop(engine);
+    let engine = open(dir.path());
+    for key in (0..60).map(key) {
+        assert!(engine.snapshot().get(&key).unwrap().as_ref() == model.get(&key));
+    }
+    reclaim(&engine);
+    assert!(contents(&*engine.snapshot()) == model);
+}
+
+#[test]
+fn overlapping_runs_of_one_batch_are_ingested_and_the_last_one_wins() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(7), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| {
+        for numbers in [15..30, 10..20, 40..45, 12..14, 29..31] {
+            ingest(batch, &mut model, numbers, &rng);
+        }
+        put(batch, &mut model, 35, &rng);
+    });
+    drop(engine);
+    std::fs::write(dir.path().join("0.jnl"), []).unwrap();
+    assert!(contents(&*open(dir.path()).snapshot()) == model);
+}
+
+#[test]
+fn only_bulk_loads_report_progress() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(6), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| put(batch, &mut model, 1, &rng));
+    assert_eq!(engine.progress(), 0);
+    apply(&engine, |batch| ingest(batch, &mut model, 10..20, &rng));
+    assert!(engine.progress() >= 10);
+}

@@ -18,6 +18,7 @@ use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
+use super::column_tuning::{self, tune_column};
 use super::create::{add_column, check_not_system_column};
 use super::foreign_key::{self, deferral_of};
 use super::generated::{self, check_no_identity, check_spec};
@@ -36,7 +37,7 @@ use crate::errors::{
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Alter, Cascade, Transition};
 use crate::rows::{self, contains_null};
-use crate::{bodies, definition, level, lookup, names, relocate, type_users, zone};
+use crate::{bodies, definition, lookup, names, relocate, type_users, zone};
 
 /// Largest default stored in the descriptor for existing rows. Larger ones are written to each row.
 const MAX_MISSING: usize = 8 << 10;
@@ -45,53 +46,51 @@ impl Run for AlterTable {
     const NAME: &str = "ALTER TABLE";
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+        // The tag repeats the statement's keyword, whichever kind of relation it finds.
+        let tag = format!("ALTER {}", self.kind.unwrap_or("table").to_ascii_uppercase());
         if self.if_exists
             && cx.find_table(&self.name).await?.is_none()
             && lookup::find_index(cx, &self.name).await?.is_none()
         {
             let text = format!("relation \"{}\" does not exist, skipping", self.name.name);
-            return Ok((Self::NAME.into(), vec![notice(text)]));
+            return Ok((tag, vec![notice(text)]));
         }
         check_kind(cx, self).await?;
         let found = match cx.find_table(&self.name).await? {
             Some(found) if found.object_kind() != ObjectKind::Table => {
                 let renamed = Box::pin(bodies::before_rename(cx, &found, &self.actions)).await?;
-                let done = alter_other(cx, &found, self).await?;
+                alter_other(cx, &found, self).await?;
                 Box::pin(bodies::follow_rename(cx, renamed, &found, &self.actions)).await?;
-                return Ok(done);
+                return Ok((tag, Vec::new()));
             }
             Some(_) => cx.stored_table(&self.name).await?,
             None => match self.actions.as_slice() {
                 [AlterAction::Rename(to)] => {
-                    return index::rename_index(cx, &self.name, to).await;
+                    return Ok((tag, index::rename_index(cx, &self.name, to).await?.1));
                 }
                 [AlterAction::AttachIndex(part)] => {
                     propagate::attach_index(cx, &self.name, part).await?;
-                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                    return Ok((tag, Vec::new()));
                 }
                 [AlterAction::Options { options, is_reset }] => {
                     index::set_index_options(cx, &self.name, options, *is_reset).await?;
-                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                    return Ok((tag, Vec::new()));
                 }
                 [AlterAction::Nothing | AlterAction::TuneColumn { .. } | AlterAction::Owner(_)] => {
                     lookup::index_or_primary(cx, &self.name, true).await?;
-                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                    return Ok((tag, Vec::new()));
                 }
                 _ => cx.stored_table(&self.name).await?,
             },
         };
         Box::pin(detach::lock_when_unused(cx, &found, self)).await?;
-        if let [AlterAction::ValidateConstraint(_)] = self.actions.as_slice() {
-            cx.check_owns(&found)?;
-            level::lock_one_when_unused(cx, found.id).await?;
-        }
         let old = cx.begin_change(found.id).await?;
         online::check_no_validation(cx, old.id).await?;
         cx.open.alone &= old.family.children.is_empty();
         if let Some(notices) = Box::pin(cx.alter_by_transition(&old, self)).await? {
-            return Ok((Self::NAME.into(), notices));
+            return Ok((tag, notices));
         }
-        Ok((Self::NAME.into(), take_actions(cx, &old, self).await?))
+        Ok((tag, take_actions(cx, &old, self).await?))
     }
 
     fn runs_alone(&self) -> Option<&'static str> {
@@ -307,7 +306,7 @@ impl Alter for StatementContext<'_> {
                 Err(wrong_type(format!("\"{}\" is not an index", old.name)))
             }
             AlterAction::Nothing => Ok(()),
-            AlterAction::TuneColumn { column, parameters } => tune_column(&old, column, parameters),
+            AlterAction::TuneColumn { column, change } => tune_column(self, &old, column, change),
             AlterAction::EnableRowSecurity(is_enabled) => {
                 table.row_security.is_enabled = *is_enabled;
                 Catalog::of(self).update(&old, table)
@@ -383,6 +382,7 @@ impl Alter for StatementContext<'_> {
         let not_null_name =
             super::not_null_names::storable(&self.open.txn, spec.not_null_name.as_deref());
         add_column(&mut table, &ColumnSpec { not_null: false, not_null_name, ..spec.clone() })?;
+        column_tuning::declare(&self.open.txn, &mut table, spec);
         let id = ColumnId(old.next_column);
         let prepared =
             change::dry_run(self.open, old.id).and_then(|notes| notes.prepared(id)).cloned();
@@ -556,7 +556,7 @@ async fn alter_other(
     cx: &mut StatementContext<'_>,
     found: &Table,
     alter: &AlterTable,
-) -> SqlResult<Done> {
+) -> SqlResult<()> {
     let kind = found.object_kind();
     for action in &alter.actions {
         match action {
@@ -602,10 +602,7 @@ async fn alter_other(
             }
         }
     }
-    Ok((
-        format!("ALTER {}", if kind == ObjectKind::Sequence { "TABLE" } else { kind.keyword() }),
-        Vec::new(),
-    ))
+    Ok(())
 }
 
 /// Runs SET NOT NULL or DROP NOT NULL.
@@ -666,12 +663,6 @@ async fn defer_not_null(
     }
     table.checks.push(check);
     Catalog::of(cx).update(old, table)
-}
-
-/// Validates a column's settings, which have no effect.
-fn tune_column(table: &Table, name: &str, parameters: &[(String, String)]) -> SqlResult<()> {
-    column(table, name)?;
-    storage_parameters::check_column(parameters)
 }
 
 /// Renames a column, including in stored expression texts.

@@ -84,6 +84,7 @@ pub(crate) async fn create_table(
         let column = &column;
         check_spec(&table, column)?;
         add_column(&mut table, column)?;
+        super::column_tuning::declare(&cx.open.txn, &mut table, column);
     }
     for column in &columns {
         generated::generate(cx, &mut table, column).await?;

@@ -47,9 +47,13 @@ pub(super) struct RowProgram {
     /// The encoded `xmin` of the new row. Without it, the row is deleted.
     #[prost(bytes = "bytes", optional, tag = "507")]
     pub(super) xmin: Option<Bytes>,
-    /// Instead of all the above: a row to insert. The program declines if the key is taken.
+    /// A row to insert if the key is free, instead of all the above. If it is taken, a program with
+    /// `xmin` updates that row.
     #[prost(bytes = "bytes", optional, tag = "515")]
     pub(super) insert: Option<Bytes>,
+    /// A program without `xmin` keeps the row that has the key of `insert`, instead of declining.
+    #[prost(bool, tag = "720")]
+    pub(super) keeps_existing: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -85,10 +89,12 @@ pub(super) fn modify(
     functions: &'static Registry,
 ) -> Option<RowChange> {
     let program = RowProgram::decode(program.clone()).ok().filter(|it| it.version == VERSION)?;
-    if let Some(row) = program.insert {
-        return stored.is_none().then_some(RowChange::Put(row));
+    let Some(stored) = stored else {
+        return Some(program.insert.map_or(RowChange::Keep, RowChange::Put));
+    };
+    if program.insert.is_some() && program.xmin.is_none() {
+        return program.keeps_existing.then_some(RowChange::KeepLocked);
     }
-    let Some(stored) = stored else { return Some(RowChange::Keep) };
     TaskContext::new(functions).run(|evaluator| program.run(stored, evaluator))
 }
 
@@ -141,7 +147,8 @@ impl RowProgram {
         let null = encode_datum(&Datum::Null)?;
         let mut row = self.read(stored, &ids, &null)?;
         if !row.satisfies(&self.filter, evaluator)? {
-            return Ok(RowChange::Keep);
+            // Unlike UPDATE and DELETE, ON CONFLICT locks the row before it tests its condition.
+            return Ok(if self.insert.is_some() { RowChange::KeepLocked } else { RowChange::Keep });
         }
         let change = match &self.xmin {
             Some(xmin) => {

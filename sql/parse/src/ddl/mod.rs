@@ -58,7 +58,7 @@ pub use column::{
     ReferentialAction,
 };
 pub use comment::{Comment, CommentTarget};
-pub use create_index::{CreateIndex, ExclusionSpec, IndexPart};
+pub use create_index::{CreateIndex, ExclusionSpec, IndexPart, index_column_name};
 pub use create_table::CreateTable;
 pub use database::{
     AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase,
@@ -81,7 +81,7 @@ pub use partition::{PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart
 pub use persistence::{CommitAction, PersistenceSpec, TEMPORARY_SCHEMA};
 pub use policy::{AlterPolicy, CreatePolicy, DropPolicy, PolicySpec};
 pub use range::NewRange;
-pub use reindex::{Cluster, FullVacuum, Reindex, ReindexTarget};
+pub use reindex::{Cluster, FullVacuum, Maintained, Reindex, ReindexTarget};
 pub use role::{
     AlterRole, AlterRoleAction, CreateRole, DropOwned, DropRole, ReassignOwned, RoleOptionsSpec,
     RoleSpec,
@@ -98,6 +98,7 @@ pub use sequence::{
 pub use split_at::SplitAt;
 pub use statistics::{AlterStatistics, AlterStatisticsAction, CreateStatistics, DropStatistics};
 pub use stored_settings::{AlterDatabaseSettings, AlterRoleSettings};
+pub use table_element::TuningChange;
 pub use text_search::{
     AlterSearchAction, AlterSearchObject, CreateSearchObject, DropSearchObject, MappingChange,
     SearchOption,

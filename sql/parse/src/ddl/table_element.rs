@@ -8,22 +8,42 @@ use crate::cursor::Cursor;
 const STORAGE_TYPES: [&str; 5] = ["plain", "external", "extended", "main", "default"];
 const COMPRESSION_METHODS: [&str; 3] = ["pglz", "lz4", "default"];
 
-fn one_of(cursor: &mut Cursor<'_>, what: &str, choices: &[&str]) -> SqlResult<()> {
+/// A change of a column's settings for storage and statistics. `None` stands for DEFAULT.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TuningChange {
+    /// SET STATISTICS.
+    Statistics(Option<i32>),
+    /// SET STORAGE, with the letter in `attstorage`.
+    Storage(Option<char>),
+    /// SET COMPRESSION, with the letter in `attcompression`.
+    Compression(Option<char>),
+    /// SET `(…)`.
+    Set(Vec<(String, String)>),
+    /// RESET `(…)`.
+    Reset(Vec<(String, String)>),
+}
+
+fn one_of(cursor: &mut Cursor<'_>, what: &str, choices: &[&str]) -> SqlResult<String> {
     let word = cursor.ident()?;
     if choices.contains(&word.as_str()) {
-        return Ok(());
+        return Ok(word);
     }
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid {what} \"{word}\"")))
 }
 
-/// Validates the word after STORAGE.
-pub(super) fn storage(cursor: &mut Cursor<'_>) -> SqlResult<()> {
-    one_of(cursor, "storage type", &STORAGE_TYPES)
+/// Parses the word after STORAGE into its letter in `attstorage`, or `None` for DEFAULT.
+pub(super) fn storage(cursor: &mut Cursor<'_>) -> SqlResult<Option<char>> {
+    Ok(match one_of(cursor, "storage type", &STORAGE_TYPES)?.as_str() {
+        "default" => None,
+        "extended" => Some('x'),
+        word => word.chars().next(),
+    })
 }
 
-/// Validates the word after COMPRESSION.
-pub(super) fn compression(cursor: &mut Cursor<'_>) -> SqlResult<()> {
-    one_of(cursor, "compression method", &COMPRESSION_METHODS)
+/// Parses the word after COMPRESSION into its letter in `attcompression`, or `None` for DEFAULT.
+pub(super) fn compression(cursor: &mut Cursor<'_>) -> SqlResult<Option<char>> {
+    let word = one_of(cursor, "compression method", &COMPRESSION_METHODS)?;
+    Ok(word.chars().next().filter(|_| word != "default"))
 }
 
 /// Parses the table constraint `[CONSTRAINT name] NOT NULL column`, if it is next, and returns the
@@ -44,11 +64,12 @@ pub(super) fn not_null(cursor: &mut Cursor<'_>) -> SqlResult<Option<(String, Opt
     Ok(Some((column, name)))
 }
 
-/// Removes the clauses of CREATE TABLE and ALTER TABLE ... ADD that change nothing: ENFORCED, and
-/// a column's STORAGE and COMPRESSION. Refuses NOT ENFORCED and temporal keys.
+/// Removes ENFORCED and a key's tablespace from CREATE TABLE and ALTER TABLE ... ADD, and moves the
+/// columns' STORAGE and COMPRESSION to `tuning`. Refuses NOT ENFORCED and temporal keys.
 pub(super) fn plain(
     cursor: &Cursor<'_>,
     tokens: &[TokenWithSpan],
+    tuning: &mut Vec<(String, TuningChange)>,
 ) -> SqlResult<Vec<TokenWithSpan>> {
     let mut rest = Cursor { source: cursor.source, tokens, end: cursor.end, index: 0 };
     let element_depth = usize::from(rest.is("create"));
@@ -59,6 +80,16 @@ pub(super) fn plain(
     while let Some(token) = tokens.get(rest.index) {
         if rest.is("without") && rest.is_at(1, "overlaps") {
             return Err(SqlError::unsupported("WITHOUT OVERLAPS"));
+        }
+        // An index may be named `tablespace`, but no name follows it then.
+        let mut ahead = Cursor { ..rest };
+        if ahead.eat("using index tablespace")
+            && !["deferrable", "initially", "not"].iter().any(|word| ahead.is(word))
+            && let Ok(name) = ahead.ident()
+        {
+            crate::storage::check_tablespace(&name)?;
+            rest.index = ahead.index;
+            continue;
         }
         let before = Cursor { index: rest.index.saturating_sub(1), ..rest };
         // These words are names in the first two places of a definition, and after certain tokens.
@@ -79,7 +110,16 @@ pub(super) fn plain(
                 rest.is(word) && values.iter().any(|value| rest.is_at(1, value))
             };
             if has("storage", &STORAGE_TYPES) || has("compression", &COMPRESSION_METHODS) {
-                rest.index += 2;
+                let is_storage = rest.is("storage");
+                rest.index += 1;
+                let change = match is_storage {
+                    true => TuningChange::Storage(storage(&mut rest)?),
+                    false => TuningChange::Compression(compression(&mut rest)?),
+                };
+                let mut definition = Cursor { index: start.unwrap_or_default(), ..rest };
+                if let Ok(column) = definition.ident() {
+                    tuning.push((column, change));
+                }
                 continue;
             }
             if is_enforceable && rest.eat("enforced") {

@@ -258,6 +258,11 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let (name, ty) = column;
         let position = value.1;
+        // After several assignments to parts of a domain's value, only the last result is checked.
+        let before = match before {
+            Expr::Checked { input, ty: SqlType::Domain(_), .. } => *input,
+            before => before,
+        };
         match chain.first() {
             None => self.assign(value.0, name, ty, position),
             Some(AccessExpr::Dot(ast::Expr::Identifier(field))) => {
@@ -328,6 +333,13 @@ impl Binder<'_> {
                         let inner = Expr::Subscript(inner, places.clone(), element);
                         self.assign_to_path((name, of_part), inner, rest, value)?
                     }
+                };
+                // The result has the array's type, and as a domain it would count as checked.
+                let before = match before.ty().uncollated() {
+                    SqlType::Domain(_) => {
+                        self.explicit_cast(before, ty.underlying(), None, None)?
+                    }
+                    _ => before,
                 };
                 let (array, value) = (Box::new(before), Box::new(value));
                 let changed = Expr::Changed { array, places, is_slice, value };
@@ -429,8 +441,26 @@ pub(super) fn field_at(budget: &mut Budget, row: &Expr, at: usize, ty: SqlType) 
         {
             field_at(budget, inner, at, ty)
         }
+        // The cast only names the row's type, and must not make the other fields' calls happen.
+        Expr::Cast { input, ty: SqlType::Composite(_), .. }
+        | Expr::Checked { input, ty: SqlType::Composite(_), rule: None }
+            if is_volatile_row(input, at, ty) =>
+        {
+            field_at(budget, input, at, ty)
+        }
         row => Ok(Expr::Field(Box::new(budget.copy(row)?), at, ty)),
     }
+}
+
+/// Returns whether this is a volatile row constructor whose field `at` has the type `ty`.
+fn is_volatile_row(mut row: &Expr, at: usize, ty: SqlType) -> bool {
+    while let Expr::Cast { input, ty: SqlType::Composite(_), .. }
+    | Expr::Checked { input, ty: SqlType::Composite(_), rule: None } = row
+    {
+        row = input;
+    }
+    matches!(row, Expr::Row(parts, _) if parts.get(at).is_some_and(|part| part.ty() == ty))
+        && row.is_volatile()
 }
 
 /// Returns error 42804 for a type mismatch in a subscripted assignment.

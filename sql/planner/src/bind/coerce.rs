@@ -1,7 +1,7 @@
 //! Type coercion and casts.
 
 use sql_catalog::CatalogPreload;
-use sql_catalog::function::{CastContext, CastMethod, ParamType};
+use sql_catalog::function::{CastContext, CastMethod, ParamType, newer};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{
@@ -31,8 +31,8 @@ impl Binder<'_> {
             return self.coerce_value(expr, to, context, position);
         }
         let value = match expr.ty().uncollated() == to.uncollated() {
-            true => Some(expr),
-            false => self.coerce_value(expr, to.uncollated(), context, position)?,
+            true if !expr.ty().uncollated().has_other_domain_than(to.uncollated()) => Some(expr),
+            _ => self.coerce_value(expr, to.uncollated(), context, position)?,
         };
         let is_explicit = matches!(own, Some(Derivation::Explicit(_)));
         let labelled = |value: Expr| match to {
@@ -53,6 +53,10 @@ impl Binder<'_> {
     ) -> SqlResult<Option<Expr>> {
         let from = expr.ty();
         let explicit = context == CastContext::Explicit;
+        if from.has_other_domain_than(to) {
+            // The value predates a change of the domain, which has waited only for writers.
+            return self.with_domain_checks(expr, to).map(Some);
+        }
         if from == to {
             return Ok(Some(expr));
         }
@@ -66,6 +70,16 @@ impl Binder<'_> {
         }
         let converted = match self.cast_route(from, to, context)? {
             Route::BuiltIn if self.resolver.has_built_in_cast(from, to, context) => Err(expr),
+            Route::BuiltIn
+                if explicit
+                    && let Some(oid) = newer::cast(from.base(), to.base())
+                    && let Some(function) = self.resolver.functions.function(oid) =>
+            {
+                self.origin.record_newer_write();
+                let call =
+                    Expr::Call { function: function.into(), args: vec![expr], ty: to.base() };
+                Ok(fold_constant(&self.resolver, call, position)?)
+            }
             Route::BuiltIn | Route::Refused => return Ok(None),
             Route::Function(function) => {
                 Ok(self.call_cast_function(function, (expr, position), to, explicit)?)

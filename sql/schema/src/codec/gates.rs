@@ -8,10 +8,11 @@ use sql_catalog::descriptor::extension::{installed_by, is_recent, types_in};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::RowSecurity;
-use sql_catalog::descriptor::{Descriptor, IndexDescriptor};
+use sql_catalog::descriptor::{ColumnTuning, Descriptor, IndexDescriptor};
 use sql_catalog::system::PostgresVersion;
 use sql_parse::earlier::is_newer_syntax;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::CollationDef;
 use txn::version::{Gate, GateError, NodeVersion};
 
 mod newer_expressions;
@@ -49,6 +50,14 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         is_needed: |table| table.relation().is_some_and(|it| it.family.departures > 0),
     },
     GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: has_newer_settings },
+    GatedVersion {
+        byte: 22,
+        gate: Gate::NewerSql,
+        is_needed: |table| {
+            let mut collations = types_in(table).filter_map(|ty| ty.collation());
+            collations.any(|it| CollationDef::is_newer(it.def.oid))
+        },
+    },
     GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: reads_newer_catalog },
     GatedVersion {
         byte: 22,
@@ -56,6 +65,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         is_needed: |table| {
             table.columns().iter().any(|it| it.is_virtual || it.not_null_name.is_some())
         },
+    },
+    GatedVersion {
+        byte: 22,
+        gate: Gate::NewerSql,
+        is_needed: |table| table.columns().iter().any(|it| it.tuning != ColumnTuning::default()),
     },
     GatedVersion {
         byte: 21,

@@ -24,7 +24,7 @@ use txn::version::{Gate, NodeVersion};
 use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
 use crate::deadlock::{Holder, SessionWaits, Waiter};
 use crate::lease_state::Lease;
-use crate::level::{Level, differ_in_domains, generation, reads_alike};
+use crate::level::{Level, differ_in_domains, generation, keeps_interfaces, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
 use crate::table_lock::TableLocks;
@@ -106,11 +106,12 @@ impl TxnCatalog {
         let is_renamed = attempt == MAX_NAMESAKES - 1 && !self.is_past;
         if !is_renamed && (attempt > 1 || !self.may_begin_later(txn)) {
             let found = self.peek_name(txn, schema, name).await?;
+            let found = found.filter(|object| !self.was_dropped(object.table));
             if found.is_some() || self.is_past {
                 return Ok(found);
             }
         }
-        self.committed_name(schema, name).await
+        self.committed_name(txn, schema, name).await
     }
 
     /// The object with this name, for a schema change. The commit depends on the answer, so the
@@ -125,7 +126,7 @@ impl TxnCatalog {
         if self.has_old_snapshot(txn) {
             let seen = self.peek_name(txn, schema, name).await?;
             let is_own = seen.is_some_and(|object| self.changing.contains(&object.table));
-            if !is_own && seen != self.committed_name(schema, name).await? {
+            if !is_own && seen != self.committed_name(txn, schema, name).await? {
                 txn.try_catch_up().await.or_sql()?;
             }
         }
@@ -158,9 +159,14 @@ impl TxnCatalog {
     ///
     /// The read is outside the transaction. After the transaction has written names, it skips
     /// intents, or it could wait for the transaction itself.
-    async fn committed_name(&self, schema: &str, name: &str) -> SqlResult<Option<Object>> {
+    async fn committed_name(
+        &self,
+        txn: &Txn,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<Option<Object>> {
         let started = self.leases.env().clock.monotonic();
-        let mut beside = self.begin_beside(TxnOptions::default());
+        let mut beside = self.begin_beside(txn, TxnOptions::default());
         if !self.has_written_names {
             let found = find_name(&mut beside, self.database, schema, name).await?;
             if found.is_none() {
@@ -180,6 +186,9 @@ impl TxnCatalog {
     pub async fn descriptor_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
         if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
+        }
+        if self.was_dropped(id) {
+            return Ok(None);
         }
         if self.used.get(&id).is_none_or(|used| used.is_browsed) && !self.adopt_cached(txn, id) {
             Box::pin(self.fetch(txn, id)).await?;
@@ -211,7 +220,7 @@ impl TxnCatalog {
     }
 
     /// Whether no other transaction can change the descriptor that this one reads.
-    fn is_exclusive(&self, id: TableId) -> bool {
+    pub(super) fn is_exclusive(&self, id: TableId) -> bool {
         self.is_past || self.changing.contains(&id) || self.locked.contains(&id)
     }
 
@@ -253,6 +262,7 @@ impl TxnCatalog {
             && let Some(used) = self.used.get_mut(&id)
         {
             (used.is_stale, used.stays_childless) = (false, is_childless);
+            used.admits_row_locks = true;
         }
         true
     }
@@ -306,7 +316,8 @@ impl TxnCatalog {
                 // A cached plan may lead here although the name means another table in the
                 // snapshot.
                 None => {
-                    self.peek_name(txn, &lease.table.schema, &lease.table.name).await?.is_none()
+                    let named = self.peek_name(txn, &lease.table.schema, &lease.table.name).await?;
+                    named.is_none_or(|object| self.was_dropped(object.table))
                 }
             };
             if is_usable && !was_loading {
@@ -342,12 +353,13 @@ impl TxnCatalog {
         txn.observe_lock_waits(self.holder.clone());
     }
 
-    /// Begins a separate transaction for catalog reads. Its waits count as this one's for those who
-    /// wait for its leases, schema locks or advisory locks.
-    pub(super) fn begin_beside(&self, options: TxnOptions) -> Txn {
+    /// Begins a separate transaction for catalog reads. Its waits count as those of `txn` for those
+    /// who wait for its row locks, leases, schema locks or advisory locks.
+    pub(super) fn begin_beside(&self, txn: &Txn, options: TxnOptions) -> Txn {
         let mut beside = self.leases.db().begin(options);
         beside.set_lock_timeout(self.lock_timeout);
         beside.observe_lock_waits(self.holder.clone());
+        beside.run_beside(txn);
         beside.belongs_to(self.holder.session().clone());
         beside
     }
@@ -438,6 +450,10 @@ impl TxnCatalog {
             }
         } else if lease.is_none() {
             lease = Box::pin(self.wait_for_lease(txn, id, Level::Writes)).await?.0;
+            let admits_drop = self.used.get(&id).is_some_and(Used::admits_drop);
+            if lease.is_none() && admits_drop && self.notice_drop(txn, id).await? {
+                return Ok(());
+            }
             if self.may_begin_later(txn) {
                 txn.try_catch_up().await.or_sql()?;
             }
@@ -474,7 +490,7 @@ impl TxnCatalog {
     /// for may have replaced them too.
     fn recheck_functions(&mut self) {
         let groups = self.used.values_mut().filter(|used| used.table.is_routine_group());
-        groups.for_each(|used| used.is_stale = true);
+        groups.for_each(|used| used.is_rechecked |= !std::mem::replace(&mut used.is_stale, true));
     }
 
     /// Waits for a `Writes` lease on a table that has only been looked up, and acquires it again.
@@ -482,9 +498,13 @@ impl TxnCatalog {
     /// The transaction holds no lease on the table meanwhile. The change that it waits for may go on
     /// to alter the structure, and would otherwise wait for it in turn.
     async fn queue_as_writer(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Lease>> {
+        let admits_drop = self.used.get(&id).is_some_and(Used::admits_drop);
         self.holder.holdings().leases.remove(&id.0);
         self.forget(id);
         let lease = self.wait_for_lease(txn, id, Level::Writes).await?.0;
+        if lease.is_none() && admits_drop && self.notice_drop(txn, id).await? {
+            return Ok(None);
+        }
         lease.iter().for_each(|lease| self.note_held(txn, lease));
         self.fetch(txn, id).await?;
         self.refresh_privileges(txn, id).await?;
@@ -492,16 +512,20 @@ impl TxnCatalog {
     }
 
     /// Brings the privileges of a table up to date, once per statement (U3).
-    async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+    pub(super) async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         let Some(used) = self.used.get(&id).filter(|used| used.is_stale) else { return Ok(()) };
         let is_leased = used.lease.is_some();
-        let (mut current, mut stays_childless) = (None, false);
+        let (mut current, mut stays_childless, mut is_unlocked) = (None, false, false);
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
             current = self.leases.by_id(self.place(id), Level::Privileges).map(|it| it.table);
             stays_childless = current.as_ref().is_some_and(|table| generation(table) == 0);
+            is_unlocked = is_leased && current.is_some();
             if current.is_none() {
-                current = Box::pin(self.read_committed_descriptor(id)).await?;
+                current = Box::pin(self.read_committed_descriptor(txn, id)).await?;
             }
+        }
+        if current.is_none() && self.used.get(&id).is_some_and(Used::admits_drop) {
+            return Box::pin(self.note_drop(txn, id)).await;
         }
         let (mut is_usable, mut in_snapshot) = (false, None);
         if let (true, Some(used), Some(current)) = (is_leased, self.used.get(&id), &current) {
@@ -520,6 +544,7 @@ impl TxnCatalog {
         let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
         used.is_stale = false;
         used.stays_childless |= stays_childless;
+        used.admits_row_locks |= is_unlocked;
         // The snapshot may lie between two changes, and needs the children that the first added.
         if let Some(seen) = in_snapshot.filter(|seen| seen.version > used.table.version) {
             used.table = seen;
@@ -530,7 +555,10 @@ impl TxnCatalog {
                 used.table = current;
             }
             // A grant on the new definition must not reveal what the old one showed.
-            Some(current) if !Level::Structure.agrees(&used.table, &current) => {
+            Some(current)
+                if !Level::Structure.agrees(&used.table, &current)
+                    || !keeps_interfaces(used.table.routines(), current.routines()) =>
+            {
                 used.table.rights.intersect(&current.rights, current.securable());
             }
             Some(current) => used.table.rights.clone_from(&current.rights),
@@ -544,25 +572,25 @@ impl TxnCatalog {
     pub async fn refresh_leased(&mut self, txn: &mut Txn) -> SqlResult<bool> {
         let leased = self.used.iter().filter(|(id, used)| **id != ROLES && used.lease.is_some());
         let versions: Vec<_> = leased.map(|(id, used)| (*id, used.table.version)).collect();
-        let mut has_changed = false;
+        let mut has_changed = self.acquire_outdated_glances(txn).await?;
         for (id, version) in versions {
             self.refresh_privileges(txn, id).await?;
-            has_changed |= self.known_by_id(id).is_some_and(|table| table.version != version);
+            has_changed |= self.known_by_id(id).is_none_or(|table| table.version != version);
         }
         Ok(has_changed)
     }
 
     /// The latest committed version of a descriptor that this transaction has not changed.
     #[txn::boxed]
-    pub async fn committed_descriptor(&self, id: TableId) -> Found {
+    pub async fn committed_descriptor(&self, txn: &Txn, id: TableId) -> Found {
         match self.leases.by_id(self.place(id), Level::Privileges) {
             Some(lease) => Ok(Some(lease.table)),
-            None => Box::pin(self.read_committed_descriptor(id)).await,
+            None => Box::pin(self.read_committed_descriptor(txn, id)).await,
         }
     }
 
-    pub(super) async fn read_committed_descriptor(&self, id: TableId) -> Found {
-        let mut beside = self.begin_beside(TxnOptions::default());
+    pub(super) async fn read_committed_descriptor(&self, txn: &Txn, id: TableId) -> Found {
+        let mut beside = self.begin_beside(txn, TxnOptions::default());
         let table = decoded(
             beside.peek(keys::descriptor(self.database, id)).await,
             self.leases.db().version(),
@@ -585,11 +613,11 @@ impl TxnCatalog {
 
     /// Fails with 40001 if a domain has changed since the statement acquired a table that it reads.
     /// That table's row type would admit values that a write to `written` does not check again.
-    async fn check_domains(&self, written: TableId) -> SqlResult<()> {
+    async fn check_domains(&self, txn: &Txn, written: TableId) -> SqlResult<()> {
         let read: Vec<_> =
             self.read_with_other_domains(written).map(|it| it.table.clone()).collect();
         for table in read {
-            let current = self.committed_descriptor(table.id).await?;
+            let current = self.committed_descriptor(txn, table.id).await?;
             if current.is_some_and(|current| differ_in_domains(&current, &table)) {
                 return Err(concurrent_change());
             }
@@ -609,6 +637,10 @@ impl TxnCatalog {
     ) -> SqlResult<()> {
         for &(id, version) in tables.iter().filter(|(id, _)| *id != ROLES) {
             let is_written = written.contains(&id);
+            // The plan does without this table (N2 of `glance`).
+            if !is_written && self.used.get(&id).is_some_and(|used| used.is_glanced) {
+                continue;
+            }
             let is_exposed =
                 |used: &Used| used.is_browsed || is_written && used.lacks_write_protection();
             if self.used.get(&id).is_some_and(is_exposed) {
@@ -621,7 +653,7 @@ impl TxnCatalog {
                 }
             }
             if is_written && self.read_with_other_domains(id).next().is_some() {
-                Box::pin(self.check_domains(id)).await?;
+                Box::pin(self.check_domains(txn, id)).await?;
             }
             let Some(used) = self.used.get_mut(&id) else { continue };
             used.is_in_use = true;

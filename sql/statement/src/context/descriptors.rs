@@ -54,6 +54,7 @@ pub(crate) async fn bind<T>(
     let mut policies = PolicyDecisions::default();
     policies.is_historical = cx.open.past().is_some();
     while repeated < MAX_REPEATED_ROUNDS {
+        cx.open.catalog.check_one_version(&cx.open.txn).await?;
         let (missing, failure) = {
             let view =
                 cx.view(&absent).with_policies(&policies).with_interrupt(cx.session.interrupt);
@@ -74,6 +75,7 @@ pub(crate) async fn bind<T>(
             // An index may have been added or renamed since an earlier statement leased its table.
             match cx.open.catalog.refresh_leased(&mut cx.open.txn).await? {
                 true => continue,
+                false if cx.open.catalog.has_broken_reference() => return Err(concurrent_change()),
                 false => return Err(error),
             }
         }
@@ -90,11 +92,17 @@ pub(crate) async fn bind<T>(
             continue;
         }
         repeated += usize::from(missing.is_subset(&fetched));
+        let has_ids = missing.iter().any(|what| matches!(what, Missing::Id(_)));
+        let relatives = if has_ids { catalog.relatives() } else { BTreeSet::new() };
         for what in missing {
             cx.session.interrupt.spend(1)?;
             let exists = match &what {
                 Missing::Name((schema, name)) => {
                     catalog.descriptor(txn, schema, name).await?.is_some()
+                }
+                // Only the finished plan shows whether it accesses the table (`pruned`).
+                Missing::Id(id) if relatives.contains(id) => {
+                    catalog.glance(txn, *id).await?.is_some()
                 }
                 Missing::Id(id) => catalog.descriptor_by_id(txn, *id).await?.is_some(),
                 Missing::Owner(_) => {

@@ -25,7 +25,7 @@ use sql_parse::{Parsed, Statement};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
 use sql_rows::OrSql;
-use sql_schema::store::SchemaLocks;
+use sql_schema::store::{SchemaLocks, concurrent_change};
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
@@ -37,7 +37,9 @@ use super::nested::{self, Wanted};
 use super::sequences::StatementSequences;
 use super::set_config::{self, Clauses};
 use super::snapshots::SnapshotSource;
-use super::sql_result::{self, PausedSet, ResultShape};
+pub(crate) use super::sql_result::columns_of;
+pub use super::sql_result::is_row;
+use super::sql_result::{self, PausedSet, ResultShape, UntypedRows};
 use super::transaction::{OpenTxn, Outer};
 use super::{SessionContext, StatementContext, schema_change};
 use crate::call_state::Location;
@@ -74,16 +76,6 @@ pub fn query_of(statement: &Parsed) -> SqlResult<&sql_parse::Query> {
 pub fn arguments_of(name: &str, routine: &RoutineDescriptor) -> Arc<Arguments> {
     let names = routine.inputs().map(|input| input.name.clone()).collect();
     Arc::new(Arguments { function: name.to_owned(), names, ..Arguments::default() })
-}
-
-/// Returns whether the result column types are known regardless of the arguments.
-pub(crate) fn has_types(columns: &[SqlType]) -> bool {
-    !columns.is_empty() && !columns.contains(&SqlType::Unknown)
-}
-
-/// Returns whether `ty` is a composite or record type.
-pub fn is_row(ty: SqlType) -> bool {
-    matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record)
 }
 
 /// The number of nested calls, and the rules for the statements of the innermost one.
@@ -356,20 +348,30 @@ impl StatementContext<'_> {
         let Body::UserFunction(ref written) = call.function.body else {
             return Err(SqlError::internal("a function without statements"));
         };
-        let group = TableId(written.group);
-        let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, group).await?;
+        let id = TableId(written.group);
+        let group = self.open.catalog.descriptor_by_id(&mut self.open.txn, id).await?;
         if call.function.result == ParamType::Exact(SqlType::Trigger) {
             let text = "trigger functions can only be called as triggers";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
         let found =
             group.as_ref().and_then(|group| Some((group, group.routine(call.function.oid)?)));
+        // Another transaction may have dropped, moved or redefined the function since it was planned.
+        let is_outdated = found.is_none_or(|(_, routine)| {
+            let is_volatile = call.function.volatility == Volatility::Volatile;
+            routine.strict && !call.function.strict
+                || is_volatile && routine.writes && !written.writes
+        });
+        if is_outdated && !self.open.catalog.is_changed(id) {
+            return Err(concurrent_change());
+        }
         let (group, routine) = found.ok_or_else(|| {
             let text = format!("function {} does not exist any more", call.function.name);
             SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
         })?;
         let (pin, snapshot) = (self.calls.pin, self.calls.snapshot);
-        let definer = self.enter_routine(group, routine).await?;
+        // The caller's privilege may have been checked before the function became SECURITY DEFINER.
+        let definer = self.enter_routine(group, routine).await?.filter(|_| written.is_definer);
         // The function may have become VOLATILE since this statement or cursor was planned.
         if call.function.volatility != Volatility::Volatile || routine.writes && !written.writes {
             self.calls.is_read_only = true;
@@ -378,13 +380,23 @@ impl StatementContext<'_> {
         let mut cx = self.as_role(definer.as_ref());
         cx.arguments = Some(arguments_of(&call.function.name, routine));
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
-        match routine.language {
-            // SET clauses end with this request, so later rows would be computed without them.
+        let row_domain = sql_result::row_domain(routine, &call);
+        let mut values = match routine.language {
             Language::Sql => {
-                cx.run_statements(routine, &call, set.filter(|_| routine.settings.is_empty())).await
+                // SET clauses and the check below end with this request, so later rows would miss them.
+                let set = set.filter(|_| routine.settings.is_empty() && row_domain.is_none());
+                cx.run_statements(routine, &call, set).await?
             }
-            Language::Procedural => Box::pin(cx.run_procedural(routine, &call)).await,
+            Language::Procedural => Box::pin(cx.run_procedural(routine, &call)).await?,
+        };
+        if let Some(domain) = row_domain {
+            Box::pin(sql_result::check_rows(&mut cx, &call, domain, &values)).await?;
         }
+        // A last statement without rows gives NULL, which is still a row in FROM.
+        if values.is_empty() && !routine.is_set && !routine.is_procedure {
+            values.push(Datum::Null);
+        }
+        Ok(values)
     }
 
     /// Applies a function's volatility, and returns its owner if it is SECURITY DEFINER.
@@ -400,7 +412,7 @@ impl StatementContext<'_> {
         if !self.calls.is_read_only {
             (self.calls.pin, self.calls.snapshot) = (None, SnapshotSource::Transaction);
         }
-        match routine.options.iter().any(|option| option == "SECURITY DEFINER") {
+        match routine.is_definer() {
             true => self.definer(group.rights.of_routine(routine.oid).owner).await.map(Some),
             false => Ok(None),
         }
@@ -452,8 +464,19 @@ impl StatementContext<'_> {
         let settings = set_config::current(self).await?;
         let settings = settings.as_deref();
         let (plan, names) = set_config::using(self, settings).plan_of_result(last, call).await?;
-        let outcome =
+        let untyped = match (plan.columns.as_slice(), &names) {
+            ([only], None) if only.ty == SqlType::Record => {
+                UntypedRows::of(only, call, self.result_type(call).await?)
+            }
+            _ => None,
+        };
+        // Rows that are fetched later would miss the conversion.
+        let wanted = if untyped.is_some() && set.is_some() { Wanted::All } else { wanted };
+        let mut outcome =
             nested::run_plan(self, settings, query_of(last)?, plan, &call.args, wanted).await?;
+        if let Some(untyped) = untyped {
+            Box::pin(untyped.convert(self, &mut outcome.rows)).await?;
+        }
         let shape = ResultShape {
             types: outcome.columns.iter().map(|(_, ty)| *ty).collect(),
             names,
@@ -468,11 +491,7 @@ impl StatementContext<'_> {
 
     /// Returns the type of a call's result. A table's row type has the table's current columns.
     pub(crate) async fn result_type(&mut self, call: &UserFunctionCall) -> SqlResult<SqlType> {
-        let result = match (call.function.result, call.result.as_slice()) {
-            (ParamType::Exact(ty), _) => ty,
-            (_, [ty]) => *ty,
-            _ => SqlType::Record,
-        };
+        let result = sql_result::declared_type(call);
         if let SqlType::Composite(row) = result
             && let Some((id, _)) = system::table_of_row_type(row.oid())
             && id >= FIRST_USER_OID
@@ -493,19 +512,11 @@ impl StatementContext<'_> {
         let query = query_of(statement)?;
         let function = &call.function;
         let result = self.result_type(call).await?;
-        let fields: Option<Vec<SqlType>> = match result.underlying() {
-            SqlType::Composite(ty) => Some(ty.get().fields.iter().map(|field| field.ty).collect()),
-            SqlType::Record if has_types(&function.columns) => Some(function.columns.to_vec()),
-            SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
-                Some(call.result.clone())
-            }
-            SqlType::Record => None,
-            ty => {
-                let plan =
-                    self.plan_shaped(query, &statement.text, &call.types, Shape::As(vec![ty]));
-                return Ok((plan.await?.0, None));
-            }
-        };
+        if !is_row(result) {
+            let shape = Shape::As(vec![result.uncollated()]);
+            let plan = self.plan_shaped(query, &statement.text, &call.types, shape);
+            return Ok((plan.await?.0, None));
+        }
         let plan = self.plan(query, &statement.text, &call.types).await?;
         let is_whole = matches!(plan.columns.as_slice(), [only] if is_row(only.ty));
         if is_whole {
@@ -522,7 +533,7 @@ impl StatementContext<'_> {
         };
         let own = || plan.columns.iter().map(|column| Arc::from(column.name.as_str())).collect();
         let names = declared.unwrap_or_else(own);
-        match fields {
+        match columns_of(call, result) {
             Some(types) => {
                 let shape = Shape::As(types);
                 let plan = self.plan_shaped(query, &statement.text, &call.types, shape).await?.0;
@@ -539,7 +550,8 @@ impl StatementContext<'_> {
         from: SqlType,
         to: SqlType,
     ) -> SqlResult<Datum> {
-        if from == to || value.is_null() && !matches!(to, SqlType::Domain(_)) {
+        let is_same = from == to && !from.has_other_domain_than(to);
+        if is_same || value.is_null() && !matches!(to, SqlType::Domain(_)) {
             return Ok(value);
         }
         if let (Datum::Record(values), SqlType::Record, SqlType::Composite(row)) =

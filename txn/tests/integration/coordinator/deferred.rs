@@ -15,7 +15,7 @@ use txn_testing::{CrashableScope, LocalCluster, ProposalFault};
 
 use super::end_to_end::{bytes, db, get, number};
 
-const MOMENT: Duration = Duration::from_millis(1);
+pub(super) const MOMENT: Duration = Duration::from_millis(1);
 
 async fn set(db: &Db, keys: &[&str]) {
     let mut txn = db.begin(TxnOptions::default());
@@ -27,12 +27,12 @@ async fn set(db: &Db, keys: &[&str]) {
 }
 
 /// Makes both ranges busy.
-async fn warm_up(db: &Db) {
+pub(super) async fn warm_up(db: &Db) {
     set(db, &["b"]).await;
     set(db, &["y"]).await;
 }
 
-fn leftovers(cluster: &LocalCluster) -> usize {
+pub(super) fn leftovers(cluster: &LocalCluster) -> usize {
     cluster.count(Space::Lock) + cluster.count(Space::RangeLocal)
 }
 
@@ -64,13 +64,32 @@ async fn a_range_with_few_writes_defers_only_the_deletion_of_records() {
     let cluster = LocalCluster::with_splits(&["m"]);
     let (db, entries) = (db(&cluster), || cluster.held()[0].applied_index);
     for n in 0..20 {
-        sleep(Duration::from_millis(300)).await;
+        sleep(Duration::from_millis(600)).await;
         set(&db, &[&format!("a{n}"), &format!("z{n}")]).await;
         assert_eq!(cluster.count(Space::Lock), 0);
     }
     assert_eq!((entries(), leftovers(&cluster)), (5 + 4 * 19, 1));
     sleep(Duration::from_secs(2)).await;
     assert_eq!(leftovers(&cluster), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_costs_one_entry_for_each_steady_range() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let (db, entries) = (db(&cluster), || cluster.held()[0].applied_index);
+    let mut before = 0;
+    for n in 0..30 {
+        if n == 10 {
+            before = entries();
+        }
+        sleep(Duration::from_millis(300)).await;
+        set(&db, &[&format!("a{n}"), &format!("z{n}")]).await;
+    }
+    assert_eq!(entries() - before, 2 * 20);
+    let began = Instant::now();
+    assert_eq!((get(&db, "z28").await, began.elapsed()), (1, Duration::ZERO));
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!((leftovers(&cluster), cluster.count(Space::Data)), (0, 2 * 30));
 }
 
 /// The second node knows nothing of the record, so its waiter must push at once.
@@ -222,5 +241,19 @@ async fn deferred_cleanup_follows_a_split_and_a_lease_change() {
         sleep(5 * MOMENT).await;
         assert_eq!(cluster.count(Space::Lock), 0);
         assert_eq!(get(&db, "z").await, 1);
+    }
+}
+
+/// The gateway deletes the record once a carried resolution is answered.
+#[tokio::test(start_paused = true)]
+async fn a_carried_resolution_is_part_of_its_carrier() {
+    for mutant in [None, Some(Mutant::CarriedChangesDropped)] {
+        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        cluster.split("m");
+        let (cluster, db) = deferred(cluster).await;
+        // These carry the record with the resolution of `a`, and then the resolution of `z`.
+        set(&db, &["c"]).await;
+        set(&db, &["x"]).await;
+        assert_eq!(cluster.count(Space::Lock), if mutant.is_none() { 0 } else { 2 });
     }
 }
