@@ -99,6 +99,10 @@ pub trait LocalServer: Send + Sync {
         keys: &[&[u8]],
     ) -> Option<Rows>;
 
+    /// Like [`LocalServer::fast_read`] for a scan of one range, without locks. It may cover less
+    /// than its span even if it has not reached its limit.
+    fn fast_scan(&self, txn: &TxnMeta, observed: Option<Timestamp>, scan: Scan) -> Option<FastScan>;
+
     /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
     /// effect, if a batch is needed.
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead>;
@@ -112,6 +116,14 @@ pub trait LocalServer: Send + Sync {
 pub struct FastRead {
     /// The key's value, if it has one.
     pub value: Option<Bytes>,
+}
+
+/// The result of a fast-path scan.
+pub struct FastScan {
+    /// All rows of `covered`, in the scan's order.
+    pub rows: Rows,
+    /// The part of the span that was read, which is not empty.
+    pub covered: Span,
 }
 
 /// A transaction as its requests carry it.

@@ -55,6 +55,7 @@ pub(crate) mod config;
 mod deadline;
 mod delete_span;
 mod error;
+mod fast_scan;
 mod fetch;
 mod flush;
 mod heartbeat;

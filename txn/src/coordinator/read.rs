@@ -31,7 +31,7 @@ use super::row_lock::RowLock;
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, MAX_KEY_BYTES, RequestKind, Response, Scan, Span,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, MAX_KEY_BYTES, RequestKind, Response, Scan, Span,
 };
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
@@ -44,6 +44,9 @@ const FAST_LOCKS: usize = 4;
 
 /// A plain read of more keys than this skips the fast path, which never yields.
 const FAST_READS: usize = 256;
+
+/// A read of more spans than this skips the fast path, because they can share a batch.
+const FAST_SPANS: usize = 4;
 
 /// A multi-span read sends no more requests once it has this many bytes.
 const SPANS_BYTES: usize = 4 << 20;
@@ -259,7 +262,7 @@ impl Txn {
     }
 
     /// Returns whether the transaction's intents cannot have been removed yet (R3).
-    fn has_its_intents(&self) -> bool {
+    pub(super) fn has_its_intents(&self) -> bool {
         let lasts =
             |heartbeater: &Heartbeater| self.sender.env.clock.now() < heartbeater.lasts().get();
         !self.flushed
@@ -354,40 +357,18 @@ impl Txn {
             let locked = lock.map(|lock| (lock, self.replicates()));
             // The next iteration makes up for rows hidden by buffered deletions.
             let page = (limit - rows.len()).min(PAGE_ROWS) as u32;
-            let clip = |range: &RangeDescriptor| Span {
-                start: start.clone().max(range.start.clone()),
-                end: end.clone().min(range.end.clone()),
-            };
-            let scan = |range: &RangeDescriptor| {
-                vec![RequestKind::Scan(Scan {
-                    span: clip(range),
-                    limit: page,
-                    lock: lock.is_some(),
-                    mode: locked
+            let is_plain = lock.or(look).is_none();
+            let local = is_plain.then(|| self.fast_scan((&start, &end), order, page)).flatten();
+            let (found, covered) = match local {
+                Some(read) => (read.rows, read.covered),
+                None => {
+                    let mode = locked
                         .map(|(lock, replicated)| lock.mode(number, replicated))
-                        .or(look.and_then(RowLock::look_mode)),
-                    reverse: order == Order::Descending,
-                })]
-            };
-            let at = match order {
-                Order::Ascending => ReadTarget::Key(&start),
-                Order::Descending => ReadTarget::Before(&end, &start),
-            };
-            let (mut responses, range) = self.read(at, lock, scan).await?;
-            let response = responses.pop().expect("the sender counts answers");
-            let resume = response.resume.clone();
-            let found = rows_of(response)?;
-            self.certainty.scanned_rows += found.len();
-            let mut covered = clip(&range);
-            match (resume, order) {
-                (none, _) if none.is_empty() => {}
-                (resume, _) if resume <= covered.start || covered.end < resume => {
-                    return Err(TxnError::Invalid("a scan resumes outside of its span".into()));
+                        .or(look.and_then(RowLock::look_mode));
+                    self.request_page((&start, &end), order, page, (lock, mode)).await?
                 }
-                (resume, Order::Ascending) => covered.end = resume,
-                (resume, Order::Descending) if resume < covered.end => covered.start = resume,
-                _ => return Err(TxnError::Invalid("scan made no progress".into())),
-            }
+            };
+            self.certainty.scanned_rows += found.len();
             if lock.is_some() {
                 for (key, _) in found.iter() {
                     self.locks.keys.entry(Bytes::copy_from_slice(key)).or_insert(number);
@@ -423,6 +404,61 @@ impl Txn {
         Ok(rows.finish())
     }
 
+    /// Asks the range at one end of a span for a page. Returns its rows and the part that they cover.
+    async fn request_page(
+        &mut self,
+        (start, end): (&Bytes, &Bytes),
+        order: Order,
+        limit: u32,
+        (lock, mode): (Option<RowLock>, Option<LockMode>),
+    ) -> Result<(Rows, Span), TxnError> {
+        let clip = |range: &RangeDescriptor| Span {
+            start: start.max(&range.start).clone(),
+            end: end.min(&range.end).clone(),
+        };
+        let scan = |range: &RangeDescriptor| {
+            let (span, reverse) = (clip(range), order == Order::Descending);
+            vec![RequestKind::Scan(Scan { span, limit, lock: lock.is_some(), mode, reverse })]
+        };
+        let at = match order {
+            Order::Ascending => ReadTarget::Key(start),
+            Order::Descending => ReadTarget::Before(end, start),
+        };
+        let (mut responses, range) = self.read(at, lock, scan).await?;
+        let response = responses.pop().expect("the sender counts answers");
+        let resume = response.resume.clone();
+        let found = rows_of(response)?;
+        let mut covered = clip(&range);
+        match (resume, order) {
+            (none, _) if none.is_empty() => {}
+            (resume, _) if resume <= covered.start || covered.end < resume => {
+                return Err(TxnError::Invalid("a scan resumes outside of its span".into()));
+            }
+            (resume, Order::Ascending) => covered.end = resume,
+            (resume, Order::Descending) if resume < covered.end => covered.start = resume,
+            _ => return Err(TxnError::Invalid("scan made no progress".into())),
+        }
+        Ok((found, covered))
+    }
+
+    /// Overlays the stored rows of the start of a span with buffered writes, and records the read.
+    fn page_of(&mut self, found: Rows, covered: Span, span_end: &Bytes, limit: u32) -> SpanPage {
+        let Span { start, end } = covered;
+        self.certainty.scanned_rows += found.len();
+        // The limit also applies to buffered writes.
+        let excess = self.buffer.range(&start, &end, self.last_visible()).nth(limit as usize);
+        let end = excess.map_or(&end, |(key, _)| key).clone();
+        let mut rows = RowsBuilder::default();
+        let found = match found.last_key().is_some_and(|last| last >= &end[..]) {
+            true => found.iter().take_while(|(key, _)| *key < &end[..]).collect(),
+            false => found,
+        };
+        let written = self.buffer.range(&start, &end, self.last_visible());
+        merge(&mut rows, found, written, usize::MAX, |a, b| a < b);
+        self.note_read((start, end.clone()), None, std::iter::empty());
+        (rows.finish(), (end < *span_end).then(|| end..span_end.clone()))
+    }
+
     /// Reads one page of each span. The spans may overlap and be in any order.
     pub(super) async fn read_spans(
         &mut self,
@@ -445,6 +481,14 @@ impl Txn {
         };
         let (mut done, mut bytes) = (0, 0);
         while done < order.len() && bytes < SPANS_BYTES {
+            let (at, span) = (order[done], &spans[order[done]]);
+            if order.len() <= FAST_SPANS
+                && let Some(read) = self.fast_scan((&span.start, &span.end), Order::Ascending, limit)
+            {
+                pages[at] = self.page_of(read.rows, read.covered, &span.end, limit);
+                (done, bytes) = (done + 1, bytes + pages[at].0.bytes());
+                continue;
+            }
             // An empty resume key means "complete", so a span from the empty key must go first.
             let count = if starts[done].is_empty() { 1 } else { self.chunk(&starts[done..]).len() };
             let chunk = &order[done..done + count];
@@ -466,21 +510,8 @@ impl Txn {
                         return Err(TxnError::Invalid("a scan resumes outside of its span".into()));
                     }
                 }
-                let found = rows_of(response)?;
-                self.certainty.scanned_rows += found.len();
-                // The limit also applies to buffered writes.
-                let excess =
-                    self.buffer.range(&start, &end, self.last_visible()).nth(limit as usize);
-                let end = excess.map_or(&end, |(key, _)| key).clone();
-                let mut rows = RowsBuilder::default();
-                let found = match found.last_key().is_some_and(|last| last >= &end[..]) {
-                    true => found.iter().take_while(|(key, _)| *key < &end[..]).collect(),
-                    false => found,
-                };
-                let written = self.buffer.range(&start, &end, self.last_visible());
-                merge(&mut rows, found, written, usize::MAX, |a, b| a < b);
-                self.note_read((start, end.clone()), None, std::iter::empty());
-                pages[at] = (rows.finish(), unread(end..spans[at].end.clone()));
+                let covered = Span { start, end };
+                pages[at] = self.page_of(rows_of(response)?, covered, &spans[at].end, limit);
                 bytes += pages[at].0.bytes();
             }
         }

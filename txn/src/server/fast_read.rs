@@ -20,7 +20,7 @@ use kv::keys;
 use kv::mutant::Mutant;
 
 use super::ServerState;
-use crate::api::{ContendedLock, FastRead, LocalServer, LockMode, TxnMeta};
+use crate::api::{ContendedLock, FastRead, FastScan, LocalServer, LockMode, Scan, TxnMeta};
 use crate::mvcc::{Owners, Reader};
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
@@ -86,6 +86,10 @@ impl LocalServer for ServerState {
             });
         }
         Some(rows)
+    }
+
+    fn fast_scan(&self, txn: &TxnMeta, observed: Option<Timestamp>, scan: Scan) -> Option<FastScan> {
+        super::fast_scan::try_scan(self, txn, observed, scan)
     }
 
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead> {

@@ -44,6 +44,7 @@ mod deferred;
 mod evaluation;
 mod fast_lock;
 mod fast_read;
+mod fast_scan;
 mod finished;
 mod follower_read;
 mod garbage;

@@ -22,6 +22,11 @@ pub(super) fn note(ranges: &dyn Ranges, range: RangeId, batch: &BatchResponse) {
                 + u64::from(piece.cached_rows) * CACHED_ROW_BYTES;
         }
     }
+    note_bytes(ranges, range, bytes);
+}
+
+/// Reports the bytes that one request has read.
+pub(super) fn note_bytes(ranges: &dyn Ranges, range: RangeId, bytes: u64) {
     if bytes >= BYTES_MIN {
         ranges.note_read(range, bytes);
     }
