@@ -1,7 +1,7 @@
 //! The query executor.
 //!
 //! ```text
-//!  Plan ──▶ op (operators over batches) ──▶ direct (one row, no batches) ──▶ eval (expressions)
+//!  Plan ──▶ op (operators over batches) ──▶ direct (few rows, no batches) ──▶ eval (expressions)
 //!                 │ batch (Arrow)               │                              ▲
 //!                 └──────────────┬──────────────┘                 ┌────────────┘
 //!                                └──▶ read, write ────────────────┴──▶ store ──▶ txn
@@ -68,7 +68,6 @@ mod write;
 
 mod direct;
 mod op;
-mod point_read;
 mod row_call;
 
 #[cfg(test)]
@@ -88,9 +87,10 @@ pub use context::{
     AdvisoryLocks, ExecContext, OpenSet, Routines, ScanHints, Sequences, VirtualTables,
 };
 use context::{Run, Shared};
+use direct::Program;
+pub use direct::{Inputs, MAX_SHORT_BYTES, RowList, ShortQuery};
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
-pub use point_read::PointRead;
 pub use pushdown::scan_processor;
 pub use row_call::DeferredRow;
 pub use write::unique_violation;
@@ -150,7 +150,7 @@ pub async fn run_load(
 
 /// Returns whether a plan is certain to process at most one row.
 pub fn is_single_row(plan: &Plan) -> bool {
-    direct::is_direct(&plan.root)
+    Program::of(plan).is_single_row
 }
 
 /// Runs a statement to completion for EXPLAIN ANALYZE, and passes its rows to `consume`.
@@ -191,7 +191,7 @@ pub async fn run_each(
     params: &[Row],
     load: &mut Option<Box<bulk::Load>>,
 ) -> Result<u64, (usize, SqlError)> {
-    if !plan.ctes.is_empty() || !direct::is_direct(&plan.root) {
+    if !plan.ctes.is_empty() || !is_single_row(plan) {
         return Err((0, SqlError::internal("a plan of more than one row")));
     }
     ctx.eval.interrupt.check().map_err(|error| (0, error))?;
@@ -253,16 +253,10 @@ async fn restart_for_new_key(plan: &Plan, key: bytes::Bytes, txn: &mut Txn) -> S
     Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text))
 }
 
-/// True if a direct plan has no condition or subquery that could see the statement's snapshot.
-fn is_single_read(plan: &Plan) -> bool {
-    let reads_more = |node: &Node| matches!(node, Node::Filter(_)) || !node.subplans().is_empty();
-    !plan.root.contains(&reads_more)
-}
-
 /// How a statement is run.
 enum State {
-    /// In one step, without batches.
-    Direct,
+    /// It has not begun.
+    New,
     /// By batch operators.
     Operators(Op),
     /// The statement has finished or failed.
@@ -313,12 +307,10 @@ impl Execution {
         let mut shared = Shared::new(memory.clone(), open_subplan);
         shared.has_ctes = !plan.ctes.is_empty();
         shared.in_batches = plan.in_batches;
-        let is_direct = !plan.in_batches && plan.ctes.is_empty() && direct::is_direct(&plan.root);
         shared.writes = plan.writes;
-        shared.pace = batch_policy::BatchPolicy::of(plan);
-        let state = if is_direct { State::Direct } else { State::Operators(Op::open(&plan.root)) };
+        shared.pace = Program::of(plan).pace;
         Execution {
-            state,
+            state: State::New,
             held: shared.pool.reserve(),
             shared,
             started: false,
@@ -335,6 +327,23 @@ impl Execution {
     /// Ends the statement as soon as it has produced `rows` rows. Modifications still complete.
     pub fn stop_after(&mut self, rows: usize) {
         self.wanted = Some(rows);
+    }
+
+    /// Returns whether a [`ShortQuery`] may compute the rows for a fetch of `max`, and after how many
+    /// it may stop. It reads ahead, so it does not serve a cursor that takes a few rows at a time.
+    pub fn accepts_short(&self, query: &ShortQuery<'_>, max: usize) -> Option<Option<usize>> {
+        let is_new = matches!(self.state, State::New) && self.view.is_none();
+        let takes_all = query.is_point() || self.wanted.is_some() || max >= direct::MAX_SHORT_ROWS;
+        (is_new && self.snapshot.is_none() && takes_all).then_some(self.wanted)
+    }
+
+    /// Ends the execution with the rows of a [`ShortQuery`], and returns the first `max`.
+    pub fn end_with(&mut self, rows: &RowList, max: usize) -> Vec<Row> {
+        let mut rows = rows.iter().map(<[_]>::to_vec);
+        let first: Vec<Row> = rows.by_ref().take(max).collect();
+        (self.state, self.started, self.given) = (State::Ended, true, first.len() as u64);
+        self.ready.extend(rows);
+        first
     }
 
     /// Lets other statements run between the fetches of a query. It sees none of their writes,
@@ -497,12 +506,17 @@ impl Execution {
         ctx: &ExecContext<'_>,
     ) -> SqlResult<Output> {
         ctx.eval.interrupt.check()?;
-        let state = std::mem::replace(&mut self.state, State::Ended);
+        let program = Program::of(plan);
+        let is_direct = !plan.in_batches && plan.ctes.is_empty() && program.is_single_row;
+        let state = match std::mem::replace(&mut self.state, State::Ended) {
+            State::New if !is_direct => State::Operators(Op::open(&plan.root)),
+            state => state,
+        };
         let mut run = Run { txn, ctx, shared: &mut self.shared, outer: Vec::new() };
         let rows = match state {
-            State::Direct => {
+            State::New => {
                 run.shared.is_single_read =
-                    run.txn.has_snapshot() && !run.shared.is_paused && is_single_read(plan);
+                    run.txn.has_snapshot() && !run.shared.is_paused && program.is_single_read;
                 run.trace_locks(&plan.root);
                 let (rows, written) = direct::rows(&plan.root, &mut run).await?;
                 self.written = written;

@@ -48,6 +48,15 @@ pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
     })
 }
 
+/// True if the column types keep a long page of a table's rows small.
+pub(crate) fn has_small_rows(table: &TableDescriptor) -> bool {
+    const MAX_LENGTH: i32 = 1_024;
+    table.columns.iter().all(|column| {
+        column.ty.typlen() > 0
+            || column.ty.is_text() && (0..=MAX_LENGTH).contains(&column.ty.typmod())
+    })
+}
+
 /// How rows are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadMode {

@@ -57,7 +57,7 @@ impl DeferredRow {
         plan.writes
             && plan.ctes.is_empty()
             && !plan.in_batches
-            && direct::is_direct(&plan.root)
+            && direct::Program::of(plan).is_single_row
             && !plan.columns.iter().any(|column| column.ty.may_show_names())
             && (RowStatement::of(&plan.root).is_some()
                 || single_insert(&plan.root).is_some()

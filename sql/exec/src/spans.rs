@@ -8,6 +8,7 @@ use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, IndexSpan, KeyRange, KeyValues, node};
 use sql_rows::row;
 use sql_values::error::SqlResult;
+use sql_values::interrupt::Interrupt;
 use sql_values::types::{Datum, Form, SqlType};
 
 use crate::context::Run;
@@ -46,9 +47,27 @@ pub(crate) async fn ranges(
     Ok(ranges)
 }
 
+/// True for the usual key types, to which no conversion depends on a setting.
+pub(crate) fn is_plain_key(ty: SqlType) -> bool {
+    use Form as F;
+    matches!(ty.form(), F::Int2 | F::Int4 | F::Int8 | F::Text | F::Uuid | F::Bytea)
+}
+
+/// True if a key of type `ty` takes the value without a conversion, provided that it fits.
+#[inline]
+pub(crate) fn is_key_as_given(ty: SqlType, value: &Datum) -> bool {
+    matches!(
+        (ty.form(), value),
+        (Form::Int2 | Form::Int4 | Form::Int8, Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_))
+            | (Form::Text, Datum::Text(_))
+            | (Form::Uuid, Datum::Uuid(_))
+            | (Form::Bytea, Datum::Bytea(_))
+    )
+}
+
 /// Returns the key of a point lookup by constants and parameters of the usual key types. All other
 /// spans, including those that match nothing or fail, are left to [`keys`].
-pub(crate) fn simple_point_key(
+fn simple_point_key(
     table: &TableDescriptor,
     index: &IndexDescriptor,
     spans: &[IndexSpan],
@@ -65,20 +84,8 @@ pub(crate) fn simple_point_key(
             KeyValues::One(Expr::Param(number, _)) => params.get(*number)?,
             _ => return None,
         };
-        let integer = match *value {
-            Datum::Null => return None,
-            Datum::Int2(value) => Some(i64::from(value)),
-            Datum::Int4(value) => Some(i64::from(value)),
-            Datum::Int8(value) => Some(value),
-            _ => None,
-        };
-        values.push(match row::key_column(table, index, at).ok()?.0.form() {
-            Form::Int2 => Datum::Int2(integer?.try_into().ok()?),
-            Form::Int4 => Datum::Int4(integer?.try_into().ok()?),
-            Form::Int8 => Datum::Int8(integer?),
-            Form::Text | Form::Uuid | Form::Bytea => value.clone(),
-            _ => return None,
-        });
+        is_key_as_given(row::key_column(table, index, at).ok()?.0, value).then_some(())?;
+        values.push(value.clone());
     }
     row::point_key(table, index, &values).ok()
 }
@@ -102,8 +109,25 @@ pub(crate) async fn keys(
         [] => vec![KeyRange::default()],
         spans => ranges(spans, &types, run).await?,
     };
+    // A proof that fails to evaluate proves nothing. The filter reports the error if it matters.
+    let first_bucket_only = match scan.implies_predicate.as_deref() {
+        Some(Expr::Const(value, _)) => *value == Datum::Bool(true),
+        Some(proof) => run.eval(proof, &[]).await.is_ok_and(|value| value == Datum::Bool(true)),
+        None => false,
+    };
+    encode_all((table, index), ranges, first_bucket_only, run.ctx.eval.interrupt)
+}
+
+/// Returns the union of ranges as disjoint keys in index order. With `first_bucket_only`, a partial
+/// index is read only for the rows that satisfy its predicate.
+pub(crate) fn encode_all(
+    (table, index): (&TableDescriptor, &IndexDescriptor),
+    ranges: Vec<KeyRange>,
+    first_bucket_only: bool,
+    interrupt: &Interrupt,
+) -> SqlResult<Vec<Keys>> {
     let is_point = |equal: &[Datum]| {
-        index.unique && equal.len() == types.len() && !equal.iter().any(Datum::is_null)
+        index.unique && equal.len() == index.key.len() && !equal.iter().any(Datum::is_null)
     };
     if let [only] = ranges.as_slice()
         && is_point(&only.equal)
@@ -112,7 +136,7 @@ pub(crate) async fn keys(
     }
     let mut parts: Vec<(Range<Bytes>, Vec<Datum>)> = Vec::with_capacity(ranges.len());
     for range in ranges {
-        run.ctx.eval.interrupt.spend(1)?;
+        interrupt.spend(1)?;
         parts.extend(encode(table, index, &range)?.map(|span| (span, range.equal)));
     }
     parts.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start).then_with(|| b.end.cmp(&a.end)));
@@ -124,12 +148,6 @@ pub(crate) async fn keys(
         }
         overlaps
     });
-    // A proof that fails to evaluate proves nothing. The filter reports the error if it matters.
-    let first_bucket_only = match scan.implies_predicate.as_deref() {
-        Some(Expr::Const(value, _)) => *value == Datum::Bool(true),
-        Some(proof) => run.eval(proof, &[]).await.is_ok_and(|value| value == Datum::Bool(true)),
-        None => false,
-    };
     let keys = parts.into_iter().map(|(span, equal)| {
         if is_point(&equal) {
             return row::point_key(table, index, &equal).map(Keys::Point);
@@ -137,7 +155,7 @@ pub(crate) async fn keys(
         if index.bucket_count() == 0 {
             return Ok(Keys::Span(span.start, span.end));
         }
-        let mut spans = row::in_buckets(table, index, &span, equal.len() == types.len());
+        let mut spans = row::in_buckets(table, index, &span, equal.len() == index.key.len());
         if first_bucket_only && index.predicate_buckets {
             spans.truncate(1);
         }

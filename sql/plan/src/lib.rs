@@ -9,6 +9,7 @@
 //! The modules are listed in reading order.
 
 mod children;
+mod compiled;
 mod domain;
 mod expr;
 mod frame;
@@ -39,6 +40,7 @@ use sql_catalog::function::Body;
 use sql_catalog::statistics::StatisticsStamp;
 use sql_values::types::{Datum, Held, SqlType};
 
+pub use compiled::Compiled;
 pub use domain::DomainConstraints;
 pub use effects::Effects;
 pub use expr::{AggregateCall, Expr, Fold, SortKey, SubqueryKind};
@@ -84,6 +86,8 @@ pub struct Plan {
     pub absent_names: Vec<(String, String)>,
     /// Set if the rows of a cursor carry what WHERE CURRENT OF needs.
     pub cursor_source: Option<CursorSource>,
+    /// The executor's program.
+    pub compiled: Compiled,
 }
 
 /// The table that a cursor's rows come from.
@@ -101,7 +105,8 @@ impl Drop for Plan {
     fn drop(&mut self) {
         let nothing = Node::Values(node::Values { rows: Vec::new(), types: Vec::new() });
         let trees = (std::mem::replace(&mut self.root, nothing), std::mem::take(&mut self.ctes));
-        sql_values::stack::grow_stack(|| drop(trees));
+        let program = std::mem::take(&mut self.compiled);
+        sql_values::stack::grow_stack(|| drop((trees, program)));
     }
 }
 
@@ -177,6 +182,7 @@ impl Plan {
             statistics: Vec::new(),
             absent_names: Vec::new(),
             cursor_source: None,
+            compiled: Compiled::default(),
         }
     }
 }

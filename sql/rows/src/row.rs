@@ -20,6 +20,7 @@
 //! - I5: decoding never panics and never allocates more than the input could fill.
 
 mod buckets;
+mod encoder;
 mod entry;
 mod key;
 mod ordered;
@@ -30,6 +31,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub use buckets::in_buckets;
+pub use encoder::KeyEncoder;
 pub use entry::EntryLayout;
 pub use key::{decode_key_datum, encode_key_datum};
 pub use ordered::steps;
@@ -39,7 +41,7 @@ use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 pub use value::{
-    Encoded, Projection, append_column, decode_columns, decode_datum, decode_passing, decode_row,
+    Encoded, Projection, RowDecoder, append_column, decode_columns, decode_datum, decode_passing, decode_row,
     decode_wanted, encode_datum, encode_passing, encode_row, missing, of_encoded,
 };
 

@@ -38,7 +38,7 @@ impl Session {
             && self.within_transaction_timeout(present.statement_timeout).is_none()
             // A value that the client's encoding lacks must undo the statement.
             && (plan.columns.is_empty() || present.encoding == Encoding::UTF8)
-            && self.settings.get("scan_pushdown").as_deref() != Some("off")
+            && !present.never_pushes_down
     }
 
     /// Runs and commits a statement, and returns the number of rows written. Returns `None`,

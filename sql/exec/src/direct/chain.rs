@@ -1,10 +1,4 @@
-//! Direct operators: a fast path that runs single-row statements without batches.
-//!
-//! - D1. A plan runs here iff its shape guarantees at most one row: a chain of Filter and Project
-//!   over a point scan or a one-row Values, optionally under INSERT, UPDATE or DELETE. Inner plans
-//!   of an Apply also qualify, so per-row lookups build no batches.
-//! - D2. Results are the same as with batches, because both paths share the evaluator and the write
-//!   code.
+//! Runs a plan of at most one row (D3).
 
 use sql_plan::{Effects, Node, node};
 use sql_rows::Row;
@@ -20,7 +14,7 @@ use crate::write::{WriteResult, input_of};
 const MAX_STEPS: usize = 8;
 
 /// True iff a plan can be run by [`rows`].
-pub(crate) fn is_direct(root: &Node) -> bool {
+pub(super) fn is_direct(root: &Node) -> bool {
     match root {
         Node::Insert(node::Insert { input, .. })
         | Node::Update(node::Update { input, .. })

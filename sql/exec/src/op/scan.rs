@@ -287,14 +287,10 @@ impl Scan {
 
 /// True for a primary key range with both bounds, if the column types keep a long page small.
 fn is_range_of_small_rows(scan: &node::Scan) -> bool {
-    const MAX_LENGTH: i32 = 1_024;
     scan.limit.is_none()
         && scan.index == scan.table.primary_id()
         && scan.spans.iter().any(|span| span.bounds.len() > 1)
-        && scan.table.columns.iter().all(|column| {
-            column.ty.typlen() > 0
-                || column.ty.is_text() && (0..=MAX_LENGTH).contains(&column.ty.typmod())
-        })
+        && read::has_small_rows(&scan.table)
 }
 
 /// Replaces merges of buckets with their spans, and joins those that adjoin.

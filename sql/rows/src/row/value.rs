@@ -1,6 +1,7 @@
 //! Row value encoding. Each column has a number and a type tag, so a reader can skip unknown
 //! columns without the schema.
 
+mod decoder;
 mod encoded;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use sql_values::types::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
+pub use self::decoder::RowDecoder;
 pub use self::encoded::Encoded;
 use super::{VALUE_VERSION, corrupted};
 
@@ -199,19 +201,10 @@ pub fn decode_wanted(
     bytes: &[u8],
 ) -> SqlResult<Vec<Datum>> {
     let found = decode_columns(bytes, &table.layout.all_stored(wanted))?.into_iter().zip(wanted);
-    let ty = |id| table.position(id).map_or(SqlType::Unknown, |at| table.columns[at].ty);
     let adopted = |(value, id): (Option<Datum>, &ColumnId)| match value {
-        // Restore enum labels and record field names, which rows do not store.
-        Some(
-            value @ (Datum::Packed(TypeId::Enum, _)
-            | Datum::Array(_)
-            | Datum::Record(_)
-            | Datum::Range(_)),
-        ) => ty(*id).adopt_stored(value),
-        Some(value @ (Datum::Int2(_) | Datum::Int4(_))) if table.layout.is_widened => {
-            Ok(ty(*id).adopt(value))
+        Some(value) => {
+            decoder::adopted(value, table.layout.is_widened, || decoder::type_of(table, *id))
         }
-        Some(value) => Ok(value),
         None => Ok(missing(table, *id)),
     };
     let mut row = Vec::with_capacity(wanted.len());

@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::function::EvalContext;
-use sql_exec::access::Access;
 use sql_exec::bulk::Load;
 use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
@@ -30,7 +29,7 @@ use super::session_view::SessionView;
 use super::snapshots::{self, SnapshotSource};
 use super::{
     RunMode, RunResult, StatementContext, descriptors, loads, reached, requirements, restricted,
-    system_tables,
+    short, system_tables,
 };
 use crate::boxed::pin_in_place;
 use crate::sinks::{Named, append_current_names};
@@ -100,46 +99,30 @@ impl StatementContext<'_> {
         if plan.writes && !matches!(mode, RunMode::Dry(_)) {
             self.prepare_after_triggers(plan);
         }
-        if self.session.temporary.is_none()
-            && let RunMode::Run(sink) = &mut mode
-            && let Some(read) = exec::PointRead::of(authorized, params)
+        let mut raised = Vec::new();
+        if let Some(query) = exec::ShortQuery::of(authorized)
+            && let Some(done) =
+                short::run(self, (plan, query), params, (bound.as_deref(), &mut raised), &mut mode).await?
         {
-            let key = read.access_key();
-            // A client's statement that reads one row needs no timestamp of its own.
-            let mut own = Some(None);
-            if self.calls.snapshot != SnapshotSource::Transaction {
-                let source = self.snapshot_source();
-                own = Box::pin(snapshots::choose(self.open, source, plan)).await?;
-            }
-            let scope = self.open.txn.enter_snapshot(own.as_mut());
-            let row = read.row(scope.txn, self.session.interrupt).await?;
-            drop(scope);
-            let (engine, pid) = (self.session.engine, self.session.connection_id);
-            let access = Access { scans: 1, rows_read: row.is_some().into(), ..Access::default() };
-            engine.monitor.count_access(pid, engine.database, key, access);
-            row.iter().try_for_each(|row| sink.row(row))?;
-            if sink.is_full() {
-                exec::flush_if_full(&mut self.open.txn, &mut **sink).await?;
-            }
-            return Ok(RunResult::Count(row.is_some().into()));
+            return Ok(done);
         }
-        self.run_operators(params, plan, authorized, bound, mode).await
+        self.run_operators(params, plan, authorized, (bound, raised), mode).await
     }
 
-    fn snapshot_source(&self) -> SnapshotSource {
+    pub(super) fn snapshot_source(&self) -> SnapshotSource {
         match self.exemption {
             Exemption::NamedTables => SnapshotSource::Omitted,
             Exemption::None | Exemption::Target(_) => self.calls.snapshot,
         }
     }
 
-    /// Runs any plan other than a point read, which needs none of this context.
+    /// Runs any plan other than a short query, which needs little of this context.
     async fn run_operators(
         &mut self,
         params: &[Datum],
         plan: &Plan,
         authorized: Authorized<'_>,
-        bound: Option<Arc<Authority>>,
+        (bound, raised): (Option<Arc<Authority>>, Vec<String>),
         mut mode: RunMode<'_>,
     ) -> SqlResult<RunResult> {
         let source = self.snapshot_source();
@@ -198,7 +181,7 @@ impl StatementContext<'_> {
             outer: &outer,
             bound: tables.bound.as_deref(),
             trigger_depth: self.calls.triggers,
-            notices: Mutex::default(),
+            notices: Mutex::new(raised),
             locks: known_locks,
             notes: Mutex::new(notes),
         };

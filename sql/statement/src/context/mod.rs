@@ -39,6 +39,7 @@ mod search_trigger;
 pub mod sequences;
 mod session_view;
 pub mod set_config;
+mod short;
 pub mod snapshots;
 mod sql_result;
 pub mod statistics;

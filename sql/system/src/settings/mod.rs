@@ -146,6 +146,10 @@ pub struct ParsedSettings {
     pub commit_wait: bool,
     /// Optimizations disabled by `debug_plan_without`.
     pub without: Option<DisabledOptimization>,
+    /// `scan_pushdown` is `off`.
+    pub never_pushes_down: bool,
+    /// `scan_pushdown` is `always`.
+    pub always_pushes_down: bool,
     /// Default transaction modes.
     pub modes: Modes,
 }
@@ -463,6 +467,8 @@ impl Settings {
                 Some("real_statistics") => Some(DisabledOptimization::RealStatistics),
                 _ => None,
             },
+            never_pushes_down: self.get("scan_pushdown").as_deref() == Some("off"),
+            always_pushes_down: self.get("scan_pushdown").as_deref() == Some("always"),
             modes: Modes {
                 read_only: self.is_on("default_transaction_read_only"),
                 isolation: self.isolation(),

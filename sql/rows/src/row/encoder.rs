@@ -1,0 +1,50 @@
+//! Encodes many keys of one index, without consulting the descriptor again.
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+
+use super::{buckets, encode_key_datum, index_prefix, key_column};
+
+/// Room for each column of a key, which is enough for a uuid.
+const COLUMN_BYTES: usize = 18;
+
+/// The prefix and the columns of an index. Its keys are those of [`super::point_key`].
+pub struct KeyEncoder {
+    prefix: Vec<u8>,
+    types: Vec<SqlType>,
+    descending: Vec<bool>,
+}
+
+impl KeyEncoder {
+    /// Resolves an index.
+    pub fn new(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResult<Self> {
+        let columns = (0..index.key.len()).map(|at| key_column(table, index, at));
+        let (types, descending) = columns.collect::<SqlResult<_>>()?;
+        Ok(KeyEncoder { prefix: index_prefix(table.place(), index.id), types, descending })
+    }
+
+    /// Returns the types of the key columns.
+    pub fn types(&self) -> &[SqlType] {
+        &self.types
+    }
+
+    /// Begins a key.
+    pub fn begin(&self) -> Vec<u8> {
+        let mut key = Vec::with_capacity(self.prefix.len() + COLUMN_BYTES * self.types.len());
+        key.extend_from_slice(&self.prefix);
+        key
+    }
+
+    /// Appends the value of the key column at position `at`.
+    pub fn push(&self, key: &mut Vec<u8>, at: usize, value: &Datum) -> SqlResult<()> {
+        encode_key_datum(key, self.types[at], value, self.descending[at])
+    }
+
+    /// Completes a key that has all its columns.
+    pub fn finish(&self, mut key: Vec<u8>, index: &IndexDescriptor) -> Bytes {
+        buckets::insert(&mut key, self.prefix.len(), index);
+        key.into()
+    }
+}

@@ -1,0 +1,73 @@
+//! Decodes the same columns from many rows, without consulting the descriptor again.
+
+use sql_catalog::descriptor::{ColumnId, TableDescriptor};
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType, TypeId};
+
+use super::{Encoded, INT4, INT8, Projection, decode_datum, missing};
+
+/// Some columns of a table.
+pub struct RowDecoder {
+    stored: Vec<ColumnId>,
+    twice: bool,
+    mask: u64,
+    /// Each column's type, and its value in rows that were written before it was added.
+    columns: Vec<(SqlType, Datum)>,
+    is_widened: bool,
+}
+
+impl RowDecoder {
+    /// Resolves the `wanted` columns.
+    pub fn new(table: &TableDescriptor, wanted: &[ColumnId]) -> Self {
+        let stored = table.layout.all_stored(wanted).into_owned();
+        let Projection { twice, mask, .. } = Projection::new(&stored);
+        let columns = wanted.iter().map(|id| (type_of(table, *id), missing(table, *id))).collect();
+        RowDecoder { stored, twice, mask, columns, is_widened: table.layout.is_widened }
+    }
+
+    /// Appends the columns of a stored row to `out`.
+    pub fn append(&self, bytes: &[u8], out: &mut Vec<Datum>) -> SqlResult<()> {
+        let start = out.len();
+        out.extend(self.columns.iter().map(|(_, missing)| missing.clone()));
+        let row = &mut out[start..];
+        let wanted = Projection { columns: &self.stored, twice: self.twice, mask: self.mask };
+        wanted.each(bytes, &mut |at, value| {
+            row[at] = match common(value).filter(|_| !self.is_widened) {
+                Some(value) => value,
+                None => adopted(decode_datum(value.0)?, self.is_widened, || self.columns[at].0)?,
+            };
+            Ok(())
+        })
+    }
+}
+
+/// Decodes a value of one of the most common types.
+#[inline]
+fn common(value: Encoded<'_>) -> Option<Datum> {
+    match *value.0.first()? {
+        INT4 => value.integer()?.try_into().ok().map(Datum::Int4),
+        INT8 => value.integer().map(Datum::Int8),
+        _ => value.text().map(Datum::text),
+    }
+}
+
+pub(super) fn type_of(table: &TableDescriptor, column: ColumnId) -> SqlType {
+    table.position(column).map_or(SqlType::Unknown, |at| table.columns[at].ty)
+}
+
+/// Converts a stored value to the current type of its column.
+#[inline]
+pub(super) fn adopted(
+    value: Datum,
+    is_widened: bool,
+    ty: impl FnOnce() -> SqlType,
+) -> SqlResult<Datum> {
+    match value {
+        // Restore enum labels and record field names, which rows do not store.
+        Datum::Packed(TypeId::Enum, _) | Datum::Array(_) | Datum::Record(_) | Datum::Range(_) => {
+            ty().adopt_stored(value)
+        }
+        Datum::Int2(_) | Datum::Int4(_) if is_widened => Ok(ty().adopt(value)),
+        value => Ok(value),
+    }
+}
