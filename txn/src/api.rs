@@ -101,7 +101,8 @@ pub trait LocalServer: Send + Sync {
 
     /// Like [`LocalServer::fast_read`] for a scan of one range, without locks. It may cover less
     /// than its span even if it has not reached its limit.
-    fn fast_scan(&self, txn: &TxnMeta, observed: Option<Timestamp>, scan: Scan) -> Option<FastScan>;
+    fn fast_scan(&self, txn: &TxnMeta, observed: Option<Timestamp>, scan: Scan)
+    -> Option<FastScan>;
 
     /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
     /// effect, if a batch is needed.

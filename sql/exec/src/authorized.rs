@@ -1,9 +1,11 @@
 //! The proof that a plan's privileges have been checked.
 //!
 //! Every public function that runs a plan takes an [`Authorized`], which other crates can get only
-//! by presenting each required privilege to a [`PrivilegeCheck`].
+//! by presenting each required privilege to a [`PrivilegeCheck`], now or for an earlier execution.
 
+use std::any::Any;
 use std::ops::Deref;
+use std::sync::{Arc, Weak};
 
 use sql_plan::{Plan, RequiredPrivilege};
 use sql_values::error::SqlResult;
@@ -25,6 +27,22 @@ impl<'p> Authorized<'p> {
             role.check(need).await?;
         }
         Ok(Authorized(plan))
+    }
+
+    /// Keeps the proof for later executions of a plan that has been compiled.
+    pub fn approval(self) -> Option<Approval> {
+        self.0.compiled.identity().map(|program| Approval(Arc::downgrade(program)))
+    }
+}
+
+/// The proof that one plan has passed a check.
+pub struct Approval(Weak<dyn Any + Send + Sync>);
+
+impl Approval {
+    /// Authorizes the same plan again. The caller must know that the check would still pass.
+    pub fn renew<'p>(&self, plan: &'p Plan) -> Option<Authorized<'p>> {
+        let program = Arc::as_ptr(plan.compiled.identity()?);
+        std::ptr::addr_eq(program, self.0.as_ptr()).then_some(Authorized(plan))
     }
 }
 

@@ -81,7 +81,7 @@ use sql_values::stack::GrowStack;
 use txn::db::{StatementSnapshot, Txn, WriteView};
 
 use crate::sink::ResultSink;
-pub use authorized::{Authorized, PrivilegeCheck};
+pub use authorized::{Approval, Authorized, PrivilegeCheck};
 pub use batch::{Batch, MAX_ROWS};
 pub use context::{
     AdvisoryLocks, ExecContext, OpenSet, Routines, ScanHints, Sequences, VirtualTables,

@@ -41,8 +41,8 @@ use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 pub use value::{
-    Encoded, Projection, RowDecoder, append_column, decode_columns, decode_datum, decode_passing, decode_row,
-    decode_wanted, encode_datum, encode_passing, encode_row, missing, of_encoded,
+    Encoded, Projection, RowDecoder, append_column, decode_columns, decode_datum, decode_passing,
+    decode_row, decode_wanted, encode_datum, encode_passing, encode_row, missing, of_encoded,
 };
 
 /// First byte of system table keys. Duplicates `kv::range::bootstrap::SYSTEM_PREFIX`, which this

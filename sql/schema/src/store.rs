@@ -26,6 +26,7 @@ mod role_scope;
 mod roles;
 mod row_locks;
 mod snapshots;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -28,7 +28,8 @@ impl Txn {
             Order::Descending => self.sender.lookup_before(end, start, deadline).now_or_never(),
         };
         let range = range?.ok()?;
-        let span = Span { start: start.max(&range.start).clone(), end: end.min(&range.end).clone() };
+        let span =
+            Span { start: start.max(&range.start).clone(), end: end.min(&range.end).clone() };
         let reverse = order == Order::Descending;
         let scan = Scan { span, limit, lock: false, mode: None, reverse };
         let observed = self.state.observed(self.sender.env.node_id);

@@ -31,7 +31,8 @@ use super::row_lock::RowLock;
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, MAX_KEY_BYTES, RequestKind, Response, Scan, Span,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, MAX_KEY_BYTES, RequestKind, Response, Scan,
+    Span,
 };
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
@@ -483,7 +484,8 @@ impl Txn {
         while done < order.len() && bytes < SPANS_BYTES {
             let (at, span) = (order[done], &spans[order[done]]);
             if order.len() <= FAST_SPANS
-                && let Some(read) = self.fast_scan((&span.start, &span.end), Order::Ascending, limit)
+                && let Some(read) =
+                    self.fast_scan((&span.start, &span.end), Order::Ascending, limit)
             {
                 pages[at] = self.page_of(read.rows, read.covered, &span.end, limit);
                 (done, bytes) = (done + 1, bytes + pages[at].0.bytes());

@@ -88,7 +88,12 @@ impl LocalServer for ServerState {
         Some(rows)
     }
 
-    fn fast_scan(&self, txn: &TxnMeta, observed: Option<Timestamp>, scan: Scan) -> Option<FastScan> {
+    fn fast_scan(
+        &self,
+        txn: &TxnMeta,
+        observed: Option<Timestamp>,
+        scan: Scan,
+    ) -> Option<FastScan> {
         super::fast_scan::try_scan(self, txn, observed, scan)
     }
 

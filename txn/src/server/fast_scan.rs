@@ -95,7 +95,8 @@ pub(super) fn try_scan(
 }
 
 fn try_latch(server: &ServerState, scan: &Scan) -> Option<LatchGuard> {
-    let span = LatchSpan { start: scan.span.start.clone(), end: scan.span.end.clone(), write: false };
+    let span =
+        LatchSpan { start: scan.span.start.clone(), end: scan.span.end.clone(), write: false };
     let (latch, wait) = server.latches.enter(std::slice::from_ref(&span));
     wait.is_none().then_some(latch)
 }

@@ -115,7 +115,8 @@ impl Compiler {
                 Some((then(input, Stage::Sort(Keys::ordering(keys), limit.clone())), width))
             }
             Node::Distinct(node::Distinct { input, on }) => {
-                let slots = input.types().into_iter().enumerate().map(|(at, ty)| Expr::Slot(at, ty));
+                let slots =
+                    input.types().into_iter().enumerate().map(|(at, ty)| Expr::Slot(at, ty));
                 let keys = grouping(if on.is_empty() { slots.collect() } else { on.clone() })?;
                 let (input, width) = self.pipeline(input)?;
                 Some((then(input, Stage::Distinct(keys)), width))
@@ -192,7 +193,9 @@ impl Compiler {
 
 fn calls_volatile(expr: &Expr) -> bool {
     use sql_catalog::function::Volatility::Volatile;
-    expr.any(&mut |part| matches!(part, Expr::Call { function, .. } if function.volatility == Volatile))
+    expr.any(
+        &mut |part| matches!(part, Expr::Call { function, .. } if function.volatility == Volatile),
+    )
 }
 
 fn from(source: Source) -> Pipeline {

@@ -123,7 +123,8 @@ impl IndexRead {
         let mut key = self.key.begin();
         for (at, (given, ty)) in span.prefix.iter().zip(self.key.types()).enumerate() {
             let value = frame.value(&given.exprs()[0], &[])?;
-            if !spans::is_key_as_given(*ty, &value) || self.key.push(&mut key, at, &value).is_err() {
+            if !spans::is_key_as_given(*ty, &value) || self.key.push(&mut key, at, &value).is_err()
+            {
                 return Ok(None);
             }
         }
@@ -144,7 +145,11 @@ impl IndexRead {
             }
             let zone = || frame.inputs.context.map_or(Zone::UTC, |context| context.eval.zone());
             let more = span.ranges(values, self.key.types(), &zone);
-            if ranges.is_empty() { ranges = more } else { ranges.extend(more) }
+            if ranges.is_empty() {
+                ranges = more
+            } else {
+                ranges.extend(more)
+            }
             if ranges.len() > MAX_ROWS {
                 return Err(Stop::Many);
             }
@@ -224,7 +229,9 @@ impl IndexRead {
     /// Appends one row for each entry.
     async fn fetch(&self, entries: &Rows, rows: &mut RowList, frame: &mut Frame<'_>) -> Step<()> {
         if !matches!(self.decoder, Decoder::Pointers(_)) {
-            return entries.iter().try_for_each(|(key, value)| self.decode(key, value, rows, frame));
+            return entries
+                .iter()
+                .try_for_each(|(key, value)| self.decode(key, value, rows, frame));
         }
         let (table, index) = self.index()?;
         let keys = crate::read::row_keys(table, index, entries)?;

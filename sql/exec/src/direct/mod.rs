@@ -31,8 +31,8 @@ use txn::db::Txn;
 
 pub(crate) use self::chain::{chain, is_chain, rows, write_each};
 use self::compile::Query;
-pub use self::frame::{Inputs, MAX_SHORT_BYTES};
 use self::frame::{Frame, Stop};
+pub use self::frame::{Inputs, MAX_SHORT_BYTES};
 pub(crate) use self::index_read::MAX_ROWS as MAX_SHORT_ROWS;
 pub use self::rows::RowList;
 use crate::access::{Access, AccessKey};

@@ -23,7 +23,10 @@ impl Keys {
     pub(super) fn ordering(keys: &[SortKey]) -> Keys {
         Keys {
             exprs: keys.iter().map(|key| key.expr.clone()).collect(),
-            orders: keys.iter().map(|key| (key.expr.ty(), key.descending, key.nulls_first)).collect(),
+            orders: keys
+                .iter()
+                .map(|key| (key.expr.ty(), key.descending, key.nulls_first))
+                .collect(),
         }
     }
 

@@ -102,7 +102,8 @@ impl StatementContext<'_> {
         let mut raised = Vec::new();
         if let Some(query) = exec::ShortQuery::of(authorized)
             && let Some(done) =
-                short::run(self, (plan, query), params, (bound.as_deref(), &mut raised), &mut mode).await?
+                short::run(self, (plan, query), params, (bound.as_deref(), &mut raised), &mut mode)
+                    .await?
         {
             return Ok(done);
         }

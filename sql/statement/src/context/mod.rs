@@ -9,6 +9,7 @@ mod change_lock;
 pub mod conflict;
 mod constraints;
 mod descriptors;
+mod epoch;
 mod execute;
 pub mod exemption;
 pub mod explain;
@@ -120,6 +121,8 @@ pub struct SessionResources {
     pub listening: Listening,
     /// The times that `'now'` stands for in the statements of functions.
     pub first_runs: FirstRuns,
+    /// The checks that plans have passed.
+    checks: epoch::PassedChecks,
 }
 
 impl SessionResources {
@@ -131,6 +134,7 @@ impl SessionResources {
             advisory: SessionAdvisory::new(database, memory),
             listening: Listening::new(database, memory),
             first_runs: FirstRuns::default(),
+            checks: epoch::PassedChecks::default(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Checks the privileges that a plan requires.
 //!
 //! - Q1. A plan lists its required privileges, and no code can remove one. The executor accepts
-//!   only a plan that [`authorize`] has checked against the current grants.
+//!   only a plan that [`authorize`] has checked against the current grants, or in the same [`epoch`].
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use sql_schema::store::concurrent_change;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::authority::denied_for;
-use super::{StatementContext, history, row_security, unattended};
+use super::{StatementContext, epoch, history, row_security, unattended};
 
 /// Checks a plan (Q1), failing with 42501. Also returns the current role's privileges, or `None`
 /// for a superuser.
@@ -28,12 +28,20 @@ pub(super) async fn authorize<'p>(
     if plan.writes && cx.session.identity.connected.is_unattended {
         Box::pin(unattended::check_plan(cx, plan)).await?;
     }
+    let epoch = epoch::of(cx, plan).await?;
+    let checks = &cx.session.resources.checks;
+    if let Some(passed) = epoch.as_ref().and_then(|epoch| checks.authorized(plan, epoch)) {
+        return Ok(passed);
+    }
     let bound = match cx.session.identity.is_first(cx.session.settings.present()) {
         true => None,
         false => cx.current_role().await?.bound,
     };
     let mut check = PlanCheck { cx, plan, bound };
     let authorized = Authorized::check(plan, &mut check).await?;
+    if let Some(epoch) = epoch {
+        epoch::note_authorized(check.cx, authorized, check.bound.clone(), epoch);
+    }
     Ok((authorized, check.bound))
 }
 
@@ -168,6 +176,18 @@ impl StatementContext<'_> {
     /// True if the current role would bind a cached plan in the same way: it has the same policies,
     /// and may use the schemas of all the objects that the plan names.
     pub(super) async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
+        let epoch = epoch::of(self, plan).await?;
+        if epoch.as_ref().is_some_and(|it| self.session.resources.checks.resolves_alike(plan, it)) {
+            return Ok(true);
+        }
+        let is_alike = self.compare_resolution(plan).await?;
+        if let Some(epoch) = epoch.filter(|_| is_alike) {
+            epoch::note_resolved(self, plan, epoch);
+        }
+        Ok(is_alike)
+    }
+
+    async fn compare_resolution(&mut self, plan: &Plan) -> SqlResult<bool> {
         if (!plan.row_security.is_empty() || self.open.past().is_some())
             && !Box::pin(row_security::is_current(self, plan)).await?
         {

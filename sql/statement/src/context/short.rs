@@ -50,7 +50,8 @@ pub(super) async fn run(
     let (engine, pid, interrupt) =
         (cx.session.engine, cx.session.connection_id, cx.session.interrupt);
     let rows = if query.calls_functions() {
-        Box::pin(run_in_context(cx, query, (params, wanted), (bound, raised), snapshot.as_mut())).await?
+        Box::pin(run_in_context(cx, query, (params, wanted), (bound, raised), snapshot.as_mut()))
+            .await?
     } else {
         let scope = cx.open.txn.enter_snapshot(snapshot.as_mut());
         let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
@@ -84,7 +85,8 @@ async fn run_in_context(
     snapshot: Option<&mut Option<StatementSnapshot>>,
 ) -> SqlResult<Option<RowList>> {
     let session = &cx.session;
-    let (engine, pid, present) = (session.engine, session.connection_id, session.settings.present());
+    let (engine, pid, present) =
+        (session.engine, session.connection_id, session.settings.present());
     let (txn, notes, outer) = cx.open.lend();
     let (absent, memory) = (BTreeSet::new(), engine.memory.statement(present.work_mem));
     let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);

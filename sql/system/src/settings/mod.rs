@@ -5,6 +5,7 @@
 
 mod assignments;
 pub mod cluster;
+mod epoch;
 mod keepalive;
 mod list;
 mod newer;
@@ -31,6 +32,7 @@ use value::{LEVELS, MAX_AMOUNT};
 use values::{Value, Values};
 
 pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, Substitution, is_for_superusers};
+pub use epoch::SettingsEpoch;
 pub use keepalive::Keepalive;
 pub use value::{level_name, level_named};
 
@@ -98,6 +100,8 @@ pub struct Settings {
 /// Parsed values that every statement needs, recomputed when a setting changes.
 #[derive(Clone, Debug, Default)]
 pub struct ParsedSettings {
+    /// Changes with any setting.
+    pub epoch: SettingsEpoch,
     /// Text formatting options.
     pub style: TextStyle,
     /// The time zone, as an IANA name.
@@ -410,6 +414,11 @@ impl Settings {
         &self.present
     }
 
+    fn present_mut(&mut self) -> &mut ParsedSettings {
+        self.present.epoch = SettingsEpoch::default();
+        &mut self.present
+    }
+
     fn derive(&mut self) {
         let before = self.user().to_owned();
         let mut style = self.present.style;
@@ -419,6 +428,7 @@ impl Settings {
             style.set(name, &self.get(name).unwrap_or_default());
         }
         self.present = ParsedSettings {
+            epoch: SettingsEpoch::default(),
             style,
             time_zone: self.get("timezone").unwrap_or_default().into(),
             version: match self.get(VERSION).as_deref() {
@@ -547,7 +557,7 @@ impl Settings {
     pub fn set_schema_of_user(&mut self, exists: Option<bool>) {
         if self.has_schema != exists {
             self.has_schema = exists;
-            self.present.search_path = self.search_path().into();
+            self.present_mut().search_path = self.search_path().into();
         }
     }
 
@@ -559,14 +569,14 @@ impl Settings {
 
     /// Sets or clears the temporary schema.
     pub fn set_temporary(&mut self, schema: Option<Arc<str>>) {
-        self.present.temporary = schema;
-        self.present.shadows += 1;
-        self.present.search_path = self.search_path().into();
+        self.present_mut().temporary = schema;
+        self.note_shadows();
+        self.present_mut().search_path = self.search_path().into();
     }
 
     /// Records a change to the temporary schema's contents.
     pub fn note_shadows(&mut self) {
-        self.present.shadows += 1;
+        self.present_mut().shadows += 1;
     }
 
     /// RESET ALL.

@@ -1,0 +1,154 @@
+//! Remembers the checks of roles, privileges and policies that a session has made for a plan, so that
+//! a repeated execution compares one [`Epoch`] instead.
+//!
+//! - E1. Nothing announces a change. An epoch is computed from what the running statement sees: the
+//!   versions of the plan's descriptors and of the roles, and the identity of the parsed settings. A
+//!   commit cannot change a descriptor without raising its version, nor a SET the settings without
+//!   parsing them anew.
+//! - E2. A statement has no epoch if a version may not identify what it sees: in a transaction that
+//!   changes the catalog or reads the past, and without a lease. It then makes every check.
+//! - E3. Only a check that has passed is remembered, under the epoch that preceded it, and only if
+//!   the plan lists every descriptor that the check has read.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::roles::Authority;
+use sql_exec::{Approval, Authorized};
+use sql_plan::Plan;
+use sql_system::settings::SettingsEpoch;
+use sql_values::error::SqlResult;
+
+use super::StatementContext;
+use super::exemption::Exemption;
+
+/// The most plans whose checks a session remembers.
+const MAX_PLANS: usize = 512;
+
+/// All that the checks of a plan depend on, apart from the descriptors of the plan's own versions.
+#[derive(PartialEq)]
+pub(super) struct Epoch {
+    settings: SettingsEpoch,
+    /// The version of the roles, which also have the privileges on schemas.
+    roles: Option<u64>,
+    login: u32,
+    definer: Option<u32>,
+    exemption: Exemption,
+}
+
+/// The checks that a plan has passed in one epoch.
+struct Passed {
+    /// Keeps the address of the plan's program from being reused.
+    program: Weak<dyn Any + Send + Sync>,
+    epoch: Epoch,
+    resolves_alike: bool,
+    /// With the current role's privileges, or `None` for a superuser.
+    privileges: Option<(Approval, Option<Arc<Authority>>)>,
+}
+
+/// A session's checks, by the address of the plan's program.
+#[derive(Default)]
+pub(super) struct PassedChecks(Mutex<BTreeMap<usize, Passed>>);
+
+impl PassedChecks {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, Passed>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn find<T>(&self, plan: &Plan, epoch: &Epoch, read: impl FnOnce(&Passed) -> T) -> Option<T> {
+        let address = Arc::as_ptr(plan.compiled.identity()?).addr();
+        self.lock().get(&address).filter(|passed| passed.epoch == *epoch).map(read)
+    }
+
+    /// True if the role would bind the plan in the same way.
+    pub(super) fn resolves_alike(&self, plan: &Plan, epoch: &Epoch) -> bool {
+        self.find(plan, epoch, |passed| passed.resolves_alike) == Some(true)
+    }
+
+    /// Returns the result of the plan's last privilege check, if that still holds.
+    pub(super) fn authorized<'p>(
+        &self,
+        plan: &'p Plan,
+        epoch: &Epoch,
+    ) -> Option<(Authorized<'p>, Option<Arc<Authority>>)> {
+        self.find(plan, epoch, |passed| {
+            let (approval, bound) = passed.privileges.as_ref()?;
+            Some((approval.renew(plan)?, bound.clone()))
+        })?
+    }
+}
+
+/// Returns the statement's epoch for a plan that has run before, unless it has none (E2).
+pub(super) async fn of(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<Option<Epoch>> {
+    let (identity, present) = (cx.session.identity, cx.session.settings.present());
+    let catalog = &cx.open.catalog;
+    let is_seen = |(id, version): &(TableId, u64)| {
+        id.0 < FIRST_USER_OID || catalog.sees_committed(*id, *version)
+    };
+    // The bootstrap role's checks cost less than an epoch (W3 of `authority`).
+    if identity.is_first(present)
+        || plan.compiled.identity().is_none()
+        || catalog.is_changing()
+        || cx.open.past().is_some()
+        || !plan.tables.iter().all(is_seen)
+    {
+        return Ok(None);
+    }
+    Ok(Some(Epoch {
+        roles: cx.roles().await?.map(|roles| roles.version),
+        settings: present.epoch.clone(),
+        login: identity.connected.role(),
+        definer: identity.definer.map(|definer| definer.role),
+        exemption: cx.exemption,
+    }))
+}
+
+/// Records that the role would bind the plan in the same way.
+pub(super) fn note_resolved(cx: &StatementContext<'_>, plan: &Plan, epoch: Epoch) {
+    note(cx, plan, epoch, |passed| passed.resolves_alike = true);
+}
+
+/// Records that the role has the plan's privileges.
+pub(super) fn note_authorized(
+    cx: &StatementContext<'_>,
+    plan: Authorized<'_>,
+    bound: Option<Arc<Authority>>,
+    epoch: Epoch,
+) {
+    note(cx, &plan, epoch, |passed| passed.privileges = plan.approval().map(|it| (it, bound)));
+}
+
+fn note(cx: &StatementContext<'_>, plan: &Plan, epoch: Epoch, change: impl FnOnce(&mut Passed)) {
+    let Some(program) = plan.compiled.identity().filter(|_| lists_inputs(cx, plan)) else { return };
+    let (mut all, address) = (cx.session.resources.checks.lock(), Arc::as_ptr(program).addr());
+    if let Some(passed) = all.get_mut(&address).filter(|passed| passed.epoch == epoch) {
+        return change(passed);
+    }
+    if all.len() >= MAX_PLANS {
+        all.retain(|_, passed| passed.program.strong_count() > 0);
+        if all.len() >= MAX_PLANS / 2 {
+            all.clear();
+        }
+    }
+    let program = Arc::downgrade(program);
+    let mut passed = Passed { program, epoch, resolves_alike: false, privileges: None };
+    change(&mut passed);
+    all.insert(address, passed);
+}
+
+/// True if the plan has a version for every descriptor that its checks read (E3). Who may use a
+/// temporary table depends on the session as well.
+fn lists_inputs(cx: &StatementContext<'_>, plan: &Plan) -> bool {
+    let is_listed = |id: TableId| {
+        id.0 < FIRST_USER_OID
+            || plan.tables.iter().any(|(listed, _)| *listed == id)
+                && cx.open.catalog.known_by_id(id).is_some_and(|known| !known.is_temporary())
+    };
+    let needs = plan.required_privileges().iter();
+    let needs = needs.map(|it| [Some(it.table), it.view, it.aggregate.map(|(group, _)| group)]);
+    let policies = plan.row_security.iter().map(|it| [Some(it.access.table), it.access.view, None]);
+    needs.chain(policies).flatten().flatten().all(is_listed)
+}
