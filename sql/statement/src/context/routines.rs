@@ -29,7 +29,7 @@ use sql_schema::store::{SchemaLocks, concurrent_change};
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
-use sql_values::types::{Datum, Names, SqlType};
+use sql_values::types::{Array, Datum, Names, SqlType};
 use txn::db::{Savepoint, Suspended, Txn};
 
 use super::authority::Definer;
@@ -555,15 +555,29 @@ impl StatementContext<'_> {
             return Ok(value);
         }
         if let (Datum::Record(values), SqlType::Record, SqlType::Composite(row)) =
-            (&value, from, to)
+            (&value, from, to.underlying())
             && values.len() == row.get().fields.len()
         {
             let (mut fields, row) = (values.to_vec(), row.get());
             for (value, field) in fields.iter_mut().zip(row.fields.iter()) {
                 *value = Box::pin(self.cast(value.clone(), value.natural_type(), field.ty)).await?;
             }
-            return Ok(row.row(fields));
+            return Box::pin(self.cast(row.row(fields), to.underlying(), to)).await;
         }
+        if let (Datum::Array(items), Some(SqlType::Record), Some(element)) =
+            (&value, from.element(), to.element().filter(|ty| is_row(*ty)))
+            && element != SqlType::Record
+        {
+            let mut rows = Vec::with_capacity(items.len());
+            for item in items.iter() {
+                self.session.interrupt.spend(1)?;
+                rows.push(Box::pin(self.cast(item.clone(), SqlType::Record, element)).await?);
+            }
+            let rows = Datum::Array(Array::shaped(rows, items.dimensions(1).into_owned())?);
+            return Box::pin(self.cast(rows, to.underlying(), to)).await;
+        }
+        // The binder converts only a row constructor to a row type.
+        let from = if value.is_null() { SqlType::Unknown } else { from };
         let bind = |environment: &Environment<'_>| {
             bind::bind_cast(Expr::Const(value.clone(), from), to, environment)
         };

@@ -7,7 +7,7 @@ use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, targe
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::heap_bytes;
-use sql_values::types::{CompositeType, Datum, Record, SqlType};
+use sql_values::types::{CompositeType, Datum, Handle, Record, SqlType};
 
 use super::assignment::{field_of, replaced};
 use super::{FOUND, Interpreter, simple};
@@ -86,8 +86,28 @@ fn columns_of(fields: &Record) -> Vec<(String, SqlType)> {
     fields.iter().enumerate().map(column).collect()
 }
 
-/// Gives an anonymous record a row type, so that statements can select its fields.
+/// Returns the row type of a composite type, or of a domain over one.
+fn row_type(ty: SqlType) -> Option<Handle<CompositeType>> {
+    match ty.underlying() {
+        SqlType::Composite(row) => Some(row),
+        _ => None,
+    }
+}
+
+/// Returns the names and types of a row's fields.
+fn fields_of(values: &Record, ty: SqlType) -> Vec<(String, SqlType)> {
+    match row_type(ty) {
+        Some(row) => row.get().fields.iter().map(|it| (it.name.to_string(), it.ty)).collect(),
+        None => columns_of(values),
+    }
+}
+
+/// Returns a value with the type that it gives to a RECORD variable. An anonymous record gets a row
+/// type, so that statements can select its fields. A row leaves its domain.
 pub(super) fn as_row(value: Datum, ty: SqlType) -> SqlResult<(Datum, SqlType)> {
+    if let Some(row) = row_type(ty) {
+        return Ok((value, SqlType::Composite(row)));
+    }
     let (Datum::Record(fields), SqlType::Record) = (&value, ty) else { return Ok((value, ty)) };
     if fields.len() > MAX_INFERRED_FIELDS && fields.iter().any(Datum::is_null) {
         return Ok((value, ty));
@@ -200,9 +220,12 @@ impl Interpreter<'_, '_> {
             variable.ty = self.value(&text, None).await?.1;
         }
         if let Some(default) = &declared.default {
-            let wanted = (!variable.is_record).then_some(variable.ty);
-            let (value, ty) = self.value(default, wanted).await?;
-            (variable.value, variable.ty) = as_row(value, ty)?;
+            let takes_any_row = variable.is_record || row_type(variable.ty).is_some();
+            let (value, ty) = self.value(default, (!takes_any_row).then_some(variable.ty)).await?;
+            (variable.value, variable.ty) = match variable.is_record {
+                true => as_row(value, ty)?,
+                false => (self.converted(value, ty, variable.ty).await?, variable.ty),
+            };
         } else if matches!(variable.ty, SqlType::Domain(_)) {
             self.cx.cast(Datum::Null, SqlType::Unknown, variable.ty).await?;
         }
@@ -275,7 +298,7 @@ impl Interpreter<'_, '_> {
     pub(super) async fn assign(&mut self, target: &str, value: &str) -> SqlResult<()> {
         let place = self.place_of(target)?;
         let ty = self.type_within(&place)?;
-        let takes_any_row = matches!(ty, SqlType::Composite(_))
+        let takes_any_row = row_type(ty).is_some()
             || place.path.is_empty() && self.variables[place.variable].is_record;
         if takes_any_row {
             let (value, ty) = self.value(value, None).await?;
@@ -305,27 +328,43 @@ impl Interpreter<'_, '_> {
             let ty = if value.is_null() && !matches!(ty, SqlType::Composite(_)) { to } else { ty };
             return self.store(place, value, ty).await;
         }
-        let takes_fields = targets.len() > 1
-            || place.path.is_empty() && to != ty && matches!(to, SqlType::Composite(_));
-        match (&value, ty.underlying()) {
-            (Datum::Record(values), SqlType::Composite(row)) if takes_fields => {
-                let columns: Vec<_> = row
-                    .get()
-                    .fields
-                    .iter()
-                    .map(|field| (field.name.to_string(), field.ty))
-                    .collect();
-                self.put(targets, &columns, Some(values.to_vec())).await
+        let value = match &value {
+            Datum::Record(values) if targets.len() > 1 => {
+                return self.put(targets, &fields_of(values, ty), Some(values.to_vec())).await;
             }
-            (Datum::Record(values), _) if takes_fields => {
-                self.put(targets, &columns_of(values), Some(values.to_vec())).await
+            Datum::Null if targets.len() > 1 => return self.put(targets, &[], None).await,
+            _ if place.path.is_empty() => self.converted(value, ty, to).await?,
+            _ => self.cx.cast(value, ty, to).await?,
+        };
+        self.store(place, value, to).await
+    }
+
+    /// Converts a value for a whole variable, which accepts a row with any number of fields.
+    async fn converted(&mut self, value: Datum, from: SqlType, to: SqlType) -> SqlResult<Datum> {
+        match (&value, row_type(to)) {
+            (Datum::Record(values), Some(row)) if from != to => {
+                self.row_for(to, row, &fields_of(values, from), values.to_vec()).await
             }
-            (Datum::Null, _) if targets.len() > 1 => self.put(targets, &[], None).await,
-            _ => {
-                let value = self.cx.cast(value, ty, to).await?;
-                self.store(place, value, to).await
-            }
+            _ => self.cx.cast(value, from, to).await,
         }
+    }
+
+    /// Makes a value of `to`, whose row type is `row`, by position. Missing fields are NULL.
+    async fn row_for(
+        &mut self,
+        to: SqlType,
+        row: Handle<CompositeType>,
+        columns: &[(String, SqlType)],
+        mut values: Row,
+    ) -> SqlResult<Datum> {
+        let definition = row.get();
+        super::extra_checks::check_assignment(self.cx, definition.fields.len(), columns.len())?;
+        values.resize(definition.fields.len(), Datum::Null);
+        for (at, (value, field)) in values.iter_mut().zip(definition.fields.iter()).enumerate() {
+            let from = columns.get(at).map_or(SqlType::Unknown, |(_, ty)| *ty);
+            *value = self.cx.cast(std::mem::replace(value, Datum::Null), from, field.ty).await?;
+        }
+        self.cx.cast(row.row(values), SqlType::Composite(row), to).await
     }
 
     /// The type of a part of a variable.
@@ -432,6 +471,11 @@ impl Interpreter<'_, '_> {
         expression: &str,
         ty: Option<SqlType>,
     ) -> SqlResult<(Datum, SqlType)> {
+        // A plan cannot convert an anonymous record, whose fields only the value shows.
+        if let Some(to) = ty.filter(|ty| row_type(ty.element().unwrap_or(*ty)).is_some()) {
+            let (value, from) = Box::pin(self.query_value(expression, None)).await?;
+            return Ok((self.cx.cast(value, from, to).await?, to));
+        }
         let text = format!("SELECT {expression}");
         let parsed = self.current(&text).await?;
         let shape = ty.map_or(Shape::Plain, Shape::Value);
@@ -488,27 +532,17 @@ impl Interpreter<'_, '_> {
         if let [target] = targets {
             let place = self.place_of(target)?;
             let known = &self.variables[place.variable];
-            if place.path.is_empty()
-                && (known.is_record || matches!(known.ty, SqlType::Composite(_)))
-            {
-                let ty = match known.ty {
-                    SqlType::Composite(ty) if !known.is_record => ty,
-                    _ => CompositeType::of_columns(columns)?,
+            let to = match known.is_record && place.path.is_empty() {
+                true => SqlType::Composite(CompositeType::of_columns(columns)?),
+                false => known.ty,
+            };
+            if let Some(ty) = row_type(to).filter(|_| place.path.is_empty()) {
+                // As in PostgreSQL, no constraint applies to the NULLs that stand for no row.
+                let value = match row {
+                    Some(values) => self.row_for(to, ty, columns, values).await?,
+                    None => ty.row(Vec::new()),
                 };
-                if row.is_some() {
-                    let fields = ty.get().fields.len();
-                    super::extra_checks::check_assignment(self.cx, fields, columns.len())?;
-                }
-                let (mut values, definition) = (row.unwrap_or_default(), ty.get());
-                for (value, (field, (_, from))) in
-                    values.iter_mut().zip(definition.fields.iter().zip(columns))
-                {
-                    *value = self
-                        .cx
-                        .cast(std::mem::replace(value, Datum::Null), *from, field.ty)
-                        .await?;
-                }
-                return self.store(place, ty.row(values), SqlType::Composite(ty)).await;
+                return self.store(place, value, to).await;
             }
         }
         if row.is_some() {
@@ -517,8 +551,8 @@ impl Interpreter<'_, '_> {
         let mut values = row.unwrap_or_default().into_iter();
         for (at, target) in targets.iter().enumerate() {
             let place = self.place_of(target)?;
-            let value = values.next().unwrap_or(Datum::Null);
-            let from = columns.get(at).map_or(SqlType::Text, |(_, ty)| *ty);
+            let given = values.next().zip(columns.get(at).map(|(_, ty)| *ty));
+            let (value, from) = given.unwrap_or((Datum::Null, SqlType::Unknown));
             let to = self.type_within(&place)?;
             let value = self.cx.cast(value, from, to).await?;
             self.store(place, value, to).await?;
