@@ -40,7 +40,7 @@ use crate::range::tracker::Slot;
 use crate::rpc::{NodesAnswer, RangeError, RangeStatus};
 
 pub use crate::placement::{ResolvedZoneConfig, ZoneConfig, ZoneConfigMap};
-pub use crate::range::batch::{BatchOp, WriteBatch};
+pub use crate::range::batch::{BatchOp, Repeated, WriteBatch};
 pub use crate::range::command::MAX_BATCH_BYTES;
 pub use crate::range::lease::ReadSummary;
 pub use crate::range::nodes::DiskStatus;

@@ -105,6 +105,11 @@ mutants! {
     CollectVisible "collect-visible" Keys 30;
     /// One node's disk or memory corrupts written values (breaks V1 of `store::consistency`).
     ValuesFlipped "values-flipped" Keys 10;
+    /// A copy misses an earlier write of its engine batch (breaks C1 of `engine::copy`).
+    CopyIgnoresBatch "copy-ignores-batch" Keys 10;
+    /// A failed copy leaves its destination readable (breaks P1 of `store::copies`). Readers meet
+    /// the lost source first, so no history shows it: see `kv/tests/integration/store/copies.rs`.
+    FailedCopyIgnored "failed-copy-ignored" Nowhere 0;
     /// Reads ignore the lost spans (breaks D1 of `store::damage`).
     DamageServed "damage-served" Keys 10;
     /// A restart forgets the lost spans (breaks D2 of `store::damage`).

@@ -75,6 +75,7 @@ gates! {
     SharedRenewals = 3, "renewals of leases through delegates";
     PeerRuns = 3, "compact horizon reports";
     NotificationBuckets = 3, "notifications in several ranges";
+    CopiedValues = 3, "log entries that refer to stored values";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 

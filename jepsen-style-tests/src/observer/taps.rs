@@ -134,6 +134,9 @@ fn dispatch(model: &mut Model, node: NodeId, event: Event<'_>) -> Check {
         Event::VersionActivated(version) => model.upgrades.activated(node, version.0),
         // The repair would otherwise hide the difference.
         Event::Differed(what) => Err(format!("V1 of store::consistency: {what}")),
+        Event::CopyDiffered(key) => {
+            Err(format!("P2 of store::copies: {} is not what the log says", key.escape_ascii()))
+        }
         Event::Refilled(_) => {
             model.reach(node, Path::Refilled);
             Ok(())

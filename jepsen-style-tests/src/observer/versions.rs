@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv::api::BatchOp;
-use kv::engine::EngineError;
+use kv::engine::{CopySource, EngineError};
 use kv::ids::NodeId;
 use kv::keys::Space;
 use kv::range::bulk::Bulk;
@@ -47,8 +47,11 @@ pub(super) fn written(model: &mut Model, node: NodeId, ops: &[BatchOp]) -> Check
                 }
                 record_written(model, node, txn_id(&op.suffix), record)?;
             }
+            // A version that moves to the history is known, and replicas verify its checksum.
+            (Some(Space::History), _) if op.copied.is_some() => {}
             (Some(Space::Data | Space::History), Some(value)) => {
-                let version = Version::decode(value.clone()).map_err(|error| error.to_string())?;
+                let version = Version::decode(whole_value(model, op, value)?)
+                    .map_err(|error| error.to_string())?;
                 if !model.key(&op.key).versions.contains_key(&version.ts.raw()) {
                     new.insert(&op.key, version);
                 }
@@ -81,6 +84,16 @@ pub(super) fn written(model: &mut Model, node: NodeId, ops: &[BatchOp]) -> Check
         add_version(model, key, &version);
     }
     Ok(())
+}
+
+/// Completes a version that copies the value of its key's intent.
+fn whole_value(model: &mut Model, op: &BatchOp, prefix: &Bytes) -> Result<Bytes, String> {
+    let Some(copied) = op.copied else { return Ok(prefix.clone()) };
+    let source =
+        CopySource { key: op.key.clone(), len: copied.len as usize, checksum: copied.checksum };
+    let stored = model.key(&op.key).intent.as_ref().and_then(|intent| intent.value.as_ref());
+    let whole = stored.and_then(|stored| source.complete(prefix, stored));
+    whole.ok_or_else(|| format!("B2 of range::batch: no such intent on {}", op.key.escape_ascii()))
 }
 
 /// Adds an ingested run to the model, or checks that a removed span held only garbage.

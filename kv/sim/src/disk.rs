@@ -27,7 +27,7 @@ use kv::env::Rng;
 use tokio::sync::Notify;
 
 /// The engine's journal: the one file that [`Stall::Engine`] stops.
-pub(crate) const ENGINE_FILE: &str = "engine";
+pub const ENGINE_FILE: &str = "engine";
 
 /// The unit of write-back.
 pub const PAGE: usize = 4096;

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 
 use super::bulk::{BulkOp, Group};
+use super::copy::{CopySource, FailedCopy, WrittenSources};
 use super::run::ENTRY_WEIGHT;
 use super::{Engine, EngineError, MAX_KEY_LEN};
+use crate::mutant::Mutant;
 
 /// One change. Keys are whole engine keys, space byte included.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +24,9 @@ pub struct EngineBatch {
     /// Each with the number of `ops` that precede it.
     bulk: Vec<(usize, BulkOp)>,
     is_bulk_load: bool,
+    /// Each with the position in `ops` of the put that it completes.
+    copies: Vec<(usize, CopySource)>,
+    copied_bytes: usize,
 }
 
 impl EngineOp {
@@ -42,6 +47,59 @@ impl EngineBatch {
     /// Removes a key, if it is there.
     pub fn delete(&mut self, key: Bytes) {
         self.ops.push(EngineOp::Delete(key));
+    }
+
+    /// Sets the value of a key to `prefix`, followed by the bytes of `source`. An engine accepts
+    /// the batch only after [`EngineBatch::fill_copies`].
+    pub fn put_copy(&mut self, key: Bytes, prefix: Bytes, source: CopySource) {
+        self.copied_bytes += source.len.max(1);
+        self.copies.push((self.ops.len(), source));
+        self.put(key, prefix);
+    }
+
+    /// Returns the bytes that [`EngineBatch::fill_copies`] will add. It is zero only without copies.
+    pub fn copied_bytes(&self) -> usize {
+        self.copied_bytes
+    }
+
+    /// Turns the copies into plain puts, and returns those that failed. `read` returns a key's
+    /// value in the engine. `mutation` selects deliberate bugs.
+    pub fn fill_copies(
+        &mut self,
+        mut read: impl FnMut(&[u8]) -> Result<Option<Bytes>, EngineError>,
+        mutation: &impl Fn(Mutant) -> bool,
+    ) -> Result<Vec<FailedCopy>, EngineError> {
+        let mut written = WrittenSources::new(self.copies.iter().map(|(_, source)| source));
+        let (mut copies, mut bulk) = (self.copies.iter().peekable(), self.bulk.iter().peekable());
+        let mut failed = Vec::new();
+        for (at, op) in self.ops.iter_mut().enumerate() {
+            if copies.peek().is_none() {
+                break;
+            }
+            while let Some((_, earlier)) = bulk.next_if(|(position, _)| *position <= at) {
+                written.note_bulk(earlier)?;
+            }
+            if let Some((_, source)) = copies.next_if(|(position, _)| *position == at)
+                && let EngineOp::Put(key, prefix) = op
+            {
+                let stored = written.get(&source.key, || read(&source.key))?;
+                match stored.and_then(|stored| source.complete(prefix, &stored)) {
+                    Some(value) => *prefix = value,
+                    None => {
+                        failed.push(FailedCopy { from: source.key.clone(), to: key.clone() });
+                        *op = EngineOp::Delete(key.clone());
+                    }
+                }
+            }
+            if !mutation(Mutant::CopyIgnoresBatch) {
+                match op {
+                    EngineOp::Put(key, value) => written.note(key, Some(value)),
+                    EngineOp::Delete(key) => written.note(key, None),
+                }
+            }
+        }
+        (self.copies, self.copied_bytes) = (Vec::new(), 0);
+        Ok(failed)
     }
 
     /// Reserves capacity for `changes` more operations.
@@ -125,7 +183,11 @@ impl EngineBatch {
     }
 
     /// Refuses keys that no engine can hold: empty ones and those longer than [`MAX_KEY_LEN`].
+    /// Also refuses copies that were not filled.
     pub fn check(&self) -> Result<(), EngineError> {
+        if !self.copies.is_empty() {
+            return Err(EngineError::Io("a batch lacks the values that it copies".into()));
+        }
         self.ops.iter().try_for_each(|op| check_key(op.key()))
     }
 }

@@ -15,6 +15,7 @@
 
 mod batch;
 mod bulk;
+mod copy;
 pub mod fjall;
 mod fjall_compactor;
 mod fjall_hot;
@@ -41,6 +42,7 @@ use futures::future::BoxFuture;
 
 pub use batch::{EngineBatch, EngineOp};
 pub use bulk::BulkOp;
+pub use copy::{CopySource, FailedCopy};
 pub use read_pool::ReadPool;
 pub use run::{Run, RunBuilder};
 

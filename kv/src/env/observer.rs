@@ -61,6 +61,8 @@ pub enum Event<'a> {
     VersionActivated(ClusterVersion),
     /// A consistency check found the difference that the text describes.
     Differed(&'a str),
+    /// A command could not copy the value under this engine key, which is not known to be lost.
+    CopyDiffered(&'a [u8]),
     /// A damaged replica installed a snapshot.
     Refilled(RangeId),
     /// A periodic report on each replica.

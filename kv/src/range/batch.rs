@@ -1,13 +1,27 @@
 //! A batch: changes to the keys of one range that are replicated and applied together.
+//!
+//! A value often repeats bytes that its key already has in another space. The command then names
+//! those bytes, and each replica copies them from its own engine (`engine::copy`).
+//!
+//! - B1. A [`WriteBatch`] has whole values. Only [`WriteBatch::into_copying_ops`] shortens them.
+//! - B2. A command copies only what the evaluation read: no source that the batch itself changes
+//!   first. The evaluation's latches keep other commands from changing it.
+//! - B3. A range with followers copies only recent values. The leaseholder has just read the
+//!   source, but a follower would read an old one from disk, and stall its whole apply loop.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message;
 
-use crate::engine::Run;
+use crate::engine::{CopySource, Run};
 use crate::keys::Space;
 use crate::range::bulk::{Bulk, ClearedSpan, IngestedRun};
 use crate::range::size::Size;
 use crate::range::span_entry::SpanEntry;
+
+/// Shorter values are not copied: naming them would save less than the read costs.
+const COPIED_BYTES_MIN: usize = 32;
 
 /// One change to the keyed part of a range.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -24,6 +38,34 @@ pub struct BatchOp {
     /// The new value; none removes the entry.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub value: Option<Bytes>,
+    /// The bytes that follow `value`. Requires `Gate::CopiedValues`.
+    #[prost(message, optional, tag = "830")]
+    pub copied: Option<CopiedBytes>,
+}
+
+/// The last bytes of the value that an operation's key has in some space, without a suffix.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct CopiedBytes {
+    /// The number of a keyed [`Space`].
+    #[prost(uint32, tag = "1")]
+    pub space: u32,
+    /// The number of bytes.
+    #[prost(uint32, tag = "2")]
+    pub len: u32,
+    /// Their [`CopySource::checksum_of`].
+    #[prost(fixed32, tag = "3")]
+    pub checksum: u32,
+}
+
+/// Says that the last bytes of a new value are also the last bytes of a stored one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Repeated {
+    /// The space in which the same key has that value, without a suffix.
+    pub space: Space,
+    /// The number of bytes.
+    pub len: usize,
+    /// The value was written lately, so that every replica probably has it in memory.
+    pub is_recent: bool,
 }
 
 impl BatchOp {
@@ -43,19 +85,58 @@ pub struct WriteBatch {
     pub bulk: Option<Bulk>,
     bytes: usize,
     growth: Size,
+    /// Each with its position in `ops`.
+    repeated: Vec<(usize, Repeated)>,
 }
 
 impl WriteBatch {
     /// Inserts a new entry. It may already exist only in a space that [`Size`] does not count.
     pub fn put(&mut self, space: Space, key: Bytes, suffix: Bytes, value: Bytes) {
         self.growth.grow(space, (key.len() + suffix.len() + value.len()) as i64);
-        self.push(BatchOp { space: space as u32, key, suffix, value: Some(value) });
+        self.push(BatchOp { space: space as u32, key, suffix, value: Some(value), copied: None });
     }
 
     /// Replaces an existing entry whose value has `old` bytes.
     pub fn replace(&mut self, space: Space, key: Bytes, suffix: Bytes, value: Bytes, old: usize) {
         self.growth.grow(space, value.len() as i64 - old as i64);
-        self.push(BatchOp { space: space as u32, key, suffix, value: Some(value) });
+        self.push(BatchOp { space: space as u32, key, suffix, value: Some(value), copied: None });
+    }
+
+    /// Lets the command copy a part of the value that was added last.
+    pub fn note_repeated(&mut self, repeated: Repeated) {
+        if repeated.len >= COPIED_BYTES_MIN {
+            self.repeated.push((self.ops.len() - 1, repeated));
+        }
+    }
+
+    /// Returns the operations, with copies in place of the repeated bytes that B2 and B3 allow.
+    pub fn into_copying_ops(mut self, has_followers: bool) -> Vec<BatchOp> {
+        // A bulk change precedes the operations, and may replace any source.
+        if self.bulk.is_some() {
+            return self.ops;
+        }
+        let allowed = self.repeated.iter().filter(|(_, part)| part.is_recent || !has_followers);
+        let (mut allowed, mut written) = (allowed.peekable(), BTreeSet::new());
+        for (at, BatchOp { space, key, suffix, value, copied }) in self.ops.iter_mut().enumerate() {
+            let key: &Bytes = key;
+            // A request that names a key twice writes it twice, both times from the same snapshot.
+            if let Some((_, part)) = allowed.next_if(|(position, _)| *position == at)
+                && !written.contains(&(part.space as u32, key))
+                && let Some(value) = value
+            {
+                let checksum = CopySource::checksum_of(&value[value.len() - part.len..]);
+                value.truncate(value.len() - part.len);
+                *copied =
+                    Some(CopiedBytes { space: part.space as u32, len: part.len as u32, checksum });
+            }
+            if allowed.peek().is_none() {
+                break;
+            }
+            if suffix.is_empty() {
+                written.insert((*space, key));
+            }
+        }
+        self.ops
     }
 
     /// Writes a span entry (`kv::range::spans`).
@@ -71,7 +152,7 @@ impl WriteBatch {
 
     /// Removes an entry, if it is there, in a space whose bytes do not count.
     pub fn delete(&mut self, space: Space, key: Bytes, suffix: Bytes) {
-        self.push(BatchOp { space: space as u32, key, suffix, value: None });
+        self.push(BatchOp { space: space as u32, key, suffix, value: None, copied: None });
     }
 
     /// Writes a run into [`Space::Data`], with `value_prefix` before each value. Report existing
@@ -109,6 +190,8 @@ impl WriteBatch {
         assert!(other.bulk.is_none(), "a bulk change cannot follow other operations");
         self.bytes += other.bytes;
         self.growth += other.growth;
+        let offset = self.ops.len();
+        self.repeated.extend(other.repeated.into_iter().map(|(at, part)| (offset + at, part)));
         self.ops.extend(other.ops);
     }
 
@@ -117,7 +200,7 @@ impl WriteBatch {
         self.growth
     }
 
-    /// Bytes that the changes take in a command.
+    /// Bytes that the changes take in a command without copies.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

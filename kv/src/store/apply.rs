@@ -30,7 +30,7 @@ use crate::store::removal::PendingRemovals;
 use crate::store::shared::{Answer, Installed, SharedRef, Staged, StopOnPanic};
 use crate::store::snapshot::install::{self, Install};
 use crate::store::snapshot::{Stage, Staging, check};
-use crate::store::{damage, merge_tombstone};
+use crate::store::{copies, damage, merge_tombstone};
 
 /// Tasks that go into the engine together.
 const TASKS_PER_BATCH_MAX: usize = 64;
@@ -384,6 +384,7 @@ impl Applier {
     /// Writes the accumulated batch with the applied states.
     fn write(&mut self, pass: &mut Pass) -> Result<(), EngineError> {
         let Pass { mut batch, touched } = std::mem::take(pass);
+        copies::fill(&self.env, &*self.engine, &self.shared, &mut batch)?;
         // The applied index goes into the same batch as the changes, so that a crash replays each
         // entry exactly once.
         for range in touched {
@@ -415,6 +416,10 @@ impl Applier {
         };
         let mut created = Vec::new();
         for (entry, waiter) in task.entries {
+            if pass.batch.copied_bytes() >= copies::COPIED_BYTES_MAX {
+                self.write(pass)?;
+                pass.touched.insert(range);
+            }
             let state = self.states.get_mut(&range).expect("it was just there");
             let before = state.applied.size.versions();
             let outcome = state.apply(&entry, &mut pass.batch, &|bug| self.env.mutation(bug))?;

@@ -12,7 +12,8 @@
 //! - D2. The record is durable before the block is discarded (I4 of `kv::engine`), and is erased
 //!   only after a snapshot has replaced the span. It names keys, so it outlasts splits and merges.
 //! - D3. A damaged replica remains a full member of its Raft group. It votes, acknowledges and
-//!   applies entries, none of which reads its data. One intact replica therefore suffices.
+//!   applies entries. If one copies a lost value, the copy is lost too (P1 of `store::copies`). One
+//!   intact replica therefore suffices.
 //! - D4. A refill keeps the log if that has the snapshot's last entry, since later entries may be
 //!   acknowledged. The old data stays until the whole snapshot is durable (S2 of `store::snapshot`).
 //! - D5. A damaged replica accepts no lease transfer, and gives its lease to any intact voter.
@@ -115,9 +116,20 @@ pub(super) fn give_up(
     shared: &Shared,
     range: &RangeDescriptor,
 ) -> Result<(), EngineError> {
+    record(engine, shared, |lost| {
+        keyed_spans(&range.start, &range.end).for_each(|span| lost.insert(span));
+    })
+}
+
+/// Records the lost spans that `add` adds.
+pub(super) fn record(
+    engine: &dyn Engine,
+    shared: &Shared,
+    add: impl FnOnce(&mut SpanSet),
+) -> Result<(), EngineError> {
     let _changing = shared.damage.changing();
     let (mut lost, mut batch) = (shared.damage.lost().entries.clone(), EngineBatch::default());
-    keyed_spans(&range.start, &range.end).for_each(|span| lost.insert(span));
+    add(&mut lost);
     save(&lost, &mut batch);
     shared.damage.grow_to(lost);
     shared.sync_due.notify_one();

@@ -25,7 +25,7 @@ use crate::keys;
 use crate::mutant::Mutant;
 use crate::placement::{ResolvedZoneConfig, Usage, ZoneConfig, ZoneConfigMap};
 use crate::range::bootstrap::META_RANGE;
-use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES};
+use crate::range::command::{Batch, Command, CommandKind, MAX_COMMAND_BYTES};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::{Holder, Lease};
 use crate::range::nodes::{NodeDescriptor, Nodes};
@@ -41,6 +41,7 @@ use crate::store::driver::{BACKGROUND_DELAY, CROWD, DriverLock};
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, SharedRef};
 use crate::store::snapshot::Stage;
+use crate::version::Gate;
 
 /// Maximum descriptors in a refusal. Callers get more from the directory.
 const REFUSAL_DESCRIPTORS_MAX: usize = 16;
@@ -771,6 +772,7 @@ impl StoreHandle {
 
 /// Builds the command for an evaluated batch, or the reason to refuse it.
 fn batch_command(
+    env: &Env,
     eval: &Eval,
     batch: WriteBatch,
     write_ts: Timestamp,
@@ -785,10 +787,14 @@ fn batch_command(
     let too_early = write_ts < eval.min_write_ts();
     // An evaluation that declared no write does not hold back the closed timestamp.
     let is_read = eval.min_write_ts() == Timestamp::ZERO;
+    let batch = match env.version.is_active(Gate::CopiedValues) {
+        true => Batch::copying(batch, eval.descriptor.replicas.len() > 1),
+        false => batch.into(),
+    };
     let command = Command {
         lease_sequence: eval.lease.sequence,
         write_ts: write_ts.raw(),
-        kind: Some(CommandKind::Batch(batch.into())),
+        kind: Some(CommandKind::Batch(batch)),
         ..Command::default()
     };
     match (too_long || is_read, too_late, too_early) {
@@ -953,7 +959,7 @@ impl Ranges for StoreHandle {
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         let range = eval.descriptor.id();
         let handle = self.clone();
-        let command = batch_command(&eval, batch, write_ts);
+        let command = batch_command(&self.env, &eval, batch, write_ts);
         let slot = Some(eval.slot);
         Box::pin(async move {
             let command = command.map_err(|reason| {

@@ -52,6 +52,7 @@ mod clock_bound;
 mod closed_record;
 mod closed_ts;
 mod consistency;
+mod copies;
 pub(crate) mod core;
 mod damage;
 mod disk_reserve;

@@ -36,7 +36,8 @@ pub struct Intent {
     /// Number of the newest write.
     #[prost(uint32, tag = "3")]
     pub sequence: u32,
-    /// The newest value; none deletes.
+    /// The newest value; none deletes. A resolution copies it from the end of the stored intent,
+    /// so only `history` may have a higher tag.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub value: Option<Bytes>,
     /// Earlier writes, ascending by sequence.

@@ -10,15 +10,19 @@
 //!   history.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use bytes::Bytes;
-use kv::api::{RangeEntry, RangeSnapshot, WriteBatch};
+use kv::api::{RangeEntry, RangeSnapshot, Repeated, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
 
 use super::range_tombstone::RangeTombstones;
 use super::version::{Times, Version, VersionRef};
+
+/// The age up to which a replica probably has a version in memory.
+const RECENT: Duration = Duration::from_secs(300);
 
 pub(super) fn suffix(ts: Timestamp) -> Bytes {
     Bytes::copy_from_slice(&(!ts.raw()).to_be_bytes())
@@ -201,7 +205,7 @@ pub(crate) fn one<'s, T: 's>(key: &[u8], found: Result<Option<T>, EngineError>) 
 }
 
 /// Adds a version to a key whose newest stored version is `newest`. Replaces a version with the
-/// same timestamp.
+/// same timestamp. The last operation that it adds writes `version`.
 pub(crate) fn put(batch: &mut WriteBatch, key: Bytes, version: &Version, newest: Option<&Version>) {
     match newest {
         Some(newest) if version.ts < newest.ts => {
@@ -210,6 +214,8 @@ pub(crate) fn put(batch: &mut WriteBatch, key: Bytes, version: &Version, newest:
         Some(newest) if version.ts > newest.ts => {
             batch.put(Space::History, key.clone(), suffix(newest.ts), newest.encode());
             let old = newest.stored_len();
+            let is_recent = newest.ts >= version.ts.saturating_sub(RECENT);
+            batch.note_repeated(Repeated { space: Space::Data, len: old, is_recent });
             batch.replace(Space::Data, key, Bytes::new(), version.encode(), old);
         }
         Some(newest) => {

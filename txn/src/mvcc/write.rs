@@ -1,9 +1,10 @@
 //! Intent resolution and read refresh.
 
 use bytes::Bytes;
-use kv::api::{RangeSnapshot, WriteBatch};
+use kv::api::{RangeSnapshot, Repeated, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
+use kv::keys::Space;
 
 use super::finished::{Finished, Owners};
 use super::intent;
@@ -44,6 +45,10 @@ pub fn resolve(
         match newest {
             Some(newest) => layout::put(batch, key.clone(), &version, newest.as_ref()),
             None => put_version(snapshot, batch, key.clone(), &version)?,
+        }
+        // Without earlier writes, the committed value is the last field of the stored intent.
+        if let Some(value) = version.value.as_ref().filter(|_| found.history.is_empty()) {
+            batch.note_repeated(Repeated { space: Space::Lock, len: value.len(), is_recent: true });
         }
     }
     intent::remove(batch, key.clone(), &found);
@@ -106,4 +111,51 @@ pub fn refresh(
         }
     }
     Ok(if conflicts.is_empty() { Refreshed::Unchanged } else { Refreshed::Intents(conflicts) })
+}
+
+#[cfg(test)]
+mod tests {
+    use kv::engine::{CopySource, Engine, EngineBatch};
+    use kv::keys;
+
+    use super::*;
+    use crate::api::TxnMeta;
+    use crate::testing::TestEngine;
+
+    #[test]
+    fn a_resolution_names_only_bytes_that_are_stored() {
+        let (key, ts) = (Bytes::from_static(b"k"), Timestamp::from_raw);
+        let value = |byte| Some(Bytes::from(vec![byte; 100]));
+        let txn = TxnMeta { id: "own".into(), ..TxnMeta::default() };
+        let single = Intent::new(&txn, ts(6), ts(5), 1, value(2));
+        let mut rewritten = single.clone();
+        rewritten.add((2, value(3)), 1);
+        for (found, copies) in [(single, 2), (rewritten, 1)] {
+            let (engine, mut batch) = (TestEngine::default(), WriteBatch::default());
+            layout::put(&mut batch, key.clone(), &Version::new(ts(3), ts(2), value(1)), None);
+            intent::put(&mut batch, key.clone(), &found, None);
+            let mut stored = EngineBatch::default();
+            for op in std::mem::take(&mut batch).ops {
+                let space = Space::keyed_from(op.space).unwrap();
+                stored.put(keys::engine_key(space, &op.key, &[]), op.value.unwrap());
+            }
+            engine.apply(stored).unwrap();
+            let snapshot = RangeSnapshot::new(engine.snapshot(), "a".into(), "z".into());
+            let finished = Finished { commit_ts: Some(ts(7)), ignored: Vec::new() };
+            assert!(resolve(&snapshot, &mut batch, &key, None, &txn.id, &finished).unwrap());
+            let mut seen = 0;
+            for (op, whole) in batch.clone().into_copying_ops(true).into_iter().zip(batch.ops) {
+                let Some(copied) = op.copied else { continue };
+                let from = snapshot.get(Space::keyed_from(copied.space).unwrap(), &key, &[]);
+                let (len, checksum) = (copied.len as usize, copied.checksum);
+                let source = CopySource { key: op.key, len, checksum };
+                assert_eq!(
+                    source.complete(&op.value.unwrap(), &from.unwrap().unwrap()),
+                    whole.value
+                );
+                seen += 1;
+            }
+            assert_eq!(seen, copies);
+        }
+    }
 }

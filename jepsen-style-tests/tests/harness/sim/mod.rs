@@ -8,6 +8,7 @@ mod cluster_settings;
 mod commits;
 mod costs;
 mod large_cluster;
+mod log_bytes;
 mod moves;
 mod read_only;
 mod restore;

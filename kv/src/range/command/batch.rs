@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Kind, MAX_COMMAND_BYTES, SideEffects};
-use crate::engine::{EngineBatch, EngineError};
+use crate::engine::{CopySource, EngineBatch, EngineError};
 use crate::keys::{self, Space};
 use crate::range::batch::{BatchOp, WriteBatch};
 use crate::range::bulk::Bulk;
@@ -32,6 +32,15 @@ impl From<WriteBatch> for Batch {
     fn from(batch: WriteBatch) -> Self {
         let growth = Some(batch.growth()).filter(|growth| *growth != Size::default());
         Batch { ops: batch.ops, growth, bulk: batch.bulk }
+    }
+}
+
+impl Batch {
+    /// Like [`Batch::from`], with copies for repeated bytes. Requires `Gate::CopiedValues`.
+    pub fn copying(batch: WriteBatch, has_followers: bool) -> Self {
+        let growth = Some(batch.growth()).filter(|growth| *growth != Size::default());
+        let bulk = batch.bulk.clone();
+        Batch { ops: batch.into_copying_ops(has_followers), growth, bulk }
     }
 }
 
@@ -80,9 +89,17 @@ impl Kind for Batch {
             let key = keys::engine_key(space, &op.key, &op.suffix);
             let recorded = state.spans.note(&op);
             recorded.ok_or_else(|| damaged("undecodable span", state.descriptor.id()))?;
-            match op.value {
-                Some(value) => batch.put(key, value),
-                None => batch.delete(key),
+            match (op.value, op.copied) {
+                (Some(value), None) => batch.put(key, value),
+                (Some(prefix), Some(copied)) => {
+                    let space = Space::keyed_from(copied.space).ok_or_else(|| {
+                        damaged("copy from an unknown space", state.descriptor.id())
+                    })?;
+                    let from = keys::engine_key(space, &op.key, &[]);
+                    let (len, checksum) = (copied.len as usize, copied.checksum);
+                    batch.put_copy(key, prefix, CopySource { key: from, len, checksum });
+                }
+                (None, _) => batch.delete(key),
             }
         }
         let is_span_cleared = matches!(changes.bulk, Some(Bulk::Clear(_)));

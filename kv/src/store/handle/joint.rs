@@ -26,10 +26,13 @@ impl StoreHandle {
         let rejected = |reason| ProposeError::Rejected(self.refuse(first, None, reason));
         let mut checked = Vec::with_capacity(parts.len());
         for JointPart { eval, batch, write_ts, callbacks } in parts {
-            let command = batch_command(&eval, batch, write_ts).map_err(|reason| match reason {
-                RangeErrorReason::Invalid => rejected(reason),
-                _ => rejected(RangeErrorReason::Unavailable),
-            })?;
+            let command =
+                batch_command(&self.env, &eval, batch, write_ts).map_err(
+                    |reason| match reason {
+                        RangeErrorReason::Invalid => rejected(reason),
+                        _ => rejected(RangeErrorReason::Unavailable),
+                    },
+                )?;
             let bytes = command.encoded_len();
             if bytes > MAX_COMMAND_BYTES {
                 return Err(rejected(RangeErrorReason::Invalid));

@@ -12,8 +12,10 @@ use crate::range::command::SubsumedRange;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::merge::Merging;
 use crate::range::state::RangeState;
+use crate::store::copies;
 use crate::store::open::OpenError;
 use crate::store::removal::is_removed;
+use crate::store::shared::LostSpans;
 
 /// Bytes of log entries applied in one batch.
 const REPLAY_BYTES: u64 = 4 << 20;
@@ -170,6 +172,9 @@ fn apply(
     while state.applied.index < last {
         let mut batch = EngineBatch::default();
         for entry in log.entries(range, state.applied.index + 1, last + 1, REPLAY_BYTES)? {
+            if batch.copied_bytes() >= REPLAY_BYTES as usize {
+                break;
+            }
             let Ok(effects) = state.apply(&entry, &mut batch, &|_| false)? else { continue };
             if let Some(right) = effects.created {
                 created.push(right.descriptor.id());
@@ -183,11 +188,30 @@ fn apply(
                 state.absorb(&right, &mut batch);
             }
         }
+        fill_copies(store, &mut batch)?;
         state.save_applied(&mut batch);
         store.engine.apply(batch)?;
     }
     store.replicas.insert(range, state);
     Ok(created)
+}
+
+/// Completes a batch's copies. The store cannot supply the keys of those that fail (S5).
+fn fill_copies(store: &mut Survivor, batch: &mut EngineBatch) -> Result<(), EngineError> {
+    let view = store.engine.snapshot();
+    let read = |key: &[u8]| match view.get(key) {
+        Err(error) if error.is_confined() => Ok(None),
+        found => found,
+    };
+    let failed = batch.fill_copies(read, &|_| false)?;
+    if !failed.is_empty() {
+        let mut lost = store.lost.entries.clone();
+        for copy in &failed {
+            copies::add_failed(&mut lost, copy);
+        }
+        store.lost = LostSpans::new(lost);
+    }
+    Ok(())
 }
 
 /// The history of a frozen range continues in its left neighbour's log. It is complete only if

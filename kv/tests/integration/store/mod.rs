@@ -1,5 +1,6 @@
 //! Tests that take the steps of a store's loops themselves.
 
+mod copies;
 mod replication;
 mod scripts;
 mod snapshots;
