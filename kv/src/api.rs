@@ -322,6 +322,14 @@ pub enum Urgency {
 /// Callbacks for a proposal, mainly to release latches. They run on store loops and must not block.
 /// If dropped uncalled, the batch was never proposed.
 pub trait ProposalCallbacks: Send {
+    /// Signals that the batch is in the log of the leader of `term`, and will apply unless another
+    /// leader overwrites it. Called at most once, first (C1 of `core::certain`).
+    fn appended(&mut self, _term: u64) {}
+    /// If the batch was evaluated on the results of [appended](Self::appended) ones, returns their
+    /// term. It is refused in any other (C2 of `core::certain`).
+    fn required_term(&self) -> Option<u64> {
+        None
+    }
     /// Signals that the batch will apply but is not yet visible. Called at most once, before the
     /// proposer is notified.
     fn certain(&mut self);

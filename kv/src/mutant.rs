@@ -62,6 +62,8 @@ pub enum DetectedBy {
     Backup,
     /// The scenario of a single node that others join.
     SingleNode,
+    /// The drill of hot rows whose commits are lost.
+    HotRows,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -251,6 +253,30 @@ mutants! {
     HandoffDropsWrite "handoff-drops-write" Keys 10;
     /// A locking read takes a committed intent for aborted (breaks H2 of `server::handoff`).
     HandoffReadsStale "handoff-reads-stale" Keys 10;
+    /// A commit is released although an earlier entry may make it fail (breaks
+    /// C1 of `core::certain`).
+    ReleasedWhenUncertain "released-when-uncertain" HotRows 4;
+    /// A dependent batch is appended in a later term (breaks C2 of `core::certain`).
+    DependentIgnoresTerm "dependent-ignores-term" HotRows 4;
+    /// Any point read passes a released commit (breaks P2 of `server::provisional`).
+    ReadPassesProposal "read-passes-proposal" HotRows 4;
+    /// A refresh passes a released commit in its interval (breaks P2 of `server::provisional`).
+    RefreshPassesProposal "refresh-passes-proposal" HotRows 4;
+    /// A write passes a released commit and ignores its version (breaks
+    /// P3 of `server::provisional`).
+    WriteIgnoresProvisional "write-ignores-provisional" HotRows 4;
+    /// A row call that keeps a provisional value answers at once (breaks
+    /// P5 of `server::provisional`).
+    RowCallRevealsProvisional "row-call-reveals-provisional" HotRows 4;
+    /// An update whose result depends on a provisional value does not wait (breaks
+    /// B1 of `coordinator::provisional`).
+    UpdateRevealsProvisional "update-reveals-provisional" HotRows 4;
+    /// A transaction reads its write over a provisional version at once (breaks
+    /// B2 of `coordinator::provisional`).
+    OwnWriteRevealsProvisional "own-write-reveals-provisional" HotRows 4;
+    /// A transaction commits although a version that it read was lost (breaks
+    /// B3 of `coordinator::provisional`).
+    LostVersionUnchecked "lost-version-unchecked" HotRows 4;
     /// A reader without an anchor stays out of the wait-for graph (breaks N3 of `coordinator::wait`).
     /// Seeds seldom form such a cycle: see `sql/tests/sessions/wait_cycles.rs`.
     ReaderOutsideWaitGraph "reader-outside-wait-graph" Nowhere 0;

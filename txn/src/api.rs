@@ -4,6 +4,7 @@
 //! A batch is evaluated on one range, in order and atomically: either all its requests take effect
 //! in one replicated command, or none does and the response carries an error.
 
+mod provisional;
 mod response;
 
 use std::time::Duration;
@@ -13,6 +14,7 @@ use kv::api::{MAX_BATCH_BYTES, Protocol};
 use kv::clock::Timestamp;
 use kv::engine::Run;
 
+pub use self::provisional::{CheckVersion, Provisional};
 pub use self::response::{BatchError, BatchResponse, ErrorKind, Response};
 use crate::processor::ModifyRow;
 pub use crate::rows::Row;
@@ -239,6 +241,10 @@ pub struct BatchRequest {
     /// parallel commit: asks for [`BatchResponse::may_defer`]. Requires `Gate::DeferredCleanup`.
     #[prost(bool, tag = "421")]
     pub may_defer: bool,
+    /// A sole locking `Get` may return a version that is not durable yet. Requires
+    /// `Gate::EarlyRelease`.
+    #[prost(bool, tag = "820")]
+    pub takes_provisional: bool,
 }
 
 /// A position in a key's lock queue. Best effort: it does not survive a lease change.
@@ -308,7 +314,7 @@ macro_rules! requests {
 }
 
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500, 820";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -355,6 +361,8 @@ requests! {
     ("21", boxed) ProcessScan(Box<ProcessScan>): ProcessScan;
     /// Changes a key by a program and commits. Must be alone in its batch.
     ("500", boxed) ModifyRow(Box<ModifyRow>): ModifyRow;
+    /// Checks that a provisional version was not lost.
+    ("820") CheckVersion(CheckVersion): CheckVersion;
 }
 
 /// PostgreSQL's row lock strengths, strongest first.

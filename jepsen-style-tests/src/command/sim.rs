@@ -84,6 +84,9 @@ pub(crate) struct Sim {
     /// Run only the scenario of a single node that others join.
     #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "schedules", "backup", "no_observer", "grow", "strict", "isolation", "histories"])]
     single_node: bool,
+    /// Run only the drill of hot rows whose commits are lost.
+    #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "schedules", "backup", "single_node", "no_observer", "grow", "strict", "isolation", "histories"])]
+    hot_rows: bool,
     /// Run without the observer and the drills, so that a seed goes on after a broken rule and
     /// only the clients' histories are judged.
     #[arg(long)]
@@ -102,6 +105,7 @@ impl Sim {
             _ if self.bulk_load => Parts::BulkLoad,
             _ if self.schedules => Parts::Schedules,
             _ if self.single_node => Parts::SingleNode,
+            _ if self.hot_rows => Parts::HotRows,
             (true, _) => Parts::Drills,
             (_, true) => Parts::Unobserved,
             _ => Parts::All,
@@ -210,7 +214,7 @@ fn report_paths(paths: &PathCounts, sim: &Sim) -> bool {
     }
     println!("{paths}");
     let unreached = paths.unreached();
-    let is_covered = sim.seeds < MIN_BATCH || unreached.is_empty();
+    let is_covered = sim.seeds < MIN_BATCH || sim.hot_rows || unreached.is_empty();
     if !is_covered {
         println!("NEVER REACHED: {}", unreached.join("; "));
     }

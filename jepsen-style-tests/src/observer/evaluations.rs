@@ -144,7 +144,11 @@ fn answered(
     let resume = Some(&response.resume[..]).filter(|key| !key.is_empty());
     match kind {
         RequestKind::Get(get) if resume.is_none() && !response.skipped => {
-            returned(model, batch, (&get.key, &successor(&get.key)), response, None)?;
+            match response.provisional {
+                // The model has only applied versions. The drill of hot rows checks these reads.
+                Some(_) => model.reach(batch.node, Path::ProvisionalRead),
+                None => returned(model, batch, (&get.key, &successor(&get.key)), response, None)?,
+            }
             if get.lock && batch.is_current {
                 locks::granted(model, &get.key, id, Some(get.mode.unwrap_or_default().strength()))?;
             }
@@ -163,8 +167,11 @@ fn answered(
         }
         RequestKind::Refresh(refresh) => {
             let span = (&refresh.span.start[..], &refresh.span.end[..]);
+            let mut follows_proposal = false;
             for (key, state) in model.keys.range::<[u8], _>(bounds(span)) {
                 let newest = state.versions.range(..=ts).next_back();
+                let proposed = state.one_phase.range(..=refresh.from_ts).next_back();
+                follows_proposal |= proposed.map(|it| it.0) > newest.map(|it| it.0);
                 require!(
                     newest.is_none_or(|(written, _)| *written <= refresh.from_ts),
                     "T2 of coordinator::state",
@@ -172,7 +179,10 @@ fn answered(
                     key.escape_ascii()
                 );
             }
-            note_read(model, id, ts, span);
+            // A commit below the interval may still be applied (P2 of `server::provisional`).
+            if !follows_proposal {
+                note_read(model, id, ts, span);
+            }
         }
         RequestKind::Changes(changes) if !batch.is_closed => {
             note_read(model, id, ts, (&changes.span.start, resume.unwrap_or(&changes.span.end)))

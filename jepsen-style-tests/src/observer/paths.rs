@@ -59,6 +59,8 @@ paths! {
     RowCallUpdatedPartition "row updated through its parent table in one call",
     CleanupCarried "deferred cleanup carried by another write",
     IntentHandedOff "committed intent resolved by the next write of its key",
+    ProvisionalRead "row updated before its last commit was durable",
+    PredecessorLost "commit lost while other statements met its rows",
     NodeBlockUsed "sequence value issued from a node's block",
     LockNoticeAnswered "schema lock notice answered",
     RenewalShared "claim renewed through a delegate",

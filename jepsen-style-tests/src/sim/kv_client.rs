@@ -16,7 +16,7 @@ use node::node::Node;
 use tokio::sync::oneshot;
 use txn::api::{MAX_VALUE_BYTES, Row};
 use txn::coordinator::{Txn, TxnError};
-use txn::db::{Db, TxnOptions};
+use txn::db::{Db, RowLock, TxnOptions};
 
 use crate::client::{Access, Answer, ClientOp, Key, ReadMode, Side};
 use crate::generator::ACCOUNTS;
@@ -334,6 +334,7 @@ async fn access_list(
     let key = key_bytes(Key::List(key));
     let text = match (element, id_byte(txn, 6) % 4) {
         (Some(_), 0) => txn.get_for_update(key.clone()).await?,
+        (Some(_), 2) => txn.get_for_blind_update(key.clone(), RowLock::UPDATE, &|_| true).await?,
         (_, 1) => txn.scan(key.clone(), successor(&key), 1).await?.pop().map(|row| row.value),
         _ => txn.get(key.clone()).await?,
     };

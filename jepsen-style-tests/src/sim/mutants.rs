@@ -65,6 +65,7 @@ impl SearchQueue {
             DetectedBy::Backup => Parts::Backup,
             DetectedBy::BulkLoad => Parts::BulkLoad,
             DetectedBy::Schedules => Parts::Schedules,
+            DetectedBy::HotRows => Parts::HotRows,
             DetectedBy::SingleNode => Parts::SingleNode,
             _ => Parts::All,
         };

@@ -89,6 +89,8 @@ pub enum Parts {
     ScanDrill,
     /// Only the drills for row calls, deferred cleanup and lock handoff.
     CommitDrills,
+    /// Only the drill for hot rows, on a cluster whose transactions commit in one phase.
+    HotRows,
     /// Only the scenario of recovery from a lost majority.
     Recovery,
     /// Only the scenario of ingestion and span removal.
@@ -118,6 +120,7 @@ impl Parts {
         match self {
             Parts::ScanDrill => Selection::Scans,
             Parts::CommitDrills => Selection::Commits,
+            Parts::HotRows => Selection::HotRows,
             _ => Selection::All,
         }
     }
@@ -164,8 +167,10 @@ impl SeedOptions {
     fn has_drills(&self) -> bool {
         let is_whole =
             self.workloads.is_none() && self.faults.is_none() && self.duration == DURATION;
-        matches!(self.parts, Parts::Drills | Parts::ScanDrill | Parts::CommitDrills)
-            || self.parts == Parts::All && is_whole
+        matches!(
+            self.parts,
+            Parts::Drills | Parts::ScanDrill | Parts::CommitDrills | Parts::HotRows
+        ) || self.parts == Parts::All && is_whole
     }
 
     fn adds_single_node(&self) -> bool {
@@ -342,6 +347,7 @@ async fn run_part(
     let _log = options.log.map(|level| super::log::show(level, start));
     let (seed, growth) = match (options.parts, options.seed) {
         (Parts::SingleNode, seed) => (single_node::cluster_seed(seed), Some(single_node::growth())),
+        (Parts::HotRows, seed) => (single_node::cluster_seed(seed), None),
         (_, seed) => (seed, (options.grows && !is_drills).then(|| settings::growth_of(seed))),
     };
     let observer = Observer::new(options.mutant, MAX_OFFSET);
@@ -385,7 +391,8 @@ async fn run_part(
     } else if is_drills {
         let drills = Box::pin(drills::run(cluster.clone(), observer.clone(), selection));
         let result = observer.guard(drills).await.flatten();
-        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --drills"))
+        let flag = if selection == Selection::HotRows { "--hot-rows" } else { "--drills" };
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with {flag}"))
     } else {
         let workloads = run_workloads(options.clone(), cluster.clone(), sink.clone(), start);
         observer.guard(Box::pin(workloads)).await.map(Some)

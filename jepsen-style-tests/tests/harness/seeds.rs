@@ -191,6 +191,22 @@ fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
 }
 
 #[test]
+fn the_hot_row_drill_passes_and_finds_a_revealed_or_kept_lost_value() {
+    let violations = |mutant| {
+        let options = SeedOptions { seed: 1, mutant, parts: Parts::HotRows, ..Default::default() };
+        run_seed(&options).violations.concat()
+    };
+    assert_eq!(violations(None), "");
+    for (mutant, rule) in [
+        (Mutant::UpdateRevealsProvisional, "B1 of coordinator::provisional"),
+        (Mutant::LostVersionUnchecked, "P4 of server::provisional"),
+    ] {
+        let found = violations(Some(mutant));
+        assert!(found.starts_with(rule), "{mutant:?}: {found}");
+    }
+}
+
+#[test]
 fn recovery_yields_a_prefix_and_its_checker_finds_mutants() {
     let violations = |seed, mutant| {
         let options = SeedOptions { seed, mutant, parts: Parts::Recovery, ..Default::default() };

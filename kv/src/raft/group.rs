@@ -313,6 +313,11 @@ impl<W> Group<W> {
         Ok(index)
     }
 
+    /// Returns the waiter of an undecided proposal.
+    pub(crate) fn waiter_at(&mut self, index: u64, term: u64) -> Option<&mut W> {
+        self.pending.get_mut(&(index, term))
+    }
+
     /// Like [`Group::propose`], for a change to configuration `next`. Fails during another change
     /// or a leadership transfer, or if a new voter lags.
     pub fn propose_members(&mut self, data: Bytes, next: &ConfState, waiter: W) -> Result<u64, W> {

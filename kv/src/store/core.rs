@@ -21,7 +21,7 @@
 //!
 //! - I5. As in CockroachDB, a batch is acknowledged at commit if it cannot fail to apply: all
 //!   unapplied entries before it are batches under the same lease. All other proposals are
-//!   acknowledged when applied.
+//!   acknowledged when applied ([`certain`]).
 //!
 //! See also [`uninitialised`] replicas, [`snapshots`], membership ([`members`]) and quiescence
 //! ([`quiesce`]), and the [`refill`] of damaged replicas.
@@ -29,6 +29,7 @@
 //! HAZARD: raft-rs drops proposals during a leadership transfer and aborts it only after an
 //! election timeout. The core therefore starts none that could overlap the lease's expiration.
 
+mod certain;
 mod closed_ts;
 mod fortification;
 mod joint;
@@ -114,8 +115,9 @@ pub struct Effects {
     pub after_sync: BTreeMap<NodeId, Vec<RaftMessage>>,
     /// Work for the apply loop.
     pub apply: Vec<Work>,
-    /// Followers may commit these entries before the local write completes.
-    pub(crate) is_replicated: bool,
+    /// The core has work to do during the write: followers may commit its entries, or more
+    /// dependent batches may follow.
+    pub(crate) needs_writer: bool,
     /// A log is removed or reset, so this write must complete alone before anything else runs. Then
     /// call [`Core::logs_are_reset`] and dispatch the non-entry work in `apply`.
     pub is_alone: bool,
@@ -146,6 +148,8 @@ struct Replica {
     /// A term, and the index after which its log has only batches. Batches do not affect apply-time
     /// checks.
     last_rule: (u64, u64),
+    /// The next turn writes a dependent batch ([`certain`]).
+    has_dependents: bool,
     lease_in_flight: Option<oneshot::Receiver<ProposalResult>>,
     truncation_in_flight: Option<oneshot::Receiver<ProposalResult>>,
     members_in_flight: Option<oneshot::Receiver<ProposalResult>>,
@@ -196,6 +200,7 @@ impl Replica {
             applying: 0,
             lease_index: (0, 0),
             last_rule: (0, 0),
+            has_dependents: false,
             lease_in_flight: None,
             truncation_in_flight: None,
             members_in_flight: None,
@@ -215,17 +220,6 @@ impl Replica {
             busy_in: 0,
             damaged_peers: BTreeSet::new(),
         }
-    }
-
-    /// Returns true if only batches follow `applied`, so a new command's outcome is predictable
-    /// (I5).
-    fn has_only_batches_after(&mut self, applied: u64) -> bool {
-        let term = self.group.term();
-        if self.last_rule.0 != term {
-            // Entries from earlier leaders may be of any kind.
-            self.last_rule = (term, self.group.last_index());
-        }
-        self.last_rule.1 <= applied
     }
 
     /// Adopts a newly applied state.
@@ -506,7 +500,7 @@ impl Core {
         // flight.
         let is_full = replica.group.pending_len() >= PENDING_PROPOSALS_MAX
             || replica.pending_bytes() + command.encoded_len() > PENDING_BYTES_MAX;
-        if !is_lease && is_full {
+        if !is_lease && is_full || !replica.has_predecessors(&waiter, &self.env) {
             waiter.settle(ProposalResult::Overloaded);
             return;
         }
@@ -578,7 +572,7 @@ impl Core {
             // Until this entry applies, it may invalidate later batches, so those are not
             // acknowledged at commit (I5).
             Ok(index) if !is_batch => replica.last_rule.1 = index,
-            Ok(_) => {}
+            Ok(index) => replica.batch_appended(index, &self.env),
             Err(waiter) => waiter.settle(ProposalResult::Superseded),
         }
         self.active.insert(range);
@@ -859,9 +853,10 @@ impl Core {
                     && !(turn.write.entries.is_empty() && self.env.mutation(Mutant::VotesUnsynced));
                 let persisting = |turn| Persisting { range, group: replica.number, turn };
                 effects.persisting.extend(turn.number.map(persisting));
-                effects.is_replicated |= !turn.write.entries.is_empty()
+                effects.needs_writer |= !turn.write.entries.is_empty()
                     && replica.group.is_leader()
-                    && replica.group.has_followers();
+                    && (std::mem::take(&mut replica.has_dependents)
+                        || replica.group.has_followers());
                 is_turn = true;
                 if !turn.write.entries.is_empty() || turn.write.hard_state.is_some() {
                     write = Some(turn.write);

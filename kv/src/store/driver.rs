@@ -92,7 +92,7 @@ struct DeferredEffects {
     /// Work for the apply loop after the log write.
     orders: Vec<Work>,
     is_alone: bool,
-    is_replicated: bool,
+    needs_writer: bool,
 }
 
 /// The lock that serializes turns (D1).
@@ -290,7 +290,7 @@ impl Driver {
             log: Some(effects.log),
             write,
             is_alone: effects.is_alone || !orders.is_empty(),
-            is_replicated: effects.is_replicated,
+            needs_writer: effects.needs_writer,
             orders,
         });
         Ok(())
@@ -309,7 +309,7 @@ impl Driver {
                 return self.written();
             }
             self.log.append(log)?;
-            if !due.is_alone && (due.is_replicated || self.writes.is_busy()) {
+            if !due.is_alone && (due.needs_writer || self.writes.is_busy()) {
                 let due = self.due.take().expect("it was just there");
                 return self.writes.begin(due.write);
             }

@@ -40,6 +40,18 @@ impl Waiter {
         (Waiter { answer: Some(answer), callbacks, is_certain: false }, result)
     }
 
+    /// See [`ProposalCallbacks::required_term`].
+    pub(crate) fn required_term(&self) -> Option<u64> {
+        self.callbacks.as_ref()?.required_term()
+    }
+
+    /// See [`ProposalCallbacks::appended`].
+    pub(crate) fn appended(&mut self, term: u64) {
+        if let Some(callbacks) = &mut self.callbacks {
+            callbacks.appended(term);
+        }
+    }
+
     /// Acknowledges the proposal at commit if it is certain to apply.
     pub(crate) fn committed(&mut self) {
         if self.is_certain

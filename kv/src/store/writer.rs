@@ -12,7 +12,8 @@
 //! - W2. The core is notified before the write's messages are sent, so it is current when responses
 //!   arrive.
 //! - W3. If the writer is idle, the consensus loop itself flushes writes that followers cannot
-//!   commit without it. This saves two thread switches.
+//!   commit without it. This saves two thread switches. It does not flush a dependent batch, whose
+//!   successors must be appended meanwhile to share the next flush.
 //! - W4. A log reset or removal is written alone ([`Effects::is_alone`](super::core::Effects)).
 //! - W5. During a disk stall ([`super::stall`]), the loop waits for the writer. A leader that
 //!   cannot write goes silent and is replaced.

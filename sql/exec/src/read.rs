@@ -1,5 +1,6 @@
 //! Point reads, and row lookups for secondary index entries.
 
+mod blind;
 mod entries;
 mod found;
 pub(crate) mod locking;
@@ -13,7 +14,7 @@ mod searches;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::{RowLock, WaitPolicy, node};
+use sql_plan::{Node, RowLock, WaitPolicy, node};
 use sql_rows::row::{self, Projection, Row};
 use sql_rows::{OrSql, of_table};
 use sql_values::error::{SqlError, SqlResult};
@@ -88,7 +89,12 @@ impl ReadMode {
     }
 }
 
-async fn point(key: Bytes, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Option<(Bytes, Bytes)>> {
+async fn point(
+    key: Bytes,
+    how: ReadMode,
+    update: Option<&Node>,
+    run: &mut Run<'_>,
+) -> SqlResult<Option<(Bytes, Bytes)>> {
     // A retryable statement need not lock an uncontended key.
     let is_free = matches!(how, ReadMode::Locked(_)) && run.ctx.may_repeat;
     if is_free && let Some(value) = run.txn.get_unlocked(&key).or_sql()? {
@@ -99,7 +105,10 @@ async fn point(key: Bytes, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Option
             let values = Box::pin(locking::keys(std::slice::from_ref(&key), lock, run)).await;
             values.map(|mut values| values.pop().flatten())
         }
-        ReadMode::Locked(lock) => run.txn.get_locked(key.clone(), store::txn_lock(lock)).await,
+        ReadMode::Locked(lock) => match update {
+            Some(update) => blind::lock_row(update, key.clone(), lock, run).await,
+            None => run.txn.get_locked(key.clone(), store::txn_lock(lock)).await,
+        },
         ReadMode::Plain | ReadMode::Looking(_) => run.txn.get(key.clone()).await,
     };
     Ok(value.or_sql()?.map(|value| (key, value)))
@@ -188,8 +197,13 @@ pub(crate) async fn rows_of(
     keys.into_iter().zip(values).filter_map(row).collect()
 }
 
-/// Runs a point scan. Returns the row's columns if it exists and passes the filter.
-pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
+/// Runs a point scan. Returns the row's columns if it exists and passes the filter. `update` is
+/// the statement, if it updates this row and returns nothing.
+pub(crate) async fn point_row(
+    node: &node::Scan,
+    update: Option<&Node>,
+    run: &mut Run<'_>,
+) -> SqlResult<Option<Row>> {
     let node::Scan { table, index, columns, .. } = node;
     if !run.shared.replaced.is_empty()
         && let Some(row) = Box::pin(recheck::replaced(node, run)).await?
@@ -215,7 +229,7 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
         let row = rows.iter().next().map(|(_, stored)| row::decode_wanted(table, columns, stored));
         return row.transpose();
     }
-    let entry = point(key, how.of_entries(table, index), run).await.map_err(named)?;
+    let entry = point(key, how.of_entries(table, index), update, run).await.map_err(named)?;
     run.ctx.changes.count_reads(node, 1, entry.is_some().into());
     let Some(entry) = entry else {
         return Ok(None);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Change, IngestResult, LockInfo, Ticket, TxnRecord, Wait};
+use super::{Change, IngestResult, LockInfo, Provisional, Ticket, TxnRecord, Wait};
 use crate::processor::Processed;
 use crate::rows::{Row, Rows};
 
@@ -81,6 +81,9 @@ pub struct Response {
     /// The result of `ProcessScan`.
     #[prost(message, optional, boxed, tag = "21")]
     pub processed: Option<Box<Processed>>,
+    /// For `Get`: the value is not durable yet.
+    #[prost(message, optional, boxed, tag = "820")]
+    pub provisional: Option<Box<Provisional>>,
 }
 
 impl Response {

@@ -10,16 +10,20 @@
 //! - I2. A request enters all its shards while holding all their locks, so two requests have the
 //!   same order in every shard. The later one counts the earlier one once, in their first common
 //!   shard.
+//! - I3. A request that has [published](LatchGuard::publish) its commit no longer blocks the
+//!   requests that [pass](Passes) it. It changes under the locks of all its shards, so each of them
+//!   stops counting it exactly once.
 //!
 //! Bulk loads send concurrent requests with thousands of spans each, so conflict checks walk sorted
 //! lists instead of comparing all pairs.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
+use super::proposed::{Passes, ProposedCommit};
 use super::shards::{SHARDS, ShardSet, Shards};
 use crate::sync::{Mutex, MutexGuard};
 
@@ -54,12 +58,28 @@ struct Request {
     /// The number of its guards.
     guards: AtomicUsize,
     wake: Mutex<Option<oneshot::Sender<()>>>,
+    passes: Passes,
+    proposed: OnceLock<ProposedCommit>,
 }
 
 impl Request {
     /// Returns whether the requests conflict and this is their first common shard (I2).
     fn conflicts_in(&self, other: &Request, shard: usize) -> bool {
         self.shards.meets_first_in(other.shards, shard) && self.spans.conflicts(&other.spans)
+    }
+
+    /// Returns whether this request need not wait for an `earlier` one that it conflicts with (I3).
+    fn may_pass(&self, earlier: &Request) -> bool {
+        earlier.proposed.get().is_some_and(|commit| self.passes.includes(commit))
+    }
+
+    /// Stops counting one blocker.
+    fn unblock(&self) {
+        if self.blockers.fetch_sub(1, Ordering::AcqRel) == 1
+            && let Some(wake) = self.wake().take()
+        {
+            let _ = wake.send(());
+        }
     }
 
     fn wake(&self) -> MutexGuard<'_, Option<oneshot::Sender<()>>> {
@@ -72,6 +92,18 @@ impl Request {
 pub struct LatchGuard {
     latches: Latches,
     request: Arc<Request>,
+    /// The request met others that it may have passed.
+    may_have_passed: bool,
+}
+
+/// A request that has published its commit, and was passed.
+#[derive(Clone, Debug)]
+pub(crate) struct Predecessor(Arc<Request>);
+
+impl Predecessor {
+    pub(crate) fn commit(&self) -> &ProposedCommit {
+        self.0.proposed.get().expect("only a published request is passed")
+    }
 }
 
 impl Latches {
@@ -113,6 +145,15 @@ impl Latches {
     }
 
     pub(crate) fn enter(&self, spans: &[LatchSpan]) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
+        self.enter_passing(spans, Passes::Nothing)
+    }
+
+    /// Like [`Latches::enter`], but waits for some requests only until they publish their commits.
+    pub(crate) fn enter_passing(
+        &self,
+        spans: &[LatchSpan],
+        passes: Passes,
+    ) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
         let shards = spans.iter().map(|span| ShardSet::of_span(&span.start, &span.end));
         let request = Arc::new(Request {
             spans: Footprint::of(spans),
@@ -120,14 +161,19 @@ impl Latches {
             blockers: AtomicUsize::new(0),
             guards: AtomicUsize::new(1),
             wake: Mutex::default(),
+            passes,
+            proposed: OnceLock::new(),
         });
         // Hold all shard locks until the request has entered every shard. Otherwise two requests
         // could each be first in one shard, and wait for each other (I2).
         let mut held = [const { None }; SHARDS];
-        let mut blockers = 0;
+        let (mut blockers, mut may_have_passed) = (0, false);
         for shard in request.shards.numbers() {
             let requests = held[shard].insert(self.0.numbered(shard));
-            blockers += requests.iter().filter(|other| request.conflicts_in(other, shard)).count();
+            for other in requests.iter().filter(|other| request.conflicts_in(other, shard)) {
+                blockers += usize::from(!request.may_pass(other));
+                may_have_passed = passes != Passes::Nothing;
+            }
             requests.push(request.clone());
         }
         let wait = (blockers > 0).then(|| {
@@ -138,7 +184,7 @@ impl Latches {
         });
         // Unlock only now, or a blocker could leave before the count and the waker are set.
         drop(held);
-        (LatchGuard { latches: self.clone(), request }, wait)
+        (LatchGuard { latches: self.clone(), request, may_have_passed }, wait)
     }
 }
 
@@ -146,7 +192,46 @@ impl LatchGuard {
     /// Returns another guard. The latches are released with the last one.
     pub(crate) fn share(&self) -> LatchGuard {
         self.request.guards.fetch_add(1, Ordering::Relaxed);
-        LatchGuard { latches: self.latches.clone(), request: self.request.clone() }
+        LatchGuard { latches: self.latches.clone(), request: self.request.clone(), ..*self }
+    }
+
+    /// Attaches the holder's commit to the latches, and admits the requests that pass it (I3).
+    ///
+    /// # Panics
+    /// When called twice.
+    pub(crate) fn publish(&self, commit: ProposedCommit) -> &ProposedCommit {
+        let mut held = [const { None }; SHARDS];
+        for shard in self.request.shards.numbers() {
+            held[shard] = Some(self.latches.0.numbered(shard));
+        }
+        self.request.proposed.set(commit).expect("a request has one commit");
+        for (shard, requests) in held.iter().enumerate() {
+            let Some(requests) = requests else { continue };
+            for later in &requests[self.position_in(requests) + 1..] {
+                if later.may_pass(&self.request) && self.request.conflicts_in(later, shard) {
+                    later.unblock();
+                }
+            }
+        }
+        self.request.proposed.get().expect("it was just set")
+    }
+
+    /// Returns the requests that this one has passed and that still hold their latches. Call only
+    /// after the wait for the latches.
+    pub(crate) fn predecessors(&self) -> Vec<Predecessor> {
+        let mut found = Vec::new();
+        for shard in self.request.shards.numbers().filter(|_| self.may_have_passed) {
+            let requests = self.latches.0.numbered(shard);
+            let earlier = requests[..self.position_in(&requests)].iter();
+            let passed = earlier.filter(|earlier| self.request.conflicts_in(earlier, shard));
+            found.extend(passed.cloned().map(Predecessor));
+        }
+        found
+    }
+
+    fn position_in(&self, requests: &[Arc<Request>]) -> usize {
+        let at = requests.iter().position(|request| Arc::ptr_eq(request, &self.request));
+        at.expect("a request is in its shards as long as it has its guard")
     }
 }
 
@@ -157,17 +242,15 @@ impl Drop for LatchGuard {
         }
         for shard in self.request.shards.numbers() {
             let mut requests = self.latches.0.numbered(shard);
-            let at = requests.iter().position(|request| Arc::ptr_eq(request, &self.request));
-            let at = at.expect("a request is in its shards as long as it has its guard");
+            let at = self.position_in(&requests);
             requests.remove(at);
             // Only later requests can have counted this one as a blocker.
             for later in &requests[at..] {
                 if later.blockers.load(Ordering::Acquire) > 0
+                    && !later.may_pass(&self.request)
                     && self.request.conflicts_in(later, shard)
-                    && later.blockers.fetch_sub(1, Ordering::AcqRel) == 1
-                    && let Some(wake) = later.wake().take()
                 {
-                    let _ = wake.send(());
+                    later.unblock();
                 }
             }
         }
@@ -217,6 +300,7 @@ fn overlap(mut a: &[(Bytes, Bytes)], mut b: &[(Bytes, Bytes)]) -> bool {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
+    use kv::clock::Timestamp;
     use kv::env::Rng;
 
     use super::*;
@@ -288,6 +372,48 @@ mod tests {
                 assert_eq!(wait.as_ref().is_some_and(|wait| wait.is_empty()), is_blocked);
             }
         }
+    }
+
+    #[test]
+    fn only_passing_requests_proceed_behind_a_published_commit() {
+        let (rng, latches) = (TestRng::new(7), Latches::default());
+        let ts = || Timestamp::from_raw(rng.below(4));
+        let span = |_| {
+            let start = b'a' + rng.below(6) as u8;
+            let end = if rng.below(8) == 0 { vec![start + 3] } else { vec![start, 0] };
+            LatchSpan { start: vec![start].into(), end: end.into(), write: rng.below(4) > 0 }
+        };
+        let (mut there, mut passed) = (Vec::new(), 0);
+        for _ in 0..5_000 {
+            let spans: Vec<_> = (0..=rng.below(3)).map(span).collect();
+            let passes = [Passes::Nothing, Passes::UpTo(ts()), Passes::All][rng.below(3) as usize];
+            there.push((latches.enter_passing(&spans, passes), None));
+            if there.len() > 6 {
+                there.remove(rng.below(6) as usize);
+            }
+            let chosen = rng.below(there.len() as u64) as usize;
+            let ((guard, wait), published) = &mut there[chosen];
+            if published.is_none() && wait.as_ref().is_none_or(|wait| !wait.is_empty()) {
+                *published =
+                    Some(guard.publish(ProposedCommit { ts: ts(), ..Default::default() }).ts);
+            }
+            for (at, ((guard, wait), _)) in there.iter().enumerate() {
+                let earlier = there[..at].iter();
+                let earlier =
+                    earlier.filter(|it| it.0.0.request.spans.conflicts(&guard.request.spans));
+                let is_blocked = earlier.clone().any(|it| match (guard.request.passes, it.1) {
+                    (Passes::Nothing, _) | (_, None) => true,
+                    (Passes::UpTo(limit), Some(ts)) => ts > limit,
+                    (Passes::All, Some(_)) => false,
+                });
+                assert_eq!(wait.as_ref().is_some_and(|wait| wait.is_empty()), is_blocked);
+                if !is_blocked {
+                    assert_eq!(guard.predecessors().len(), earlier.count());
+                    passed += guard.predecessors().len();
+                }
+            }
+        }
+        assert!(passed > 100, "{passed}");
     }
 
     #[test]

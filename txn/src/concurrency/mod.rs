@@ -8,6 +8,7 @@
 //! and evaluation rediscovers intents ([`LockTable`]).
 
 mod key;
+mod proposed;
 mod shards;
 
 mod dead_spans;
@@ -20,8 +21,10 @@ mod watchers;
 
 pub use dead_spans::{DeadSpan, DeadSpans, without};
 pub use ended::EndedTxns;
+pub(crate) use latches::Predecessor;
 pub use latches::{LatchGuard, LatchSpan, Latches};
 pub use lock_table::{Blocked, Holder, LockTable, QueueGuard, TxnLocks, owned};
+pub(crate) use proposed::{Passes, ProposedCommit, ProposedWrite};
 pub use timestamp_cache::{Mark, Marked, TimestampCache};
 pub use waits::{Search, Waiting, Waits, order};
 pub use watchers::{Wake, Watch, Watchers};

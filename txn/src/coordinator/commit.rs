@@ -153,6 +153,7 @@ impl Txn {
         // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
         // (P1 of `pipeline`).
         self.await_pipelined_writes().await?;
+        self.confirm_before_commit(true).await?;
         let deadline = self.op_deadline();
         if !self.has_writes() {
             // Without writes, it is enough that all reads are valid at one timestamp.
@@ -178,6 +179,7 @@ impl Txn {
         if !self.erased.is_empty() {
             return Err(TxnError::retry("a span could not be deleted as a whole"));
         }
+        self.confirm_before_commit(false).await?;
         Box::pin(self.with_intents(keys.into_iter().collect())).await
     }
 
@@ -274,6 +276,7 @@ impl Txn {
         let mut requests = Vec::with_capacity(puts.len() + self.erased.len() + 1);
         requests.extend(self.deletions());
         requests.extend(puts.into_iter().map(|put| request(RequestKind::Put(put))));
+        requests.extend(self.provisional.checks());
         // The server unlocks written keys implicitly.
         let locked = keys.iter().filter(|key| self.buffer.get(key).is_none()).cloned().collect();
         let is_unrecorded = self.heartbeater.is_none();

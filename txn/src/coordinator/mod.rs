@@ -11,7 +11,8 @@
 //!    their spans.
 //! 2. `read` queries leaseholders range by range and overlays the buffer. Locking reads lock and
 //!    wait at the leaseholder (`locks`, `wait`), and plain reads pass idle writers (`passing`).
-//!    `scan_stream` has leaseholders compute on long scans.
+//!    `scan_stream` has leaseholders compute on long scans. `provisional` lets an update start
+//!    before the row's last commit is durable.
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work, and `snapshot` gives a
 //!    READ COMMITTED statement a timestamp of its own.
@@ -65,6 +66,7 @@ mod locks;
 mod parallel_commit;
 mod passing;
 mod pipeline;
+mod provisional;
 mod read;
 mod read_log;
 mod refresh;
@@ -119,6 +121,7 @@ use commit::CommitState;
 use heartbeat::{Heartbeater, aborted_error};
 use locks::HeldLocks;
 use pipeline::InFlightWrites;
+use provisional::ProvisionalReads;
 use running::RunningGuard;
 use sender::Sender;
 use snapshot::Snapshots;
@@ -164,6 +167,7 @@ pub struct Txn {
     replicates: bool,
     certainty: Certainty,
     snapshots: Snapshots,
+    provisional: ProvisionalReads,
     read_log: Option<Box<ReadLog>>,
     /// The last error failed only the current statement.
     survives: bool,
@@ -219,6 +223,7 @@ impl Txn {
             replicates: false,
             certainty: Certainty::default(),
             snapshots: Snapshots::default(),
+            provisional: ProvisionalReads::default(),
             read_log: None,
             survives: false,
             erased: Vec::new(),
@@ -379,7 +384,7 @@ impl Txn {
             return Ok(None);
         }
         self.set_visible_sequence(self.pinned);
-        Ok(self.fast_read(key, true))
+        Ok(if self.provisional.has(key) { None } else { self.fast_read(key, true) })
     }
 
     /// Like [`Txn::get_for_update`] with the given lock. A skipped key yields `None`.
@@ -734,6 +739,7 @@ impl Txn {
     /// Fails the transaction if `result` requires a restart (G4).
     fn settle<T>(&mut self, result: Result<T, TxnError>) -> Result<T, TxnError> {
         self.deselect_snapshot();
+        self.provisional.is_accepted = false;
         let survives = std::mem::take(&mut self.survives);
         if let Err(error) = &result
             && error.is_retry()

@@ -78,6 +78,7 @@ impl Txn {
         key: Bytes,
         lock: Option<RowLock>,
     ) -> Result<Option<Bytes>, TxnError> {
+        self.confirm_before_read(|it| *it == key).await?;
         let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
         // A buffered write answers the read, unless the key still has to be locked.
         if let Some(value) = &buffered
@@ -186,6 +187,7 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<KeysRead, TxnError> {
+        self.confirm_before_read(|it| keys.contains(it)).await?;
         if keys.iter().any(|key| self.is_in_flight(key)) {
             self.await_pipelined_writes().await?;
         }
@@ -342,6 +344,7 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<Rows, TxnError> {
+        self.confirm_before_read(|it| (&start..&end).contains(&it)).await?;
         if self.has_in_flight(&start, &end) {
             self.await_pipelined_writes().await?;
         }
@@ -466,6 +469,7 @@ impl Txn {
         spans: Vec<Range<Bytes>>,
         limit: usize,
     ) -> Result<Vec<SpanPage>, TxnError> {
+        self.confirm_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
         let unread = |span: Range<Bytes>| Some(span).filter(|span| span.start < span.end);
         let mut pages: Vec<_> =
             spans.iter().map(|span| (Rows::default(), unread(span.clone()))).collect();
@@ -553,6 +557,7 @@ impl Txn {
                     .push(request(RequestKind::Heartbeat(Heartbeat { now, is_committing: false })));
             }
             let batch = BatchRequest { may_pass: self.may_pass(), ..self.state.batch(requests) };
+            let batch = BatchRequest { takes_provisional: self.provisional.is_accepted, ..batch };
             let batch = wait.complete(batch, self.wait_budget(&wait)?);
             let sent = self.sender.send(range.clone(), Arc::new(batch), true, deadline);
             let answer = match self.unless_aborted(sent).await? {
@@ -576,6 +581,8 @@ impl Txn {
             }
             let Some(error) = answer.response.error else {
                 let mut responses = answer.response.responses;
+                self.provisional.offered =
+                    responses.first_mut().and_then(|it| it.provisional.take());
                 if beats
                     && let Some(record) = responses.pop().and_then(|response| response.record)
                     && let Some(heartbeater) = &self.heartbeater

@@ -64,6 +64,7 @@ impl Evaluation<'_> {
             self.fits()?;
         }
         self.fits()?;
+        self.check_dependent()?;
         Ok(responses)
     }
 

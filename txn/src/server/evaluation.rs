@@ -18,7 +18,7 @@ use crate::api::{
     BatchError, BatchRequest, ErrorKind, LockMode, LockNumbers, LockStrength, Response, Span,
     TxnMeta, WaitPolicy,
 };
-use crate::concurrency::QueueGuard;
+use crate::concurrency::{Predecessor, ProposedWrite, QueueGuard};
 use crate::mvcc::{Finished, Intent, Owners, Version};
 
 /// How a request wants to lock its keys.
@@ -79,6 +79,8 @@ pub(super) enum Stop {
     Forward(Timestamp),
     /// The range's replicated locks must be loaded first.
     UnreadLocks,
+    /// Evaluate again once the commits whose latches the batch has passed are applied or lost.
+    Unsettled,
     /// Respond with this error.
     Error(BatchError),
     /// The engine failed.
@@ -166,6 +168,12 @@ pub(super) struct Evaluation<'a> {
     pub(super) takes_handoff: bool,
     /// The versions that writes of this batch have made of such intents.
     pub(super) handed_off: Vec<(Bytes, Version)>,
+    /// The commits whose latches the batch has passed (`server::provisional`).
+    pub(super) predecessors: &'a [Predecessor],
+    /// The term of those whose versions it has used.
+    pub(super) required_term: Option<u64>,
+    /// The writes of its own one-phase commit, if that may be released early.
+    pub(super) committed: Option<Vec<ProposedWrite>>,
     /// There may be intents on the range.
     pub(super) has_intents: bool,
     /// The replica's node that is low on disk space, if any.
@@ -223,6 +231,9 @@ impl<'a> Evaluation<'a> {
             owners,
             takes_handoff: false,
             handed_off: Vec::new(),
+            predecessors: &[],
+            required_term: None,
+            committed: None,
             has_intents: server.may_have_intents(&eval.descriptor),
             shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),

@@ -124,11 +124,8 @@ impl ServerState {
         if batch.is_empty() {
             return Ok(());
         }
-        let range = eval.descriptor.id();
         let ts = self.env.clock.now().max(eval.min_write_ts());
-        self.propose(range, eval, (batch, ts), kv::api::Urgency::Immediate, Vec::new(), guards)
-            .await
-            .map_err(refused)
+        self.propose(eval, (batch, ts), guards).await.map_err(refused)
     }
 
     async fn collect(self: &Arc<Self>, range: &RangeDescriptor) -> Result<u64, RangeError> {

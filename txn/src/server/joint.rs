@@ -20,8 +20,11 @@ use kv::range::descriptor::RangeDescriptor;
 
 use super::evaluation::{Evaluation, Stop, committed_answers, error};
 use super::plan::Plan;
+use super::provisional::{self, Release, Succession};
 use super::{Attempt, Proposed, ServerState};
-use crate::api::{BatchRequest, EndTxn, ErrorKind, Request, RequestKind, Response, TxnMeta};
+use crate::api::{
+    BatchRequest, CheckVersion, EndTxn, ErrorKind, Put, Request, RequestKind, Response, TxnMeta,
+};
 use crate::concurrency::LatchGuard;
 
 /// Maximum ranges in a joint commit. Each is a chance that the store must refuse it for now.
@@ -77,8 +80,11 @@ impl ServerState {
         self.part_of(&mut parts, owner, &txn.anchor)?;
         for one in &request.requests {
             match &one.kind {
-                Some(RequestKind::Put(put)) => {
-                    self.part_of(&mut parts, owner, &put.key)?.request.requests.push(one.clone());
+                Some(
+                    RequestKind::Put(Put { key, .. })
+                    | RequestKind::CheckVersion(CheckVersion { key, .. }),
+                ) => {
+                    self.part_of(&mut parts, owner, key)?.request.requests.push(one.clone());
                 }
                 Some(RequestKind::EndTxn(end)) if end.one_phase && end.commit => {
                     for key in &end.keys {
@@ -107,6 +113,7 @@ impl ServerState {
     ) -> Result<(Vec<Response>, Option<Proposed>), Stop> {
         let parts = self.divide_commit(request, txn)?;
         let now = self.env.clock.now();
+        let predecessors = provisional::predecessors(&guards);
         let mut evals = Vec::with_capacity(parts.len());
         for part in &parts {
             let end = successor(&part.last);
@@ -134,6 +141,7 @@ impl ServerState {
             let times = (now, attempt.read_ts, ts);
             let mut evaluation =
                 Evaluation::new(self, eval, &part.request, plan, place, others, times);
+            evaluation.predecessors = &predecessors;
             if let Err(stop) = evaluation.run().await {
                 self.report_evaluation(eval, request, (now, attempt.read_ts), Err(&stop));
                 attempt.stopped_at = Some((part.range.id(), successor(&part.last)));
@@ -156,19 +164,21 @@ impl ServerState {
             }
             evaluation.commit_in_one_phase(&txn.id, &part.locked)?;
         }
+        let written = evaluations.iter().filter(|it| !it.batch.is_empty()).count();
+        let release = Release::of(plan, &mut evaluations, written);
         let (mut effects, mut batches) = (Vec::new(), Vec::new());
         for mut evaluation in evaluations {
             effects.append(&mut evaluation.effects);
-            batches.push((evaluation.batch, evaluation.batch_ts));
+            batches.push((evaluation.batch, evaluation.batch_ts, evaluation.required_term));
         }
-        if batches.iter().map(|(batch, _)| batch.bytes()).sum::<usize>() > MAX_BATCH_BYTES {
+        if batches.iter().map(|(batch, ..)| batch.bytes()).sum::<usize>() > MAX_BATCH_BYTES {
             return Err(declined());
         }
         let responses = committed_answers(request, ts);
         self.report_evaluation(&evals[evals.len() - 1], request, (now, ts), Ok(&responses));
         (attempt.read_ts, attempt.write_ts) = (ts, ts);
         let mut proposed = Vec::new();
-        for (eval, (batch, write_ts)) in evals.into_iter().zip(batches) {
+        for (eval, (batch, write_ts, required_term)) in evals.into_iter().zip(batches) {
             if batch.is_empty() {
                 continue;
             }
@@ -176,10 +186,11 @@ impl ServerState {
             self.env.clock.note_write(ts.max(write_ts));
             // One durable part proves all, so the first carries the effects. Each shares the
             // latches (J2).
-            let (range, effects) = (eval.descriptor.id(), std::mem::take(&mut effects));
+            let effects = std::mem::take(&mut effects);
             let shares = guards.iter().map(LatchGuard::share).collect();
+            let succession = Succession { required_term, release: release.clone() };
             let callbacks =
-                self.callbacks(range, &eval, &batch, Urgency::Immediate, effects, shares);
+                self.callbacks(&eval, &batch, (Urgency::Immediate, succession), effects, shares);
             proposed.push(JointPart { eval, batch, write_ts, callbacks });
         }
         // Effects remain only if nothing is written.

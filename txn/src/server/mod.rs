@@ -32,7 +32,8 @@
 //! most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
 //! latches. The cleanup after a commit may join another batch's command ([`deferred`],
-//! [`handoff`]), and a commit on a single node may cover several ranges ([`joint`]).
+//! [`handoff`]), and a commit on a single node may cover several ranges ([`joint`]). The next
+//! writer of a row may pass the latches of its last commit ([`provisional`]).
 
 mod backpressure;
 mod batch;
@@ -58,6 +59,7 @@ mod plan;
 mod prefetch;
 mod processed_scan;
 mod propose;
+mod provisional;
 mod quarantine;
 mod read;
 mod receipts;
@@ -92,6 +94,7 @@ use kv::range::command::MAX_COMMAND_BYTES;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{RangeError, RangeErrorReason};
 use prost::Message;
+use tokio::sync::oneshot;
 
 use self::column_cache::ColumnCache;
 use self::deferred::{Carried, Carrier, DeferredCleanup};
@@ -100,6 +103,7 @@ use self::finished::FinishedTxns;
 use self::intents::Intents;
 use self::markers::{Creation, Markers};
 use self::plan::Plan;
+use self::provisional::{Release, Succession};
 use self::quarantine::Quarantine;
 use self::receipts::Receipts;
 use self::replicated::UnloadedRanges;
@@ -109,8 +113,8 @@ use crate::api::{
     Response, TxnMeta,
 };
 use crate::concurrency::{
-    CacheConfig, DeadSpans, EndedTxns, LatchGuard, LatchSpan, Latches, LockTable, QueueGuard,
-    TimestampCache, Waits, Watchers,
+    CacheConfig, DeadSpans, EndedTxns, LatchGuard, LatchSpan, Latches, LockTable, Passes,
+    QueueGuard, TimestampCache, Waits, Watchers,
 };
 use crate::mvcc::Owners;
 use crate::processor::ScanProcessor;
@@ -504,6 +508,7 @@ impl ServerState {
     ) -> Result<Result<Vec<Response>, BatchError>, RangeError> {
         let mut evaluations = 0;
         let mut tries_near = true;
+        let mut passes = self.passes(request, plan);
         loop {
             match evaluations < EVALUATIONS_WITHOUT_PAUSE {
                 true => evaluations += 1,
@@ -511,7 +516,7 @@ impl ServerState {
             }
             let near = if tries_near { self.near_part(request) } else { None };
             let (part, its_plan) = near.as_ref().map_or((request, plan), |near| (&near.0, &near.1));
-            let guards = self.latch(its_plan).await?;
+            let guards = self.latch(its_plan, passes).await?;
             self.env.preemption().await;
             let evaluated = match request.is_joint {
                 true => {
@@ -572,6 +577,7 @@ impl ServerState {
                     self.ranges.damaged(&error);
                     return Err(RangeError::from(&error));
                 }
+                Stop::Unsettled => passes = Passes::Nothing,
                 Stop::UnreadLocks => Box::pin(self.read_locks(at)).await?,
                 Stop::Conflict(_) => unreachable!("waited for above"),
             }
@@ -606,6 +612,7 @@ impl ServerState {
             min_write_ts: plan.writes.then_some(if plan.puts { attempt.write_ts } else { now }),
             is_feed: watch::is_feed(request),
         };
+        let predecessors = provisional::predecessors(&guards);
         let eval = match self.env.tasks.preemption() {
             None => self.ranges.begin(range, &access)?,
             Some(preemption) => self.ranges.begin_preempted(range, &access, preemption).await?,
@@ -621,6 +628,7 @@ impl ServerState {
         let others = (&attempt.alive, &attempt.owners);
         let mut evaluation = Evaluation::new(self, &eval, request, plan, place, others, times);
         evaluation.takes_handoff = attempt.takes_handoff;
+        evaluation.predecessors = &predecessors;
         let result = evaluation.run().await;
         attempt.locked.append(&mut evaluation.locked);
         let responses = match result {
@@ -630,6 +638,8 @@ impl ServerState {
                 return Ok(Err(stop));
             }
         };
+        let release = Release::of(plan, std::slice::from_mut(&mut evaluation), 1);
+        let succession = Succession { required_term: evaluation.required_term, release };
         let Evaluation { read_ts, write_ts, reads, batch, batch_ts, effects, .. } = evaluation;
         let owner = request.txn.as_ref().map(|txn| &txn.id);
         if batch.is_empty() && self.env.mutation(Mutant::LatchesOffBeforeReads) {
@@ -663,19 +673,19 @@ impl ServerState {
         // (H1 of `store::horizon`).
         self.env.clock.note_write(write_ts.max(batch_ts));
         let urgency = propose::urgency_of(request);
-        let proposal = self.propose(range, eval, (batch, batch_ts), urgency, effects, guards);
+        let callbacks = self.callbacks(&eval, &batch, (urgency, succession), effects, guards);
+        let proposal = self.ranges.propose(eval, batch, batch_ts, callbacks);
         Ok(Ok((responses, Some(carried.answer_after(proposal)))))
     }
 
-    async fn latch(&self, plan: &Plan) -> Result<Vec<LatchGuard>, RangeError> {
+    async fn latch(&self, plan: &Plan, passes: Passes) -> Result<Vec<LatchGuard>, RangeError> {
         let mut guards = Vec::new();
         // Always latch keys before records, so that two batches cannot deadlock.
-        for (latches, spans) in
-            [(&self.latches, &plan.spans), (&self.record_latches, &plan.records)]
-        {
-            if !spans.is_empty() {
-                guards.push(self.latch_in_time(latches, spans).await?);
-            }
+        if !plan.spans.is_empty() {
+            guards.push(self.await_latches(self.latches.enter_passing(&plan.spans, passes)).await?);
+        }
+        if !plan.records.is_empty() {
+            guards.push(self.latch_in_time(&self.record_latches, &plan.records).await?);
         }
         Ok(guards)
     }
@@ -685,7 +695,13 @@ impl ServerState {
         latches: &Latches,
         spans: &[LatchSpan],
     ) -> Result<LatchGuard, RangeError> {
-        let (guard, wait) = latches.enter(spans);
+        self.await_latches(latches.enter(spans)).await
+    }
+
+    async fn await_latches(
+        &self,
+        (guard, wait): (LatchGuard, Option<oneshot::Receiver<()>>),
+    ) -> Result<LatchGuard, RangeError> {
         if let Some(wait) = wait
             && self.env.clock.timeout(MAX_LATCH_WAIT, wait).await.is_none()
         {

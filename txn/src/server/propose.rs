@@ -6,7 +6,8 @@
 //! ```
 //!
 //! - I1. The proposal owns the latches until the batch is applied here or definitely never will be,
-//!   even if the request is cancelled, because later evaluations must see it.
+//!   even if the request is cancelled, because later evaluations must see it. A request that passes
+//!   them sees its versions there ([`super::provisional`]).
 //! - I2. In-memory effects precede both the latch release and the response, so the locks of an
 //!   acknowledged commit are free.
 //! - I3. After an unknown outcome, only the effects that are safe in both cases are applied. The
@@ -26,6 +27,7 @@ use kv::range::bulk::Bulk;
 
 use super::ServerState;
 use super::evaluation::Effect;
+use super::provisional::Succession;
 use super::quarantine::quarantine_time;
 use crate::api::{BatchRequest, RequestKind};
 use crate::concurrency::{LatchGuard, Wake};
@@ -43,6 +45,7 @@ struct PendingProposal {
     /// The batch writes intents.
     has_intents: bool,
     urgency: Urgency,
+    succession: Succession,
 }
 
 /// Returns the urgency of a batch's proposal. A gateway sends intents, the staging record and
@@ -60,6 +63,17 @@ pub(super) fn urgency_of(request: &BatchRequest) -> Urgency {
 impl ProposalCallbacks for PendingProposal {
     fn urgency(&self) -> Urgency {
         self.urgency
+    }
+
+    fn required_term(&self) -> Option<u64> {
+        self.succession.required_term
+    }
+
+    fn appended(&mut self, term: u64) {
+        // The latches of a batch's keys come first.
+        if let (Some(release), Some(keys)) = (self.succession.release.take(), self.guards.first()) {
+            release.part_appended(&self.inner, (self.range, term), keys);
+        }
     }
 
     fn certain(&mut self) {
@@ -96,30 +110,28 @@ impl ProposalCallbacks for PendingProposal {
 }
 
 impl ServerState {
-    /// Proposes a batch, holding its latches until it is settled.
+    /// Proposes a batch of no transaction, holding its latches until it is settled.
     pub(super) fn propose(
         self: &Arc<Self>,
-        range: RangeId,
         eval: Eval,
         (batch, batch_ts): (WriteBatch, Timestamp),
-        urgency: Urgency,
-        effects: Vec<Effect>,
         guards: Vec<LatchGuard>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
-        let callbacks = self.callbacks(range, &eval, &batch, urgency, effects, guards);
+        let order = (Urgency::Immediate, Succession::default());
+        let callbacks = self.callbacks(&eval, &batch, order, Vec::new(), guards);
         self.ranges.propose(eval, batch, batch_ts, callbacks)
     }
 
     /// Invalidates the caches for a batch that is about to be proposed, and returns its callbacks.
     pub(super) fn callbacks(
         self: &Arc<Self>,
-        range: RangeId,
         eval: &Eval,
         batch: &WriteBatch,
-        urgency: Urgency,
+        (urgency, succession): (Urgency, Succession),
         effects: Vec<Effect>,
         guards: Vec<LatchGuard>,
     ) -> Box<dyn ProposalCallbacks> {
+        let range = eval.descriptor.id();
         let is_written = |op: &&BatchOp| {
             op.value.is_some() && [Space::Data as u32, Space::Lock as u32].contains(&op.space)
         };
@@ -166,6 +178,7 @@ impl ServerState {
             watchers,
             has_intents,
             urgency,
+            succession,
         };
         Box::new(hanging)
     }

@@ -7,6 +7,7 @@
 mod contention;
 mod fault_free;
 pub mod fixture;
+mod hot_rows;
 mod leases;
 mod row_calls;
 mod scans;
@@ -41,6 +42,7 @@ enum Drill {
     Scans,
     RowCalls,
     Contention,
+    HotRows(&'static [hot_rows::Fate]),
 }
 
 /// Which drills run.
@@ -51,6 +53,8 @@ pub(super) enum Selection {
     Scans,
     /// Those for row calls, deferred cleanup and lock handoff.
     Commits,
+    /// The one for hot rows, with every fate of their commits.
+    HotRows,
 }
 
 /// Runs each selected drill once, in the seed's order. An error names a drill that failed.
@@ -78,11 +82,13 @@ pub(super) async fn run(
     // The upgrade comes late, so that the drills above run with mixed binaries.
     drills.push(Upgrade(upgrade::Race::of_seed(fixture.cluster.seed)));
     // These need the newest version.
-    drills.extend([Scans, RowCalls, Contention]);
+    let fate = &hot_rows::FATES[(fixture.cluster.seed / 2) as usize % hot_rows::FATES.len()];
+    drills.extend([Scans, RowCalls, Contention, HotRows(std::slice::from_ref(fate))]);
     match selection {
         Selection::All => {}
         Selection::Scans => drills = vec![Scans],
         Selection::Commits => drills = vec![RowCalls, Contention],
+        Selection::HotRows => drills = vec![HotRows(&hot_rows::FATES)],
     }
     if fixture.rng.percent(50) {
         for node in NODES {
@@ -109,6 +115,10 @@ pub(super) async fn run(
                 Scans => Box::pin(scans::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
                 RowCalls => {
                     Box::pin(row_calls::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
+                }
+                HotRows(fates) => {
+                    let drill = Box::pin(hot_rows::run(&fixture, fates));
+                    drill.await.map_err(|why| format!("{why:#}"))?
                 }
                 Contention => {
                     Box::pin(contention::run(&fixture)).await.map_err(|why| format!("{why:#}"))?

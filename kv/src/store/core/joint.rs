@@ -52,6 +52,7 @@ impl Core {
         state.descriptor.replicas.len() == 1
             && replica.group.is_leader()
             && !replica.is_installing
+            && replica.has_predecessors(&part.waiter, &self.env)
             && !self.resets.contains_key(&part.range)
             && replica.group.pending_len() < PENDING_PROPOSALS_MAX
             && replica.pending_bytes() + part.command.encoded_len() <= PENDING_BYTES_MAX

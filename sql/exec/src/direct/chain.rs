@@ -58,7 +58,8 @@ pub(crate) async fn rows(root: &Node, run: &mut Run<'_>) -> SqlResult<(Vec<Row>,
     let measurement = run.begin_measuring();
     let mut written = WriteResult::new(run);
     run.begin_write(root).await?;
-    if let Some(row) = chain(input, run).await? {
+    let update = matches!(root, Node::Update(node::Update { returning: None, .. })).then_some(root);
+    if let Some(row) = chain_under(update, input, run).await? {
         written.write_all(root, vec![row], run).await.map_err(|(_, error)| error)?;
     }
     run.end_write(root).await?;
@@ -121,7 +122,19 @@ pub(crate) async fn write_each(
 }
 
 /// Runs a chain and returns its row, if any.
-pub(crate) async fn chain(node: &Node, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
+pub(crate) fn chain(
+    node: &Node,
+    run: &mut Run<'_>,
+) -> impl Future<Output = SqlResult<Option<Row>>> {
+    chain_under(None, node, run)
+}
+
+/// Like [`chain`]. See [`point_row`] for `update`.
+async fn chain_under(
+    update: Option<&Node>,
+    node: &Node,
+    run: &mut Run<'_>,
+) -> SqlResult<Option<Row>> {
     let mut steps = Vec::new();
     let mut source = node;
     let mut measurement = run.begin_measuring();
@@ -138,7 +151,7 @@ pub(crate) async fn chain(node: &Node, run: &mut Run<'_>) -> SqlResult<Option<Ro
                 [exprs] => break Some(run.eval_all(exprs, &[]).await?),
                 _ => return Err(SqlError::internal("a chain over several rows")),
             },
-            Node::Scan(scan) => break point_row(scan, run).await?,
+            Node::Scan(scan) => break point_row(scan, update, run).await?,
             _ => return Err(SqlError::internal("a chain over many rows")),
         };
         steps.push((source, measurement));

@@ -33,6 +33,7 @@ pub(crate) use join_filter::JoinFilter;
 pub use processor::scan_processor;
 pub(crate) use reduction::Reduction;
 pub(crate) use row_leaf::{changed_leaves, on_leaf};
+pub(crate) use row_program::updated_row;
 pub(crate) use row_statement::{
     Returning, RowStatement, insert_program, inserts_nextval, is_pure, single_insert, takes_insert,
 };

@@ -98,6 +98,19 @@ pub(super) fn modify(
     TaskContext::new(functions).run(|evaluator| program.run(stored, evaluator))
 }
 
+/// Returns the row that an UPDATE's program writes in place of `stored`, unless it keeps the row or
+/// fails.
+pub(crate) fn updated_row(
+    program: &Bytes,
+    stored: &Bytes,
+    functions: &'static Registry,
+) -> Option<Bytes> {
+    match modify(program, Some(stored), functions)? {
+        RowChange::Put(row) => Some(row),
+        RowChange::Keep | RowChange::KeepLocked | RowChange::Delete => None,
+    }
+}
+
 fn decline() -> SqlError {
     SqlError::internal("the row program is declined")
 }

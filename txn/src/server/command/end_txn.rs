@@ -122,6 +122,7 @@ impl Evaluation<'_> {
     ) -> Result<(), Stop> {
         let mut keys = locked.to_vec();
         keys.extend(self.versions.keys().cloned());
+        self.note_committed();
         self.commit_versions()?;
         self.remove_locks(&keys, id, self.write_ts);
         self.effects.push(Effect::Release { id: id.clone(), keys });

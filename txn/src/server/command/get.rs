@@ -48,6 +48,11 @@ impl Command for Get {
         {
             return Ok(skipped);
         }
+        if let Some(mode) = mode
+            && let Some(response) = evaluation.lock_provisional(&self.key, txn, mode)?
+        {
+            return Ok(response);
+        }
         let outcome = evaluation.reader(txn, self.lock).get(&self.key)?;
         let mut outcome = evaluation.read_handed_off(txn, outcome)?;
         evaluation.no_conflicts(&mut outcome, mode.or(look))?;

@@ -5,6 +5,7 @@
 
 mod break_wait;
 mod changes;
+mod check_version;
 mod collect_txn;
 mod delete_span;
 mod end_txn;

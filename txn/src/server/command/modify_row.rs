@@ -115,6 +115,11 @@ impl ModifyRow {
         txn: &TxnMeta,
         evaluation: &mut Evaluation<'_>,
     ) -> Result<Option<Option<Bytes>>, Stop> {
+        if let Some((version, _)) = evaluation.provisional_and_stored(&self.key)? {
+            evaluation.read_ts = evaluation.read_ts.max(version.ts);
+            evaluation.write_ts = evaluation.write_ts.max(version.ts);
+            return Ok(Some(version.value));
+        }
         let is_stale = evaluation.server.env.mutation(Mutant::RowCallReadsSnapshot);
         loop {
             let (value, outcome) = evaluation.reader(txn, !is_stale).value(&self.key)?;

@@ -66,6 +66,11 @@ impl Command for Put {
                 (intent, mvcc::newest(snapshot, &self.key)?)
             }
         };
+        if let Some(version) = evaluation.provisional(&self.key, newest.as_ref())?
+            && !evaluation.server.env.mutation(Mutant::WriteIgnoresProvisional)
+        {
+            newest = Some(version);
+        }
         if let Some(foreign) = stored.as_ref().filter(|intent| intent.txn.id != txn.id)
             && let Some(version) =
                 evaluation.commit_handed_off((txn, self), foreign, newest.as_ref())

@@ -164,6 +164,7 @@ pub(super) fn word(request: &Request) -> &'static str {
         RequestKind::DeleteSpan(_) => "erase",
         RequestKind::ProcessScan(_) => "process",
         RequestKind::ModifyRow(_) => "modify",
+        RequestKind::CheckVersion(_) => "check",
         RequestKind::Ingest(_) => "ingest",
         RequestKind::ShowLocks(_) => "show",
         RequestKind::Changes(_) => "changes",

@@ -167,6 +167,7 @@ impl State {
             | RequestKind::Recover(_)
             | RequestKind::ProcessScan(_)
             | RequestKind::ModifyRow(_)
+            | RequestKind::CheckVersion(_)
             | RequestKind::Ingest(_)
             | RequestKind::ShowLocks(_) => {
                 unreachable!("a coordinator never pushes")

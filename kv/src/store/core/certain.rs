@@ -1,0 +1,43 @@
+//! Batches that are certain to apply, and batches that depend on them.
+//!
+//! A batch is *certain* if no earlier entry can make it fail (I5 of `store::core`). Only a change of
+//! leader can then lose it, so later batches may be evaluated on its results before it commits.
+//!
+//! - C1. A proposer learns that its batch is appended only if the batch is certain.
+//! - C2. A dependent batch is appended only in the term of its predecessors. A leader never
+//!   overwrites its log, so they precede it there. Raft commits no entry without the earlier ones,
+//!   and the replicas need no check of their own.
+
+use super::Replica;
+use crate::env::Env;
+use crate::mutant::Mutant;
+use crate::store::proposal::Waiter;
+
+impl Replica {
+    /// Returns true if only batches follow `applied`, so a new command's outcome is predictable.
+    pub(super) fn has_only_batches_after(&mut self, applied: u64) -> bool {
+        let term = self.group.term();
+        if self.last_rule.0 != term {
+            // Entries from earlier leaders may be of any kind.
+            self.last_rule = (term, self.group.last_index());
+        }
+        self.last_rule.1 <= applied
+    }
+
+    /// Returns whether the log still has the proposal's predecessors, if this replica leads (C2).
+    pub(super) fn has_predecessors(&self, waiter: &Waiter, env: &Env) -> bool {
+        waiter.required_term().is_none_or(|term| {
+            term == self.group.term() || env.mutation(Mutant::DependentIgnoresTerm)
+        })
+    }
+
+    /// Handles the batch that was just appended at `index`.
+    pub(super) fn batch_appended(&mut self, index: u64, env: &Env) {
+        let term = self.group.term();
+        let Some(waiter) = self.group.waiter_at(index, term) else { return };
+        self.has_dependents |= waiter.required_term().is_some();
+        if waiter.is_certain || env.mutation(Mutant::ReleasedWhenUncertain) {
+            waiter.appended(term);
+        }
+    }
+}

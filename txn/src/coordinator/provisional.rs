@@ -1,0 +1,121 @@
+//! Updates that build on a version which is not durable yet (`server::provisional`).
+//!
+//! - B1. A provisional value is returned only to a *blind* update: one that writes only that key,
+//!   and reports the same result as it would for the key's durable value.
+//! - B2. A later read of the key first *confirms* the version: it waits until that is durable.
+//! - B3. The transaction commits only if the version does. A one-phase commit that writes the key
+//!   carries the check. Any other commit confirms the version first.
+//! - B4. A lost version fails the whole transaction, at every isolation level.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv::mutant::Mutant;
+use kv::version::Gate;
+
+use super::Txn;
+use super::error::TxnError;
+use super::row_lock::RowLock;
+use super::sender::request;
+use crate::api::{CheckVersion, MAX_ONE_PHASE_WRITES, Provisional, Request, RequestKind};
+
+/// The most unconfirmed versions. Further updates wait for durable ones.
+const MAX_UNCONFIRMED: usize = 16;
+
+/// A transaction's reads of provisional versions.
+#[derive(Default)]
+pub(super) struct ProvisionalReads {
+    /// The running read may return a provisional version. `Txn::settle` clears this, so it does not
+    /// outlast a read that was dropped.
+    pub(super) is_accepted: bool,
+    /// From the last response to a read.
+    pub(super) offered: Option<Box<Provisional>>,
+    unconfirmed: Vec<CheckVersion>,
+}
+
+impl ProvisionalReads {
+    /// Returns whether a read of the key must wait for a confirmation (B2).
+    pub(super) fn has(&self, key: &[u8]) -> bool {
+        self.unconfirmed.iter().any(|check| check.key == key)
+    }
+
+    /// Returns the requests that a one-phase commit adds after its writes (B3).
+    pub(super) fn checks(&self) -> impl Iterator<Item = Request> {
+        self.unconfirmed.iter().map(|check| request(RequestKind::CheckVersion(check.clone())))
+    }
+}
+
+impl Txn {
+    /// Like [`Txn::get_locked`], but may return a value whose commit is not durable yet.
+    ///
+    /// `is_blind` is called only then, with that value and the durable one. It must return true
+    /// only if the caller would do nothing with either but compute the key's next value, without
+    /// an error (B1).
+    #[kv::boxed]
+    pub async fn get_for_blind_update(
+        &mut self,
+        key: Bytes,
+        lock: RowLock,
+        is_blind: &(dyn Fn([&Bytes; 2]) -> bool + Sync),
+    ) -> Result<Option<Bytes>, TxnError> {
+        self.ensure_writes()?;
+        self.ready(&key)?;
+        self.set_visible_sequence(self.pinned);
+        self.provisional.offered = None;
+        // A read log would show the value's size. A shared snapshot cannot advance to the version.
+        self.provisional.is_accepted = self.version().is_active(Gate::EarlyRelease)
+            && self.provisional.unconfirmed.len() < MAX_UNCONFIRMED
+            && self.read_log.is_none()
+            && !self.state.is_shared;
+        let read = self.read_key(key.clone(), Some(lock)).await;
+        let value = self.settle(read)?;
+        let Some(offered) = self.provisional.offered.take() else { return Ok(value) };
+        let is_blind = value.as_ref().is_some_and(|value| is_blind([value, &offered.durable]));
+        if is_blind || self.mutation(Mutant::UpdateRevealsProvisional) {
+            self.provisional.unconfirmed.push(CheckVersion { key, ts: offered.ts });
+            return Ok(value);
+        }
+        // Nothing depends on the value, so its loss need not fail the transaction.
+        self.get_locked(key, lock).await
+    }
+
+    /// Confirms the versions of the keys that a read is about to return (B2).
+    pub(super) async fn confirm_before_read(
+        &mut self,
+        is_read: impl Fn(&Bytes) -> bool,
+    ) -> Result<(), TxnError> {
+        while let Some(at) = self.provisional.unconfirmed.iter().position(|it| is_read(&it.key))
+            && !self.mutation(Mutant::OwnWriteRevealsProvisional)
+        {
+            Box::pin(self.confirm(at)).await?;
+        }
+        Ok(())
+    }
+
+    /// Confirms the versions whose check the commit cannot carry (B3).
+    pub(super) async fn confirm_before_commit(&mut self, one_phase: bool) -> Result<(), TxnError> {
+        let has_room = one_phase && self.buffer.len() + MAX_UNCONFIRMED <= MAX_ONE_PHASE_WRITES;
+        loop {
+            // A savepoint rollback may have undone the write.
+            let is_carried = |it: &CheckVersion| has_room && self.buffer.get(&it.key).is_some();
+            match self.provisional.unconfirmed.iter().position(|it| !is_carried(it)) {
+                Some(at) => Box::pin(self.confirm(at)).await?,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    async fn confirm(&mut self, at: usize) -> Result<(), TxnError> {
+        let check = self.provisional.unconfirmed[at].clone();
+        let key = check.key.clone();
+        let batch = self.state.fixed_batch(vec![request(RequestKind::CheckVersion(check))]);
+        let sent = self.sender.send_to_key(&key, Arc::new(batch), true, self.op_deadline());
+        let answer = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
+        // Unlike `Txn::refusal`, this does not let the statement be repeated (B4).
+        if let Some(error) = &answer.response.error {
+            return Err(TxnError::from_server(error));
+        }
+        self.provisional.unconfirmed.swap_remove(at);
+        Ok(())
+    }
+}

@@ -1,0 +1,247 @@
+//! Release at proposal: the next writer of a row proceeds before the last commit is durable, so that
+//! several commits of the row share a sync.
+//!
+//! ```text
+//!  first    lock ─▶ commit ─▶ appended ───────────────────────────▶ durable ─▶ acknowledged
+//!  second   waits for the lock ──└─▶ reads ─▶ commit ─▶ appended ─▶ durable ─▶ acknowledged
+//! ```
+//!
+//! Once a small one-phase commit is in the leader's log, its versions are *provisional*. They are
+//! attached to its latches, which it keeps until it is applied. It is the *predecessor* of the
+//! requests that pass those latches, and a commit that uses its versions is a *dependent*.
+//!
+//! - P1. A commit is released only after every part of it is appended and certain to apply
+//!   (C1 of `core::certain`). It then unlocks the keys that it has written.
+//! - P2. Three kinds of request pass the latches: a small one-phase commit, a locking read that asks
+//!   to (`coordinator::provisional`), and a refresh that starts at or above the commit's timestamp.
+//!   All others wait until it is applied, and later requests queue behind them.
+//! - P3. A request that passes takes the provisional version for the key's newest. A refresh does
+//!   not need to, because the version is outside its interval.
+//! - P4. A dependent writes each key whose provisional version it uses, on the predecessor's range
+//!   and in its term (C2 of `core::certain`). Its own commit therefore proves theirs.
+//! - P5. A commit that has used a provisional version and writes nothing is evaluated again after
+//!   its predecessors are settled.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::ids::RangeId;
+use kv::keys::successor;
+use kv::mutant::Mutant;
+
+use super::ServerState;
+use super::evaluation::{Evaluation, Mode, Stop};
+use super::plan::Plan;
+use crate::api::{
+    BatchRequest, LockStrength, Provisional, Request, RequestKind, Response, TxnMeta, WaitPolicy,
+};
+use crate::concurrency::{LatchGuard, Passes, Predecessor, ProposedCommit, ProposedWrite};
+use crate::mvcc::{self, Outcome, Version};
+use crate::sync::Mutex;
+
+/// The most keys of a commit that is released or passes latches. The release runs on the
+/// consensus loop.
+const MAX_KEYS: usize = 128;
+
+/// How the proposal for one range is tied to earlier and later commits.
+#[derive(Default)]
+pub(super) struct Succession {
+    /// The term of its predecessors, if it is a dependent (P4).
+    pub(super) required_term: Option<u64>,
+    /// Shared by the parts of a joint commit.
+    pub(super) release: Option<Arc<Release>>,
+}
+
+/// A commit that is released when all its parts are appended (P1).
+pub(super) struct Release {
+    id: Bytes,
+    parts: usize,
+    commit: Mutex<ProposedCommit>,
+}
+
+impl Release {
+    /// Prepares the release of a commit that has `parts` proposals. Returns `None` if it must keep
+    /// its keys until it is durable.
+    pub(super) fn of(
+        plan: &Plan,
+        evaluations: &mut [Evaluation<'_>],
+        parts: usize,
+    ) -> Option<Arc<Release>> {
+        // A successor's snapshot would still show an intent that this command resolves.
+        let is_plain = |it: &Evaluation<'_>| it.committed.is_some() && it.handed_off.is_empty();
+        if !is_small_commit(plan) || !evaluations.iter().all(is_plain) {
+            return None;
+        }
+        let (first, others) = evaluations.split_first_mut()?;
+        let mut writes = first.committed.take()?;
+        writes.extend(others.iter_mut().filter_map(|other| other.committed.take()).flatten());
+        writes.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        let (ts, written_by) = (first.write_ts, first.written_by());
+        let commit = Mutex::new(ProposedCommit { ts, written_by, writes, terms: Vec::new() });
+        Some(Arc::new(Release { id: first.request.txn.as_ref()?.id.clone(), parts, commit }))
+    }
+
+    /// Notes that a part was appended in `term`. `latches` are those of the commit's keys.
+    pub(super) fn part_appended(
+        &self,
+        server: &ServerState,
+        (range, term): (RangeId, u64),
+        latches: &LatchGuard,
+    ) {
+        let commit = {
+            let mut commit = self.commit.lock().expect("lock poisoned");
+            commit.terms.push((range, term));
+            if commit.terms.len() < self.parts {
+                return;
+            }
+            std::mem::take(&mut *commit)
+        };
+        // The transaction does not count as ended yet. If the proposal is lost, its gateway may
+        // still commit it, after validating its reads as for any lost lock.
+        for write in &latches.publish(commit).writes {
+            server.locks.release(&write.key, &self.id);
+        }
+    }
+}
+
+fn is_small_commit(plan: &Plan) -> bool {
+    plan.one_phase && plan.puts && plan.deleted_spans == 0 && plan.spans.len() <= MAX_KEYS
+}
+
+/// Returns the released commits that a batch has passed. Call before taking its snapshot, which
+/// then contains every commit that is missing here.
+pub(super) fn predecessors(guards: &[LatchGuard]) -> Vec<Predecessor> {
+    guards.first().map_or_else(Vec::new, LatchGuard::predecessors)
+}
+
+impl ServerState {
+    /// Returns which released commits a batch need not wait for (P2).
+    pub(super) fn passes(&self, request: &BatchRequest, plan: &Plan) -> Passes {
+        let is_refresh = |one: &Request| matches!(one.kind, Some(RequestKind::Refresh(_)));
+        match (&request.requests[..], plan.refreshes_from) {
+            _ if is_small_commit(plan) => Passes::All,
+            ([Request { kind: Some(RequestKind::Get(get)) }], _) => {
+                let is_for_update = Mode::of_read(get.lock, get.mode).is_some_and(|mode| {
+                    matches!(mode.strength, LockStrength::Update | LockStrength::NoKeyUpdate)
+                        && mode.policy == WaitPolicy::Block
+                        && !plan.writes
+                });
+                match request.takes_provisional && is_for_update {
+                    true => Passes::All,
+                    false if self.env.mutation(Mutant::ReadPassesProposal) => Passes::All,
+                    false => Passes::Nothing,
+                }
+            }
+            // A refresh that takes a lock has a write latch.
+            (all, Some(from))
+                if all.iter().all(is_refresh) && plan.spans.iter().all(|it| !it.write) =>
+            {
+                match self.env.mutation(Mutant::RefreshPassesProposal) {
+                    true => Passes::All,
+                    false => Passes::UpTo(from),
+                }
+            }
+            _ => Passes::Nothing,
+        }
+    }
+}
+
+impl Evaluation<'_> {
+    /// Keeps the writes of a one-phase commit for its [`Release`].
+    pub(super) fn note_committed(&mut self) {
+        let range = self.eval.descriptor.id();
+        let writes = self.versions.iter().map(|(key, new)| ProposedWrite {
+            key: key.clone(),
+            value: new.value.clone(),
+            range,
+        });
+        self.committed = (self.versions.len() <= MAX_KEYS).then(|| writes.collect());
+    }
+
+    /// Returns the key's provisional version if it is newer than the `stored` one (P3), and makes
+    /// the batch depend on it.
+    pub(super) fn provisional(
+        &mut self,
+        key: &[u8],
+        stored: Option<&Version>,
+    ) -> Result<Option<Version>, Stop> {
+        let commits = self.predecessors.iter().map(Predecessor::commit);
+        let writers = commits.filter_map(|commit| Some((commit, commit.write_of(key)?)));
+        let newest = writers.max_by_key(|(commit, _)| commit.ts);
+        // A predecessor keeps its latches for a moment after it is applied.
+        let Some((commit, write)) = newest.filter(|(it, _)| stored.is_none_or(|s| s.ts < it.ts))
+        else {
+            return Ok(None);
+        };
+        // After a split or merge, another log would not order this batch behind it (P4).
+        let term = commit.term_in(write.range).filter(|_| write.range == self.eval.descriptor.id());
+        if term.is_none() || self.required_term.is_some_and(|known| Some(known) != term) {
+            return Err(Stop::Unsettled);
+        }
+        self.required_term = term;
+        Ok(Some(Version::new(commit.ts, commit.written_by, write.value.clone())))
+    }
+
+    /// Like [`Self::provisional`], and looks up the stored version, which it returns too.
+    pub(super) fn provisional_and_stored(
+        &mut self,
+        key: &[u8],
+    ) -> Result<Option<(Version, Option<Version>)>, Stop> {
+        if self.predecessors.is_empty() {
+            return Ok(None);
+        }
+        let stored = mvcc::newest(&self.eval.snapshot, key)?;
+        Ok(self.provisional(key, stored.as_ref())?.map(|version| (version, stored)))
+    }
+
+    /// Locks and reads a key that the transaction may lock, if its newest version is provisional.
+    pub(super) fn lock_provisional(
+        &mut self,
+        key: &Bytes,
+        txn: &TxnMeta,
+        mode: Mode,
+    ) -> Result<Option<Response>, Stop> {
+        let Some((version, stored)) = self.provisional_and_stored(key)? else { return Ok(None) };
+        let erased_at = mvcc::erased_at(&self.eval.snapshot, key)?;
+        let durable = stored.filter(|stored| stored.ts > erased_at).and_then(|it| it.value);
+        // Any result would show whether the row exists, so wait for an insertion or a deletion.
+        let (Some(value), Some(durable)) = (version.value, durable) else {
+            return Err(Stop::Unsettled);
+        };
+        self.lock(key, txn, mode);
+        if version.ts > self.read_ts {
+            // The update that follows must lie above the version.
+            self.refresh_ts = self.refresh_ts.max(version.ts.next());
+            return Ok(Some(Response::default()));
+        }
+        self.reads.push((key.clone(), successor(key)));
+        let mut outcome = Outcome::default();
+        outcome.rows.push(key, &value);
+        let provisional = Some(Box::new(Provisional { ts: version.ts.raw(), durable }));
+        Ok(Some(Response { provisional, ..self.response(outcome) }))
+    }
+
+    /// Fails if the batch has evaluated a commit whose answer no proposal would hold back (P5).
+    pub(super) fn check_dependent(&self) -> Result<(), Stop> {
+        // A part of a joint commit moves its versions into its batch later.
+        let writes_nothing = self.batch.is_empty() && self.versions.is_empty();
+        let is_exposed = self.one_phase && self.required_term.is_some() && writes_nothing;
+        match is_exposed && !self.server.env.mutation(Mutant::RowCallRevealsProvisional) {
+            true => Err(Stop::Unsettled),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns whether the key has a version at `ts`, or is certain to if this batch commits.
+    pub(super) fn has_version(&mut self, key: &Bytes, ts: Timestamp) -> Result<bool, Stop> {
+        let newest = match self.versions.get(key) {
+            Some(written) => written.newest.as_ref().map(|version| version.ts),
+            // Without a write of the key, the batch could commit although the version is lost (P4).
+            None if !self.predecessors.is_empty() => return Err(Stop::Unsettled),
+            None => mvcc::newest(&self.eval.snapshot, key)?.map(|version| version.ts),
+        };
+        let before = ts.prev().unwrap_or_default();
+        Ok(newest == Some(ts) || mvcc::has_older(&self.eval.snapshot, key, ts, before)?)
+    }
+}
