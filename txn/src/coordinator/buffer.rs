@@ -65,6 +65,8 @@ pub(crate) struct WriteBuffer {
     views: Vec<Weak<u32>>,
     /// The few keys that a flush skips (B4).
     withheld: Vec<Bytes>,
+    /// The keys whose values no read may return yet (B2 of `coordinator::provisional`).
+    pub(super) sealed: Vec<Bytes>,
     next_mark: u32,
     sequence: u32,
     /// Number of the last write that may have been sent.
@@ -83,6 +85,7 @@ impl WriteBuffer {
             marks: Vec::new(),
             views: Vec::new(),
             withheld: Vec::new(),
+            sealed: Vec::new(),
             next_mark: 0,
             sequence: 0,
             sent: 0,
@@ -118,7 +121,19 @@ impl WriteBuffer {
 
     /// Like [`WriteBuffer::get`], but ignores the writes numbered above `until`.
     pub(crate) fn get_until(&self, key: &Bytes, until: u32) -> Option<&Option<Bytes>> {
-        self.version(self.entries.get(key)?, until)
+        self.value(key, self.entries.get(key)?, until)
+    }
+
+    /// Like [`WriteBuffer::version`], for a read. Stops one that would reveal a sealed value.
+    fn value<'b>(&'b self, key: &Bytes, entry: &'b Entry, until: u32) -> Option<&'b Option<Bytes>> {
+        assert!(!self.sealed.contains(key), "a read must first confirm a provisional version");
+        self.version(entry, until)
+    }
+
+    /// Returns the first key of [`WriteBuffer::range`], without reading a value.
+    pub(crate) fn first_key_in(&self, start: &Bytes, end: &Bytes, until: u32) -> Option<&Bytes> {
+        let mut entries = self.entries.range::<Bytes, _>(start..end);
+        entries.find(|(_, entry)| self.version(entry, until).is_some()).map(|(key, _)| key)
     }
 
     /// Follows the undo log back to the last write numbered `until` or lower. The result is exact
@@ -145,7 +160,7 @@ impl WriteBuffer {
         until: u32,
     ) -> impl DoubleEndedIterator<Item = (&Bytes, &Option<Bytes>)> {
         let entries = self.entries.range::<Bytes, _>(start..end);
-        entries.filter_map(move |(key, entry)| Some((key, self.version(entry, until)?)))
+        entries.filter_map(move |(key, entry)| Some((key, self.value(key, entry, until)?)))
     }
 
     /// Every write with its number, ascending by key.

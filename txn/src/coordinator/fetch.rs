@@ -56,7 +56,7 @@ impl Txn {
         wanted.extend(keys.iter().map(|(key, _)| key).take(SLICE).take_while(is_here));
         let start = Bytes::copy_from_slice(wanted.iter().copied().min()?);
         let end = successor(wanted.iter().copied().max()?);
-        if self.buffer.range(&start, &end, self.last_visible()).next().is_some() {
+        if self.buffer.first_key_in(&start, &end, self.last_visible()).is_some() {
             return None;
         }
         let observed = self.state.observed(self.sender.env.node_id);

@@ -45,7 +45,10 @@ impl Txn {
     #[kv::boxed]
     pub async fn send_buffered(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
-        let sent = self.pipeline_buffer().await;
+        let sent = match self.confirm_all().await {
+            Ok(()) => self.pipeline_buffer().await,
+            failed => failed,
+        };
         self.settle(sent)
     }
 
@@ -201,6 +204,7 @@ impl Txn {
     }
 
     async fn flush(&mut self) -> Result<(), TxnError> {
+        self.confirm_all().await?;
         self.await_pipelined_writes().await?;
         let keys = self.cover_buffered();
         if keys.is_empty() {

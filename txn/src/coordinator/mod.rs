@@ -384,7 +384,7 @@ impl Txn {
             return Ok(None);
         }
         self.set_visible_sequence(self.pinned);
-        Ok(if self.provisional.has(key) { None } else { self.fast_read(key, true) })
+        Ok(self.fast_read(key, true))
     }
 
     /// Like [`Txn::get_for_update`] with the given lock. A skipped key yields `None`.

@@ -3,6 +3,7 @@
 //! - B1. A provisional value is returned only to a *blind* update: one that writes only that key,
 //!   and reports the same result as it would for the key's durable value.
 //! - B2. A later read of the key first *confirms* the version: it waits until that is durable.
+//!   Until then the key's write stays in the buffer, which refuses to return it.
 //! - B3. The transaction commits only if the version does. A one-phase commit that writes the key
 //!   carries the check. Any other commit confirms the version first.
 //! - B4. A lost version fails the whole transaction, at every isolation level.
@@ -34,11 +35,6 @@ pub(super) struct ProvisionalReads {
 }
 
 impl ProvisionalReads {
-    /// Returns whether a read of the key must wait for a confirmation (B2).
-    pub(super) fn has(&self, key: &[u8]) -> bool {
-        self.unconfirmed.iter().any(|check| check.key == key)
-    }
-
     /// Returns the requests that a one-phase commit adds after its writes (B3).
     pub(super) fn checks(&self) -> impl Iterator<Item = Request> {
         self.unconfirmed.iter().map(|check| request(RequestKind::CheckVersion(check.clone())))
@@ -72,6 +68,7 @@ impl Txn {
         let Some(offered) = self.provisional.offered.take() else { return Ok(value) };
         let is_blind = value.as_ref().is_some_and(|value| is_blind([value, &offered.durable]));
         if is_blind || self.mutation(Mutant::UpdateRevealsProvisional) {
+            self.buffer.sealed.push(key.clone());
             self.provisional.unconfirmed.push(CheckVersion { key, ts: offered.ts });
             return Ok(value);
         }
@@ -84,9 +81,11 @@ impl Txn {
         &mut self,
         is_read: impl Fn(&Bytes) -> bool,
     ) -> Result<(), TxnError> {
-        while let Some(at) = self.provisional.unconfirmed.iter().position(|it| is_read(&it.key))
-            && !self.mutation(Mutant::OwnWriteRevealsProvisional)
-        {
+        while let Some(at) = self.provisional.unconfirmed.iter().position(|it| is_read(&it.key)) {
+            if self.mutation(Mutant::OwnWriteRevealsProvisional) {
+                self.buffer.sealed.clear();
+                break;
+            }
             Box::pin(self.confirm(at)).await?;
         }
         Ok(())
@@ -94,15 +93,24 @@ impl Txn {
 
     /// Confirms the versions whose check the commit cannot carry (B3).
     pub(super) async fn confirm_before_commit(&mut self, one_phase: bool) -> Result<(), TxnError> {
-        let has_room = one_phase && self.buffer.len() + MAX_UNCONFIRMED <= MAX_ONE_PHASE_WRITES;
-        loop {
-            // A savepoint rollback may have undone the write.
-            let is_carried = |it: &CheckVersion| has_room && self.buffer.get(&it.key).is_some();
-            match self.provisional.unconfirmed.iter().position(|it| !is_carried(it)) {
-                Some(at) => Box::pin(self.confirm(at)).await?,
-                None => return Ok(()),
-            }
+        if !one_phase || self.buffer.len() + MAX_UNCONFIRMED > MAX_ONE_PHASE_WRITES {
+            return self.confirm_all().await;
         }
+        // A savepoint rollback may have undone the write.
+        while let Some(at) =
+            self.provisional.unconfirmed.iter().position(|it| self.buffer.get(&it.key).is_none())
+        {
+            Box::pin(self.confirm(at)).await?;
+        }
+        Ok(())
+    }
+
+    /// Confirms every version, so that the buffered writes may become intents (B2, B3).
+    pub(super) async fn confirm_all(&mut self) -> Result<(), TxnError> {
+        while !self.provisional.unconfirmed.is_empty() {
+            Box::pin(self.confirm(0)).await?;
+        }
+        Ok(())
     }
 
     async fn confirm(&mut self, at: usize) -> Result<(), TxnError> {
@@ -116,6 +124,7 @@ impl Txn {
             return Err(TxnError::from_server(error));
         }
         self.provisional.unconfirmed.swap_remove(at);
+        self.buffer.sealed.retain(|sealed| *sealed != key);
         Ok(())
     }
 }

@@ -188,7 +188,7 @@ impl Txn {
     }
 
     fn first_own_write(&self, start: &Bytes, end: &Bytes) -> Option<&Bytes> {
-        let (key, _) = self.buffer.range(start, end, self.last_visible()).next()?;
+        let key = self.buffer.first_key_in(start, end, self.last_visible())?;
         (!self.mutation(Mutant::PushdownSkipsOwnWrites)).then_some(key)
     }
 }

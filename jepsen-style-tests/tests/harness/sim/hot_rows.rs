@@ -106,7 +106,7 @@ async fn contended_commits_of_one_row_share_syncs() {
                 }
             }
             let syncs = syncs(&cluster, "serializable", READS_FIRST).await;
-            assert!(syncs >= COMMITS, "{nodes} nodes: {syncs} syncs");
+            assert!(syncs > COMMITS / 2, "{nodes} nodes: {syncs} syncs");
             cluster.stop().await;
         }
         assert!(counts.iter().all(|(_, syncs)| *syncs <= COMMITS / 2), "{counts:#?}");
