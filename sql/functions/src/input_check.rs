@@ -18,6 +18,7 @@ fn has_constraints(ty: SqlType) -> bool {
         }
         element @ SqlType::Domain(_) => has_constraints(element),
         SqlType::Composite(row) => row.get().fields.iter().any(|field| has_constraints(field.ty)),
+        SqlType::Range(range) | SqlType::Multirange(range) => has_constraints(range.get().subtype),
         _ => false,
     })
 }

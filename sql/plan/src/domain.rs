@@ -18,8 +18,10 @@ pub enum DomainConstraints {
         /// Constraints on the value's elements or fields.
         within: Option<Box<DomainConstraints>>,
     },
-    /// Constraints on each array element.
+    /// Constraints on each element of an array, or each range of a multirange.
     Elements(Box<DomainConstraints>),
+    /// Constraints on each finite bound of a range.
+    Bounds(Box<DomainConstraints>),
     /// Constraints on each field of a row.
     Fields(Vec<Option<DomainConstraints>>),
 }

@@ -42,6 +42,10 @@ impl Evaluator<'_> {
                 self.ctx.eval.interrupt.spend(values.len() as u32 / 16)?;
                 values.iter().try_for_each(|value| self.demand(rule, value))
             }
+            (DomainConstraints::Bounds(rule), Datum::Range(range)) => {
+                let bounds = range.bounds.iter().flat_map(|(lower, upper)| [lower, upper]);
+                bounds.flat_map(|bound| &bound.value).try_for_each(|value| self.demand(rule, value))
+            }
             (DomainConstraints::Fields(rules), Datum::Record(values)) => {
                 let fields = rules.iter().zip(values.iter());
                 fields

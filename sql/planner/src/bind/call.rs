@@ -24,7 +24,7 @@ use super::collate::{
 };
 use super::definition::SPECIAL_FORMS;
 use super::fold::fold_constant;
-use super::function_columns::{described, reads_rows, set_types};
+use super::function_columns::{described, populated_domain, reads_rows, set_types};
 use super::level::{AGGREGATES, GROUPINGS, Levels, SETS, WINDOWS};
 use super::ordered_set::set_in_aggregate;
 use super::overloads::Signature;
@@ -348,19 +348,21 @@ impl Binder<'_> {
             }
             Body::Scalar(_) | Body::Request(_) => {
                 let (function, args) = in_collation(&self.resolver, function, args)?;
-                let with_type = function.with_type;
+                let made = function.with_type.then(|| populated_domain(&function, &args));
                 let call =
                     fold_constant(&self.resolver, Expr::Call { function, args, ty }, position)?;
-                if with_type { self.with_domain_checks(call, ty) } else { Ok(call) }
+                let Some(domain) = made else { return Ok(call) };
+                self.with_domain_checks(call, domain.unwrap_or(ty))
             }
             Body::Aggregate(_) | Body::UserAggregate(_) => {
                 Err(SqlError::internal("unexpected aggregate in a scalar call"))
             }
             Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(&function, position)),
             Body::Set(..) => {
-                let with_type = function.with_type;
+                let made = function.with_type.then(|| populated_domain(&function, &args));
                 let call = register_set_call(&mut self.levels, function, args, ty, position)?;
-                if with_type { self.with_domain_checks(call, ty) } else { Ok(call) }
+                let Some(domain) = made else { return Ok(call) };
+                self.with_domain_checks(call, domain.unwrap_or(ty))
             }
         }
     }
@@ -738,8 +740,10 @@ impl Binder<'_> {
         let ([(_, only)], Body::Scalar(_)) = (columns.as_slice(), &function.body) else {
             return Ok((Some(function), args, columns));
         };
-        let has_checks = reads_rows(&function);
-        let field = Expr::Field(Box::new(Expr::Call { function, args, ty }), 0, *only);
+        let (has_checks, domain) = (reads_rows(&function), populated_domain(&function, &args));
+        let row = Expr::Call { function, args, ty };
+        let row = if let Some(domain) = domain { self.with_domain_checks(row, domain)? } else { row };
+        let field = Expr::Field(Box::new(row), 0, *only);
         let field = if has_checks { self.with_domain_checks(field, *only)? } else { field };
         Ok((None, vec![field], columns))
     }

@@ -16,7 +16,7 @@ impl Binder<'_> {
     /// Wraps a value, already in the representation of `ty`, in that type's domain checks.
     pub(super) fn with_domain_checks(&mut self, value: Expr, ty: SqlType) -> SqlResult<Expr> {
         let is_made =
-            |ty: SqlType| matches!(ty.uncollated(), SqlType::Domain(_) | SqlType::Composite(_));
+            |ty: SqlType| matches!(ty.uncollated(), SqlType::Domain(_) | SqlType::Composite(_) | SqlType::Range(_) | SqlType::Multirange(_));
         if !is_made(ty) && !ty.element().is_some_and(is_made) {
             return Ok(value);
         }
@@ -42,6 +42,12 @@ impl Binder<'_> {
                     .constraints_of_type(element)?
                     .map(|rule| DomainConstraints::Elements(Box::new(rule))))
             }
+            SqlType::Range(range) => Ok(binder
+                .constraints_of_type(range.get().subtype)?
+                .map(|rule| DomainConstraints::Bounds(Box::new(rule)))),
+            SqlType::Multirange(range) => Ok(binder
+                .constraints_of_type(SqlType::Range(range))?
+                .map(|rule| DomainConstraints::Elements(Box::new(rule)))),
             SqlType::Composite(ty) => {
                 let ty = ty.get();
                 let rules = ty.fields.iter().map(|field| binder.constraints_of_type(field.ty));

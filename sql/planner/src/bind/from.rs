@@ -15,7 +15,7 @@ use sqlparser::ast::{
     self, FunctionArg, FunctionArgExpr, TableFactor, TableSampleKind, TableWithJoins,
 };
 
-use super::function_columns::reads_rows;
+use super::function_columns::{populated_domain, reads_rows};
 use super::join::{Source, move_outer, pair, reads_row};
 use super::level::{Clause, Level};
 use super::lock::with_boundary;
@@ -574,6 +574,20 @@ impl Binder<'_> {
             } else {
                 value
             });
+        }
+        let mut start = 0;
+        for call in &functions.calls {
+            let slots = start..start + call.slots;
+            start = slots.end;
+            let Some(domain) = populated_domain(&call.function, &call.args) else { continue };
+            // Each column checks the whole row, because the query may read any of them.
+            let fields = slots.clone().map(|slot| Expr::Slot(slot, functions.types[slot]));
+            let input = Box::new(Expr::Row(fields.collect(), None));
+            let row = Expr::Cast { input, ty: domain.underlying(), explicit: false };
+            let row = self.with_domain_checks(row, domain)?;
+            for (at, slot) in slots.enumerate() {
+                exprs[slot] = Expr::Field(Box::new(row.clone()), at, functions.types[slot]);
+            }
         }
         for (slot, value) in scalars {
             functions.types[slot] = SqlType::Int4;

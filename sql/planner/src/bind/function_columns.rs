@@ -12,6 +12,12 @@ pub(super) fn reads_rows(function: &Function) -> bool {
     function.with_type || has_column_list
 }
 
+/// Returns the domain over a row type whose value a call such as `json_populate_record` builds.
+pub(super) fn populated_domain(function: &Function, args: &[Expr]) -> Option<SqlType> {
+    let is_populated = function.with_type && function.result == ParamType::AnyElement;
+    args.first().map(Expr::ty).filter(|ty| is_populated && matches!(ty, SqlType::Domain(_)))
+}
+
 /// Encodes a column definition list as two array arguments: names and type numbers.
 pub(crate) fn described(columns: &[(String, SqlType)]) -> [Expr; 2] {
     let names = columns.iter().map(|(name, _)| Datum::text(name.as_str()));

@@ -6,7 +6,7 @@ use sql_catalog::function::{
 };
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, Form, SqlType, TypeId};
+use sql_values::types::{Datum, Form, SqlType, TypeId, UserType};
 use sqlparser::ast::BinaryOperator;
 
 use super::access::row_fields;
@@ -54,6 +54,35 @@ impl PolymorphicTypes {
             ParamType::Any => Some(SqlType::Text),
         }
     }
+
+    /// Resolves each family of parameters to a domain if all its arguments have that domain.
+    /// PostgreSQL refuses to mix a domain and its base type as `anyelement`. Released programs may
+    /// do so, and get the base type.
+    fn with_domains(mut self, params: &[ParamType], args: &[SqlType]) -> Self {
+        use ParamType as P;
+        let (mut elements, mut compatible) = (Vec::new(), Vec::new());
+        for (param, arg) in params.iter().zip(args) {
+            match param {
+                P::AnyCompatible | P::AnyCompatibleNonArray => compatible.push(Some(*arg)),
+                P::AnyCompatibleArray => compatible.push(arg.element()),
+                P::AnyCompatibleRange | P::AnyCompatibleMultirange => compatible.push(arg.subtype()),
+                // An untyped literal rules out a domain only as a common type.
+                _ if *arg == SqlType::Unknown => {}
+                P::AnyElement | P::AnyNonArray | P::AnyEnum => elements.push(Some(*arg)),
+                P::AnyArray => elements.push(arg.element()),
+                P::AnyRange | P::AnyMultirange => elements.push(arg.subtype()),
+                P::Exact(_) | P::Any => {}
+            }
+        }
+        let shared = |types: &[Option<SqlType>]| {
+            let first = (*types.first()?)?.uncollated();
+            let is_shared = types.iter().all(|ty| ty.map(SqlType::uncollated) == Some(first));
+            (is_shared && matches!(first, SqlType::Domain(_))).then_some(first)
+        };
+        self.element = shared(&elements).or(self.element);
+        self.common = shared(&compatible).or(self.common);
+        self
+    }
 }
 
 /// Returns whether a value's representation alone would print as something else, such as an OID.
@@ -74,22 +103,20 @@ impl Binder<'_> {
         let name = extension::plain_operator(name, &operands);
         let (operands, derivation) = self.collated_operands(name, operands, false)?;
         let rules = collate::operator_rules(name, &operands);
+        let first = operands.first().map(|(operand, _)| operand.ty());
         let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
         let function = self.resolver.functions.function_of(&operator)?;
         let function = collate::matching_function(&self.resolver, function, rules, exprs.last())?;
         let mut exprs = self.normalize_operands(function, exprs)?;
         search_object::note_call(&mut self.resolver, function, &exprs)?;
-        if function.with_type && ty == SqlType::Record {
-            let fields = exprs.first().and_then(|row| row_fields(&self.levels, row));
-            exprs.extend(described(&fields.unwrap_or_default()));
-        } else if function.with_type {
-            exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
-        }
-        fold_constant(
+        let made = function.with_type.then(|| self.append_result_type(&mut exprs, first, ty));
+        let call = fold_constant(
             &self.resolver,
             Expr::Call { function: function.into(), args: exprs, ty: ty.collated(derivation)? },
             position,
-        )
+        )?;
+        let Some(made) = made else { return Ok(call) };
+        self.with_domain_checks(call, made)
     }
 
     /// The operator, its operands cast, and the type of its result.
@@ -306,13 +333,34 @@ impl Binder<'_> {
             };
             exprs.push(Expr::Array(items, array.ok_or_else(|| no_array().at_if(position))?));
         }
-        if function.with_type && ty == SqlType::Record {
-            let fields = exprs.first().and_then(|row| row_fields(&self.levels, row));
-            exprs.extend(described(&fields.unwrap_or_default()));
-        } else if function.with_type {
-            exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
+        if function.with_type {
+            self.append_result_type(&mut exprs, first, ty);
         }
         Ok((function, exprs, ty))
+    }
+
+    /// Appends the arguments that describe `ty` to a function that builds a value of that type.
+    /// Returns the type that the value must satisfy, which is `first` if that is a domain over the
+    /// row type. The first argument then keeps the domain, for [`populated_domain`].
+    ///
+    /// [`populated_domain`]: super::function_columns::populated_domain
+    fn append_result_type(&mut self, args: &mut Vec<Expr>, first: Option<SqlType>, ty: SqlType) -> SqlType {
+        if ty == SqlType::Record {
+            let fields = args.first().and_then(|row| row_fields(&self.levels, row));
+            let fields = fields.unwrap_or_default();
+            // Only a typed row has its fields checked.
+            if self.hidden_columns.whole_rows == WholeRows::Anonymous
+                && fields.iter().any(|(_, ty)| has_domain(*ty))
+            {
+                self.hidden_columns.whole_rows = WholeRows::TypeWanted;
+            }
+            args.extend(described(&fields));
+            return ty;
+        }
+        args.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
+        let (Some(domain @ SqlType::Domain(_)), SqlType::Composite(_)) = (first, ty) else { return ty };
+        args[0] = Expr::Checked { input: Box::new(args[0].clone()), rule: None, ty: domain };
+        domain
     }
 
     /// Strips VARIADIC from the last argument and returns whether it was present.
@@ -341,8 +389,13 @@ impl Binder<'_> {
         is_built_in: bool,
         position: Option<u32>,
     ) -> SqlResult<(Vec<Expr>, SqlType)> {
-        let types: Vec<SqlType> = args.iter().map(|(expr, _)| expr.ty().base()).collect();
-        let actual = self.resolver.polymorphic_types(params, &types);
+        let types: Vec<SqlType> = args.iter().map(|(expr, _)| expr.ty()).collect();
+        let mut actual = self.resolver.polymorphic_types(params, &types);
+        // A built-in function computes the same values for the base type, and released programs
+        // decode its result by that type.
+        if !is_built_in {
+            actual = actual.with_domains(params, &types);
+        }
         let decided = |param: ParamType| {
             actual.stands_for(param).ok_or_else(|| {
                 let name = match param {
@@ -668,8 +721,9 @@ impl Resolver<'_> {
         if !function.columns.contains(&SqlType::Unknown) {
             return Ok(function);
         }
-        let types: Vec<SqlType> = args.iter().map(|arg| arg.ty().base()).collect();
+        let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
         let actual = self.polymorphic_types(&function.args, &types);
+        let actual = actual.with_domains(&function.args, &types);
         let columns = written.outputs.iter().map(|output| actual.stands_for(*output));
         let columns = columns.collect::<Option<Vec<SqlType>>>().ok_or_else(|| {
             let text = "could not determine polymorphic type because input has type unknown";
@@ -678,8 +732,9 @@ impl Resolver<'_> {
         function.with_columns(columns)
     }
 
-    /// Resolves a call's polymorphic types.
+    /// Resolves a call's polymorphic types from its arguments' base types.
     fn polymorphic_types(&self, params: &[ParamType], types: &[SqlType]) -> PolymorphicTypes {
+        let types = &types.iter().map(|ty| ty.base()).collect::<Vec<_>>();
         PolymorphicTypes {
             element: element_type(params, types).unwrap_or(None),
             common: self.compatible_type(params, types).unwrap_or(None),
@@ -697,6 +752,10 @@ fn are_unknown(params: &[ParamType], args: &[LocatedExpr]) -> bool {
     let given = params.iter().zip(args).filter(|(param, _)| is_polymorphic(param));
     let types: Vec<SqlType> = given.map(|(_, (arg, _))| arg.ty()).collect();
     !types.is_empty() && types.iter().all(|ty| *ty == SqlType::Unknown)
+}
+
+fn has_domain(ty: SqlType) -> bool {
+    ty.user_types().iter().any(|part| matches!(part, UserType::Domain(_)))
 }
 
 fn no_array() -> SqlError {
@@ -774,7 +833,9 @@ fn element_type(params: &[ParamType], args: &[SqlType]) -> Result<Option<SqlType
         };
         match (element, found) {
             (None, found) => element = found,
-            (Some(before), Some(found)) if before != found => return Err(()),
+            (Some(before), Some(found)) if before.base() != found.base() => return Err(()),
+            // An array or range of a domain, beside a value that has lost the domain.
+            (Some(before), Some(found)) if before != found => element = Some(found.base()),
             _ => {}
         }
     }

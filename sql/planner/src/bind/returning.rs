@@ -1,7 +1,7 @@
 //! RETURNING, and assignments to columns.
 
 use sql_catalog::descriptor::rights::Privileges;
-use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_catalog::descriptor::ColumnDescriptor;
 use sql_parse::source_map::SourceMap;
 use sql_parse::{name, syntax};
 use sql_plan::{Expr, OutputColumn};
@@ -100,7 +100,7 @@ impl Binder<'_> {
                     let known = result.iter().position(|(known, _)| *known == index);
                     let before = match known {
                         Some(at) => result.remove(at).1,
-                        None => old_value(&mut self.levels, table, &column)?,
+                        None => old_value(&mut self.levels, table, index)?,
                     };
                     let value = self.located(&assignment.value)?;
                     let target = (column.name.as_str(), column.ty);
@@ -240,16 +240,13 @@ pub(super) fn assigned_part(
 }
 
 /// Returns a target column's old value.
-fn old_value(
-    levels: &mut Levels,
-    table: &TableDescriptor,
-    column: &ColumnDescriptor,
-) -> SqlResult<Expr> {
-    let source = Some((table.id, column.id));
+fn old_value(levels: &mut Levels, table: &Target, index: usize) -> SqlResult<Expr> {
+    let (relation, columns) = table.named_columns(&[index]);
+    let source = columns.first().map(|column| (relation, *column));
     let scope = levels.last().map(|level| &level.scope);
-    let found = scope.and_then(|scope| scope.entries.iter().find(|e| e.source == source));
+    let found = scope.and_then(|scope| scope.entries.iter().find(|e| source.is_some() && e.source == source));
     let found = found.map(|entry| entry.expr.clone());
-    found.ok_or_else(|| SqlError::unsupported("a part of a view's column as a target"))
+    found.ok_or_else(|| SqlError::internal("the target column is not in scope"))
 }
 
 /// The column that SET names.

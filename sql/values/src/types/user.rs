@@ -159,7 +159,7 @@ impl SqlType {
     /// Returns a number that identifies the type while it is loaded, for passing it to functions.
     /// For a built-in type, the upper half is the oid and the lower half the modifier.
     pub fn number(self) -> i64 {
-        if UserType::of(self.element().unwrap_or(self)).is_none() {
+        if UserType::of(self).or_else(|| UserType::of(self.element()?)).is_none() {
             return i64::from(self.oid()) << 32 | i64::from(self.typmod() as u32);
         }
         self.hold();
