@@ -54,7 +54,7 @@ impl Binder<'_> {
                 AccessExpr::Subscript(_) => {
                     let places = subscripts(chain);
                     chain = &chain[places.len()..];
-                    expr = match expr.ty() {
+                    expr = match expr.ty().underlying() {
                         SqlType::Name => self.bind_name_subscript(expr, &places, position)?,
                         SqlType::Jsonb => self.bind_jsonb_access(expr, &places, position)?,
                         ty if geometric_element::element_of(ty).is_some() => {

@@ -742,7 +742,8 @@ impl Binder<'_> {
         };
         let (has_checks, domain) = (reads_rows(&function), populated_domain(&function, &args));
         let row = Expr::Call { function, args, ty };
-        let row = if let Some(domain) = domain { self.with_domain_checks(row, domain)? } else { row };
+        let row =
+            if let Some(domain) = domain { self.with_domain_checks(row, domain)? } else { row };
         let field = Expr::Field(Box::new(row), 0, *only);
         let field = if has_checks { self.with_domain_checks(field, *only)? } else { field };
         Ok((None, vec![field], columns))

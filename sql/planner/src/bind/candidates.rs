@@ -172,3 +172,11 @@ pub(crate) fn candidates(
     }
     found
 }
+
+/// Returns the parameter type that matches an argument exactly: its domain, or else its base type.
+pub(super) fn declared(arg: SqlType) -> SqlType {
+    match arg.uncollated() {
+        domain @ SqlType::Domain(_) => domain,
+        other => other.base(),
+    }
+}

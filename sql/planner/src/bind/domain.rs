@@ -15,8 +15,15 @@ use super::scope::{Item, Scope};
 impl Binder<'_> {
     /// Wraps a value, already in the representation of `ty`, in that type's domain checks.
     pub(super) fn with_domain_checks(&mut self, value: Expr, ty: SqlType) -> SqlResult<Expr> {
-        let is_made =
-            |ty: SqlType| matches!(ty.uncollated(), SqlType::Domain(_) | SqlType::Composite(_) | SqlType::Range(_) | SqlType::Multirange(_));
+        let is_made = |ty: SqlType| {
+            matches!(
+                ty.uncollated(),
+                SqlType::Domain(_)
+                    | SqlType::Composite(_)
+                    | SqlType::Range(_)
+                    | SqlType::Multirange(_)
+            )
+        };
         if !is_made(ty) && !ty.element().is_some_and(is_made) {
             return Ok(value);
         }

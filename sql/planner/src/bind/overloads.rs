@@ -10,7 +10,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
-use super::candidates::{CallArguments, Choice, candidates};
+use super::candidates::{CallArguments, Choice, candidates, declared};
 use super::udf::{Callee, user_functions};
 use super::{Binder, Resolver, extension};
 
@@ -29,14 +29,15 @@ impl<'s> Signature<'s> {
         Signature { types, names: &[], is_variadic: false }
     }
 
-    fn is_exactly(&self, function: &Function) -> bool {
+    /// Returns whether `function` has the arguments' types, each reduced by `reduce`.
+    fn is_exactly(&self, function: &Function, reduce: fn(SqlType) -> SqlType) -> bool {
         self.names.is_empty()
             && !function.variadic
             && function
                 .args
                 .iter()
                 .copied()
-                .eq(self.types.iter().map(|it| ParamType::Exact(it.base())))
+                .eq(self.types.iter().map(|it| ParamType::Exact(reduce(*it))))
     }
 }
 
@@ -100,7 +101,7 @@ impl Binder<'_> {
             return Ok(if is_own { own } else { [built_in.to_vec(), own].concat() });
         }
         // Nothing can beat an exact match in the first schema, so the catalog need not be read.
-        if built_in.iter().any(|function| call.is_exactly(function))
+        if built_in.iter().any(|function| call.is_exactly(function, declared))
             && self.resolver.catalog.schemas_before_built_ins().is_empty()
         {
             return Ok(built_in.to_vec());
@@ -124,7 +125,10 @@ impl Binder<'_> {
         let built_in = self.resolver.functions.functions(&callee.name);
         let fits =
             arranged.and_then(|types| best(&self.resolver, built_in, Signature::positional(types)));
-        Ok(fits.is_none() || callee.schema.is_some() || call.is_exactly(&rival))
+        Ok(fits.is_none()
+            || callee.schema.is_some()
+            || call.is_exactly(&rival, declared)
+            || call.is_exactly(&rival, SqlType::base))
     }
 
     /// Guesses whether a call is an aggregate before its arguments are bound. If the name has both

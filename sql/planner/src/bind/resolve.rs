@@ -10,7 +10,7 @@ use sql_values::types::{Datum, Form, SqlType, TypeId, UserType};
 use sqlparser::ast::BinaryOperator;
 
 use super::access::row_fields;
-use super::candidates::{CallArguments, Candidate, Choice, candidates, origin, repeated};
+use super::candidates::{CallArguments, Candidate, Choice, candidates, declared, origin, repeated};
 use super::collate::{self, agreed, check_searchable};
 use super::fold::fold_constant;
 use super::function_columns::described;
@@ -65,7 +65,9 @@ impl PolymorphicTypes {
             match param {
                 P::AnyCompatible | P::AnyCompatibleNonArray => compatible.push(Some(*arg)),
                 P::AnyCompatibleArray => compatible.push(arg.element()),
-                P::AnyCompatibleRange | P::AnyCompatibleMultirange => compatible.push(arg.subtype()),
+                P::AnyCompatibleRange | P::AnyCompatibleMultirange => {
+                    compatible.push(arg.subtype())
+                }
                 // An untyped literal rules out a domain only as a common type.
                 _ if *arg == SqlType::Unknown => {}
                 P::AnyElement | P::AnyNonArray | P::AnyEnum => elements.push(Some(*arg)),
@@ -344,7 +346,12 @@ impl Binder<'_> {
     /// row type. The first argument then keeps the domain, for [`populated_domain`].
     ///
     /// [`populated_domain`]: super::function_columns::populated_domain
-    fn append_result_type(&mut self, args: &mut Vec<Expr>, first: Option<SqlType>, ty: SqlType) -> SqlType {
+    fn append_result_type(
+        &mut self,
+        args: &mut Vec<Expr>,
+        first: Option<SqlType>,
+        ty: SqlType,
+    ) -> SqlType {
         if ty == SqlType::Record {
             let fields = args.first().and_then(|row| row_fields(&self.levels, row));
             let fields = fields.unwrap_or_default();
@@ -358,7 +365,9 @@ impl Binder<'_> {
             return ty;
         }
         args.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
-        let (Some(domain @ SqlType::Domain(_)), SqlType::Composite(_)) = (first, ty) else { return ty };
+        let (Some(domain @ SqlType::Domain(_)), SqlType::Composite(_)) = (first, ty) else {
+            return ty;
+        };
         args[0] = Expr::Checked { input: Box::new(args[0].clone()), rule: None, ty: domain };
         domain
     }
@@ -564,18 +573,12 @@ impl Resolver<'_> {
         let exact = |params: &Vec<ParamType>| {
             params.iter().zip(&base).all(|(p, a)| *p == ParamType::Exact(*a))
         };
-        // This tells the functions of domains over one base type apart.
+        // A match of the domains themselves is more exact still.
         let of_domains = |params: &Vec<ParamType>| {
-            let declared = |at: usize| {
-                if matches!(args[at], SqlType::Domain(_)) { args[at] } else { base[at] }
-            };
-            params
-                .iter()
-                .zip(0..args.len())
-                .all(|(param, at)| *param == ParamType::Exact(declared(at)))
+            params.iter().zip(args).all(|(param, arg)| *param == ParamType::Exact(declared(*arg)))
         };
-        let is_exact = candidates.iter().position(exact);
-        if let Some(index) = is_exact.or_else(|| candidates.iter().position(of_domains)) {
+        let as_declared = candidates.iter().position(of_domains);
+        if let Some(index) = as_declared.or_else(|| candidates.iter().position(exact)) {
             return Choice::One(index);
         }
         let mut left: Vec<usize> = (0..candidates.len())

@@ -1,7 +1,7 @@
 //! RETURNING, and assignments to columns.
 
-use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::ColumnDescriptor;
+use sql_catalog::descriptor::rights::Privileges;
 use sql_parse::source_map::SourceMap;
 use sql_parse::{name, syntax};
 use sql_plan::{Expr, OutputColumn};
@@ -244,7 +244,8 @@ fn old_value(levels: &mut Levels, table: &Target, index: usize) -> SqlResult<Exp
     let (relation, columns) = table.named_columns(&[index]);
     let source = columns.first().map(|column| (relation, *column));
     let scope = levels.last().map(|level| &level.scope);
-    let found = scope.and_then(|scope| scope.entries.iter().find(|e| source.is_some() && e.source == source));
+    let found = scope
+        .and_then(|scope| scope.entries.iter().find(|e| source.is_some() && e.source == source));
     let found = found.map(|entry| entry.expr.clone());
     found.ok_or_else(|| SqlError::internal("the target column is not in scope"))
 }

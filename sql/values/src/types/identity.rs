@@ -124,9 +124,9 @@ impl SqlType {
         self.def().category
     }
 
-    /// `typispreferred`: wins within its category.
+    /// `typispreferred`: wins within its category. A domain never does.
     pub fn preferred(self) -> bool {
-        self.def().preferred
+        self.def().preferred && !matches!(self.uncollated(), SqlType::Domain(_))
     }
 
     /// Returns the type without its modifier, resolving domains to their base type.

@@ -606,7 +606,7 @@ impl Printer<'_, '_> {
             true => self.expr(&ast::Expr::CompoundIdentifier(idents))?,
             false => self.expr(root)?,
         };
-        let has_keys = matches!(root.ty, SqlType::Jsonb | SqlType::Hstore);
+        let has_keys = matches!(root.ty.underlying(), SqlType::Jsonb | SqlType::Hstore);
         // Adjacent subscripts would be read as those of one multidimensional array.
         let is_element =
             root.text.ends_with(']') && matches!(chain, [AccessExpr::Subscript(_), ..]);

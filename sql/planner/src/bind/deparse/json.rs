@@ -24,15 +24,19 @@ impl Printer<'_, '_> {
                 return Err(unknown(arg));
             };
             let piece = self.expr(expr)?.into_item();
-            has_jsonb |= piece.ty == SqlType::Jsonb;
+            has_jsonb |= piece.ty.underlying() == SqlType::Jsonb;
             text.push_str(if text.is_empty() { "" } else { ", " });
             text.push_str(&piece.text);
         }
         let mut is_sorting = false;
         for part in parts.iter().flatten().filter(|part| !is_filler(part)) {
             if let Some(query) = query_of(part) {
-                has_jsonb =
-                    self.binder.query(query, None)?.1.iter().any(|it| it.ty == SqlType::Jsonb);
+                has_jsonb = self
+                    .binder
+                    .query(query, None)?
+                    .1
+                    .iter()
+                    .any(|it| it.ty.underlying() == SqlType::Jsonb);
                 text.push_str(self.inner(query)?.trim_start());
                 continue;
             }
@@ -47,7 +51,7 @@ impl Printer<'_, '_> {
                 }
                 Operand::Expr(expr) => {
                     let piece = self.expr(expr)?.into_item();
-                    has_jsonb |= piece.ty == SqlType::Jsonb && !is_sorting;
+                    has_jsonb |= piece.ty.underlying() == SqlType::Jsonb && !is_sorting;
                     piece.text
                 }
             };
