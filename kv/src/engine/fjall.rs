@@ -51,6 +51,7 @@ use self::check::Repairs;
 use super::fjall_compactor::{self, Compactor};
 use super::fjall_hot::{HotKeys, Part};
 use super::fjall_journal::JournalSync;
+use super::fjall_links::LastBatch;
 use super::fjall_pressure::{MEMTABLE_BYTES, Pressure};
 use super::fjall_reclaim::{self, SnapshotEpochs};
 use super::fjall_repair::{LINK_KEY, repair, repair_tables};
@@ -138,13 +139,6 @@ pub struct FjallEngine {
     pool: Option<Arc<dyn ReadPool>>,
 }
 
-/// The newest batch in the journal.
-struct LastBatch {
-    /// Its sequence number, which the next batch repeats (R5 of `fjall_repair`).
-    sequence: Option<u64>,
-    is_empty: bool,
-}
-
 /// The state visible to readers.
 #[derive(Default)]
 struct VisibleState {
@@ -176,8 +170,7 @@ impl FjallEngine {
             (Arc::default(), Arc::default(), Arc::new(Suspects::new(&space)));
         let threads = options.compaction_threads;
         let compactor = Compactor::start(&db, &space, &ages, &suspects, threads)?;
-        let (applying, visible) =
-            (Mutex::new(LastBatch { sequence, is_empty: false }), Mutex::default());
+        let (applying, visible) = (Mutex::new(LastBatch::recovered(sequence)), Mutex::default());
         let rows = Arc::new(RowCache::new(options.row_cache_bytes / 4 * 3));
         let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
         let journal = JournalSync::default();
@@ -223,19 +216,28 @@ impl FjallEngine {
         writes
     }
 
-    /// Appends a batch to the journal, with the link to its predecessor.
+    /// Appends a batch to the journal, with the link to its predecessor if that needs one.
     fn commit(
         &self,
         mut writes: fjall::OwnedWriteBatch,
         last: &mut LastBatch,
     ) -> Result<(), EngineError> {
-        let link = last.sequence.map(u64::to_le_bytes);
-        writes.insert(&self.space, LINK_KEY, link.as_ref().map_or(&[][..], |link| &link[..]));
+        let next = self.db.seqno();
+        if writes.is_empty() || last.needs_link(next) {
+            let link = last.sequence.map(u64::to_le_bytes);
+            writes.insert(&self.space, LINK_KEY, link.as_ref().map_or(&[][..], |link| &link[..]));
+        }
         writes.commit().map_err(|error| self.explain(error))?;
-        // fjall does not return the number. It is the highest, since there is no other writer.
+        // fjall does not return the number. If a flush or a compaction has taken one too, the
+        // batch's is the highest in the tree, since there is no other writer.
         let tree = &self.space.tree;
-        let sequence = tree.get_highest_memtable_seqno().or_else(|| tree.get_highest_seqno());
-        *last = LastBatch { sequence, is_empty: false };
+        let sequence = match self.db.seqno() == next + 1 {
+            true => Some(next),
+            false => tree.get_highest_memtable_seqno().or_else(|| tree.get_highest_seqno()),
+        };
+        // A compaction may already have dropped a batch of deletions. Its number is then unknown.
+        let sequence = sequence.filter(|sequence| *sequence >= next);
+        last.advance(sequence, self.db.journal_count());
         Ok(())
     }
 
@@ -700,6 +702,23 @@ mod tests {
             tree.sealed_memtable_count() == 0
         };
         assert!((0..6_000).any(is_flushed));
+    }
+
+    #[test]
+    fn a_steady_batch_adds_only_its_own_entries() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(dir.path()).unwrap();
+        let sizes = |keys: Range<u64>| {
+            keys.for_each(|key| put(&engine, key, 100).unwrap());
+            engine.sync_with(|_| Ok(())).unwrap();
+            let mut journal = vec![0; 64 << 10];
+            io::Read::read_exact(&mut File::open(dir.path().join("0.jnl")).unwrap(), &mut journal)
+                .unwrap();
+            (engine.space.approximate_len(), crate::torn::end_of_data(&journal))
+        };
+        let (before, after) = (sizes(0..10), sizes(10..110));
+        // fjall frames a batch with 26 bytes, and an entry with 21.
+        assert_eq!((after.0 - before.0, after.1 - before.1), (100, 100 * (26 + 21 + 8 + 100)));
     }
 
     #[test]

@@ -15,9 +15,10 @@
 //! - R4. The remainder of the newest journal is made durable before use, even if the previous
 //!   process's syncs failed.
 //! - R5. fjall's checksum omits a batch's sequence number, and recovery skips or reorders a batch
-//!   whose number is wrong. Each batch therefore repeats its predecessor's number under
-//!   [`LINK_KEY`], and numbers must ascend. Batches of earlier releases have no link. A wrong number
-//!   in the last batch either drops it, like a torn tail, or repeats it, which changes nothing.
+//!   whose number is wrong. Numbers must therefore ascend, and where that leaves room for a wrong
+//!   one, the next batch repeats it under [`LINK_KEY`] (`fjall_links`). Batches of earlier releases
+//!   have no link. A wrong number in the last batch either drops it, like a torn tail, or repeats
+//!   it, which changes nothing.
 //!
 //! Synced data lost by a faulty disk looks like a torn tail here. The store detects such loss at
 //! startup by comparing with the durable applied index in the Raft log.

@@ -21,6 +21,7 @@ mod fjall_compactor;
 mod fjall_hot;
 mod fjall_ingest;
 mod fjall_journal;
+mod fjall_links;
 mod fjall_manifest;
 mod fjall_pressure;
 mod fjall_reclaim;

@@ -118,8 +118,10 @@ fn every_flipped_byte_of_a_journal_or_a_manifest_is_noticed_or_harmless() {
     write(&engine, [(1, Some("a".into())), (2, Some("b".into()))]);
     ingest(&engine, 1, b"ingested");
     states.push(contents(&engine).unwrap());
-    for change in [(2, None), (3, Some("c".into())), (3, Some("d".into())), (4, Some("e".into()))] {
-        write(&engine, [change]);
+    // The last three batches have no link.
+    let changes = [(2, ""), (3, "c"), (3, "d"), (4, "e"), (3, "f"), (4, "")];
+    for (number, value) in changes {
+        write(&engine, [(number, (!value.is_empty()).then(|| value.into()))]);
         states.push(contents(&engine).unwrap());
     }
     drop(engine);
