@@ -6,6 +6,7 @@
 //!
 //! This is a separate crate because all others forbid unsafe code.
 
+pub mod counting;
 mod recent;
 
 use std::alloc::{GlobalAlloc, Layout, System};

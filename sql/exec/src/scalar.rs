@@ -1,9 +1,13 @@
-//! Evaluates a query that is only an immutable expression, without a transaction or operators.
+//! Evaluates a query that is only one expression, without a transaction or operators.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
-use sql_catalog::function::{EvalContext, Registry};
+use sql_catalog::function::{
+    Body, EvalContext, ExecutorRequest, Registry, UserFunctionCall, Volatility,
+};
 use sql_catalog::{CatalogPreload, CatalogView};
 use sql_plan::{Expr, Node, Plan};
 use sql_values::error::{SqlError, SqlResult};
@@ -13,25 +17,21 @@ use sql_values::types::{Datum, SqlType};
 
 use crate::changes::ChangeLog;
 use crate::context::ExecContext;
-use crate::eval::Evaluator;
+use crate::eval::{Evaluator, Stop, Value};
+use crate::result_cache::ResultCache;
 
-/// Returns the plan's only expression, if it depends on nothing but the parameters.
-pub fn expression(plan: &Plan) -> Option<&Expr> {
-    let needs_context = !plan.tables.is_empty()
-        || !plan.required_privileges().is_empty()
-        || !plan.ctes.is_empty()
-        || plan.looks_up > CatalogPreload::Nothing
-        || plan.in_batches;
-    let exprs = match &plan.root {
-        _ if needs_context => return None,
-        Node::Project(project) if only_row(&project.input)?.is_empty() => &project.exprs[..],
-        node => only_row(node)?,
+/// Returns the only expression of a node, and the node that computes the value that it reads.
+#[inline]
+fn step(node: &Node) -> Option<(&Expr, Option<&Node>)> {
+    let (exprs, input) = match node {
+        Node::Project(project) => (&project.exprs[..], Some(&*project.input)),
+        node => (only_row(node)?, None),
     };
     let [expr] = exprs else { return None };
-    let shows_names = expr.any(&mut |part| part.ty().holds_names());
-    (expr.is_immutable() && !expr.waits() && !shows_names).then_some(expr)
+    Some((expr, input.filter(|input| only_row(input).is_none_or(|row| !row.is_empty()))))
 }
 
+#[inline]
 fn only_row(node: &Node) -> Option<&[Expr]> {
     match node {
         Node::Values(values) if values.rows.len() == 1 => Some(&values.rows[0]),
@@ -39,7 +39,150 @@ fn only_row(node: &Node) -> Option<&[Expr]> {
     }
 }
 
-/// Evaluates a result of [`expression`].
+/// What a plan needs to compute its only value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// Only its parameters and the session's state.
+    Simple,
+    /// Also calls of user-defined functions, which all have this volatility.
+    Calls(Volatility),
+}
+
+/// Returns the kind of a plan that computes one value without operators, and without loading any
+/// part of the catalog.
+pub fn kind(plan: &Plan) -> Option<Kind> {
+    /// The expression, and the conversions of its result.
+    const MAX_STEPS: usize = 4;
+    if !plan.ctes.is_empty()
+        || plan.looks_up > CatalogPreload::Nothing
+        || plan.in_batches
+        || plan.columns.len() != 1
+    {
+        return None;
+    }
+    let (mut node, mut calls) = (&plan.root, None);
+    let mut needs_more = |part: &Expr| match part {
+        _ if part.ty().holds_names() => true,
+        Expr::Subquery { .. } => true,
+        Expr::Call { function, .. } => match function.body {
+            Body::Request(_) => true,
+            Body::UserFunction(_) => {
+                *calls.get_or_insert(function.volatility) != function.volatility
+            }
+            _ => false,
+        },
+        _ => false,
+    };
+    for _ in 0..MAX_STEPS {
+        let (expr, input) = step(node)?;
+        if expr.any(&mut needs_more) {
+            return None;
+        }
+        match input {
+            Some(input) => node = input,
+            None => return calls.map(Kind::Calls).or((!plan.writes).then_some(Kind::Simple)),
+        }
+    }
+    None
+}
+
+/// Returns a plan's expression, if that computes the result in one step.
+#[inline]
+pub fn expression(plan: &Plan) -> Option<&Expr> {
+    step(&plan.root).filter(|(_, input)| input.is_none()).map(|(expr, _)| expr)
+}
+
+/// An evaluation that waits for calls of user-defined functions.
+#[derive(Default)]
+pub struct Evaluation {
+    /// The values of its calls so far, by their addresses (A1 of `eval::request`).
+    values: BTreeMap<usize, Datum>,
+    waits_for: usize,
+}
+
+impl Evaluation {
+    /// Supplies the result of the call that it waits for.
+    pub fn answer(&mut self, value: Datum) {
+        self.values.insert(self.waits_for, value);
+    }
+}
+
+/// How far an [`Evaluation`] has come.
+pub enum Attempt {
+    /// It has a value.
+    Done(Datum),
+    /// It needs the result of this call.
+    Call(Box<UserFunctionCall>),
+}
+
+/// Evaluates plans that have a [`Kind`].
+pub struct Scalars<'a>(ExecContext<'a>);
+
+impl<'a> Scalars<'a> {
+    /// Creates an evaluator. It owns the scratch memory of `eval`.
+    pub fn new(eval: EvalContext<'a>, changes: &'a ChangeLog) -> Self {
+        Scalars(ExecContext::without_session(eval, changes))
+    }
+
+    /// Returns the value of a [`Kind::Simple`] plan.
+    pub fn value(&self, plan: &Plan, params: &[Datum]) -> SqlResult<Datum> {
+        let context = ExecContext { params, ..self.0 };
+        let value = value_of(&Evaluator::new(&context, &[]), &plan.root);
+        context.eval.memory.set_scratch(0);
+        value
+    }
+
+    /// Evaluates a plan of [`Kind::Calls`] up to its next call.
+    pub fn attempt(
+        &self,
+        plan: &Plan,
+        params: &[Datum],
+        evaluation: &mut Evaluation,
+    ) -> SqlResult<Attempt> {
+        let context = ExecContext { params, ..self.0 };
+        let (none, evaluated) = (BTreeMap::new(), RefCell::default());
+        let answers = ResultCache::new(&none, &none, &evaluation.values);
+        let evaluator = Evaluator::new(&context, &[]).repeating(answers, &evaluated);
+        let value = attempt_of(&evaluator, &plan.root);
+        context.eval.memory.set_scratch(0);
+        match value {
+            Ok(value) => Ok(Attempt::Done(value)),
+            Err(Stop::Error(error)) => Err(error),
+            Err(Stop::Request(expr, ExecutorRequest::Written(call))) => {
+                evaluation.values.extend(evaluated.into_inner());
+                evaluation.waits_for = std::ptr::from_ref(expr).addr();
+                Ok(Attempt::Call(call))
+            }
+            Err(_) => Err(SqlError::internal("an expression waits for more than a function")),
+        }
+    }
+
+    /// Returns the value of a part of a plan's [`expression`].
+    pub fn part(&self, expr: &Expr, params: &[Datum]) -> SqlResult<Datum> {
+        let context = ExecContext { params, ..self.0 };
+        let value = Evaluator::new(&context, &[]).value(expr, &[]);
+        context.eval.memory.set_scratch(0);
+        value
+    }
+}
+
+fn value_of(evaluator: &Evaluator<'_>, node: &Node) -> SqlResult<Datum> {
+    match step(node) {
+        Some((expr, None)) => evaluator.value(expr, &[]),
+        Some((expr, Some(input))) => evaluator.value(expr, &[value_of(evaluator, input)?]),
+        None => Err(SqlError::internal("expected a simple expression")),
+    }
+}
+
+fn attempt_of<'p>(evaluator: &Evaluator<'_>, node: &'p Node) -> Value<'p> {
+    match step(node) {
+        Some((expr, None)) => evaluator.eval(expr, &[]),
+        Some((expr, Some(input))) => evaluator.eval(expr, &[attempt_of(evaluator, input)?]),
+        None => Err(SqlError::internal("expected one expression").into()),
+    }
+}
+
+/// Evaluates an expression that never waits.
 pub fn evaluate(expr: &Expr, eval: EvalContext<'_>, params: &[Datum]) -> SqlResult<Datum> {
     let changes = ChangeLog::new(eval.memory);
     let context = ExecContext { params, ..ExecContext::without_session(eval, &changes) };

@@ -71,7 +71,7 @@ pub(crate) enum Location {
     /// A SQL function and the number of its running statement.
     Sql(FunctionRef, usize),
     /// The SQL statement that a PL/pgSQL function is running.
-    Statement(String),
+    Statement(Arc<str>),
 }
 
 /// An entry of the call stack, removed when dropped.

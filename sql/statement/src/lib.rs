@@ -20,6 +20,7 @@ mod open_objects;
 mod own_sequences;
 pub mod parse_cache;
 pub mod plan_cache;
+pub mod plpgsql_code;
 mod sampled_expression;
 mod sequence_reserve;
 mod sequence_steps;

@@ -45,6 +45,7 @@ mod parameters;
 mod partition_changes;
 mod partition_locks;
 mod passwords;
+mod procedural;
 mod pushdown;
 mod renames;
 mod reported_version;
@@ -85,9 +86,9 @@ use txn_testing::LocalCluster;
 use support::*;
 use transcript::Transcript;
 
-/// The server's allocator, with which statements run faster.
+/// The server's allocator, with which statements run faster. Some tests count its calls.
 #[global_allocator]
-static ALLOCATOR: allocator::Allocator = allocator::Allocator;
+static ALLOCATOR: allocator::counting::Counting = allocator::counting::Counting;
 
 #[tokio::test(start_paused = true)]
 async fn a_portal_returns_its_rows_in_batches() {

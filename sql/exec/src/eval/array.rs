@@ -17,6 +17,18 @@ fn bounds(places: &[i32]) -> Vec<Bounds> {
     places.chunks(2).map(bound).collect()
 }
 
+/// Converts a subscript, which may be NULL.
+fn place(value: &Datum) -> SqlResult<Option<i32>> {
+    match value.as_i64().map(i32::try_from) {
+        Some(Ok(place)) => Ok(Some(place)),
+        Some(Err(_)) => {
+            Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range"))
+        }
+        None if value.is_null() => Ok(None),
+        None => Err(SqlError::internal("array subscript is not an integer")),
+    }
+}
+
 impl Evaluator<'_> {
     /// Evaluates an ARRAY constructor. Array items produce a multidimensional array.
     pub(super) fn array<'e>(&self, items: &'e [Expr], ty: SqlType, row: &[Datum]) -> Value<'e> {
@@ -43,14 +55,6 @@ impl Evaluator<'_> {
 
     /// Evaluates subscripts. Returns `None` if any is NULL.
     fn places<'e>(&self, places: &'e [Expr], row: &[Datum]) -> Result<Option<Vec<i32>>, Stop<'e>> {
-        let place = |value: &Datum| match value.as_i64().map(i32::try_from) {
-            Some(Ok(place)) => Ok(Some(place)),
-            Some(Err(_)) => {
-                Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range"))
-            }
-            None if value.is_null() => Ok(None),
-            None => Err(SqlError::internal("array subscript is not an integer")),
-        };
         let values = self.all(places, row)?;
         Ok(values.iter().map(place).collect::<SqlResult<Option<_>>>()?)
     }
@@ -64,9 +68,21 @@ impl Evaluator<'_> {
     ) -> Value<'e> {
         let lower = array.ty().lower_bound();
         let array = self.eval(array, row)?;
-        let Some(places) = self.places(places, row)? else { return Ok(Datum::Null) };
+        let (one, several);
+        let places = match places {
+            // One subscript needs no list.
+            [only] => {
+                one = place(&self.eval(only, row)?)?;
+                one.as_ref().map(std::slice::from_ref)
+            }
+            _ => {
+                several = self.places(places, row)?;
+                several.as_deref()
+            }
+        };
+        let Some(places) = places else { return Ok(Datum::Null) };
         match array {
-            Datum::Array(items) => Ok(items.element(&places, lower)),
+            Datum::Array(items) => Ok(items.element(places, lower)),
             Datum::Null => Ok(Datum::Null),
             _ => Err(SqlError::internal("subscripted value is not an array").into()),
         }

@@ -78,6 +78,15 @@ impl<'a> Evaluator<'a> {
         Evaluator { ctx, outer, answers, evaluated: None, sets: None, operand: None }
     }
 
+    /// Returns an evaluator for an expression that is evaluated again after each call that waits.
+    pub(crate) fn repeating(
+        self,
+        answers: ResultCache<'a>,
+        evaluated: &'a RefCell<Vec<(usize, Datum)>>,
+    ) -> Self {
+        Evaluator { answers, evaluated: Some(evaluated), ..self }
+    }
+
     /// Evaluates an expression that never waits.
     pub(crate) fn value(&self, expr: &Expr, row: &[Datum]) -> SqlResult<Datum> {
         self.eval(expr, row).map_err(|stop| match stop {

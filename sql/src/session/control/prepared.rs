@@ -63,6 +63,7 @@ impl Run for Discard {
                 session.statements.clear();
                 session.portals.clear();
                 session.resources.sequences.discard();
+                session.resources.functions.discard();
                 session.resources.advisory.unlock_all();
                 if session.notification_signal().is_some() {
                     let (notes, memory) = session.notes()?;
@@ -75,7 +76,10 @@ impl Run for Discard {
                 session.settings.set_role("session_authorization", None, false);
                 "DISCARD ALL"
             }
-            Discard::Plans => "DISCARD PLANS",
+            Discard::Plans => {
+                session.resources.functions.discard();
+                "DISCARD PLANS"
+            }
             Discard::Sequences => {
                 session.resources.sequences.discard();
                 "DISCARD SEQUENCES"

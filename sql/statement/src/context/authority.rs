@@ -125,6 +125,11 @@ impl LoginIdentity {
         (self.role, self.is_unattended) = (login.role, login.is_unattended);
     }
 
+    /// True if the session belongs to a job or a schedule.
+    pub(crate) fn is_unattended(&self) -> bool {
+        self.is_unattended
+    }
+
     /// Returns the login role's OID.
     pub fn role(&self) -> u32 {
         self.role

@@ -35,6 +35,7 @@ pub mod restricted;
 pub mod routines;
 pub mod row_call;
 mod row_security;
+pub(crate) mod scalars;
 pub mod schema_change;
 mod search_trigger;
 pub mod sequences;
@@ -74,6 +75,7 @@ use sql_values::memory::Pool;
 use crate::clock_literals::FirstRuns;
 use crate::engine::SqlEngine;
 use crate::notify::Listening;
+use crate::plpgsql_code::Functions;
 use advisory::SessionAdvisory;
 use authority::{CurrentRole, SessionIdentity};
 use exemption::Exemption;
@@ -123,6 +125,8 @@ pub struct SessionResources {
     pub first_runs: FirstRuns,
     /// The checks that plans have passed.
     checks: epoch::PassedChecks,
+    /// Compiled PL/pgSQL functions.
+    pub functions: Functions,
 }
 
 impl SessionResources {
@@ -135,6 +139,7 @@ impl SessionResources {
             listening: Listening::new(database, memory),
             first_runs: FirstRuns::default(),
             checks: epoch::PassedChecks::default(),
+            functions: Functions::new(memory),
         }
     }
 }

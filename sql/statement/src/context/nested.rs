@@ -12,7 +12,7 @@ use sql_catalog::function::SettingChange;
 use sql_exec::Execution;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Control, Ddl, Expression, Parsed, Query, Reset, SetValue, Show, Statement};
-use sql_plan::{Effects, Node, Plan};
+use sql_plan::{Effects, Node, OutputColumn, Plan};
 use sql_planner::bind;
 use sql_rows::{OrSql, Row};
 use sql_system::settings::Settings;
@@ -24,6 +24,7 @@ use super::plan_writes::verb;
 use super::prepared::{self, CallArguments};
 use super::snapshots::SnapshotSource;
 use super::{StatementContext, explain, paused, restricted, schema_change, set_config};
+use crate::boxed::pin_in_place;
 use crate::cursors::{Rest, position_parameters, positioned_target};
 use crate::plan_cache::Shape;
 use crate::sinks::send_row;
@@ -49,7 +50,8 @@ pub(crate) enum Wanted {
 pub(crate) struct Outcome {
     /// None for a utility statement.
     pub(crate) plan: Option<Arc<Plan>>,
-    pub(crate) columns: Vec<(String, SqlType)>,
+    /// The columns of a utility statement.
+    columns: Vec<OutputColumn>,
     /// A row may have more values than there are columns: keys and object names follow them.
     pub(crate) rows: Vec<Row>,
     /// Rows written or returned.
@@ -62,11 +64,36 @@ pub(crate) struct Outcome {
 impl Outcome {
     /// Creates the outcome of a statement without a plan.
     pub(crate) fn of_utility(
-        columns: Vec<(String, SqlType)>,
+        columns: Vec<OutputColumn>,
         rows: Vec<Row>,
         held: Reservation,
     ) -> Self {
         Outcome { plan: None, columns, count: rows.len() as u64, rows, held, rest: None }
+    }
+
+    pub(crate) fn of_plan(plan: Arc<Plan>, rows: Vec<Row>, count: u64, held: Reservation) -> Self {
+        Outcome { plan: Some(plan), columns: Vec::new(), rows, count, held, rest: None }
+    }
+
+    pub(crate) fn columns(&self) -> &[OutputColumn] {
+        self.plan.as_ref().map_or(&self.columns, |plan| &plan.columns)
+    }
+}
+
+/// Keeps the row of a statement that has one at most.
+struct OneRow(Vec<Row>);
+
+impl ResultSink for OneRow {
+    fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
+        self.0.push(row.to_vec());
+        Ok(())
+    }
+    fn can_discard(&self) -> bool {
+        true
+    }
+    /// Asks for OIDs, not for the names that they display.
+    fn is_binary(&self, _: usize) -> bool {
+        true
     }
 }
 
@@ -201,11 +228,8 @@ pub(crate) async fn run_plan(
     params: &[Datum],
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
-    let has = |condition: fn(&Node) -> bool| {
-        plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&condition))
-    };
     if cx.calls.is_read_only {
-        if has(Node::is_modification) {
+        if has(&plan, Node::is_modification) {
             check_volatile(cx, verb(&plan))?;
         }
         if let Some(lock) = bind::first_lock(query) {
@@ -213,7 +237,22 @@ pub(crate) async fn run_plan(
         }
     }
     let positioned = with_position(cx, query, &plan, params)?;
-    let params = positioned.as_deref().unwrap_or(params);
+    run_allowed(cx, settings, plan, positioned.as_deref().unwrap_or(params), wanted).await
+}
+
+fn has(plan: &Plan, condition: fn(&Node) -> bool) -> bool {
+    plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&condition))
+}
+
+/// Like [`run_plan`], for a query that the function's volatility allows and that has no
+/// WHERE CURRENT OF.
+pub(crate) async fn run_allowed(
+    cx: &mut StatementContext<'_>,
+    settings: Option<&Settings>,
+    plan: Arc<Plan>,
+    params: &[Datum],
+    wanted: Wanted,
+) -> SqlResult<Outcome> {
     if plan.parameters.len() > params.len() {
         let text = format!("there is no parameter ${}", params.len() + 1);
         return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
@@ -244,7 +283,7 @@ pub(crate) async fn run_plan(
         && outcome.as_ref().is_err_and(SqlError::is_retryable)
         && cx.open.txn.can_repeat_statement()
         && !plan.writes
-        && !has(|node| node.effects() > Effects::None)
+        && !has(&plan, |node| node.effects() > Effects::None)
     {
         cx.calls.snapshot = SnapshotSource::Certain;
         outcome = Box::pin(collect(&mut cx, plan, params, wanted)).await;
@@ -267,12 +306,35 @@ pub(super) async fn collect(
     prepared::show(cx, &plan);
     if wanted == Wanted::Fetched && paused::applies(cx, &plan) {
         let rest = Some(Box::pin(paused::start(cx, plan.clone(), params)).await?);
-        let empty = Outcome::of_utility(columns_of(&plan), Vec::new(), cx.memory().reserve());
-        return Ok(Outcome { plan: Some(plan), rest, ..empty });
+        return Ok(Outcome {
+            rest,
+            ..Outcome::of_plan(plan, Vec::new(), 0, cx.memory().reserve())
+        });
     }
-    let mut execution = Execution::new(&plan, &cx.memory());
     // Only EXECUTE hides writes from a statement that may write itself.
-    if cx.calls.pin.is_some() && !cx.calls.is_read_only {
+    let hides_writes = cx.calls.pin.is_some() && !cx.calls.is_read_only;
+    if hides_writes || !plan.ctes.is_empty() || !sql_exec::is_single_row(&plan) {
+        return pin_in_place(|| fetch_all(cx, plan, params, wanted, hides_writes)).await;
+    }
+    // The statement cannot stop early, so it runs in one step, as a client's does.
+    if let Some(pin) = cx.calls.pin {
+        cx.open.txn.resume(pin);
+    }
+    let (mut rows, mut held) = (OneRow(Vec::new()), cx.memory().reserve());
+    let count = cx.run(&plan, params, &mut rows).await?;
+    rows.0.iter().try_for_each(|row| held.grow_row(row))?;
+    Ok(Outcome::of_plan(plan, rows.0, count, held))
+}
+
+async fn fetch_all(
+    cx: &mut StatementContext<'_>,
+    plan: Arc<Plan>,
+    params: &[Datum],
+    wanted: Wanted,
+    hides_writes: bool,
+) -> SqlResult<Outcome> {
+    let mut execution = Execution::new(&plan, &cx.memory());
+    if hides_writes {
         execution.expect_hidden_writes(&plan, &mut cx.open.txn)?;
     }
     let (mut held, mut rows) = (cx.memory().reserve(), Vec::new());
@@ -292,12 +354,7 @@ pub(super) async fn collect(
             rows.extend(fetched);
         }
     }
-    let (columns, count) = (columns_of(&plan), execution.affected());
-    Ok(Outcome { plan: Some(plan), columns, rows, count, held, rest: None })
-}
-
-fn columns_of(plan: &Plan) -> Vec<(String, SqlType)> {
-    plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect()
+    Ok(Outcome::of_plan(plan, rows, execution.affected(), held))
 }
 
 /// For WHERE CURRENT OF, returns the parameters followed by the key of the cursor's row.
@@ -414,8 +471,7 @@ async fn run_explain(
     let rows: Vec<Row> = values.into_iter().map(|value| vec![value]).collect();
     let (column, mut held) = (crate::explain::column(options), cx.memory().reserve());
     rows.iter().try_for_each(|row| held.grow_row(row))?;
-    let columns = vec![(column.name, column.ty)];
-    Ok(Outcome::of_utility(columns, rows, held))
+    Ok(Outcome::of_utility(vec![column], rows, held))
 }
 
 async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlResult<Outcome> {
@@ -448,7 +504,7 @@ async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlRe
                 let text = format!("unrecognized configuration parameter \"{name}\"");
                 SqlError::new(SqlState::UNDEFINED_OBJECT, text)
             })?;
-            columns.push((Settings::name_of(name), SqlType::Text));
+            columns.push(OutputColumn::new(Settings::name_of(name), SqlType::Text));
             rows.push(vec![Datum::text(value)]);
         }
         Control::Prepare(prepare) => {

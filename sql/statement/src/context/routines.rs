@@ -42,6 +42,7 @@ pub use super::sql_result::is_row;
 use super::sql_result::{self, PausedSet, ResultShape, UntypedRows};
 use super::transaction::{OpenTxn, Outer};
 use super::{SessionContext, StatementContext, schema_change};
+use crate::boxed::pin_in_place;
 use crate::call_state::Location;
 use crate::plan_cache::Shape;
 
@@ -337,6 +338,20 @@ impl Routines for StatementRoutines<'_> {
     }
 }
 
+/// Calls a function between two statements of another one. `view` has the writes and the snapshot
+/// that it sees unless it is volatile.
+pub(crate) fn call_within<'f>(
+    cx: &'f mut StatementContext<'_>,
+    call: UserFunctionCall,
+    view: (Option<Suspended>, SnapshotSource),
+) -> GrowStack<'f, SqlResult<Datum>> {
+    GrowStack::new(async move {
+        let mut cx = cx.as_role(None);
+        cx.calls = Depth { pin: view.0, snapshot: view.1, ..cx.calls.deeper(false)? };
+        Ok(cx.run_written(call, None).await?.into_iter().next().unwrap_or(Datum::Null))
+    })
+}
+
 impl StatementContext<'_> {
     /// Runs a user-defined function and returns its results. With `set`, it may return only the
     /// first, and leave its state there.
@@ -378,16 +393,16 @@ impl StatementContext<'_> {
             (self.calls.pin, self.calls.snapshot) = (pin, snapshot);
         }
         let mut cx = self.as_role(definer.as_ref());
-        cx.arguments = Some(arguments_of(&call.function.name, routine));
         let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
         let row_domain = sql_result::row_domain(routine, &call);
         let mut values = match routine.language {
             Language::Sql => {
+                cx.arguments = Some(arguments_of(&call.function.name, routine));
                 // SET clauses and the check below end with this request, so later rows would miss them.
                 let set = set.filter(|_| routine.settings.is_empty() && row_domain.is_none());
-                cx.run_statements(routine, &call, set).await?
+                Box::pin(cx.run_statements(routine, &call, set)).await?
             }
-            Language::Procedural => Box::pin(cx.run_procedural(routine, &call)).await?,
+            Language::Procedural => pin_in_place(|| cx.run_procedural(routine, &call)).await?,
         };
         if let Some(domain) = row_domain {
             Box::pin(sql_result::check_rows(&mut cx, &call, domain, &values)).await?;
@@ -478,7 +493,7 @@ impl StatementContext<'_> {
             Box::pin(untyped.convert(self, &mut outcome.rows)).await?;
         }
         let shape = ResultShape {
-            types: outcome.columns.iter().map(|(_, ty)| *ty).collect(),
+            types: outcome.columns().iter().map(|column| column.ty).collect(),
             names,
             is_scalar: matches!(call.result.as_slice(), [ty] if !is_row(*ty)),
         };

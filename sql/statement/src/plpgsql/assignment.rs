@@ -1,11 +1,13 @@
 //! Assignment to a part of a variable: a field, an element, a slice or a `jsonb` or `hstore` key.
 
 use futures::future::BoxFuture;
-use sql_parse::procedural::PathItem;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::memory::heap_bytes;
 use sql_values::types::{Array, CompositeType, Datum, Loaded, MAX_ARRAY_LEN, SqlType, TypeId};
 
-use super::{Interpreter, Variable};
+use super::Interpreter;
+use super::state::subscript;
+use crate::plpgsql_code::program::{Part, Source, Target};
 
 pub(super) fn field_of(ty: SqlType, name: &str) -> Option<(Loaded<CompositeType>, usize)> {
     let SqlType::Composite(row) = ty.underlying() else { return None };
@@ -14,11 +16,39 @@ pub(super) fn field_of(ty: SqlType, name: &str) -> Option<(Loaded<CompositeType>
     Some((row, at))
 }
 
+/// Assigns a part of a variable.
+pub(super) fn store_part<'f>(
+    call: &'f mut Interpreter<'_, '_>,
+    target: &'f Target,
+    value: Datum,
+) -> BoxFuture<'f, SqlResult<()>> {
+    Box::pin(async move {
+        let (variable, interrupt) = (&target.variable, call.cx.session.interrupt);
+        let ty = call.state.variables.types()[variable.slot];
+        // An array changes in place, unless a domain must first accept the result.
+        if let ([Part::Subscripts(sources), rest @ ..], SqlType::Array(_), Some(element)) =
+            (&target.path[..], ty.uncollated(), ty.element())
+        {
+            let subscripts = subscripts(call, sources).await?;
+            let old = match call.state.variables.get(variable.slot) {
+                Datum::Array(array) => array.element(&subscripts, 1),
+                _ => Datum::Null,
+            };
+            let value = replaced(call, (old, element), rest, value).await?;
+            return call.state.variables.set_element(variable, &subscripts, value, interrupt);
+        }
+        let whole = call.state.variables.get(variable.slot).clone();
+        interrupt.spend_bytes(heap_bytes(&whole))?;
+        let value = replaced(call, (whole, ty), &target.path, value).await?;
+        call.state.variables.set(variable, value)
+    })
+}
+
 /// Returns `whole` with the part at `path` replaced.
-pub(super) fn replaced<'f>(
+fn replaced<'f>(
     call: &'f mut Interpreter<'_, '_>,
     (whole, ty): (Datum, SqlType),
-    path: &'f [PathItem],
+    path: &'f [Part],
     value: Datum,
 ) -> BoxFuture<'f, SqlResult<Datum>> {
     let mismatch = || SqlError::internal("assignment target does not match the variable's type");
@@ -29,7 +59,7 @@ pub(super) fn replaced<'f>(
         };
         let whole = match path {
             [] => return Ok(value),
-            [PathItem::Name(name), rest @ ..] => {
+            [Part::Field(name), rest @ ..] => {
                 let (row, at) = field_of(ty, name).ok_or_else(mismatch)?;
                 let mut values = match whole {
                     Datum::Record(values) => values.to_vec(),
@@ -40,18 +70,15 @@ pub(super) fn replaced<'f>(
                     replaced(call, (values[at].clone(), row.fields[at].ty), rest, value).await?;
                 row.row(values)
             }
-            [PathItem::Subscripts(texts)] if ty.underlying() == SqlType::Jsonb => {
-                Box::pin(with_jsonb_part(call, whole, texts, value)).await?
+            [Part::Subscripts(sources)] if ty.underlying() == SqlType::Jsonb => {
+                Box::pin(with_jsonb_part(call, whole, sources, value)).await?
             }
-            [PathItem::Subscripts(keys)] if ty.underlying() == SqlType::Hstore => {
+            [Part::Subscripts(keys)] if ty.underlying() == SqlType::Hstore => {
                 let key = keys.first().ok_or_else(mismatch)?;
                 Box::pin(with_hstore_value(call, whole, key, value)).await?
             }
-            [PathItem::Subscripts(texts), rest @ ..] => {
-                let mut subscripts = Vec::new();
-                for text in texts {
-                    subscripts.push(subscript(call, text).await?);
-                }
+            [Part::Subscripts(sources), rest @ ..] => {
+                let subscripts = subscripts(call, sources).await?;
                 let element = (
                     array.element(&subscripts, 1),
                     ty.underlying().element().ok_or_else(mismatch)?,
@@ -60,10 +87,13 @@ pub(super) fn replaced<'f>(
                 check_growth(call, &array, subscripts.iter().copied())?;
                 Datum::Array(array.with_element(&subscripts, value)?)
             }
-            [PathItem::Slice(texts), ..] => {
+            [Part::Slice(sources), ..] => {
                 let mut bounds = Vec::new();
-                for [lower, upper] in texts {
-                    bounds.push((bound(call, lower).await?, bound(call, upper).await?));
+                for [lower, upper] in sources {
+                    bounds.push((
+                        bound(call, lower.as_ref()).await?,
+                        bound(call, upper.as_ref()).await?,
+                    ));
                 }
                 check_growth(
                     call,
@@ -77,7 +107,7 @@ pub(super) fn replaced<'f>(
             }
         };
         match ty {
-            SqlType::Domain(_) => Box::pin(call.cx.cast(whole, ty.underlying(), ty)).await,
+            SqlType::Domain(_) => Box::pin(call.convert(whole, ty.underlying(), ty)).await,
             _ => Ok(whole),
         }
     })
@@ -95,59 +125,46 @@ fn check_growth(
     let (lower, upper) = subscripts.fold((only.lower, only.upper()), widen);
     // The array itself refuses a length that no array can have.
     let len = Some(upper.abs_diff(lower) as usize).filter(|len| *len < MAX_ARRAY_LEN);
-    call.held.pool().check_value(len.unwrap_or(0) * size_of::<Datum>())
+    call.state.held.pool().check_value(len.unwrap_or(0) * size_of::<Datum>())
 }
 
-async fn subscript(call: &mut Interpreter<'_, '_>, text: &str) -> SqlResult<i32> {
-    let Datum::Int4(at) = call.value(text, Some(SqlType::Int4)).await?.0 else {
-        let text = "array subscript in assignment must not be null";
-        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
-    };
-    Ok(at)
+async fn subscripts(call: &mut Interpreter<'_, '_>, sources: &[Source]) -> SqlResult<Vec<i32>> {
+    let mut subscripts = Vec::with_capacity(sources.len());
+    for source in sources {
+        subscripts.push(subscript(call.integer(source).await?)?);
+    }
+    Ok(subscripts)
 }
 
-async fn bound(call: &mut Interpreter<'_, '_>, text: &str) -> SqlResult<Option<i32>> {
-    if text.is_empty() { Ok(None) } else { subscript(call, text).await.map(Some) }
+async fn bound(call: &mut Interpreter<'_, '_>, source: Option<&Source>) -> SqlResult<Option<i32>> {
+    let Some(source) = source else { return Ok(None) };
+    subscript(call.integer(source).await?).map(Some)
 }
 
 async fn with_hstore_value(
     call: &mut Interpreter<'_, '_>,
     whole: Datum,
-    key: &str,
+    key: &Source,
     value: Datum,
 ) -> SqlResult<Datum> {
     let key = call.value(key, Some(SqlType::Text)).await?.0;
-    let before = call.variables.len();
-    call.declare_all(vec![
-        Variable::new("Whole", SqlType::Hstore, whole),
-        Variable::new("Key", SqlType::Text, key),
-        Variable::new("Part", SqlType::Text, value),
-    ]);
-    let result = call.value(r#"hstore_set_element("Whole", "Key", "Part")"#, None).await;
-    call.forget(before);
-    Ok(result?.0)
+    let types = [SqlType::Hstore, SqlType::Text, SqlType::Text];
+    call.apply("SELECT hstore_set_element($1, $2, $3)", (&types, &[whole, key, value]), None).await
 }
 
 async fn with_jsonb_part(
     call: &mut Interpreter<'_, '_>,
     whole: Datum,
-    texts: &[String],
+    sources: &[Source],
     value: Datum,
 ) -> SqlResult<Datum> {
     let (mut path, mut begins_with_index) = (Vec::new(), false);
-    for text in texts {
-        let (key, ty) = call.value(text, None).await?;
+    for source in sources {
+        let (key, ty) = call.value(source, None).await?;
         begins_with_index |= path.is_empty() && matches!(ty, SqlType::Int2 | SqlType::Int4);
-        path.push(call.cx.cast(key, ty, SqlType::Text).await?);
+        path.push(call.convert(key, ty, SqlType::Text).await?);
     }
-    let before = call.variables.len();
-    call.declare_all(vec![
-        Variable::new("Whole", SqlType::Jsonb, whole),
-        Variable::new("Path", TypeId::Text.array(), Datum::Array(path.into())),
-        Variable::new("Part", SqlType::Jsonb, value),
-    ]);
-    let text = format!(r#"jsonb_set_element("Whole", "Path", "Part", {begins_with_index})"#);
-    let result = call.value(&text, None).await;
-    call.forget(before);
-    Ok(result?.0)
+    let types = [SqlType::Jsonb, TypeId::Text.array(), SqlType::Jsonb, SqlType::Bool];
+    let values = [whole, Datum::Array(path.into()), value, Datum::Bool(begins_with_index)];
+    call.apply("SELECT jsonb_set_element($1, $2, $3, $4)", (&types, &values), None).await
 }

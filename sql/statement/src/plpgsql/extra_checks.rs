@@ -12,8 +12,14 @@ pub(super) struct ExtraCheck {
     is_error: bool,
 }
 
-fn setting(cx: &StatementContext<'_>, name: &str) -> Option<String> {
-    cx.open.assignments.shown(name).or_else(|| cx.session.settings.get(name))
+/// Passes a setting's present value to `read`, unless it has its built-in default.
+pub(super) fn with_setting<T>(
+    cx: &StatementContext<'_>,
+    name: &str,
+    read: impl FnOnce(&str) -> T,
+) -> Option<T> {
+    let changed = cx.open.assignments.current().ok().flatten();
+    changed.as_deref().unwrap_or(cx.session.settings).configured(name).map(read)
 }
 
 impl ExtraCheck {
@@ -23,7 +29,7 @@ impl ExtraCheck {
             let word = word.trim().trim_matches('"');
             word.eq_ignore_ascii_case(name) || word.eq_ignore_ascii_case("all")
         };
-        let is_in = |list| setting(cx, list).is_some_and(|list| list.split(',').any(is_it));
+        let is_in = |list| with_setting(cx, list, |list| list.split(',').any(is_it)) == Some(true);
         let is_error = is_in("plpgsql.extra_errors");
         (is_error || is_in("plpgsql.extra_warnings")).then_some(ExtraCheck { name, is_error })
     }
@@ -33,7 +39,7 @@ impl ExtraCheck {
         if self.is_error {
             return Err(problem);
         }
-        if setting(cx, "client_min_messages").as_deref() == Some("error") {
+        if with_setting(cx, "client_min_messages", |level| level == "error") == Some(true) {
             return Ok(());
         }
         problem.object.get_or_insert_default().severity = Some("WARNING");

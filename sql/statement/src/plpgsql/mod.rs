@@ -1,8 +1,8 @@
-//! The PL/pgSQL interpreter.
+//! The PL/pgSQL interpreter. It runs the programs of [`crate::plpgsql_code`].
 //!
 //! - M1. Variables are named parameters of every statement in the function
-//!   (W2 of `sql_planner::bind::udf`). Statements are planned normally, and plans are reused
-//!   while the variable types match.
+//!   (W2 of `sql_planner::bind::udf`). A statement is planned when it is first reached, and keeps its
+//!   plan while that is valid (`plans`).
 //! - M2. A block with handlers takes a savepoint, and its writes roll back before a handler runs.
 //! - M3. Handlers cannot catch transaction retry errors.
 //! - M4. WHEN OTHERS does not catch unsupported-feature errors, or the function would report
@@ -11,141 +11,83 @@
 //!   result rows, and the syntax trees of a long body.
 
 mod assignment;
+mod calls;
 pub mod conditions;
 mod cursors;
+mod direct;
 mod extra_checks;
 mod loops;
+mod plans;
 pub mod procedure;
 mod raise;
 mod result;
-mod simple;
+mod run;
+mod state;
 mod statements;
 mod trigger;
 mod validation;
 mod values;
+mod variables;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
 
-use futures::future::BoxFuture;
 use sql_catalog::descriptor::routine::{ParameterMode, RoutineDescriptor};
-use sql_catalog::function::{ParamType, UserFunctionCall};
-use sql_parse::procedural::{Action, Block, Rows, Step, VariableConflict};
-use sql_parse::{Parsed, Script};
-use sql_planner::bind::Arguments;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_catalog::function::{Body, ParamType, UserFunctionCall};
+use sql_parse::Script;
+use sql_parse::procedural::{Block, VariableConflict};
+use sql_system::settings::Settings;
+use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Reservation;
 use sql_values::stack::GrowStack;
-use sql_values::types::{Datum, Derivation, SqlType};
+use sql_values::types::{Datum, Names, SqlType};
 
 use crate::call_state::{Frame, Location};
 use crate::context::StatementContext;
-use crate::context::nested::Wanted;
 use crate::context::routines::{check_quotes, columns_of, is_row};
 use crate::parse_cache::MAX_ENTRY_BYTES;
-use procedure::{Checkpoint, Position};
-use values::Variable;
+use crate::plpgsql_code::cache::{Definition, Instance, Key};
+use crate::plpgsql_code::compile::{FOUND, Interface, compile};
+use extra_checks::with_setting;
+use plans::FunctionId;
+use procedure::Checkpoint;
+use state::State;
+use variables::Variables;
 
 pub use validation::{check_body_gate, validate, validate_function};
-
-/// How a list of statements has ended.
-enum Flow {
-    Next,
-    /// EXIT from the labelled or innermost loop.
-    Exit(Option<String>),
-    Continue(Option<String>),
-    /// RETURN, with its value.
-    Return(Option<Datum>),
-    /// COMMIT or ROLLBACK. Each enclosing statement adds its position to the checkpoint.
-    Suspend(Box<Checkpoint>),
-}
-
-impl Flow {
-    /// Records where a suspended call continues within a statement.
-    fn at(mut self, position: impl FnOnce() -> Position) -> Flow {
-        if let Flow::Suspend(checkpoint) = &mut self {
-            checkpoint.path.push(position());
-        }
-        self
-    }
-}
 
 /// A call that is under way.
 pub(crate) struct Interpreter<'m, 'w> {
     cx: &'m mut StatementContext<'w>,
-    /// As errors show it: `f(integer)`.
-    signature: Arc<str>,
+    instance: Box<Instance>,
+    state: State,
     frame: Frame,
-    variables: Vec<Variable>,
-    /// The positions of the output parameters among the variables.
+    /// The line and the kind of statement that `frame` shows.
+    place: (u32, &'static str),
+    /// The settings of the present epoch, unless they are those of `cx`.
+    settings: Option<Arc<Settings>>,
+    /// The latest change of a setting or of the schema when the epoch began. None ends the epoch.
+    latest_change: Option<Option<u64>>,
+    conflict: VariableConflict,
+    /// The latest reading of the clock by a simple expression.
+    last_time: AtomicI64,
+    /// The slots of the output parameters, and their names once a row has needed them.
     outputs: Vec<usize>,
-    /// The label that qualifies the variables declared next.
-    label: String,
-    names: Arc<Arguments>,
-    /// Statements that have been parsed, by their texts.
-    parsed: BTreeMap<String, Arc<Parsed>>,
-    simple: simple::SimpleExpressions,
-    /// Rows from RETURN NEXT and RETURN QUERY.
-    rows: Vec<Datum>,
-    /// The memory of `rows` and of the body's syntax trees (M5).
-    held: Reservation,
-    /// The memory of the variables.
-    variables_held: Reservation,
+    output_names: Option<Names>,
     /// Result column types, or `None` for a scalar result.
     columns: Option<Vec<SqlType>>,
     result: SqlType,
-    /// The reason that RETURN must not have a value, if any.
-    returns_nothing: Option<&'static str>,
+    /// The row type whose values are results as they are.
+    row_result: Option<SqlType>,
     /// The last statement's row count.
     count: u64,
-    /// The error being handled.
-    caught: Option<SqlError>,
-    /// The procedure or DO block, if it may end the transaction.
-    procedure: Option<procedure::Source>,
-    /// While a call resumes, the positions that it has yet to enter. The outermost is last.
-    resuming: Vec<Position>,
-    /// The arguments' collation, which variables take unless they declare their own.
-    collation: Option<Derivation>,
-    /// The ID of the function's descriptor, and its OID. A DO block has none.
-    function: Option<(u32, u32)>,
-}
-
-/// The variable that records whether the last statement processed a row.
-const FOUND: &str = "found";
-
-/// Returns a statement's name for error contexts.
-fn name_of(action: &Action) -> &'static str {
-    match action {
-        Action::Block(_) => "statement block",
-        Action::Assign(..) => "assignment",
-        Action::If(..) => "IF",
-        Action::Case(..) => "CASE",
-        Action::Loop(..) => "LOOP",
-        Action::While(..) => "WHILE",
-        Action::Count { .. } => "FOR with integer loop variable",
-        Action::Each(_, _, Rows::Cursor(..), _) => "FOR over cursor",
-        Action::Each(_, _, Rows::Execute(..), _) => "FOR over EXECUTE statement",
-        Action::Each(..) => "FOR over SELECT rows",
-        Action::Elements(..) => "FOREACH over array",
-        Action::Exit(..) => "EXIT",
-        Action::Continue(..) => "CONTINUE",
-        Action::Return(_) => "RETURN",
-        Action::ReturnNext(_) => "RETURN NEXT",
-        Action::ReturnQuery(_) => "RETURN QUERY",
-        Action::Raise(_) => "RAISE",
-        Action::Assert(..) => "ASSERT",
-        Action::Perform(_) => "PERFORM",
-        Action::Sql(text, _) => procedure::keyword_of(text).unwrap_or("SQL statement"),
-        Action::Execute(..) => "EXECUTE",
-        Action::Diagnostics(true, _) => "GET STACKED DIAGNOSTICS",
-        Action::Diagnostics(..) => "GET DIAGNOSTICS",
-        Action::Open(..) => "OPEN",
-        Action::Fetch(.., None) => "MOVE",
-        Action::Fetch(..) => "FETCH",
-        Action::Close(_) => "CLOSE",
-        Action::Nothing => "NULL",
-    }
+    /// True for a procedure or DO block that may commit and roll back.
+    may_end_transaction: bool,
+    /// The state of the nested call in which this one resumes.
+    resuming: Option<Arc<Checkpoint>>,
+    /// None for a DO block or a trigger.
+    function: Option<FunctionId>,
 }
 
 /// Returns the memory to charge for a body's syntax trees. Those of a short body are in the node's
@@ -163,6 +105,34 @@ async fn pace(interrupt: &Interrupt) -> SqlResult<()> {
     Ok(())
 }
 
+/// Takes a function from the session's cache, or compiles it. `tables` names the transition tables,
+/// and `variables` returns [`Interface::variables`].
+fn instance_of<'a>(
+    cx: &StatementContext<'_>,
+    key: Key,
+    name: &'a str,
+    routine: &RoutineDescriptor,
+    tables: &[&str],
+    variables: impl FnOnce() -> Vec<(&'a str, bool)>,
+) -> SqlResult<Box<Instance>> {
+    if let Some(instance) = cx.session.resources.functions.take(key, name, routine, tables) {
+        return Ok(instance);
+    }
+    let block = cx.session.engine.parsed_bodies.get(&routine.text, Block::read)?;
+    let returns_nothing = match routine.result {
+        _ if routine.is_set => Some("returning set"),
+        _ if routine.outputs().next().is_some() => Some("with OUT parameters"),
+        ParamType::Exact(SqlType::Void) => Some("returning void"),
+        _ => None,
+    };
+    let interface = Interface { name, variables: variables(), returns_nothing };
+    let program = Arc::new(compile(&block, &routine.text, &interface));
+    let types: Vec<String> = routine.inputs().map(|input| input.ty.name()).collect();
+    let tables = tables.iter().map(|name| (*name).to_owned()).collect();
+    let definition = Definition { key, routine: routine.clone(), tables };
+    Ok(Instance::new(program, format!("{name}({})", types.join(",")).into(), Some(definition)))
+}
+
 impl StatementContext<'_> {
     /// Runs a PL/pgSQL function and returns its results.
     pub(crate) async fn run_procedural(
@@ -171,26 +141,26 @@ impl StatementContext<'_> {
         call: &UserFunctionCall,
     ) -> SqlResult<Vec<Datum>> {
         let mut interpreter = Interpreter::for_call(self, routine, call).await?;
-        interpreter.held.grow(body_bytes(&routine.text))?;
-        let block = interpreter.cx.session.engine.parsed_bodies.get(&routine.text, Block::read)?;
-        let values = interpreter.run(&block, routine).await?;
+        let values = interpreter.body().await.and_then(|_| interpreter.results(routine));
+        interpreter.end();
+        let mut values = values?;
         // Unwrap a record if the caller expects a single scalar column.
-        let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
-        let value = |value: Datum| match value {
-            Datum::Record(fields) if is_wanted_whole => {
-                fields.first().cloned().unwrap_or(Datum::Null)
+        if matches!(call.result.as_slice(), [ty] if !is_row(*ty)) {
+            for value in &mut values {
+                if let Datum::Record(fields) = value {
+                    *value = fields.first().cloned().unwrap_or(Datum::Null);
+                }
             }
-            value => value,
-        };
-        Ok(values.into_iter().map(value).collect())
+        }
+        Ok(values)
     }
 
     /// DO.
     #[txn::boxed]
     pub async fn run_block(&mut self, text: &str) -> SqlResult<()> {
         crate::context::usage::check_language(self, "plpgsql").await?;
-        let (mut interpreter, block) = Interpreter::for_block(self, text)?;
-        interpreter.body(&block).await.map(|_| ())
+        let mut interpreter = Interpreter::for_block(self, text)?;
+        GrowStack::new(interpreter.body()).await.map(drop)
     }
 }
 
@@ -201,311 +171,114 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         routine: &RoutineDescriptor,
         call: &UserFunctionCall,
     ) -> SqlResult<Self> {
-        let types: Vec<String> = routine.inputs().map(|input| input.ty.name()).collect();
-        let signature = format!("{}({})", call.function.name, types.join(","));
         let result = cx.result_type(call).await?;
-        let mut interpreter = Interpreter::of(cx, signature, columns_of(call, result), result);
-        if let sql_catalog::function::Body::UserFunction(ref written) = call.function.body {
-            interpreter.function = Some((written.group, routine.oid));
+        let mut trees = cx.memory().reserve();
+        trees.grow(body_bytes(&routine.text))?;
+        let is_polymorphic = !matches!(routine.result, ParamType::Exact(_));
+        let mix = |all: u64, ty: &SqlType| all.wrapping_mul(31).wrapping_add(ty.oid().into());
+        let key = (routine.oid, call.types.iter().fold(0, mix));
+        let instance = instance_of(cx, key, &call.function.name, routine, &[], || {
+            let names = routine.parameters.iter().map(|parameter| parameter.name.as_str());
+            let names = names.chain(is_polymorphic.then_some("$0")).chain([FOUND]);
+            names.map(|name| (name, false)).collect()
+        })?;
+        let mut own = Interpreter::new(cx, instance, trees, columns_of(call, result), result);
+        if let Body::UserFunction(ref written) = call.function.body {
+            own.function = Some((written.group, routine.oid));
         }
+        let variables = &mut own.state.variables;
         let mut collated = call.types.iter().filter(|ty| matches!(ty, SqlType::Collated(_)));
-        interpreter.collation = collated.find_map(|ty| ty.derivation()?.of_column());
+        variables.collation = collated.find_map(|ty| ty.derivation()?.of_column());
         let mut given = call.args.iter().zip(&call.types);
-        let mut columns = interpreter
-            .columns
-            .clone()
-            .filter(|_| routine.is_procedure || routine.outputs().count() > 1)
-            .unwrap_or_else(|| vec![interpreter.result])
-            .into_iter();
+        let columns = own.columns.as_deref();
+        let columns = columns.filter(|_| routine.is_procedure || routine.outputs().count() > 1);
+        let mut columns = columns.unwrap_or(std::slice::from_ref(&result)).iter();
         // `$n` counts the output parameters too.
         for (at, parameter) in routine.parameters.iter().enumerate() {
             let mode = parameter.mode;
             let input = (mode.is_input() || routine.is_procedure).then(|| given.next()).flatten();
-            let column = mode.is_output().then(|| columns.next()).flatten();
-            interpreter.outputs.extend(mode.is_output().then_some(at));
+            let column = mode.is_output().then(|| columns.next().copied()).flatten();
+            own.outputs.extend(mode.is_output().then_some(at));
             let (value, ty) = match (input.filter(|_| mode != ParameterMode::Out), parameter.ty) {
                 (Some((value, ty)), ParamType::Exact(SqlType::Record)) => {
-                    values::as_row(value.clone(), *ty)?
+                    (value.clone(), values::type_as_row(value, *ty)?)
                 }
                 (Some((value, ty)), _) => (value.clone(), ty.with_typmod(-1)),
                 (None, ParamType::Exact(ty)) => (Datum::Null, ty),
                 (None, _) => (Datum::Null, column.unwrap_or(SqlType::Text)),
             };
-            interpreter.declare(Variable::new(&parameter.name, ty, value))?;
+            variables.push(variables.collated(ty)?, value);
         }
-        if !matches!(routine.result, ParamType::Exact(_)) {
-            interpreter.declare(Variable::new("$0", interpreter.result, Datum::Null))?;
+        if is_polymorphic {
+            variables.push(variables.collated(result)?, Datum::Null);
         }
-        interpreter.declare(Variable::new(FOUND, SqlType::Bool, Datum::Bool(false)))?;
-        if routine.is_set {
-            interpreter.returns_nothing = Some("returning set");
-        } else if routine.outputs().next().is_some() {
-            interpreter.returns_nothing = Some("with OUT parameters");
-        }
-        Ok(interpreter)
+        variables.push(SqlType::Bool, Datum::Bool(false));
+        Ok(own)
     }
 
-    /// Parses and begins a DO block.
-    fn for_block(cx: &'m mut StatementContext<'w>, text: &str) -> SqlResult<(Self, Block)> {
-        let mut held = cx.memory().reserve();
-        held.grow(body_bytes(text))?;
+    /// Compiles and begins a DO block.
+    fn for_block(cx: &'m mut StatementContext<'w>, text: &str) -> SqlResult<Self> {
+        const NAME: &str = "inline_code_block";
+        let mut trees = cx.memory().reserve();
+        trees.grow(body_bytes(text))?;
         check_quotes(cx, text)?;
-        let block = validate(text, None)?;
-        let mut interpreter =
-            Interpreter::of(cx, "inline_code_block".to_owned(), None, SqlType::Void);
-        interpreter.declare(Variable::new(FOUND, SqlType::Bool, Datum::Bool(false)))?;
-        Ok((Interpreter { held, ..interpreter }, block))
+        let (variables, returns_nothing) = (vec![(FOUND, false)], Some("returning void"));
+        let interface = Interface { name: NAME, variables, returns_nothing };
+        let program = Arc::new(compile(&validate(text, None)?, text, &interface));
+        let instance = Instance::new(program, NAME.into(), None);
+        let mut own = Interpreter::new(cx, instance, trees, None, SqlType::Void);
+        own.state.variables.push(SqlType::Bool, Datum::Bool(false));
+        Ok(own)
     }
 
-    /// Returns the statement or branch at which a call resumes, if it is resuming.
-    fn resumed_index(&mut self) -> Option<usize> {
-        match self.resuming.pop()? {
-            Position::Index(index) => Some(index),
-            _ => None,
-        }
-    }
-
-    fn of(
+    /// Begins a call without variables. `held` is a reservation in the call's own memory pool.
+    fn new(
         cx: &'m mut StatementContext<'w>,
-        signature: String,
+        instance: Box<Instance>,
+        held: Reservation,
         columns: Option<Vec<SqlType>>,
         result: SqlType,
     ) -> Self {
-        let name = signature.split('(').next().unwrap_or_default().to_owned();
-        let signature: Arc<str> = signature.into();
-        let memory = cx.memory();
-        Interpreter {
-            held: memory.reserve(),
-            variables_held: memory.reserve(),
-            frame: cx.open.call_state.push(Location::Procedural(signature.clone(), 0, "")),
-            cx,
-            signature,
-            outputs: Vec::new(),
-            label: name.clone(),
-            variables: Vec::new(),
-            names: Arc::new(Arguments { function: name, ..Arguments::default() }),
-            parsed: BTreeMap::new(),
-            simple: BTreeMap::new(),
+        let program = &instance.program;
+        let configured = || with_setting(cx, "plpgsql.variable_conflict", VariableConflict::named)?;
+        let conflict = program.conflict.or_else(configured).unwrap_or(VariableConflict::Error);
+        let state = State {
+            at: 0,
+            controls: Vec::new(),
+            variables: Variables::new(program.slots, held.pool()),
+            found: program.found,
+            caught: None,
+            scalar_result: (columns.is_none() && result != SqlType::Trigger).then_some(result),
+            returned: None,
             rows: Vec::new(),
+            held,
+            work: 0,
+        };
+        Interpreter {
+            frame: cx.open.call_state.push(Location::Procedural(instance.signature.clone(), 0, "")),
+            cx,
+            instance,
+            state,
+            place: (0, ""),
+            settings: None,
+            latest_change: None,
+            conflict,
+            last_time: AtomicI64::new(i64::MIN),
+            outputs: Vec::new(),
+            output_names: None,
             columns,
             result,
-            returns_nothing: (result == SqlType::Void).then_some("returning void"),
+            row_result: matches!(result, SqlType::Composite(_)).then_some(result),
             count: 0,
-            caught: None,
-            procedure: None,
-            resuming: Vec::new(),
-            collation: None,
+            may_end_transaction: false,
+            resuming: None,
             function: None,
         }
     }
 
-    /// Runs the outermost block.
-    async fn body(&mut self, block: &Block) -> SqlResult<Flow> {
-        let configured = || VariableConflict::named(&self.setting("plpgsql.variable_conflict")?);
-        let conflict = block.conflict.or_else(configured).unwrap_or(VariableConflict::Error);
-        Arc::make_mut(&mut self.names).conflict = Some(conflict);
-        // A top-level block queues deferred work in the transaction itself, where it would outlive
-        // a repetition of the statement.
-        let may_repeat = !self.cx.calls.is_nested() && self.cx.open.is_read_committed();
-        let deferred = may_repeat.then(|| Box::new(self.cx.open.constraints.clone()));
-        let flow = self.block(block).await;
-        if let (Some(deferred), Err(_)) = (deferred, &flow) {
-            self.cx.open.constraints = *deferred;
-        }
-        flow
-    }
-
-    fn setting(&self, name: &str) -> Option<String> {
-        self.cx.open.assignments.shown(name).or_else(|| self.cx.session.settings.get(name))
-    }
-
-    /// Records the running statement in the call stack, and returns the previous entry.
-    fn move_to(&self, line: u32, what: &'static str) -> Location {
-        self.frame.move_to(Location::Procedural(self.signature.clone(), line, what))
-    }
-
-    fn steps<'s>(&'s mut self, steps: &'s [Step]) -> BoxFuture<'s, SqlResult<Flow>> {
-        Box::pin(GrowStack::new(async move {
-            // An empty loop body must also be cancellable.
-            if steps.is_empty() {
-                pace(self.cx.session.interrupt).await?;
-            }
-            let first = self.resumed_index().unwrap_or(0);
-            for (index, step) in steps.iter().enumerate().skip(first) {
-                pace(self.cx.session.interrupt).await?;
-                let outer = self.move_to(step.line, name_of(&step.action));
-                let flow =
-                    self.step(&step.action).await.map_err(|error| self.frame.locate(error))?;
-                self.frame.move_to(outer);
-                if !matches!(flow, Flow::Next) {
-                    return Ok(flow.at(|| Position::Index(index)));
-                }
-            }
-            Ok(Flow::Next)
-        }))
-    }
-
-    async fn step(&mut self, action: &Action) -> SqlResult<Flow> {
-        match action {
-            Action::Nothing => {}
-            Action::Block(block) => return self.block(block).await,
-            Action::Assign(target, value) => self.assign(target, value).await?,
-            Action::If(branches, otherwise) => {
-                let resumed = self.resumed_index();
-                let mut index = resumed.unwrap_or(0);
-                while resumed.is_none()
-                    && index < branches.len()
-                    && !self.holds(&branches[index].0).await?
-                {
-                    index += 1;
-                }
-                let steps = branches.get(index).map_or(otherwise, |(_, steps)| steps);
-                return Ok(self.steps(steps).await?.at(|| Position::Index(index)));
-            }
-            Action::Case(value, branches, otherwise) => {
-                return self.case(value.as_deref(), branches, otherwise.as_deref()).await;
-            }
-            Action::Loop(label, steps) => return self.endless(label.as_deref(), None, steps).await,
-            Action::While(label, condition, steps) => {
-                return self.endless(label.as_deref(), Some(condition), steps).await;
-            }
-            Action::Count { .. } => return self.count(action).await,
-            Action::Each(label, targets, rows, steps) => {
-                return self.each(label.as_deref(), targets, rows, steps).await;
-            }
-            Action::Elements(label, targets, array, steps) => {
-                return self.elements(label.as_deref(), targets, array, steps).await;
-            }
-            Action::Exit(label, when) => {
-                if self.holds_if(when.as_deref()).await? {
-                    return Ok(Flow::Exit(label.clone()));
-                }
-            }
-            Action::Continue(label, when) => {
-                if self.holds_if(when.as_deref()).await? {
-                    return Ok(Flow::Continue(label.clone()));
-                }
-            }
-            Action::Return(None) => return Ok(Flow::Return(None)),
-            Action::Return(Some(value)) => {
-                if let Some(why) = self.returns_nothing {
-                    let text = format!("RETURN cannot have a parameter in function {why}");
-                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
-                }
-                return Ok(Flow::Return(Some(self.returned(value).await?)));
-            }
-            Action::ReturnNext(value) => self.return_next(value.as_deref()).await?,
-            Action::ReturnQuery(rows) => self.return_query(rows).await?,
-            Action::Raise(raise) => self.raise(raise).await?,
-            Action::Assert(condition, message) => {
-                let is_off = matches!(
-                    self.setting("plpgsql.check_asserts").as_deref(),
-                    Some("off" | "false")
-                );
-                if !is_off && !self.holds(condition).await? {
-                    let text = match message {
-                        Some(message) => self.text_of(message).await?,
-                        None => None,
-                    };
-                    let text = text.unwrap_or_else(|| "assertion failed".to_owned());
-                    return Err(SqlError::new(SqlState::new("P0004"), text));
-                }
-            }
-            Action::Perform(query) => {
-                let text = format!("SELECT {query}");
-                let count =
-                    self.query(&text, crate::plan_cache::Shape::Plain, Wanted::Count).await?.count;
-                self.set_row_count(count)?;
-            }
-            Action::Sql(text, None) if procedure::keyword_of(text).is_some() => {
-                return Box::pin(procedure::step(self, text)).await;
-            }
-            Action::Sql(text, into) => self.sql(text, into.as_ref()).await?,
-            Action::Execute(text, using, into) => self.execute(text, using, into.as_ref()).await?,
-            Action::Diagnostics(is_stacked, items) => self.diagnostics(*is_stacked, items).await?,
-            Action::Open(cursor, rows, scrolls) => {
-                Box::pin(self.open(cursor, rows, *scrolls)).await?
-            }
-            Action::Fetch(direction, cursor, into) => {
-                Box::pin(self.fetch(direction, cursor, into.as_ref())).await?
-            }
-            Action::Close(cursor) => self.close(cursor)?,
-        }
-        Ok(Flow::Next)
-    }
-
-    /// Runs a block in its own variable scope.
-    async fn block(&mut self, block: &Block) -> SqlResult<Flow> {
-        let resumed = self.resumed_index();
-        let before = resumed.unwrap_or(self.variables.len());
-        self.label = block.label.clone().unwrap_or_default();
-        let declarations = if resumed.is_some() { &[][..] } else { &block.declared };
-        for declared in declarations {
-            let outer =
-                self.move_to(declared.line, "during statement block local variable initialization");
-            self.declared(declared).await.map_err(|error| self.frame.locate(error))?;
-            self.frame.move_to(outer);
-        }
-        let flow = match block.handlers.is_empty() {
-            true => self.steps(&block.steps).await,
-            false => self.guarded(block).await,
-        };
-        self.forget(before);
-        match flow? {
-            Flow::Exit(Some(label)) if block.label.as_ref() == Some(&label) => Ok(Flow::Next),
-            flow => Ok(flow.at(|| Position::Index(before))),
-        }
-    }
-
-    /// Runs a block with handlers under a savepoint (M2).
-    async fn guarded(&mut self, block: &Block) -> SqlResult<Flow> {
-        /// A savepoint name that no client can use.
-        const NAME: &str = "\0";
-        if let Some(Position::Handler(index, outer)) = self.resuming.pop() {
-            return self.handle(block, index, outer).await;
-        }
-        let before = self.variables.len();
-        self.cx.open.savepoint(NAME, self.cx.session.settings.save())?;
-        let error = match self.steps(&block.steps).await {
-            Ok(flow) => {
-                self.cx.open.release(NAME)?;
-                return Ok(flow);
-            }
-            Err(error) => error,
-        };
-        let is_refusal = raise::is_refusal(&error);
-        let fits = |condition: &String| {
-            !(is_refusal && condition == "others")
-                && conditions::catches(condition, error.state.as_str())
-        };
-        let handler = block.handlers.iter().position(|handler| handler.conditions.iter().any(fits));
-        let Some(handler) = handler.filter(|_| !error.is_retryable()) else {
-            // An enclosing block must roll back to its own savepoint. If the release fails, the
-            // transaction has ended and `error` says why.
-            drop(self.cx.open.release(NAME));
-            return Err(error);
-        };
-        self.cx.open.rollback_to(NAME).await?;
-        self.cx.open.release_denied(&error, self.cx.schema_locks);
-        self.simple.clear();
-        self.cx.open.release(NAME)?;
-        self.forget(before);
-        self.declare(Variable::new("sqlstate", SqlType::Text, Datum::text(error.state.as_str())))?;
-        let message = Datum::text(error.message.as_str());
-        self.declare(Variable::new("sqlerrm", SqlType::Text, message))?;
-        let outer = self.caught.replace(error).map(Box::new);
-        self.handle(block, handler, outer).await
-    }
-
-    /// Runs a handler. `outer` is the error that an enclosing handler has caught.
-    async fn handle(
-        &mut self,
-        block: &Block,
-        index: usize,
-        outer: Option<Box<SqlError>>,
-    ) -> SqlResult<Flow> {
-        let flow = self.steps(&block.handlers[index].steps).await;
-        self.caught = outer.as_deref().cloned();
-        Ok(flow?.at(|| Position::Handler(index, outer)))
+    /// Ends the call, and leaves its program and plans to the session's next one.
+    fn end(self) {
+        let session = &self.cx.session;
+        session.resources.functions.keep(self.instance, &session.engine.memory);
     }
 }

@@ -1,28 +1,31 @@
 //! COMMIT and ROLLBACK in procedures and DO blocks.
 //!
 //! Only the session ends transactions. At COMMIT or ROLLBACK the interpreter therefore returns a
-//! [`Checkpoint`] with its variables and its position in each enclosing statement and call. The
+//! [`Checkpoint`] with its variables, its position, its loops and any call that it is in. The
 //! session ends the transaction and resumes the checkpoint in a new one. Resuming does not change
 //! the checkpoint, so a transaction can be retried without repeating those before it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
 use sql_catalog::function::{Body, UserFunctionCall};
 use sql_exec::sink::ResultSink;
-use sql_parse::procedural::Block;
 use sql_parse::{Control, Ddl, Statement, TransactionModes};
 use sql_plan::{Expr, Node, Plan, node};
-use sql_planner::bind::Arguments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::stack::GrowStack;
+use sql_values::types::{Datum, Derivation, SqlType};
 
-use super::{Flow, Interpreter, Variable};
+use super::Interpreter;
+use super::plans::{Fragment, FunctionId};
+use super::state::{self, Items};
+use super::variables::Stack;
 use crate::call_state::Location;
-use crate::context::nested::Outcome;
-use crate::context::{StatementContext, set_config};
-use crate::cursors::Cursor;
+use crate::context::{StatementContext, paused, set_config};
+use crate::plan_cache::Shape;
+use crate::plpgsql_code::cache::Instance;
+use crate::plpgsql_code::program::{Program, Sql};
 use crate::sinks::Collected;
 
 /// How far a call has come.
@@ -35,17 +38,12 @@ pub enum Progress {
 
 /// The values of a finished call's output parameters.
 pub struct Outputs {
-    source: Source,
+    called: Called,
     row: Vec<Datum>,
 }
 
-/// The code that a call runs.
-#[derive(Clone)]
-pub(super) struct Source {
-    block: Arc<Block>,
-    /// The procedure and the plan of its CALL; none for DO.
-    call: Option<(Arc<RoutineDescriptor>, Arc<Plan>)>,
-}
+/// A procedure and the plan of its CALL, or none for DO.
+type Called = Option<(Arc<RoutineDescriptor>, Arc<Plan>)>;
 
 /// The state of a call at COMMIT or ROLLBACK.
 pub struct Checkpoint {
@@ -53,57 +51,30 @@ pub struct Checkpoint {
     pub commits: bool,
     /// AND CHAIN.
     pub chains: bool,
-    /// The innermost position is first.
-    pub(super) path: Vec<Position>,
-    source: Source,
+    called: Called,
+    program: Arc<Program>,
     signature: Arc<str>,
-    variables: Vec<Variable>,
+    /// The program's plans, until a resumption takes them.
+    instance: Mutex<Option<Box<Instance>>>,
+    /// The instruction at which the call continues.
+    at: usize,
+    /// The state of the CALL or DO that it runs there.
+    inner: Option<Arc<Checkpoint>>,
+    controls: Vec<state::Control>,
+    variables: Stack,
+    collation: Option<Derivation>,
     outputs: Vec<usize>,
-    names: Arc<Arguments>,
-    returns_nothing: Option<&'static str>,
     count: u64,
-    caught: Option<SqlError>,
-    function: Option<(u32, u32)>,
+    caught: Option<Box<SqlError>>,
+    function: Option<FunctionId>,
 }
 
-/// Where a call continues within one statement.
-#[derive(Clone)]
-pub(super) enum Position {
-    /// The statement of a list, the branch of IF or CASE, or the first variable of a block.
-    Index(usize),
-    /// An exception handler, and the error of the enclosing one.
-    Handler(usize, Option<Box<SqlError>>),
-    Count {
-        at: i64,
-        to: i64,
-        by: i64,
-        variable: usize,
-    },
-    Row(Arc<Outcome>, usize),
-    Element((Datum, SqlType), usize),
-    Cursor(CursorLoop),
-    /// Within a nested CALL or DO.
-    Call(Arc<Checkpoint>),
-    /// After COMMIT or ROLLBACK.
-    Ended,
-}
-
-/// The state of a loop over a cursor.
-#[derive(Clone)]
-pub(super) struct CursorLoop {
-    /// The cursor variable, and its value before the loop.
-    pub(super) variable: usize,
-    pub(super) value: Datum,
-    /// The number of variables before the loop.
-    pub(super) before: usize,
-    pub(super) name: String,
-    pub(super) cursor: Cursor,
-}
-
-/// Returns the keyword of a statement that may end the transaction.
-pub(super) fn keyword_of(text: &str) -> Option<&'static str> {
-    let word = text.split(|letter: char| !letter.is_ascii_alphabetic()).next()?;
-    ["CALL", "COMMIT", "DO", "ROLLBACK"].into_iter().find(|known| known.eq_ignore_ascii_case(word))
+/// A request to end the transaction.
+pub(super) struct Suspension {
+    commits: bool,
+    chains: bool,
+    /// The state of the nested call that made it.
+    inner: Option<Arc<Checkpoint>>,
 }
 
 /// Returns the call in the plan of a CALL statement.
@@ -165,44 +136,67 @@ pub async fn start_call(
         types: call.args.iter().map(Expr::ty).collect(),
         result: result.to_vec(),
     };
-    let block = cx.session.engine.parsed_bodies.get(&routine.text, Block::read)?;
     let interpreter = Interpreter::for_call(cx, &routine, &call).await?;
-    let source = Source { block, call: Some((Arc::new(routine), plan.clone())) };
-    Box::pin(run(interpreter, source)).await.map(Some)
+    GrowStack::new(run(interpreter, Some((Arc::new(routine), plan.clone())))).await.map(Some)
 }
 
 /// Starts a DO block.
 #[txn::boxed]
 pub async fn start_block(cx: &mut StatementContext<'_>, text: &str) -> SqlResult<Progress> {
     crate::context::usage::check_language(cx, "plpgsql").await?;
-    let (interpreter, block) = Interpreter::for_block(cx, text)?;
-    Box::pin(run(interpreter, Source { block: Arc::new(block), call: None })).await
+    GrowStack::new(run(Interpreter::for_block(cx, text)?, None)).await
 }
 
 /// Continues a call in a new transaction.
 #[txn::boxed]
 pub async fn resume(cx: &mut StatementContext<'_>, from: &Checkpoint) -> SqlResult<Progress> {
-    let interpreter = Interpreter {
-        resuming: from.path.clone(),
-        variables: from.variables.clone(),
-        outputs: from.outputs.clone(),
-        names: from.names.clone(),
-        returns_nothing: from.returns_nothing,
-        count: from.count,
-        caught: from.caught.clone(),
-        function: from.function,
-        ..Interpreter::of(cx, from.signature.to_string(), None, SqlType::Void)
-    };
-    Box::pin(run(interpreter, from.source.clone())).await
+    let instance = from.instance.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let instance = instance
+        .unwrap_or_else(|| Instance::new(from.program.clone(), from.signature.clone(), None));
+    let held = cx.memory().reserve();
+    let mut call = Interpreter::new(cx, instance, held, None, SqlType::Void);
+    call.state.variables.restore(from.variables.clone())?;
+    call.state.variables.collation = from.collation;
+    (call.state.at, call.state.controls) = (from.at, from.controls.clone());
+    (call.state.caught, call.resuming) = (from.caught.clone(), from.inner.clone());
+    (call.outputs, call.count, call.function) = (from.outputs.clone(), from.count, from.function);
+    for control in &mut call.state.controls {
+        if let state::Control::Loop(Items::Cursor(own), _) = control
+            && let Some((name, cursor)) = own.saved.take()
+        {
+            call.cx.open.call_state.lock().cursors.restore(name, cursor);
+        }
+    }
+    GrowStack::new(run(call, from.called.clone())).await
 }
 
-async fn run(mut call: Interpreter<'_, '_>, source: Source) -> SqlResult<Progress> {
-    call.procedure = Some(source.clone());
-    if let Flow::Suspend(checkpoint) = call.body(&source.block).await? {
-        return Ok(Progress::Suspended(checkpoint));
-    }
-    let row = call.outputs.iter().map(|at| call.variables[*at].value.clone()).collect();
-    Ok(Progress::Done(Outputs { source, row }))
+async fn run(mut call: Interpreter<'_, '_>, called: Called) -> SqlResult<Progress> {
+    call.may_end_transaction = true;
+    let Some(Suspension { commits, chains, inner }) = call.body().await? else {
+        let variables = &mut call.state.variables;
+        let row = call.outputs.iter().map(|slot| variables.get(*slot).clone()).collect();
+        call.end();
+        return Ok(Progress::Done(Outputs { called, row }));
+    };
+    let Interpreter { mut instance, state, outputs, count, function, .. } = call;
+    instance.bindings.release();
+    Ok(Progress::Suspended(Box::new(Checkpoint {
+        commits,
+        chains,
+        called,
+        program: instance.program.clone(),
+        signature: instance.signature.clone(),
+        instance: Mutex::new(Some(instance)),
+        at: state.at + usize::from(inner.is_none()),
+        inner,
+        variables: state.variables.save(),
+        collation: state.variables.collation,
+        controls: state.controls,
+        outputs,
+        count,
+        caught: state.caught,
+        function,
+    })))
 }
 
 impl Outputs {
@@ -212,7 +206,7 @@ impl Outputs {
         cx: &mut StatementContext<'_>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<()> {
-        let Some((_, call)) = self.source.call.filter(|_| !self.row.is_empty()) else {
+        let Some((_, call)) = self.called.filter(|_| !self.row.is_empty()) else {
             return Ok(());
         };
         let values = self.row.into_iter().zip(&call.columns);
@@ -225,86 +219,95 @@ impl Outputs {
     }
 }
 
-fn suspend(
-    call: &Interpreter<'_, '_>,
-    commits: bool,
-    chains: bool,
-    position: Position,
-) -> SqlResult<Flow> {
+/// Prepares a call for the end of its transaction, which also ends the queries of its loops.
+async fn suspend(
+    call: &mut Interpreter<'_, '_>,
+    suspension: Suspension,
+) -> SqlResult<Option<Suspension>> {
     let invalid = |text: &str| Err(SqlError::new(SqlState::new("2D000"), text));
-    let Some(source) = call.procedure.clone() else {
+    if !call.may_end_transaction {
         return invalid("invalid transaction termination");
-    };
+    }
     if call.cx.open.depth() > 0 {
-        let verb = if commits { "commit" } else { "roll back" };
+        let verb = if suspension.commits { "commit" } else { "roll back" };
         return invalid(&format!("cannot {verb} while a subtransaction is active"));
     }
-    Ok(Flow::Suspend(Box::new(Checkpoint {
-        commits,
-        chains,
-        path: vec![position],
-        source,
-        signature: call.signature.clone(),
-        variables: call.variables.clone(),
-        outputs: call.outputs.clone(),
-        names: call.names.clone(),
-        returns_nothing: call.returns_nothing,
-        count: call.count,
-        caught: call.caught.clone(),
-        function: call.function,
-    })))
+    // No handler is active, so an error ends the call.
+    let mut controls = std::mem::take(&mut call.state.controls);
+    for control in controls.iter_mut().rev() {
+        match control {
+            state::Control::Loop(Items::Cursor(own), _) => call.save_cursor(own).await?,
+            state::Control::Loop(Items::Rows(outcome, _), _) => {
+                if let Some(rest) = &outcome.rest {
+                    paused::read(call.cx, rest, usize::MAX).await?;
+                }
+            }
+            _ => {}
+        }
+    }
+    call.state.controls = controls;
+    Ok(Some(suspension))
 }
 
 /// Runs CALL, DO, COMMIT or ROLLBACK within PL/pgSQL.
-pub(super) async fn step(call: &mut Interpreter<'_, '_>, text: &str) -> SqlResult<Flow> {
-    let parsed = call.parsed(text)?;
-    let progress = match (call.resuming.pop(), &parsed.statement) {
-        (Some(Position::Ended), _) => return Ok(Flow::Next),
-        (_, Statement::Control(Control::Commit(end))) => {
-            return suspend(call, true, end.chain, Position::Ended);
+pub(super) async fn step(
+    call: &mut Interpreter<'_, '_>,
+    sql: &Sql,
+) -> SqlResult<Option<Suspension>> {
+    let parsed = call.parsed(&sql.source.text)?;
+    let progress = match &parsed.statement {
+        Statement::Control(Control::Commit(end)) => {
+            return suspend(call, Suspension { commits: true, chains: end.chain, inner: None })
+                .await;
         }
-        (_, Statement::Control(Control::Rollback(end))) => {
-            return suspend(call, false, end.chain, Position::Ended);
+        Statement::Control(Control::Rollback(end)) => {
+            return suspend(call, Suspension { commits: false, chains: end.chain, inner: None })
+                .await;
         }
-        _ if call.procedure.is_none() => None,
-        (position, statement) => {
-            let frame = call.cx.open.call_state.push(Location::Statement(text.to_owned()));
-            enter(call, position, statement, text).await.map_err(|error| frame.locate(error))?
+        _ if !call.may_end_transaction => None,
+        statement => {
+            let frame = call.cx.open.call_state.push(Location::Statement(sql.source.text.clone()));
+            enter(call, statement, sql).await.map_err(|error| frame.locate(error))?
         }
     };
     match progress {
-        None => call.sql(text, None).await?,
+        None => call.sql(sql).await?,
         Some(Progress::Suspended(inner)) => {
-            return suspend(call, inner.commits, inner.chains, Position::Call(inner.into()));
+            let (commits, chains) = (inner.commits, inner.chains);
+            return suspend(call, Suspension { commits, chains, inner: Some(inner.into()) }).await;
         }
-        Some(Progress::Done(Outputs { source, row })) => {
-            if let Some((routine, plan)) = &source.call {
-                call.assign_outputs(text, routine, plan, row).await?;
+        Some(Progress::Done(Outputs { called, row })) => {
+            if let Some((routine, plan)) = &called {
+                call.assign_outputs(sql, routine, plan, row).await?;
             }
         }
     }
-    Ok(Flow::Next)
+    Ok(None)
 }
 
 /// Starts or resumes a nested call that may end the transaction.
 async fn enter(
     call: &mut Interpreter<'_, '_>,
-    position: Option<Position>,
     statement: &Statement,
-    text: &str,
+    sql: &Sql,
 ) -> SqlResult<Option<Progress>> {
-    let (types, params) = call.parameters();
+    let (resumed, mut plan) = (call.resuming.take(), None);
+    if let (None, Statement::Query(_)) = (&resumed, statement) {
+        plan = call.plan(Fragment::Source(&sql.source), &Shape::Plain).await?;
+    }
     let cx = &mut call.cx.as_role(None);
     cx.calls = cx.calls.deeper(false)?;
-    match (position, statement) {
-        (Some(Position::Call(inner)), _) => resume(cx, &inner).await.map(Some),
-        (_, Statement::Ddl(Ddl::DoBlock(block))) => start_block(cx, &block.0).await.map(Some),
-        (_, Statement::Query(query)) => {
-            let settings = set_config::current(cx).await?;
-            let mut planner = set_config::using(cx, settings.as_deref());
-            planner.arguments = Some(call.names.clone());
-            let plan = Box::pin(planner.plan(query, text, &types)).await?;
-            start_call(cx, &plan, &params).await
+    let bound = call.instance.bindings.sites[sql.source.site].bound.as_deref();
+    match (resumed, statement, plan.zip(bound)) {
+        (Some(inner), ..) => resume(cx, &inner).await.map(Some),
+        (_, Statement::Ddl(Ddl::DoBlock(block)), _) => start_block(cx, &block.0).await.map(Some),
+        (_, _, Some((plan, bound))) => {
+            let variables = &mut call.state.variables;
+            variables.show(&bound.inputs);
+            let params = &variables.parameters()[..call.instance.program.width(sql.source.scope)];
+            let progress = start_call(cx, &plan, params).await;
+            variables.hide(&bound.inputs);
+            progress
         }
         _ => Ok(None),
     }
@@ -317,7 +320,7 @@ pub(super) async fn set_modes(
 ) -> SqlResult<()> {
     let open = &mut *call.cx.open;
     let is_new = open.depth() == 0 && !open.txn.has_read() && open.txn.has_only_read();
-    if call.procedure.is_none() || !is_new || open.statements > 0 {
+    if !call.may_end_transaction || !is_new || open.statements > 0 {
         let text = "SET TRANSACTION must be called before any query";
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
     }
@@ -325,6 +328,8 @@ pub(super) async fn set_modes(
         open.end_statement();
         open.set_isolation(isolation)?;
         open.begin_statement().await?;
+        // The catalog has forgotten the descriptors that it read.
+        call.latest_change = None;
     }
     open.deferrable = modes.deferrable.unwrap_or(open.deferrable);
     open.set_read_only(modes.read_only.unwrap_or(open.read_only))

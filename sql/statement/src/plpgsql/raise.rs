@@ -1,11 +1,14 @@
 //! RAISE and GET DIAGNOSTICS.
 
 use sql_parse::procedural::Raise;
+use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::Interpreter;
 use super::conditions::state_of;
+use super::extra_checks::with_setting;
+use crate::plpgsql_code::program::{Source, Target};
 
 /// The source routine that PostgreSQL reports for RAISE.
 const RAISE_ROUTINE: &str = "exec_stmt_raise";
@@ -28,12 +31,17 @@ pub(super) fn named(condition: &str) -> SqlResult<SqlState> {
 }
 
 impl Interpreter<'_, '_> {
-    pub(super) async fn raise(&mut self, raise: &Raise) -> SqlResult<()> {
+    pub(super) async fn raise(
+        &mut self,
+        raise: &Raise,
+        args: &[Source],
+        options: &[Source],
+    ) -> SqlResult<()> {
         let level = raise.level.as_deref().unwrap_or("exception");
         let is_bare =
             raise.format.is_none() && raise.condition.is_none() && raise.options.is_empty();
         if is_bare {
-            return Err(self.caught.clone().unwrap_or_else(|| {
+            return Err(self.state.caught.as_deref().cloned().unwrap_or_else(|| {
                 let text = "RAISE without parameters cannot be used outside an exception handler";
                 SqlError::new(SqlState::new("0Z002"), text)
             }));
@@ -43,13 +51,13 @@ impl Interpreter<'_, '_> {
             None => None,
         };
         let mut message = match &raise.format {
-            Some(format) => Some(self.formatted(format, &raise.args).await?),
+            Some(format) => Some(self.formatted(format, args).await?),
             None => None,
         };
         let mut error = SqlError::new(SqlState::new("P0001"), "");
         error.object.get_or_insert_default().routine = Some(RAISE_ROUTINE.to_owned());
         let mut condition = raise.condition.clone();
-        for (at, (option, value)) in raise.options.iter().enumerate() {
+        for (at, ((option, _), value)) in raise.options.iter().zip(options).enumerate() {
             let value = self.text_of(value).await?.ok_or_else(|| {
                 SqlError::new(
                     SqlState::NULL_VALUE_NOT_ALLOWED,
@@ -90,15 +98,37 @@ impl Interpreter<'_, '_> {
         let rank =
             |name: &str| LEVELS.iter().position(|known| name.to_uppercase().starts_with(known));
         let Some(level) = rank(level) else { return Err(error) };
-        if Some(level) >= rank(&self.setting("client_min_messages").unwrap_or_default()) {
+        let changed = self.cx.open.assignments.current()?;
+        let least =
+            changed.as_deref().unwrap_or(self.cx.session.settings).get("client_min_messages");
+        if Some(level) >= rank(&least.unwrap_or_default()) {
             error.object.get_or_insert_default().severity = Some(LEVELS[level]);
             self.cx.session.resources.advisory.raise(self.frame.locate(error))?;
         }
         Ok(())
     }
 
+    pub(super) async fn assert(
+        &mut self,
+        condition: &Source,
+        message: Option<&Source>,
+    ) -> SqlResult<()> {
+        let is_off = |value: &str| matches!(value, "off" | "false");
+        if with_setting(self.cx, "plpgsql.check_asserts", is_off) == Some(true)
+            || self.holds(condition).await?
+        {
+            return Ok(());
+        }
+        let text = match message {
+            Some(message) => self.text_of(message).await?,
+            None => None,
+        };
+        let text = text.unwrap_or_else(|| "assertion failed".to_owned());
+        Err(SqlError::new(SqlState::new("P0004"), text))
+    }
+
     /// Substitutes arguments for `%` in a message.
-    async fn formatted(&mut self, format: &str, args: &[String]) -> SqlResult<String> {
+    async fn formatted(&mut self, format: &str, args: &[Source]) -> SqlResult<String> {
         let (mut message, mut args, mut chars) =
             (String::new(), args.iter(), format.chars().peekable());
         while let Some(c) = chars.next() {
@@ -111,7 +141,7 @@ impl Interpreter<'_, '_> {
                     SqlError::new(SqlState::SYNTAX_ERROR, "too few parameters specified for RAISE")
                 })?;
                 let shown = self.shown(arg).await?;
-                self.held.pool().check_value(message.len() + shown.len())?;
+                self.state.held.pool().check_value(message.len() + shown.len())?;
                 message += &shown;
             }
         }
@@ -123,17 +153,17 @@ impl Interpreter<'_, '_> {
     }
 
     /// Evaluates an expression to its text output.
-    async fn shown(&mut self, text: &str) -> SqlResult<String> {
-        let (value, ty) = self.value(text, None).await?;
+    async fn shown(&mut self, source: &Source) -> SqlResult<String> {
+        let (value, ty) = self.value(source, None).await?;
         let (value, ty) = match ty.may_show_names() {
-            true => (self.cx.cast(value, ty, SqlType::Text).await?, SqlType::Text),
+            true => (Box::pin(self.cx.cast(value, ty, SqlType::Text)).await?, SqlType::Text),
             false => (value, ty),
         };
         let settings = self.cx.open.assignments.current()?;
         let present = settings.as_deref().unwrap_or(self.cx.session.settings).present();
         let format = TextFormat::new(&present.time_zone, self.cx.session.statement_time)
             .with_style(present.style);
-        self.held.pool().check_value(value.shown_bytes(format.style))?;
+        self.state.held.pool().check_value(value.shown_bytes(format.style))?;
         Ok(match value {
             Datum::Null => "<NULL>".to_owned(),
             value => value.to_text(ty, &format),
@@ -143,10 +173,10 @@ impl Interpreter<'_, '_> {
     pub(super) async fn diagnostics(
         &mut self,
         is_stacked: bool,
-        items: &[(String, String)],
+        items: &[(Target, String)],
     ) -> SqlResult<()> {
         for (target, item) in items {
-            let error = self.caught.clone();
+            let error = self.state.caught.clone();
             let object = error.as_ref().and_then(|error| error.object.clone()).unwrap_or_default();
             let of = |text: Option<String>| Datum::text(text.unwrap_or_default());
             let (value, ty) = match (item.as_str(), &error) {
@@ -177,8 +207,8 @@ impl Interpreter<'_, '_> {
                 }
                 _ => return Err(unknown(item)),
             };
-            self.put(std::slice::from_ref(target), &[(String::new(), ty)], Some(vec![value]))
-                .await?;
+            let columns = [OutputColumn::new("", ty)];
+            self.put(std::slice::from_ref(target), &columns, Some(vec![value])).await?;
         }
         Ok(())
     }

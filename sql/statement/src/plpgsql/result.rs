@@ -3,59 +3,63 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_parse::procedural::{Block, Rows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::{datum_bytes, row_bytes};
+use sql_values::memory::row_bytes;
 use sql_values::types::{Datum, Names, Record, SqlType};
 
-use super::{Flow, Interpreter, pace};
+use super::{Interpreter, pace};
 use crate::context::nested::Wanted;
 use crate::plan_cache::Shape;
+use crate::plpgsql_code::bindings::is_same;
+use crate::plpgsql_code::program::{Rows, Source};
 
 impl Interpreter<'_, '_> {
-    /// Runs the function body and returns its results.
-    pub(super) async fn run(
-        &mut self,
-        block: &Block,
-        routine: &RoutineDescriptor,
-    ) -> SqlResult<Vec<Datum>> {
-        let flow = self.body(block).await?;
+    /// Returns the results of a function whose body has ended.
+    pub(super) fn results(&mut self, routine: &RoutineDescriptor) -> SqlResult<Vec<Datum>> {
         if routine.is_set {
-            return Ok(std::mem::take(&mut self.rows));
+            return Ok(std::mem::take(&mut self.state.rows));
         }
-        let value = match flow {
+        let value = match self.state.returned.take() {
             _ if !self.outputs.is_empty() => self.of_outputs(routine.is_procedure),
             _ if self.result == SqlType::Void => Datum::text(""),
-            Flow::Return(Some(value)) => value,
-            _ => {
+            Some(value) => value,
+            None => {
                 let text = "control reached end of function without RETURN";
-                let error = SqlError::new(SqlState::new("2F005"), text);
-                return Err(self.frame.locate(error));
+                return Err(self.locate(SqlError::new(SqlState::new("2F005"), text)));
             }
         };
         Ok(vec![value])
     }
 
     /// Builds the result from the output parameters.
-    fn of_outputs(&self, is_procedure: bool) -> Datum {
+    fn of_outputs(&mut self, is_procedure: bool) -> Datum {
+        let variables = &mut self.state.variables;
         if let ([only], false) = (self.outputs.as_slice(), is_procedure) {
-            return self.variables[*only].value.clone();
+            return variables.get(*only).clone();
         }
-        let outputs = self.outputs.iter().map(|at| &self.variables[*at]);
-        let names: Names = outputs.clone().map(|output| Arc::from(output.name.as_str())).collect();
-        let types = outputs.clone().map(|output| output.ty);
-        let values = outputs.map(|output| output.value.clone()).collect();
-        Datum::Record(Arc::new(Record::named(values, Some(names)).with_types(types)))
+        let name = |slot: &usize| Arc::from(self.instance.program.variables[*slot].name.as_str());
+        let names =
+            self.output_names.get_or_insert_with(|| self.outputs.iter().map(name).collect());
+        let values = self.outputs.iter().map(|slot| variables.get(*slot).clone()).collect();
+        let types = self.outputs.iter().map(|slot| variables.types()[*slot]);
+        Datum::Record(Arc::new(Record::named(values, Some(names.clone())).with_types(types)))
     }
 
     /// Evaluates an expression as the function's result type.
-    pub(super) async fn returned(&mut self, text: &str) -> SqlResult<Datum> {
-        let is_trigger = self.result == SqlType::Trigger;
-        let Some(columns) = self.columns.clone() else {
-            let ty = (!is_trigger).then_some(self.result);
-            return Ok(self.value(text, ty).await?.0);
-        };
-        let (value, ty) = self.value(text, None).await?;
+    pub(super) async fn returned(&mut self, source: &Source) -> SqlResult<Datum> {
+        let (value, ty) = self.value(source, self.state.scalar_result).await?;
+        match &self.columns {
+            Some(_) if !self.row_result.is_some_and(|row| is_same(row, ty)) => {
+                Box::pin(self.returned_row(value, ty)).await
+            }
+            _ => Ok(value),
+        }
+    }
+
+    /// Converts a row to the function's result columns.
+    async fn returned_row(&mut self, value: Datum, ty: SqlType) -> SqlResult<Datum> {
+        let (is_trigger, columns) = (self.result == SqlType::Trigger, self.columns.clone());
+        let columns = columns.unwrap_or_default();
         let Datum::Record(row) = &value else {
             if value.is_null() {
                 return Ok(value);
@@ -92,7 +96,7 @@ impl Interpreter<'_, '_> {
         names: Option<Names>,
     ) -> SqlResult<Datum> {
         for (value, (from, to)) in values.iter_mut().zip(from.iter().zip(to)) {
-            *value = self.cx.cast(std::mem::replace(value, Datum::Null), *from, *to).await?;
+            *value = self.convert(std::mem::replace(value, Datum::Null), *from, *to).await?;
         }
         if let SqlType::Composite(ty) = self.result.underlying() {
             return Ok(ty.row(values));
@@ -101,26 +105,19 @@ impl Interpreter<'_, '_> {
     }
 
     /// RETURN NEXT.
-    pub(super) async fn return_next(&mut self, value: Option<&str>) -> SqlResult<()> {
+    pub(super) async fn return_next(&mut self, value: Option<&Source>) -> SqlResult<()> {
         let value = match value {
             Some(value) => self.returned(value).await?,
             None => self.of_outputs(false),
         };
-        self.add_row(value)
-    }
-
-    fn add_row(&mut self, value: Datum) -> SqlResult<()> {
-        // The list has up to twice the capacity that it needs.
-        self.held.grow(size_of::<Datum>() + datum_bytes(&value))?;
-        self.rows.push(value);
-        Ok(())
+        self.state.add_row(value)
     }
 
     /// RETURN QUERY.
     pub(super) async fn return_query(&mut self, rows: &Rows) -> SqlResult<()> {
-        let outcome = self.rows_of(rows, Shape::Plain, Wanted::All).await?.1;
-        let (columns, rows, mut held) = (outcome.columns, outcome.rows, outcome.held);
-        let from: Vec<SqlType> = columns.iter().map(|(_, ty)| *ty).collect();
+        let mut outcome = self.rows_of(rows, Shape::Plain, Wanted::All).await?.1;
+        let rows = std::mem::take(&mut outcome.rows);
+        let from: Vec<SqlType> = outcome.columns().iter().map(|column| column.ty).collect();
         let wanted = self.columns.clone().unwrap_or_else(|| vec![self.result]);
         if from.len() != wanted.len() {
             let text = "structure of query does not match function result type";
@@ -131,7 +128,7 @@ impl Interpreter<'_, '_> {
             );
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).detail(detail));
         }
-        let names: Names = columns.iter().map(|(name, _)| Arc::from(name.as_str())).collect();
+        let names: Names = outcome.columns().iter().map(|it| Arc::from(it.name.as_str())).collect();
         let count = rows.len() as u64;
         for mut row in rows {
             pace(self.cx.session.interrupt).await?;
@@ -140,13 +137,14 @@ impl Interpreter<'_, '_> {
             let value = match &self.columns {
                 None => {
                     let value = row.pop().unwrap_or(Datum::Null);
-                    self.cx.cast(value, from[0], wanted[0]).await?
+                    self.convert(value, from[0], wanted[0]).await?
                 }
                 Some(_) => self.row(row, &from, &wanted, Some(names.clone())).await?,
             };
-            held.shrink(bytes);
-            self.add_row(value)?;
+            outcome.held.shrink(bytes);
+            self.state.add_row(value)?;
         }
-        self.set_row_count(count)
+        self.set_row_count(count);
+        Ok(())
     }
 }

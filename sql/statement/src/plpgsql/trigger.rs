@@ -4,13 +4,12 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::system;
 use sql_exec::changes::TriggerCall;
-use sql_parse::procedural::Block;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Array, CompositeType, Datum, Dimension, Handle, SqlType, tid};
+use sql_values::types::{Array, CompositeType, Datum, Dimension, Handle, SqlType, TypeId, tid};
 
-use super::values::Variable;
-use super::{FOUND, Flow, Interpreter};
+use super::{Interpreter, instance_of};
 use crate::context::StatementContext;
+use crate::plpgsql_code::compile::FOUND;
 
 /// TG_ARGV, which counts from zero.
 fn arguments(firing: &TriggerCall<'_>) -> SqlResult<Datum> {
@@ -51,46 +50,65 @@ fn ctid(firing: &TriggerCall<'_>, row: Option<&[Datum]>) -> Option<Datum> {
     (!key.iter().any(Datum::is_null)).then(|| tid::of_key(&key))
 }
 
-fn variables(firing: &TriggerCall<'_>, row: Handle<CompositeType>) -> SqlResult<Vec<Variable>> {
-    let TriggerCall { table, trigger, event, old, new, shown } = firing;
-    let rows = SqlType::Composite(row);
-    let name = |name: &str| Datum::text(name);
-    let level = if trigger.is_row { "ROW" } else { "STATEMENT" };
-    let count = Datum::Int4(i32::try_from(trigger.arguments.len()).unwrap_or(i32::MAX));
-    let texts = SqlType::Text.array().unwrap_or(SqlType::Text);
-    let implicit = [
-        ("new", rows, record(firing, row, *new, true)),
-        ("old", rows, record(firing, row, *old, false)),
-        ("tg_name", SqlType::Name, name(&trigger.name)),
-        ("tg_when", SqlType::Text, name(trigger.timing.keyword())),
-        ("tg_level", SqlType::Text, name(level)),
-        ("tg_op", SqlType::Text, name(event.keyword())),
-        ("tg_relid", SqlType::Oid, Datum::Oid(table.id.0)),
-        ("tg_relname", SqlType::Name, name(&table.name)),
-        ("tg_table_name", SqlType::Name, name(&table.name)),
-        ("tg_table_schema", SqlType::Name, name(&table.schema)),
-        ("tg_nargs", SqlType::Int4, count),
-        ("tg_argv", texts, arguments(firing)?),
-        (FOUND, SqlType::Bool, Datum::Bool(false)),
-    ];
-    let implicit = implicit.into_iter().map(|(name, ty, value)| Variable::new(name, ty, value));
-    let mut variables: Vec<Variable> = implicit.collect();
-    let array = rows.array().ok_or_else(|| SqlError::internal("row type has no array type"))?;
-    let tables = [
-        (&trigger.old_table, shown.map(|shown| &shown.old), *event != Event::Insert),
-        (&trigger.new_table, shown.map(|shown| &shown.new), *event != Event::Delete),
-    ];
-    for (name, rows, _) in tables.iter().filter(|(.., is_there)| *is_there) {
-        if let Some(name) = name {
-            let of = |record: &Datum| match record {
-                Datum::Record(values) => row.row(values.to_vec()),
-                other => other.clone(),
-            };
-            let rows: Vec<Datum> = rows.iter().flat_map(|rows| rows.iter().map(of)).collect();
-            variables.push(Variable::table(name, array, Datum::Array(rows.into())));
+/// The variables of every trigger function, in the order of their slots.
+const IMPLICIT: [&str; 13] = [
+    "new",
+    "old",
+    "tg_name",
+    "tg_when",
+    "tg_level",
+    "tg_op",
+    "tg_relid",
+    "tg_relname",
+    "tg_table_name",
+    "tg_table_schema",
+    "tg_nargs",
+    "tg_argv",
+    FOUND,
+];
+/// The variables that follow them, and precede the transition tables.
+const ADDRESSES: [&str; 2] = ["new.ctid", "old.ctid"];
+
+/// Returns the type and the value of one of [`IMPLICIT`] or [`ADDRESSES`].
+fn variable(
+    name: &str,
+    firing: &TriggerCall<'_>,
+    row: Handle<CompositeType>,
+) -> SqlResult<(SqlType, Datum)> {
+    let TriggerCall { table, trigger, event, old, new, .. } = firing;
+    let text = |ty, text: &str| (ty, Datum::text(text));
+    Ok(match name {
+        "new" => (SqlType::Composite(row), record(firing, row, *new, true)),
+        "old" => (SqlType::Composite(row), record(firing, row, *old, false)),
+        "tg_name" => text(SqlType::Name, &trigger.name),
+        "tg_when" => text(SqlType::Text, trigger.timing.keyword()),
+        "tg_level" => text(SqlType::Text, if trigger.is_row { "ROW" } else { "STATEMENT" }),
+        "tg_op" => text(SqlType::Text, event.keyword()),
+        "tg_relid" => (SqlType::Oid, Datum::Oid(table.id.0)),
+        "tg_relname" | "tg_table_name" => text(SqlType::Name, &table.name),
+        "tg_table_schema" => text(SqlType::Name, &table.schema),
+        "tg_nargs" => {
+            (SqlType::Int4, Datum::Int4(i32::try_from(trigger.arguments.len()).unwrap_or(i32::MAX)))
         }
-    }
-    Ok(variables)
+        "tg_argv" => (TypeId::Text.array(), arguments(firing)?),
+        "new.ctid" => (SqlType::Tid, ctid(firing, *new).unwrap_or(Datum::Null)),
+        "old.ctid" => (SqlType::Tid, ctid(firing, *old).unwrap_or(Datum::Null)),
+        _ => (SqlType::Bool, Datum::Bool(false)),
+    })
+}
+
+/// Returns the names and the rows of the transition tables.
+fn transition_tables<'f>(
+    firing: &TriggerCall<'f>,
+) -> impl Iterator<Item = (&'f str, &'f [Datum])> + use<'f> {
+    let TriggerCall { trigger, event, shown, .. } = *firing;
+    let tables = [
+        (&trigger.old_table, shown.map(|shown| &shown.old[..]), event != Event::Insert),
+        (&trigger.new_table, shown.map(|shown| &shown.new[..]), event != Event::Delete),
+    ];
+    tables.into_iter().filter_map(|(name, rows, is_there)| {
+        Some((name.as_deref().filter(|_| is_there)?, rows.unwrap_or_default()))
+    })
 }
 
 impl StatementContext<'_> {
@@ -101,28 +119,44 @@ impl StatementContext<'_> {
         name: &str,
         firing: &TriggerCall<'_>,
     ) -> SqlResult<Datum> {
-        let block = self.session.engine.parsed_bodies.get(&routine.text, Block::read)?;
         let SqlType::Composite(row) = system::type_of_rows(firing.table)? else {
             return Err(SqlError::internal("table has no row type"));
         };
+        let tables: Vec<&str> = transition_tables(firing).map(|(name, _)| name).collect();
+        let variant = u64::from(firing.table.id.0) << 32 | u64::from(firing.trigger.oid);
+        let instance = instance_of(self, (routine.oid, variant), name, routine, &tables, || {
+            let has_addresses = routine.text.contains("ctid") || routine.text.contains("CTID");
+            let names = IMPLICIT.into_iter().chain(ADDRESSES.into_iter().filter(|_| has_addresses));
+            names.map(|name| (name, false)).chain(tables.iter().map(|name| (*name, true))).collect()
+        })?;
         let columns =
             firing.trigger.is_row.then(|| row.get().fields.iter().map(|f| f.ty).collect());
-        let mut interpreter = Interpreter::of(self, format!("{name}()"), columns, SqlType::Trigger);
-        let mut variables = variables(firing, row)?;
-        if routine.text.contains("ctid") || routine.text.contains("CTID") {
-            for (name, row) in [("new.ctid", firing.new), ("old.ctid", firing.old)] {
-                let value = ctid(firing, row).unwrap_or(Datum::Null);
-                variables.push(Variable::new(name, SqlType::Tid, value));
-            }
+        let held = self.memory().reserve();
+        let mut call = Interpreter::new(self, instance, held, columns, SqlType::Trigger);
+        call.row_result = Some(SqlType::Composite(row));
+        let program = &call.instance.program;
+        for implicit in program.variables[..program.provided].iter().filter(|it| !it.is_table) {
+            let (ty, value) = match implicit.is_unused {
+                true => (SqlType::Bool, Datum::Null),
+                false => variable(&implicit.name, firing, row)?,
+            };
+            call.state.variables.push(ty, value);
         }
-        interpreter.declare_all(variables);
-        match interpreter.body(&block).await? {
-            Flow::Return(Some(value)) => Ok(value),
-            _ => {
-                let text = "control reached end of trigger procedure without RETURN";
-                let error = SqlError::new(SqlState::new("2F005"), text);
-                Err(interpreter.frame.locate(error))
-            }
+        for (_, rows) in transition_tables(firing) {
+            let ty = SqlType::Composite(row).array();
+            let ty = ty.ok_or_else(|| SqlError::internal("row type has no array type"))?;
+            let of = |record: &Datum| match record {
+                Datum::Record(values) => row.row(values.to_vec()),
+                other => other.clone(),
+            };
+            call.state.variables.push(ty, Datum::Array(rows.iter().map(of).collect()));
         }
+        let value = call.body().await.and_then(|_| {
+            let text = "control reached end of trigger procedure without RETURN";
+            let value = call.state.returned.take();
+            value.ok_or_else(|| call.locate(SqlError::new(SqlState::new("2F005"), text)))
+        });
+        call.end();
+        value
     }
 }

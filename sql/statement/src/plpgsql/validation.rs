@@ -17,9 +17,10 @@ use sql_values::types::SqlType;
 use txn::version::Gate;
 
 use super::extra_checks::ExtraCheck;
-use super::values::{constant_refused, unknown_variable};
-use super::{FOUND, cursors, raise};
+use super::raise;
+use super::variables::constant_refused;
 use crate::context::StatementContext;
+use crate::plpgsql_code::compile::{FOUND, in_order, not_bound, unknown_variable};
 
 /// Parses and checks the body of a function, or of a DO block if `routine` is none.
 pub fn validate(text: &str, routine: Option<&RoutineDescriptor>) -> SqlResult<Block> {
@@ -227,11 +228,9 @@ impl<'b> Validator<'b> {
             Rows::Execute(text, using) => self.expressions(using.iter().chain([text])),
             Rows::Cursor(name, arguments) => {
                 match self.variable(name)?.map(|declared| &declared.kind) {
-                    Some(DeclaredKind::Cursor(cursor)) => {
-                        drop(cursors::in_order(name, cursor, arguments)?)
-                    }
+                    Some(DeclaredKind::Cursor(cursor)) => drop(in_order(name, cursor, arguments)?),
                     Some(DeclaredKind::Alias(_)) | None => {}
-                    Some(_) => return Err(cursors::not_bound()),
+                    Some(_) => return Err(not_bound()),
                 }
                 self.expressions(arguments.iter().map(|(_, value)| value))
             }

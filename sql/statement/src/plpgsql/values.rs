@@ -1,90 +1,24 @@
-//! PL/pgSQL variables, assignment and expression evaluation.
+//! Declarations, assignment and expression evaluation.
 
-use std::sync::Arc;
-
-use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, target_path};
+use sql_plan::OutputColumn;
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::heap_bytes;
 use sql_values::types::{CompositeType, Datum, Handle, Record, SqlType};
 
-use super::assignment::{field_of, replaced};
-use super::{FOUND, Interpreter, simple};
-use crate::clock_literals::is_bare_literal;
+use super::Interpreter;
+use super::assignment::{field_of, store_part};
+use super::extra_checks::check_assignment;
+use super::plans::Fragment;
 use crate::context::nested::Wanted;
+use crate::context::routines::query_of;
+use crate::context::set_config;
 use crate::plan_cache::Shape;
-
-/// A variable with its value.
-#[derive(Clone)]
-pub(super) struct Variable {
-    pub(super) name: String,
-    pub(super) ty: SqlType,
-    pub(super) value: Datum,
-    is_constant: bool,
-    not_null: bool,
-    /// A RECORD variable, which adopts the type of each assigned row.
-    is_record: bool,
-    pub(super) cursor: Option<BoundCursor>,
-    /// A transition table, stored as an array of rows.
-    pub(super) is_table: bool,
-    /// The label of the declaring block or loop.
-    label: String,
-    /// For ALIAS FOR: the position of the variable that holds the value.
-    pub(super) alias_of: Option<usize>,
-    /// The heap size of an assigned value. The caller has charged an argument.
-    bytes: usize,
-}
-
-impl Variable {
-    pub(super) fn new(name: &str, ty: SqlType, value: Datum) -> Variable {
-        let (is_constant, not_null, is_record, cursor) = (false, false, false, None);
-        let (name, is_table) = (name.to_owned(), false);
-        Variable {
-            name,
-            ty,
-            value,
-            is_constant,
-            not_null,
-            is_record,
-            cursor,
-            is_table,
-            label: String::new(),
-            alias_of: None,
-            bytes: 0,
-        }
-    }
-
-    pub(super) fn record(name: &str) -> Variable {
-        Variable { is_record: true, ..Variable::new(name, SqlType::Text, Datum::Null) }
-    }
-
-    pub(super) fn table(name: &str, ty: SqlType, value: Datum) -> Variable {
-        Variable { is_constant: true, is_table: true, ..Variable::new(name, ty, value) }
-    }
-}
-
-/// The target of an assignment: a variable, and the path to a part of it.
-pub(super) struct AssignTarget {
-    pub(super) variable: usize,
-    path: Vec<PathItem>,
-}
+use crate::plpgsql_code::bindings::is_same;
+use crate::plpgsql_code::program::{Declaration, DeclaredType, Part, Source, Target};
 
 /// Row types stay loaded until the transaction ends, and the type inferred for an anonymous record
 /// depends on which fields are NULL. A wider record with NULLs therefore stays anonymous.
 const MAX_INFERRED_FIELDS: usize = 8;
-
-/// Maximum nesting of a variable's rows. Dropping or comparing a value recurses through them.
-const MAX_ROW_DEPTH: usize = 10_000;
-
-/// Infers the columns of an anonymous record from its values.
-fn columns_of(fields: &Record) -> Vec<(String, SqlType)> {
-    let column = |(at, field): (usize, &Datum)| {
-        let ty = Some(field.natural_type()).filter(|ty| *ty != SqlType::Unknown);
-        (fields.name(at).to_string(), ty.unwrap_or(SqlType::Text))
-    };
-    fields.iter().enumerate().map(column).collect()
-}
 
 /// Returns the row type of a composite type, or of a domain over one.
 fn row_type(ty: SqlType) -> Option<Handle<CompositeType>> {
@@ -94,258 +28,219 @@ fn row_type(ty: SqlType) -> Option<Handle<CompositeType>> {
     }
 }
 
-/// Returns the names and types of a row's fields.
-fn fields_of(values: &Record, ty: SqlType) -> Vec<(String, SqlType)> {
-    match row_type(ty) {
-        Some(row) => row.get().fields.iter().map(|it| (it.name.to_string(), it.ty)).collect(),
-        None => columns_of(values),
+/// Returns a row's fields. Those of an anonymous record are inferred from its values.
+fn fields_of(values: &Record, ty: SqlType) -> Vec<OutputColumn> {
+    if let Some(row) = row_type(ty) {
+        return row.get().fields.iter().map(|it| OutputColumn::new(&*it.name, it.ty)).collect();
     }
+    let column = |(at, field): (usize, &Datum)| {
+        let ty = Some(field.natural_type()).filter(|ty| *ty != SqlType::Unknown);
+        OutputColumn::new(&*values.name(at), ty.unwrap_or(SqlType::Text))
+    };
+    values.iter().enumerate().map(column).collect()
 }
 
-/// Returns a value with the type that it gives to a RECORD variable. An anonymous record gets a row
-/// type, so that statements can select its fields. A row leaves its domain.
-pub(super) fn as_row(value: Datum, ty: SqlType) -> SqlResult<(Datum, SqlType)> {
-    if let Some(row) = row_type(ty) {
-        return Ok((value, SqlType::Composite(row)));
+/// Returns the anonymous row type of these columns. `known` is the type of the previous row.
+fn type_of_columns(columns: &[OutputColumn], known: SqlType) -> SqlResult<Handle<CompositeType>> {
+    if let SqlType::Composite(known) = known {
+        let row = known.get();
+        let mut pairs = row.fields.iter().zip(columns);
+        // Only anonymous row types have no array type.
+        if row.identity.array_oid == 0
+            && row.fields.len() == columns.len()
+            && pairs.all(|(field, it)| is_same(field.ty, it.ty) && *field.name == *it.name)
+        {
+            return Ok(known);
+        }
     }
-    let (Datum::Record(fields), SqlType::Record) = (&value, ty) else { return Ok((value, ty)) };
+    let columns: Vec<_> = columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+    CompositeType::of_columns(&columns)
+}
+
+/// Returns the type that a value gives to a RECORD variable. An anonymous record gets a row type, so
+/// that statements can select its fields. A row leaves its domain.
+pub(super) fn type_as_row(value: &Datum, ty: SqlType) -> SqlResult<SqlType> {
+    let (Datum::Record(fields), SqlType::Record) = (value, ty) else {
+        return Ok(row_type(ty).map_or(ty, SqlType::Composite));
+    };
     if fields.len() > MAX_INFERRED_FIELDS && fields.iter().any(Datum::is_null) {
-        return Ok((value, ty));
+        return Ok(ty);
     }
-    let row = CompositeType::of_columns(&columns_of(fields))?;
-    Ok((value, SqlType::Composite(row)))
+    type_of_columns(&fields_of(fields, ty), ty).map(SqlType::Composite)
 }
 
 impl Interpreter<'_, '_> {
-    pub(super) fn declare(&mut self, variable: Variable) -> SqlResult<()> {
-        /// Variables must fit in a statement's parameters.
-        const MAX: usize = 10_000;
-        if self.variables.len() >= MAX {
-            let text = format!("a function may have {MAX} variables at most");
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
-        }
-        let ty = match variable.ty {
-            SqlType::Collated(_) | SqlType::Domain(_) => variable.ty,
-            _ if variable.is_record => variable.ty,
-            ty => ty.collated(self.collation)?,
-        };
-        self.variables.push(Variable { label: self.label.clone(), ty, ..variable });
-        self.rename();
-        Ok(())
-    }
-
-    /// Declares a function's initial variables.
-    pub(super) fn declare_all(&mut self, variables: Vec<Variable>) {
-        let labelled = |variable| Variable { label: self.label.clone(), ..variable };
-        self.variables.extend(variables.into_iter().map(labelled));
-        self.rename();
-    }
-
-    /// Drops all but the first `before` variables.
-    pub(super) fn forget(&mut self, before: usize) {
-        if self.variables.len() > before {
-            self.variables.truncate(before);
-            self.rename();
-        }
-    }
-
-    pub(super) fn rename(&mut self) {
-        let variables = self.variables.iter();
-        // Transition tables are not variables: a column may have the same name.
-        let name = |variable: &Variable| {
-            if variable.is_table { String::new() } else { variable.name.clone() }
-        };
-        let tables = variables.clone().enumerate().filter(|(_, variable)| variable.is_table);
-        self.names = Arc::new(sql_planner::bind::Arguments {
-            function: self.names.function.clone(),
-            names: variables.clone().map(name).collect(),
-            labels: variables.map(|variable| variable.label.clone()).collect(),
-            tables: tables.map(|(at, table)| (table.name.clone(), at)).collect(),
-            conflict: self.names.conflict,
-        });
-    }
-
-    pub(super) async fn declared(&mut self, declared: &Declared) -> SqlResult<()> {
-        let mut variable = Variable::new(&declared.name, SqlType::Text, Datum::Null);
-        match &declared.kind {
-            DeclaredKind::Of(text) => variable.ty = self.type_of(text).await?,
-            DeclaredKind::Record => variable.is_record = true,
-            DeclaredKind::Alias(other) => {
-                let place = self.place_of(other).map_err(|_| {
-                    let text = format!("variable \"{other}\" does not exist");
-                    SqlError::new(SqlState::UNDEFINED_OBJECT, text)
-                })?;
-                variable.alias_of = Some(place.variable);
+    pub(super) async fn declare(&mut self, declaration: &Declaration) -> SqlResult<()> {
+        let (variable, mut value) = (&declaration.variable, Datum::Null);
+        let mut ty = match &declaration.ty {
+            DeclaredType::Named(source) => self.type_of(source).await?,
+            DeclaredType::None => SqlType::Text,
+            DeclaredType::Cursor => {
+                value = Datum::text(variable.name.as_str());
+                SqlType::Refcursor
             }
-            DeclaredKind::Cursor(cursor) => {
-                (variable.ty, variable.value) =
-                    (SqlType::Refcursor, Datum::text(declared.name.as_str()));
-                variable.cursor = Some(cursor.clone());
-            }
-            DeclaredKind::RowOf(parts) => variable.ty = self.type_of(&joined(parts)).await?,
-            DeclaredKind::Like(parts) => {
-                let known =
-                    self.place_of(&joined(parts)).and_then(|place| self.type_within(&place)).ok();
-                variable.ty = match (known, parts.split_last()) {
-                    (Some(ty), _) => ty,
-                    (None, Some((column, table))) if !table.is_empty() => {
-                        let row = self.type_of(&joined(table)).await?;
-                        let SqlType::Composite(row) = row else {
-                            return Err(SqlError::internal("a table without columns"));
-                        };
-                        let row = row.get();
-                        let field = row.fields.iter().find(|field| *field.name == **column);
+            DeclaredType::Like(part, column) => {
+                match part.as_ref().and_then(|part| self.type_within(part).ok()) {
+                    Some(ty) => ty,
+                    None => {
+                        let (table, column) = column.as_ref().map_err(Clone::clone)?;
                         let missing = || {
                             let text = format!("column \"{column}\" of relation does not exist");
                             SqlError::new(SqlState::UNDEFINED_COLUMN, text)
                         };
-                        field.ok_or_else(missing)?.ty
+                        let table = self.type_of(table).await?;
+                        let (row, at) = field_of(table, column).ok_or_else(missing)?;
+                        row.fields[at].ty
                     }
-                    _ => {
-                        let text = format!("variable \"{}\" does not exist", joined(parts));
-                        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
-                    }
-                };
+                }
             }
-        }
-        if declared.is_array && variable.ty.element().is_none() {
-            variable.ty = variable.ty.array().ok_or_else(|| {
-                let text =
-                    format!("could not find array type for data type {}", variable.ty.name());
+        };
+        if declaration.is_array && ty.element().is_none() {
+            ty = ty.array().ok_or_else(|| {
+                let text = format!("could not find array type for data type {}", ty.name());
                 SqlError::new(SqlState::UNDEFINED_OBJECT, text)
             })?;
         }
-        if let Some(collation) = &declared.collation {
-            let text = format!("NULL::{} COLLATE {collation}", variable.ty.name());
-            variable.ty = self.value(&text, None).await?.1;
+        if let Some(collation) = &declaration.collation {
+            ty = Box::pin(self.collate(ty, collation)).await?;
         }
-        if let Some(default) = &declared.default {
-            let takes_any_row = variable.is_record || row_type(variable.ty).is_some();
-            let (value, ty) = self.value(default, (!takes_any_row).then_some(variable.ty)).await?;
-            (variable.value, variable.ty) = match variable.is_record {
-                true => as_row(value, ty)?,
-                false => (self.converted(value, ty, variable.ty).await?, variable.ty),
-            };
-        } else if matches!(variable.ty, SqlType::Domain(_)) {
-            self.cx.cast(Datum::Null, SqlType::Unknown, variable.ty).await?;
+        match &declaration.default {
+            Some(default) if variable.is_record => {
+                (value, ty) = self.value(default, None).await?;
+                ty = type_as_row(&value, ty)?;
+            }
+            Some(default) if row_type(ty).is_some() => {
+                let (given, from) = self.value(default, None).await?;
+                value = self.convert_whole(given, from, ty).await?;
+            }
+            Some(default) => value = self.value(default, Some(ty)).await?.0,
+            None if value.is_null() => value = self.convert(value, SqlType::Unknown, ty).await?,
+            None => {}
         }
-        (variable.is_constant, variable.not_null) = (declared.is_constant, declared.not_null);
-        if variable.not_null && variable.value.is_null() {
-            return Err(null_refused(&variable.name));
+        self.state.variables.declare(variable, ty, value)?;
+        for _ in variable.cursor.iter().flat_map(|cursor| &cursor.types) {
+            self.state.variables.push(SqlType::Text, Datum::Null);
         }
-        variable.bytes = self.charge(&variable.value, 0)?;
-        self.declare(variable)
+        Ok(())
     }
 
-    /// Charges a value in place of `replaced` bytes, and returns its size (M5 of `plpgsql`).
-    fn charge(&mut self, value: &Datum, replaced: usize) -> SqlResult<usize> {
-        let bytes = heap_bytes(value);
-        if bytes == replaced {
-            return Ok(bytes);
-        }
-        if value.record_depth() > MAX_ROW_DEPTH {
-            let text = format!("a variable's rows may be nested {MAX_ROW_DEPTH} deep at most");
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, text));
-        }
-        let all: usize = self.variables.iter().map(|variable| variable.bytes).sum();
-        self.variables_held.set(all - replaced + bytes)?;
-        Ok(bytes)
+    /// Returns `ty` with the collation of this name.
+    async fn collate(&mut self, ty: SqlType, collation: &str) -> SqlResult<SqlType> {
+        let parsed = self.parsed(&format!("SELECT $1 COLLATE {collation}"))?;
+        let query = query_of(&parsed)?;
+        self.follow_changes().await?;
+        let mut cx = set_config::using(self.cx, self.settings.as_deref());
+        let plan = cx.plan(query, &parsed.text, &[ty.uncollated()]).await?;
+        Ok(plan.columns.first().map_or(ty, |column| column.ty))
     }
 
     /// Resolves a type name or table row type.
-    pub(super) async fn type_of(&mut self, text: &str) -> SqlResult<SqlType> {
-        // The cast must not be evaluated: a domain may forbid NULL.
-        let text = format!("NULL::{text} LIMIT 0");
-        Ok(self.value(&text, None).await?.1)
-    }
-
-    /// Returns the innermost variable of a name, or the parameter for `$n`.
-    fn variable(&self, name: &str) -> Option<usize> {
-        if let Some(Ok(number @ 1..)) = name.strip_prefix('$').map(str::parse::<usize>) {
-            return (number <= self.variables.len()).then_some(number - 1);
+    pub(super) async fn type_of(&mut self, source: &Source) -> SqlResult<SqlType> {
+        let plan = self.plan(Fragment::Source(source), &Shape::Plain).await?;
+        match plan.as_ref().map(|plan| &plan.columns[..]) {
+            Some([column]) => Ok(column.ty),
+            _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid type name")),
         }
-        self.find(|variable| variable.name == name)
-    }
-
-    fn find(&self, is_it: impl Fn(&Variable) -> bool) -> Option<usize> {
-        let at =
-            self.variables.iter().rposition(|variable| !variable.is_table && is_it(variable))?;
-        Some(self.variables[at].alias_of.unwrap_or(at))
-    }
-
-    pub(super) fn place_of(&self, target: &str) -> SqlResult<AssignTarget> {
-        // A plain lower-case name needs no parsing.
-        if target.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
-            && let Some(variable) = self.variable(target)
-        {
-            return Ok(AssignTarget { variable, path: Vec::new() });
-        }
-        let path = target_path(target)?;
-        if let [PathItem::Name(label), PathItem::Name(name), rest @ ..] = path.as_slice()
-            && let Some(variable) = self.find(|known| known.label == *label && known.name == *name)
-        {
-            return Ok(AssignTarget { variable, path: rest.to_vec() });
-        }
-        if let [PathItem::Name(name), rest @ ..] = path.as_slice()
-            && let Some(variable) = self.variable(name)
-        {
-            return Ok(AssignTarget { variable, path: rest.to_vec() });
-        }
-        Err(unknown_variable(target))
     }
 
     /// `target := value`.
-    pub(super) async fn assign(&mut self, target: &str, value: &str) -> SqlResult<()> {
-        let place = self.place_of(target)?;
-        let ty = self.type_within(&place)?;
-        let takes_any_row = row_type(ty).is_some()
-            || place.path.is_empty() && self.variables[place.variable].is_record;
-        if takes_any_row {
-            let (value, ty) = self.value(value, None).await?;
-            return self.put_value(&[target.to_owned()], value, ty).await;
+    pub(super) async fn assign(&mut self, target: &Target, value: &Source) -> SqlResult<()> {
+        let ty = self.type_within(target)?;
+        if self.append_of(target, value).is_some() && Box::pin(self.append(target, value)).await? {
+            return Ok(());
         }
-        // An assignment converts a bare literal when it is parsed, as a cast does. Elsewhere such a
-        // literal is text, which each execution converts.
-        let base = ty.underlying().with_typmod(-1);
-        let is_converted = is_bare_literal(value) && base.oid() < FIRST_USER_OID && !base.is_text();
-        let cast = is_converted.then(|| format!("CAST({value} AS {})", base.name()));
-        let (value, ty) = self.value(cast.as_deref().unwrap_or(value), Some(ty)).await?;
-        self.store(place, value, ty).await
+        if target.path.is_empty() && (target.variable.is_record || row_type(ty).is_some()) {
+            let (value, ty) = self.value(value, None).await?;
+            return self.put_value(std::slice::from_ref(target), value, ty).await;
+        }
+        let value = self.value(value, Some(ty)).await?.0;
+        self.store(target, value).await
     }
 
-    /// Assigns one value. The fields of a row are matched with the target's by position.
+    /// Returns a source's conversion if it only adds to the target, as its last plan showed.
+    fn append_of(&self, target: &Target, source: &Source) -> Option<Option<SqlType>> {
+        let bound = self.instance.bindings.sites[source.site].bound.as_deref()?;
+        let (slot, types) = (target.variable.slot, self.state.variables.types());
+        let is_own = bound.append.is_some_and(|append| append.slot == slot && append.is_only_use)
+            && bound.result.is_some_and(|ty| is_same(ty, types[slot]));
+        (is_own && target.path.is_empty() && !target.variable.is_record).then_some(bound.cast)
+    }
+
+    /// Runs `variable := variable || …` without copying the variable. Returns false, without having
+    /// evaluated anything, if that is not possible.
+    async fn append(&mut self, target: &Target, source: &Source) -> SqlResult<bool> {
+        let (variable, slot) = (&target.variable, target.variable.slot);
+        let shape = self.append_of(target, source).flatten().map_or(Shape::Plain, Shape::Value);
+        let plan = self.plan(Fragment::Source(source), &shape).await?;
+        let Some(plan) = plan.filter(|_| self.append_of(target, source).is_some()) else {
+            return Ok(false);
+        };
+        let Some(head) = self.state.variables.set_aside(slot) else { return Ok(false) };
+        let outcome = self.run_plan(source, plan, shape, Wanted::First(1)).await;
+        let is_text = matches!(head.0, Datum::Text(_));
+        self.state.variables.put_back(slot, head);
+        let added = outcome?.rows.pop().and_then(|row| row.into_iter().next());
+        match added.unwrap_or(Datum::Null) {
+            added if is_text => self.state.variables.append_text(variable, added)?,
+            Datum::Array(added) if !added.is_nested() => {
+                self.state.variables.append(variable, &added, self.cx.session.interrupt)?;
+            }
+            added => {
+                let ty = self.state.variables.types()[slot];
+                let arrays = [self.state.variables.get(slot).clone(), added];
+                let text = "SELECT pg_catalog.array_cat($1, $2)";
+                let value = self.apply(text, (&[ty, ty], &arrays), None).await?;
+                self.state.variables.set(variable, value)?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Assigns one value. The fields of a row are matched with the targets by position.
     pub(super) async fn put_value(
         &mut self,
-        targets: &[String],
+        targets: &[Target],
         value: Datum,
         ty: SqlType,
     ) -> SqlResult<()> {
-        let place = self.place_of(&targets[0])?;
-        let to = self.type_within(&place)?;
-        if place.path.is_empty() && self.variables[place.variable].is_record {
-            let (value, ty) = as_row(value, ty)?;
+        let target = &targets[0];
+        if target.path.is_empty() && target.variable.is_record {
+            let ty = type_as_row(&value, ty)?;
             // A NULL keeps the fields that the record has.
-            let ty = if value.is_null() && !matches!(ty, SqlType::Composite(_)) { to } else { ty };
-            return self.store(place, value, ty).await;
+            let keeps_type = value.is_null() && !matches!(ty, SqlType::Composite(_));
+            self.state.variables.set(&target.variable, value)?;
+            if !keeps_type {
+                self.state.variables.set_type(target.variable.slot, ty);
+            }
+            return Ok(());
         }
+        let to = self.type_within(target)?;
         let value = match &value {
             Datum::Record(values) if targets.len() > 1 => {
-                return self.put(targets, &fields_of(values, ty), Some(values.to_vec())).await;
+                let (columns, row) = (fields_of(values, ty), Some(values.to_vec()));
+                return Box::pin(self.put(targets, &columns, row)).await;
             }
-            Datum::Null if targets.len() > 1 => return self.put(targets, &[], None).await,
-            _ if place.path.is_empty() => self.converted(value, ty, to).await?,
-            _ => self.cx.cast(value, ty, to).await?,
+            Datum::Null if targets.len() > 1 => {
+                return Box::pin(self.put(targets, &[], None)).await;
+            }
+            _ if target.path.is_empty() => self.convert_whole(value, ty, to).await?,
+            _ => self.convert(value, ty, to).await?,
         };
-        self.store(place, value, to).await
+        self.store(target, value).await
     }
 
     /// Converts a value for a whole variable, which accepts a row with any number of fields.
-    async fn converted(&mut self, value: Datum, from: SqlType, to: SqlType) -> SqlResult<Datum> {
+    async fn convert_whole(
+        &mut self,
+        value: Datum,
+        from: SqlType,
+        to: SqlType,
+    ) -> SqlResult<Datum> {
         match (&value, row_type(to)) {
             (Datum::Record(values), Some(row)) if from != to => {
-                self.row_for(to, row, &fields_of(values, from), values.to_vec()).await
+                Box::pin(self.row_for(to, row, &fields_of(values, from), values.to_vec())).await
             }
-            _ => self.cx.cast(value, from, to).await,
+            _ => self.convert(value, from, to).await,
         }
     }
 
@@ -354,228 +249,153 @@ impl Interpreter<'_, '_> {
         &mut self,
         to: SqlType,
         row: Handle<CompositeType>,
-        columns: &[(String, SqlType)],
+        columns: &[OutputColumn],
         mut values: Row,
     ) -> SqlResult<Datum> {
         let definition = row.get();
-        super::extra_checks::check_assignment(self.cx, definition.fields.len(), columns.len())?;
+        check_assignment(self.cx, definition.fields.len(), columns.len())?;
         values.resize(definition.fields.len(), Datum::Null);
         for (at, (value, field)) in values.iter_mut().zip(definition.fields.iter()).enumerate() {
-            let from = columns.get(at).map_or(SqlType::Unknown, |(_, ty)| *ty);
-            *value = self.cx.cast(std::mem::replace(value, Datum::Null), from, field.ty).await?;
+            let from = columns.get(at).map_or(SqlType::Unknown, |column| column.ty);
+            *value = self.convert(std::mem::replace(value, Datum::Null), from, field.ty).await?;
         }
-        self.cx.cast(row.row(values), SqlType::Composite(row), to).await
+        self.convert(definition.row(values), SqlType::Composite(row), to).await
     }
 
     /// The type of a part of a variable.
-    fn type_within(&self, place: &AssignTarget) -> SqlResult<SqlType> {
-        let variable = &self.variables[place.variable];
-        place.path.iter().try_fold(variable.ty, |ty, item| match item {
-            PathItem::Name(name) => {
+    fn type_within(&self, target: &Target) -> SqlResult<SqlType> {
+        let variable = &target.variable;
+        let whole = self.state.variables.types()[variable.slot];
+        target.path.iter().try_fold(whole, |ty, part| match part {
+            Part::Field(name) => {
                 field_of(ty, name).map(|(row, at)| row.fields[at].ty).ok_or_else(|| {
                     let text = format!("record \"{}\" has no field \"{name}\"", variable.name);
                     SqlError::new(SqlState::UNDEFINED_COLUMN, text)
                 })
             }
-            PathItem::Subscripts(_) if ty.underlying() == SqlType::Jsonb => Ok(SqlType::Jsonb),
-            PathItem::Subscripts(keys) if ty.underlying() == SqlType::Hstore && keys.len() == 1 => {
+            Part::Subscripts(_) if ty.underlying() == SqlType::Jsonb => Ok(SqlType::Jsonb),
+            Part::Subscripts(keys) if ty.underlying() == SqlType::Hstore && keys.len() == 1 => {
                 Ok(SqlType::Text)
             }
-            PathItem::Slice(_) if ty.underlying().element().is_some() => Ok(ty.underlying()),
-            PathItem::Subscripts(_) | PathItem::Slice(_) => {
-                ty.underlying().element().ok_or_else(|| {
-                    SqlError::unsupported(format!(
-                        "assignment to a subscript of type {}",
-                        ty.name()
-                    ))
-                })
-            }
+            Part::Slice(_) if ty.underlying().element().is_some() => Ok(ty.underlying()),
+            Part::Subscripts(_) | Part::Slice(_) => ty.underlying().element().ok_or_else(|| {
+                SqlError::unsupported(format!("assignment to a subscript of type {}", ty.name()))
+            }),
         })
     }
 
-    pub(super) async fn store(
-        &mut self,
-        place: AssignTarget,
-        mut value: Datum,
-        ty: SqlType,
-    ) -> SqlResult<()> {
-        if !place.path.is_empty() {
-            let variable = &self.variables[place.variable];
-            // Assigning to a part copies the whole.
-            self.cx.session.interrupt.spend_bytes(variable.bytes)?;
-            let whole = (variable.value.clone(), variable.ty);
-            value = replaced(self, whole, &place.path, value).await?;
+    /// Assigns a value of the target's type.
+    pub(super) async fn store(&mut self, target: &Target, value: Datum) -> SqlResult<()> {
+        match target.path.is_empty() {
+            true => self.state.variables.set(&target.variable, value),
+            false => store_part(self, target, value).await,
         }
-        let bytes = self.charge(&value, self.variables[place.variable].bytes)?;
-        let variable = &mut self.variables[place.variable];
-        if variable.is_constant {
-            return Err(constant_refused(&variable.name));
-        }
-        if variable.not_null && value.is_null() {
-            return Err(null_refused(&variable.name));
-        }
-        if variable.is_record && place.path.is_empty() {
-            variable.ty = ty;
-        }
-        (variable.value, variable.bytes) = (value, bytes);
-        Ok(())
-    }
-
-    /// Evaluates a bare variable or field reference without running a query.
-    fn known(&self, text: &str) -> Option<(Datum, SqlType)> {
-        let is_plain = |part: &str| {
-            part.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-                && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-        };
-        let (name, field) = match text.trim().split_once('.') {
-            Some((name, field)) => (name, Some(field)),
-            None => (text.trim(), None),
-        };
-        if !is_plain(name) || !field.is_none_or(is_plain) {
-            return None;
-        }
-        let variable = &self.variables[self.variable(&name.to_ascii_lowercase())?];
-        let Some(field) = field else { return Some((variable.value.clone(), variable.ty)) };
-        let SqlType::Composite(row) = variable.ty.underlying() else { return None };
-        let field = field.to_ascii_lowercase();
-        let row = row.get();
-        let at = row.fields.iter().position(|known| *known.name == *field)?;
-        let value = match &variable.value {
-            Datum::Record(values) => values.get(at).cloned().unwrap_or(Datum::Null),
-            _ => Datum::Null,
-        };
-        Some((value, row.fields[at].ty))
     }
 
     /// Evaluates an expression, cast to `ty` if given.
     pub(super) async fn value(
         &mut self,
-        text: &str,
+        source: &Source,
         ty: Option<SqlType>,
     ) -> SqlResult<(Datum, SqlType)> {
-        if let Some((value, found)) = self.known(text)
-            && ty.is_none_or(|ty| ty == found && !found.has_other_domain_than(ty))
-        {
-            return Ok((value, found));
+        if let Some(found) = self.state.referenced(&mut self.instance.bindings, source, ty) {
+            return Ok(found);
         }
-        if let Some(value) = simple::evaluate(self, text, ty)? {
-            return Ok(value);
+        // A plan cannot convert an anonymous record, whose fields only the value shows.
+        let rows = ty.filter(|ty| row_type(ty.element().unwrap_or(*ty)).is_some());
+        let cast = ty.filter(|_| rows.is_none());
+        self.follow_changes().await?;
+        let (value, found) = match self.simple_value(source, cast)? {
+            Some(found) => found,
+            // Boxed, so that the paths above do not carry a query's state.
+            None => Box::pin(self.query_value(source, cast)).await?,
+        };
+        match rows {
+            Some(to) => Ok((Box::pin(self.convert(value, found, to)).await?, to)),
+            None => Ok((value, found)),
         }
-        // Boxed, so that the paths above do not carry a query's state.
-        Box::pin(self.query_value(text, ty)).await
     }
 
     /// Evaluates an expression as a query.
     async fn query_value(
         &mut self,
-        expression: &str,
+        source: &Source,
         ty: Option<SqlType>,
     ) -> SqlResult<(Datum, SqlType)> {
-        // A plan cannot convert an anonymous record, whose fields only the value shows.
-        if let Some(to) = ty.filter(|ty| row_type(ty.element().unwrap_or(*ty)).is_some()) {
-            let (value, from) = Box::pin(self.query_value(expression, None)).await?;
-            return Ok((self.cx.cast(value, from, to).await?, to));
-        }
-        let text = format!("SELECT {expression}");
-        let parsed = self.current(&text).await?;
         let shape = ty.map_or(Shape::Plain, Shape::Value);
-        let mut outcome = self.run_parsed(&parsed, shape, Wanted::First(2)).await?;
-        let [(_, found)] = outcome.columns.as_slice() else {
-            let text = format!("query \"{text}\" returned {} columns", outcome.columns.len());
+        let mut outcome = self.run_source(source, shape, Wanted::First(2)).await?;
+        let [OutputColumn { ty: found, .. }] = *outcome.columns() else {
+            let (text, count) = (&source.text, outcome.columns().len());
+            let text = format!("query \"{text}\" returned {count} columns");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         };
         if outcome.rows.len() > 1 {
-            return Err(SqlError::new(
-                SqlState::CARDINALITY_VIOLATION,
-                "query returned more than one row",
-            ));
-        }
-        if let Some(plan) = &outcome.plan {
-            simple::remember(self, expression, ty, plan);
+            let text = "query returned more than one row";
+            return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, text));
         }
         let value = outcome.rows.pop().and_then(|row| row.into_iter().next());
-        Ok((value.unwrap_or(Datum::Null), ty.unwrap_or(*found)))
+        Ok((value.unwrap_or(Datum::Null), ty.unwrap_or(found)))
     }
 
-    pub(super) async fn text_of(&mut self, text: &str) -> SqlResult<Option<String>> {
-        Ok(match self.value(text, Some(SqlType::Text)).await?.0 {
+    pub(super) async fn integer(&mut self, source: &Source) -> SqlResult<Datum> {
+        Ok(self.value(source, Some(SqlType::Int4)).await?.0)
+    }
+
+    /// Evaluates a condition, treating NULL as false.
+    pub(super) async fn holds(&mut self, condition: &Source) -> SqlResult<bool> {
+        Ok(self.value(condition, Some(SqlType::Bool)).await?.0 == Datum::Bool(true))
+    }
+
+    pub(super) async fn text_of(&mut self, source: &Source) -> SqlResult<Option<String>> {
+        Ok(match self.value(source, Some(SqlType::Text)).await?.0 {
             Datum::Text(text) => Some(text.to_string()),
             _ => None,
         })
     }
 
     /// Sets ROW_COUNT and FOUND.
-    pub(super) fn set_row_count(&mut self, count: u64) -> SqlResult<()> {
+    pub(super) fn set_row_count(&mut self, count: u64) {
         self.count = count;
-        self.set_found(count > 0)
-    }
-
-    pub(super) fn set_found(&mut self, found: bool) -> SqlResult<()> {
-        // A declared variable of the same name hides FOUND, but does not replace it.
-        let is_it =
-            |variable: &Variable| variable.name == FOUND && variable.label == self.names.function;
-        match self.find(is_it) {
-            Some(at) => self.variables[at].value = Datum::Bool(found),
-            None => return Err(SqlError::internal("a function without FOUND")),
-        }
-        Ok(())
+        self.state.set_found(count > 0);
     }
 
     /// Assigns a row to the targets, or NULLs if there is none.
     pub(super) async fn put(
         &mut self,
-        targets: &[String],
-        columns: &[(String, SqlType)],
+        targets: &[Target],
+        columns: &[OutputColumn],
         mut row: Option<Row>,
     ) -> SqlResult<()> {
         row.iter_mut().for_each(|row| row.truncate(columns.len()));
-        if let [target] = targets {
-            let place = self.place_of(target)?;
-            let known = &self.variables[place.variable];
-            let to = match known.is_record && place.path.is_empty() {
-                true => SqlType::Composite(CompositeType::of_columns(columns)?),
-                false => known.ty,
-            };
-            if let Some(ty) = row_type(to).filter(|_| place.path.is_empty()) {
+        if let [Target { variable, path, .. }] = targets
+            && path.is_empty()
+        {
+            let to = self.state.variables.types()[variable.slot];
+            if variable.is_record {
+                let ty = type_of_columns(columns, to)?;
+                self.state.variables.set(variable, ty.row(row.unwrap_or_default()))?;
+                self.state.variables.set_type(variable.slot, SqlType::Composite(ty));
+                return Ok(());
+            }
+            if let Some(ty) = row_type(to) {
                 // As in PostgreSQL, no constraint applies to the NULLs that stand for no row.
                 let value = match row {
                     Some(values) => self.row_for(to, ty, columns, values).await?,
                     None => ty.row(Vec::new()),
                 };
-                return self.store(place, value, to).await;
+                return self.state.variables.set(variable, value);
             }
         }
         if row.is_some() {
-            super::extra_checks::check_assignment(self.cx, targets.len(), columns.len())?;
+            check_assignment(self.cx, targets.len(), columns.len())?;
         }
-        let mut values = row.unwrap_or_default().into_iter();
-        for (at, target) in targets.iter().enumerate() {
-            let place = self.place_of(target)?;
-            let given = values.next().zip(columns.get(at).map(|(_, ty)| *ty));
+        let mut values = row.unwrap_or_default().into_iter().zip(columns);
+        for target in targets {
+            let given = values.next().map(|(value, column)| (value, column.ty));
             let (value, from) = given.unwrap_or((Datum::Null, SqlType::Unknown));
-            let to = self.type_within(&place)?;
-            let value = self.cx.cast(value, from, to).await?;
-            self.store(place, value, to).await?;
+            let value = self.convert(value, from, self.type_within(target)?).await?;
+            self.store(target, value).await?;
         }
         Ok(())
     }
-}
-
-pub(super) fn unknown_variable(target: &str) -> SqlError {
-    SqlError::new(SqlState::SYNTAX_ERROR, format!("\"{target}\" is not a known variable"))
-}
-
-pub(super) fn constant_refused(name: &str) -> SqlError {
-    SqlError::new(SqlState::new("22005"), format!("variable \"{name}\" is declared CONSTANT"))
-}
-
-/// Formats a qualified name.
-fn joined(parts: &[String]) -> String {
-    let quoted = parts.iter().map(|part| sql_values::identifier::quoted_identifier(part));
-    quoted.collect::<Vec<_>>().join(".")
-}
-
-fn null_refused(name: &str) -> SqlError {
-    let text = format!("null value cannot be assigned to variable \"{name}\" declared NOT NULL");
-    SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text)
 }

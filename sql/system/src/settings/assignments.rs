@@ -223,6 +223,11 @@ impl Settings {
         role.is_some_and(|role| role == "replica")
     }
 
+    /// Returns the value of a setting unless it has its built-in default. `name` is in lower case.
+    pub fn configured(&self, name: &str) -> Option<&str> {
+        self.assigned(name).or_else(|| self.reset_value(name)).map(String::as_str)
+    }
+
     /// Returns a copy in whose search path `$user` means `user`.
     pub fn with_path_of(&self, user: &str, has_schema: bool) -> Settings {
         let mut settings = self.clone();

@@ -100,6 +100,50 @@ impl Array {
         Array::shaped(values, dimensions.into_owned())
     }
 
+    /// Returns the only dimension, if there is exactly one.
+    fn only_dimension(&self) -> Option<Dimension> {
+        match self.shape() {
+            Some([only]) => Some(*only),
+            None if !self.is_empty() => Some(Dimension { len: self.len() as i32, lower: 1 }),
+            _ => None,
+        }
+    }
+
+    /// Returns the number of elements that an assignment at `subscripts` adds.
+    pub fn growth(&self, subscripts: &[i32]) -> SqlResult<usize> {
+        Ok(match (self.only_dimension(), subscripts) {
+            (Some(only), [at]) => (grown(only, *at, *at)?.len - only.len) as usize,
+            _ => usize::from(self.is_empty()),
+        })
+    }
+
+    /// Like [`Array::with_element`], but in place where possible. Returns the number of elements
+    /// that it had to copy. If it fails, the array is unchanged.
+    pub fn set_element(&mut self, subscripts: &[i32], value: Datum) -> SqlResult<usize> {
+        let at = match (self.only_dimension(), subscripts) {
+            (Some(only), [at]) => usize::try_from(i64::from(*at) - i64::from(only.lower)).ok(),
+            _ => self.shape().and_then(|dimensions| place(dimensions, subscripts)),
+        };
+        let Some(at) = at else {
+            *self = self.with_element(subscripts, value)?;
+            return Ok(self.len());
+        };
+        let (values, copied) = self.extended((at + 1).saturating_sub(self.len()))?;
+        values[at] = value;
+        Ok(copied)
+    }
+
+    /// Appends to an array of one dimension, like [`Array::set_element`].
+    pub fn append(&mut self, added: &[Datum]) -> SqlResult<usize> {
+        if self.is_nested() {
+            return Err(subscript_error("wrong number of array subscripts"));
+        }
+        let len = self.len();
+        let (values, copied) = self.extended(added.len())?;
+        values[len..].clone_from_slice(added);
+        Ok(copied)
+    }
+
     /// Returns a copy with a slice assigned from the first elements of `source`, ignoring its
     /// shape.
     pub fn with_slice(&self, bounds: &[Bounds], source: &Array) -> SqlResult<Array> {

@@ -34,7 +34,8 @@ impl Dimension {
 /// The value of an array.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Array {
-    values: Arc<[Datum]>,
+    /// A vector, so that an array that nothing else refers to can grow in place.
+    values: Arc<Vec<Datum>>,
     /// `None` for a plain array (A1).
     dimensions: Option<Arc<[Dimension]>>,
 }
@@ -65,6 +66,11 @@ pub(super) fn count(dimensions: &[Dimension]) -> SqlResult<usize> {
     }
 }
 
+fn shared(mut values: Vec<Datum>) -> Arc<Vec<Datum>> {
+    values.shrink_to_fit();
+    Arc::new(values)
+}
+
 impl Array {
     /// Creates an array with the given dimensions. A mismatched element count is an internal error.
     pub fn shaped(values: Vec<Datum>, dimensions: Vec<Dimension>) -> SqlResult<Array> {
@@ -74,7 +80,7 @@ impl Array {
         let is_plain =
             values.is_empty() || matches!(dimensions.as_slice(), [only] if only.lower == 1);
         let dimensions = if is_plain { None } else { Some(dimensions.into()) };
-        Ok(Array { values: values.into(), dimensions })
+        Ok(Array { values: shared(values), dimensions })
     }
 
     /// Stacks arrays into one with an extra dimension. Fails with 2202E if their dimensions differ,
@@ -136,7 +142,7 @@ impl Array {
         let size = self.values.len() / usize::try_from(first.len).unwrap_or(1).max(1);
         let part = |values: &[Datum]| {
             let dimensions = (rest.len() > 1).then(|| rest.into());
-            Datum::Array(Array { values: values.into(), dimensions })
+            Datum::Array(Array { values: shared(values.to_vec()), dimensions })
         };
         self.values.chunks(size.max(1)).map(part).collect()
     }
@@ -144,7 +150,27 @@ impl Array {
     /// Maps each element, keeping the dimensions.
     pub fn map(&self, make: impl FnMut(&Datum) -> SqlResult<Datum>) -> SqlResult<Array> {
         let values = self.values.iter().map(make).collect::<SqlResult<_>>()?;
-        Ok(Array { values, dimensions: self.dimensions.clone() })
+        Ok(Array { values: shared(values), dimensions: self.dimensions.clone() })
+    }
+
+    /// Returns the elements for a change in place, and how many had to be copied for that. The only
+    /// dimension of the array grows by `added` NULLs at its end.
+    pub(super) fn extended(&mut self, added: usize) -> SqlResult<(&mut [Datum], usize)> {
+        let len = self.values.len() + added;
+        if added > 0 {
+            let lower = self.shape().map_or(1, |dimensions| dimensions[0].lower);
+            let grown = Dimension { len: i32::try_from(len).unwrap_or(i32::MAX), lower };
+            count(&[grown])?;
+            self.dimensions.iter_mut().for_each(|shape| Arc::make_mut(shape)[0] = grown);
+        }
+        let copied = if Arc::strong_count(&self.values) > 1 { self.values.len() } else { 0 };
+        let values = Arc::make_mut(&mut self.values);
+        if len > values.capacity() {
+            // Sizes count only the elements, so the spare room is kept small.
+            values.reserve_exact(added + len / 4);
+        }
+        values.resize(len, Datum::Null);
+        Ok((values, copied))
     }
 
     /// Orders arrays with equal elements by dimension count, then lengths, then lower bounds.
@@ -181,22 +207,22 @@ macro_rules! from {
     ($($of:ty),*) => { $(
         impl From<$of> for Array {
             fn from(values: $of) -> Array {
-                Array { values: values.into(), dimensions: None }
+                Array { values: shared(values.into()), dimensions: None }
             }
         }
     )* };
 }
 
-from!(Vec<Datum>, &[Datum], Arc<[Datum]>);
+from!(Vec<Datum>, &[Datum]);
 
 impl<const N: usize> From<[Datum; N]> for Array {
     fn from(values: [Datum; N]) -> Array {
-        Array { values: values.into(), dimensions: None }
+        Array { values: shared(values.into()), dimensions: None }
     }
 }
 
 impl FromIterator<Datum> for Array {
     fn from_iter<I: IntoIterator<Item = Datum>>(values: I) -> Array {
-        Array { values: values.into_iter().collect(), dimensions: None }
+        Array { values: shared(values.into_iter().collect()), dimensions: None }
     }
 }

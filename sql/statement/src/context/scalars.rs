@@ -1,0 +1,64 @@
+//! Evaluates simple expressions without running a statement.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Mutex, OnceLock};
+
+use sql_catalog::function::EvalContext;
+use sql_exec::changes::ChangeLog;
+use sql_exec::scalar::Scalars;
+use sql_system::settings::Settings;
+use sql_system::view::StatementCatalog;
+use sql_values::memory::Pool;
+
+use super::session_view::SessionView;
+use super::{SessionContext, StatementContext};
+
+/// Lends `run` an evaluator for plans that the caller has authorized. `settings` is the result of
+/// `set_config::current`, and `last_time` keeps the clock strictly increasing.
+pub(crate) fn with_scalars<T>(
+    cx: &mut StatementContext<'_>,
+    settings: Option<&Settings>,
+    memory: &Pool,
+    last_time: &AtomicI64,
+    run: impl FnOnce(&Scalars<'_>) -> T,
+) -> T {
+    let session =
+        &SessionContext { settings: settings.unwrap_or(cx.session.settings), ..cx.session };
+    let (engine, present) = (session.engine, session.settings.present());
+    let (_, notes, outer) = cx.open.lend();
+    let absent = BTreeSet::new();
+    let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);
+    let state = SessionView {
+        session,
+        outer: &outer,
+        // Only monitoring functions read it. They wait, so no simple expression calls one.
+        bound: None,
+        trigger_depth: cx.calls.triggers,
+        notices: Mutex::default(),
+        locks: OnceLock::new(),
+        notes: Mutex::new(notes),
+    };
+    let clock = || {
+        let time = engine.now().max(last_time.load(Ordering::Relaxed).saturating_add(1));
+        last_time.store(time, Ordering::Relaxed);
+        time
+    };
+    let random = || engine.env.rng.next_u64();
+    let eval = EvalContext {
+        statement_time: session.statement_time,
+        transaction_time: outer.started,
+        clock: &clock,
+        random: &random,
+        time_zone: &present.time_zone,
+        style: present.style,
+        catalog: &view,
+        functions: sql_functions::registry(),
+        session: &state,
+        backend_pid: session.connection_id,
+        interrupt: session.interrupt,
+        memory,
+    };
+    let changes = ChangeLog::new(memory);
+    run(&Scalars::new(eval, &changes))
+}
