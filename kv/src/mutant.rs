@@ -163,6 +163,14 @@ mutants! {
     /// L5 of `server::replicated`). Seeded clients write all keys that they lock, so
     /// `txn/testdata/transactions/replicated_locks` covers this.
     LocksHeldForNothing "locks-held-for-nothing" Nowhere 0;
+    /// A write does not check its row's pending lock (breaks A1 of `coordinator::async_locks`).
+    WriteOverLostLock "write-over-lost-lock" Keys 10;
+    /// A commit does not take its pending locks again (breaks A2 of `coordinator::async_locks`).
+    LostLockUnverified "lost-lock-unverified" Keys 10;
+    /// A lost lock is taken again although its row has changed (breaks K1 of `command::refresh`).
+    LockRetakenAfterChange "lock-retaken-after-change" Keys 10;
+    /// A lock counts as replicated once it is sent (breaks A3 of `coordinator::async_locks`).
+    LockReplicationUnawaited "lock-replication-unawaited" Keys 10;
     /// A write is acknowledged when proposed instead of committed (breaks I1 of `kv::store`).
     AnswerWhenProposed "answer-when-proposed" Keys 30;
     /// A batch is acknowledged at commit regardless of preceding entries (breaks

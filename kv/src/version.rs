@@ -68,6 +68,7 @@ gates! {
     JointCommit = 3, "one-phase commits over several ranges";
     DeferredCleanup = 3, "records and intent resolutions that share log entries";
     EarlyRelease = 3, "updates of rows whose last commit is not durable yet";
+    AsyncLocks = 3, "row locks that are replicated in the background";
     Revocation = 3, "single-use tokens and revoked credentials";
     StatisticsObjects = 3, "extended statistics";
     DividedWork = 3, "backups, restores, index builds and ANALYZE on several nodes";

@@ -41,6 +41,10 @@ pub const MAX_ONE_PHASE_BYTES: usize = 6 << 20;
 /// blocks may finalize it.
 pub const TXN_EXPIRY: Duration = Duration::from_secs(5);
 
+/// The cause of a serialization failure after the loss of an asynchronous lock.
+pub const LOCK_LOST: &str =
+    "a row lock was lost in a node failure, and another transaction has changed or locked the row";
+
 /// Maximum keys, including deleted ones, in a span deletion. Other requests wait while the keys are
 /// checked. A transaction without reads is exempt, because it clears a span that is out of use.
 pub const MAX_DELETED_KEYS: usize = 2_000_000;
@@ -414,6 +418,21 @@ pub struct LockMode {
     /// The lock is replicated, and outlives its lease holder.
     #[prost(bool, tag = "4")]
     pub replicated: bool,
+    /// The lock table must not evict the lock (`coordinator::async_locks`). Requires
+    /// `Gate::AsyncLocks`.
+    #[prost(bool, tag = "810")]
+    pub is_async: bool,
+}
+
+/// An asynchronous lock that a write relies on. Requires `Gate::AsyncLocks`.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct HeldLock {
+    /// The timestamp of the locking read. The write fails if its key has a later version.
+    #[prost(fixed64, tag = "810")]
+    pub since: u64,
+    /// The lock strength.
+    #[prost(enumeration = "LockStrength", tag = "811")]
+    pub strength: i32,
 }
 
 /// A transaction's locks on one key. Replicated locks are stored under the key, after a version
@@ -429,6 +448,9 @@ pub struct KeyLocks {
     /// The locks.
     #[prost(message, repeated, tag = "3")]
     pub locks: Vec<NumberedLock>,
+    /// For asynchronous locks: every change of the key after this timestamp was made under them.
+    #[prost(fixed64, optional, tag = "810")]
+    pub held_since: Option<u64>,
 }
 
 /// A lock with its savepoint number.
@@ -570,6 +592,9 @@ pub struct Put {
     /// Number of this write within the transaction.
     #[prost(uint32, tag = "3")]
     pub sequence: u32,
+    /// The key's lock, if it may have been lost.
+    #[prost(message, optional, tag = "810")]
+    pub lock: Option<HeldLock>,
 }
 
 /// Deletes all keys in a span without returning them.
@@ -634,6 +659,10 @@ pub struct Refresh {
     /// transactions' writes count as changes however late their timestamps are.
     #[prost(bool, tag = "3")]
     pub is_kept: bool,
+    /// The span is a key that was locked at `from_ts`, and this lock is taken again. Requires
+    /// `Gate::AsyncLocks`.
+    #[prost(message, optional, tag = "810")]
+    pub lock: Option<LockMode>,
 }
 
 /// Reads a span's committed changes. No further commit can occur there at or below the response's

@@ -165,6 +165,14 @@ fn answered(
                 returned(model, batch, span, response, lock)?;
             }
         }
+        RequestKind::Refresh(refresh) if let Some(lock) = refresh.lock => {
+            let (key, end) = (&refresh.span.start, &refresh.span.end);
+            // A skipped key has the transaction's own intent.
+            if batch.is_current && !response.skipped {
+                locks::taken_again(model, key, (id, lock.strength()), refresh.from_ts)?;
+            }
+            note_read(model, id, ts, (key, end));
+        }
         RequestKind::Refresh(refresh) => {
             let span = (&refresh.span.start[..], &refresh.span.end[..]);
             let mut follows_proposal = false;

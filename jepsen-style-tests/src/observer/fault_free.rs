@@ -111,7 +111,12 @@ pub(super) fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) 
                 let (read, reader) = model.reads.get(&put.key);
                 model.txn(id).is_contended |= read >= meta.write_ts && reader != Some(id)
                     || model.closed.get(&put.key) >= meta.write_ts;
-                (&put.key, successor(&put.key), true)
+                let end = successor(&put.key);
+                if let Some(lock) = put.lock {
+                    model.txn(id).has_stale_read |=
+                        is_written(model, id, (&put.key, &end), lock.since);
+                }
+                (&put.key, end, true)
             }
             RequestKind::Refresh(refresh) if !is_answered => {
                 let span = (&refresh.span.start[..], &refresh.span.end[..]);

@@ -55,6 +55,23 @@ pub(super) fn granted(
     Ok(())
 }
 
+/// A transaction took a lock again that it was first granted at `since`.
+pub(super) fn taken_again(
+    model: &mut Model,
+    key: &[u8],
+    (owner, strength): (TxnId, LockStrength),
+    since: u64,
+) -> Check {
+    let newest = model.keys.get(key).and_then(|state| state.versions.last_key_value());
+    require!(
+        strength == LockStrength::KeyShare || newest.is_none_or(|(written, _)| *written <= since),
+        "K1 of command::refresh",
+        "{owner:x} took its lock on {} again after a change",
+        key.escape_ascii()
+    );
+    granted(model, key, owner, Some(strength))
+}
+
 /// Compares a holder's memory with the model at its first evaluation under a new lease or bounds.
 pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
     let Evaluated { range, memory, lease_sequence, .. } = evaluated;

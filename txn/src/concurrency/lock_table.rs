@@ -26,8 +26,8 @@
 //! - I8. Queue positions have one order across all keys. The earliest request thus waits only for
 //!   holders, and requests for several free keys cannot livelock.
 //!
-//! The number of keys is bounded. A full table does not record unreplicated locks and refuses
-//! replicated ones, and a discovered intent evicts unreplicated entries without waiters. Each
+//! The number of keys is bounded. A full table refuses replicated and asynchronous locks and does
+//! not record others, and a discovered intent evicts those others unless they have waiters. Each
 //! request adds at most one waiter, and each lock has a bounded list of numbers.
 
 mod contention;
@@ -69,13 +69,28 @@ pub struct Holder {
     locks: Vec<(u32, LockStrength)>,
     /// The replicated state of `locks`, if any.
     replicated: Option<Vec<(u32, LockStrength)>>,
+    /// For asynchronous locks: every version above this timestamp was written while they were held.
+    held_since: Option<Timestamp>,
+    /// It has an asynchronous lock that no intent has replaced, and must not be evicted.
+    is_pinned: bool,
 }
 
 impl Holder {
     /// The holder of an intent.
     pub fn of_intent(txn: &TxnMeta, last_active: Timestamp) -> Self {
-        let (txn, locks) = (owned(txn), Vec::new());
-        Holder { txn, last_active, intent: true, locks, replicated: None }
+        Holder { intent: true, ..Holder::new(owned(txn), last_active) }
+    }
+
+    /// A holder of nothing yet.
+    fn new(txn: TxnMeta, last_active: Timestamp) -> Self {
+        let (locks, replicated, held_since) = (Vec::new(), None, None);
+        Holder { txn, last_active, intent: false, locks, replicated, held_since, is_pinned: false }
+    }
+
+    /// Records an asynchronous lock, if `since` is set.
+    fn pin(&mut self, since: Option<Timestamp>) {
+        self.is_pinned |= since.is_some();
+        self.held_since = self.held_since.into_iter().chain(since).min();
     }
 
     fn conflicts(&self, strength: LockStrength) -> bool {
@@ -301,13 +316,27 @@ impl LockTable {
         &self,
         key: &Bytes,
         txn: &TxnMeta,
+        lock: (u32, LockStrength),
+        now: Timestamp,
+    ) -> bool {
+        self.acquire_since(key, txn, lock, now, None)
+    }
+
+    /// Like [`LockTable::acquire`]. With `since`, above which the key must have no version, the lock
+    /// is asynchronous.
+    pub fn acquire_since(
+        &self,
+        key: &Bytes,
+        txn: &TxnMeta,
         (number, strength): (u32, LockStrength),
         now: Timestamp,
+        since: Option<Timestamp>,
     ) -> bool {
         self.with(key, |state| {
             let full = state.keys.len() >= MAX_KEYS;
             // An unrecorded lock does not block writers. This transaction's refresh detects them.
-            if full && !state.keys.contains_key(key) {
+            // The caller has found room for an asynchronous one, which another key may have taken.
+            if full && since.is_none() && !state.keys.contains_key(key) {
                 return true;
             }
             let entry = match state.keys.get_mut(key) {
@@ -317,11 +346,12 @@ impl LockTable {
             if let Some(holder) = entry.holders.iter_mut().find(|h| h.txn.id == txn.id) {
                 holder.last_active = holder.last_active.max(now);
                 holder.add_lock(number, strength);
+                holder.pin(since);
                 return false;
             }
             let locks = vec![(number, strength)];
-            let (owner, last_active) = (txn.clone(), now);
-            let holder = Holder { txn: owner, last_active, intent: false, locks, replicated: None };
+            let mut holder = Holder { locks, ..Holder::new(txn.clone(), now) };
+            holder.pin(since);
             entry.holders.push(holder);
             // Other requests of the same transaction have it now too.
             entry.wake(|waiter| waiter.txn.id == txn.id);
@@ -521,13 +551,12 @@ impl KeyState {
 }
 
 impl State {
-    /// Evicts keys without waiters or replicated locks. Intents are rediscovered on conflict.
+    /// Evicts keys without waiters, replicated or asynchronous locks. Intents are rediscovered on
+    /// conflict.
     fn forget(&mut self) {
         self.keys.retain(|_, key| {
-            let is_replicated = |holder: &Holder| holder.replicated.is_some();
-            !key.queue.is_empty()
-                || !key.readers.is_empty()
-                || key.holders.iter().any(is_replicated)
+            let must_stay = |holder: &Holder| holder.replicated.is_some() || holder.is_pinned;
+            !key.queue.is_empty() || !key.readers.is_empty() || key.holders.iter().any(must_stay)
         });
     }
 

@@ -235,6 +235,7 @@ impl WriteBuffer {
             key: key.clone(),
             value: entry.value.clone(),
             sequence: entry.sequence,
+            lock: None,
         };
         let mut puts: Vec<Put> = undone.chain(&self.entries).map(put).collect();
         puts.retain(|put| !self.is_withheld(&put.key));

@@ -154,8 +154,21 @@ impl Txn {
         // (P1 of `pipeline`).
         self.await_pipelined_writes().await?;
         self.confirm_before_commit(true).await?;
+        // While the buffer has all writes, an abort need not be final (A5 of `async_locks`).
+        let mut may_renew = !self.flushed;
+        loop {
+            match self.commit_once().await {
+                Err(error) if may_renew && self.renew_after(&error) => may_renew = false,
+                result => return result,
+            }
+        }
+    }
+
+    async fn commit_once(&mut self) -> Result<Timestamp, TxnError> {
+        self.finish_lock_replication().await;
         let deadline = self.op_deadline();
         if !self.has_writes() {
+            self.verify_unwritten_locks(self.state.read_ts()).await?;
             // Without writes, it is enough that all reads are valid at one timestamp.
             self.commit.check_deadline(self.state.read_ts())?;
             return Ok(self.state.read_ts());
@@ -272,7 +285,7 @@ impl Txn {
         wait: &mut LockWait,
         deadline: Duration,
     ) -> Result<Attempt, TxnError> {
-        let puts = self.buffer.send();
+        let puts = self.buffered_puts();
         let mut requests = Vec::with_capacity(puts.len() + self.erased.len() + 1);
         requests.extend(self.deletions());
         requests.extend(puts.into_iter().map(|put| request(RequestKind::Put(put))));
@@ -282,7 +295,8 @@ impl Txn {
         let is_unrecorded = self.heartbeater.is_none();
         let end = EndTxn { one_phase: true, is_unrecorded, ..self.end_txn((locked, Vec::new())) };
         requests.push(request(RequestKind::EndTxn(end)));
-        let batch = BatchRequest { is_joint, ..self.state.batch(requests) };
+        let mut batch = BatchRequest { is_joint, ..self.state.batch(requests) };
+        batch.can_forward &= !self.locks.asynchronous.has_unwritten();
         let batch = wait.complete(batch, self.wait_budget(wait)?);
         self.phase = Phase::Committing;
         // Not repeatable: after a lease change, a second delivery could be refused although the
@@ -418,7 +432,13 @@ impl Txn {
         self.flushed = true;
         self.state.meta.sequence = self.buffer.sequence();
         self.state.meta.keep = self.buffer.kept();
-        self.buffer.send()
+        self.buffered_puts()
+    }
+
+    fn buffered_puts(&mut self) -> Vec<Put> {
+        let mut puts = self.buffer.send();
+        self.locks.asynchronous.attach(&mut puts);
+        puts
     }
 
     /// How long the batches of intents may take.

@@ -33,7 +33,7 @@ pub struct Config {
     pub max_buffer_bytes: usize,
     /// Buffered keys beyond which [`crate::db::Txn::make_room`] sends them.
     pub flush_keys: usize,
-    /// Replaces `flush_keys` for a transaction that replicates its locks.
+    /// Replaces `flush_keys` for a transaction whose locks cannot be evicted.
     pub flush_locks: usize,
     /// Buffered bytes beyond which [`crate::db::Txn::make_room`] sends them.
     pub flush_bytes: usize,

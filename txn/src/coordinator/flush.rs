@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::Txn;
 use super::buffer::WriteView;
 use super::error::TxnError;
-use super::row_lock::RowLock;
+use super::row_lock::{Replication, RowLock};
 use super::spans::SpanSet;
 
 /// The read set of the statements that enclose a nested statement.
@@ -61,8 +61,11 @@ impl Txn {
     /// Returns the flush threshold of [`Txn::make_room`] in keys and bytes.
     pub fn room(&self) -> (usize, usize) {
         let config = &self.sender.config;
-        // Replicated locks occupy leaseholder memory until intents replace them.
-        let keys = if self.replicates() { config.flush_locks } else { config.flush_keys };
+        let keys = match self.replication() {
+            Replication::Never => config.flush_keys,
+            // These locks occupy leaseholder memory until intents replace them.
+            Replication::Async | Replication::Sync => config.flush_locks,
+        };
         (keys, config.flush_bytes)
     }
 
@@ -135,7 +138,6 @@ impl Txn {
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.
     pub fn end_nested_statement(&mut self, outer: OuterReads) {
         self.state.reads = outer.0;
-        self.locks.track_local(&mut self.state.reads);
         for span in self.firm.iter() {
             self.state.reads.insert(span.start, span.end);
         }

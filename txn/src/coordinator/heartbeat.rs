@@ -62,6 +62,11 @@ impl Heartbeater {
         self.heartbeat_state.lasts.clone()
     }
 
+    /// Returns the state that a heartbeat from another task must update.
+    pub(super) fn state(&self) -> Arc<HeartbeatState> {
+        self.heartbeat_state.clone()
+    }
+
     /// Extends `lasts` from a record returned by the anchor.
     pub(crate) fn learn(&self, record: &TxnRecord, env: &Env) {
         self.heartbeat_state.learn(record, env);
@@ -124,7 +129,7 @@ async fn beat(sender: Sender, meta: TxnMeta, heartbeat_state: &HeartbeatState) {
 }
 
 /// Sends one heartbeat and records the response.
-async fn beat_once(
+pub(super) async fn beat_once(
     sender: &Sender,
     meta: &TxnMeta,
     heartbeat_state: &HeartbeatState,

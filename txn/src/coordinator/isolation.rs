@@ -14,9 +14,10 @@
 //! - V1. The reads that the commit depends on are called *firm*. They are refreshed to the commit
 //!   timestamp, like all reads at SERIALIZABLE.
 //! - V2. A replicated lock gives the same guarantee without a refresh, since it blocks writers
-//!   until released. Transactions that must not fail at commit use them ([`Txn::replicate_locks`]).
-//!   So does READ COMMITTED beyond [`MAX_FIRM`] keys, because merged refresh spans would cover keys
-//!   that others change.
+//!   until released. So does an asynchronous one, which is checked on its own (`async_locks`).
+//!   Transactions that must not fail at commit use them ([`Txn::protect_locks`]). So does READ
+//!   COMMITTED beyond [`MAX_FIRM`] keys, because merged refresh spans would cover keys that others
+//!   change.
 //! - V3. At READ COMMITTED, only the current statement's plain reads tie it to a timestamp, and
 //!   those of its tables have their own (`snapshot`). If a timestamp must advance past a change to
 //!   them, the statement restarts in the same transaction and keeps its locks, so each attempt
@@ -29,10 +30,6 @@
 //!   timestamp than the remover is therefore not enough: if the lock was lost, a refresh fails on
 //!   any other transaction's write to the key. A reference written too late for the check lands
 //!   above it and forces that refresh.
-//! - V6. A cluster's only node loses its transactions together with its locks. READ COMMITTED there
-//!   takes *local* locks in place of replicated ones. They stay in memory, and their keys are firm
-//!   until they are released. FOR KEY SHARE is still replicated, because it admits writes that would
-//!   fail the refresh.
 //!
 //! If a write depends on data that no row lock protects (a table descriptor, or a span being
 //! empty), the reader must declare it firm with [`Txn::rely`].
@@ -45,17 +42,16 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
+use kv::version::Gate;
 
 use super::buffer::Savepoint;
 use super::error::TxnError;
-use super::row_lock::RowLock;
+use super::row_lock::{Replication, RowLock};
 use super::{Phase, Txn};
 use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 
 /// Number of firm keys beyond which READ COMMITTED replicates its locks.
 const MAX_FIRM: usize = 1_000;
-/// Maximum local locks per transaction (V6). Each statement refreshes their keys.
-const MAX_LOCAL_LOCKS: usize = 32;
 
 /// A transaction's isolation level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -89,6 +85,18 @@ impl Txn {
         self.replicates = replicate;
     }
 
+    /// Sets whether new locks at READ COMMITTED must last until the commit, because the caller
+    /// cannot retry the transaction. Ends the effect of [`Txn::replicate_locks`].
+    pub fn protect_locks(&mut self, protect: bool) {
+        (self.locks.are_protected, self.replicates) = (protect, false);
+    }
+
+    /// Sets whether such locks are replicated before they are granted. Otherwise a node failure can
+    /// lose one, which fails the transaction if another has changed or locked the row since.
+    pub fn set_synchronous_locks(&mut self, is_synchronous: bool) {
+        self.locks.are_synchronous = is_synchronous;
+    }
+
     /// Sets whether subsequent reads are validated at commit at every isolation level. Returns the
     /// previous setting.
     pub fn rely(&mut self, rely: bool) -> bool {
@@ -111,11 +119,11 @@ impl Txn {
             return Ok(());
         }
         self.ensure_open()?;
+        self.check_locks().await?;
         (self.relies, self.repeats) = (false, 0);
         // Keep only the reads of earlier statements that the commit depends on.
         self.snapshots.forget_reads();
         self.state.reads = self.firm.clone();
-        self.locks.track_local(&mut self.state.reads);
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
         // The refresh covered only reads that the commit depends on. Repeating the statement cannot
@@ -141,6 +149,7 @@ impl Txn {
     #[kv::boxed]
     pub async fn repeat_statement(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
         self.ensure_open()?;
+        self.check_locks().await?;
         if let Some(undone) = self.buffer.rollback_to(savepoint)? {
             self.state.ignore(undone);
         }
@@ -152,7 +161,6 @@ impl Txn {
         self.firm = self.firm_before.clone();
         self.snapshots.forget_reads();
         self.state.reads = self.firm.clone();
-        self.locks.track_local(&mut self.state.reads);
         // Keep the uncertainty interval and observed timestamps (V4).
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
@@ -161,10 +169,30 @@ impl Txn {
         self.settle(moved)
     }
 
-    /// Should the next locks be replicated?
-    pub(super) fn replicates(&self) -> bool {
-        let is_much = self.isolation == Isolation::ReadCommitted && self.firm.len() >= MAX_FIRM;
-        self.replicates || is_much
+    /// Returns how the next locks are replicated.
+    pub(super) fn replication(&self) -> Replication {
+        let must_last = self.isolation == Isolation::ReadCommitted
+            && (self.locks.are_protected || self.firm.len() >= MAX_FIRM);
+        if self.replicates {
+            Replication::Sync
+        } else if !must_last {
+            Replication::Never
+        } else if self.locks.are_synchronous || !self.version().is_active(Gate::AsyncLocks) {
+            Replication::Sync
+        } else {
+            Replication::Async
+        }
+    }
+
+    /// Takes pending locks again if they may have been lost (A6 of `async_locks`).
+    async fn check_locks(&mut self) -> Result<(), TxnError> {
+        if self.may_have_lost_locks() {
+            let recovered = Box::pin(self.recover_locks()).await;
+            self.settle(recovered)?;
+        }
+        // A second node may have joined.
+        self.start_replicator();
+        Ok(())
     }
 
     /// True if this node appears to be the cluster's only one.
@@ -172,26 +200,23 @@ impl Txn {
         self.sender.is_single_node.get().is_some_and(|test| test())
     }
 
-    /// Returns whether a local lock can stand in for this replicated one (V6).
-    pub(super) fn may_lock_locally(&self, lock: RowLock) -> bool {
-        self.isolation == Isolation::ReadCommitted
-            && lock.strength != LockStrength::KeyShare
-            && self.locks.local.len() < MAX_LOCAL_LOCKS
-            && self.is_on_single_node()
-    }
-
     /// Records the span that a read covered and the keys that it found.
     pub(super) fn note_read(
         &mut self,
         (start, end): (Bytes, Bytes),
-        lock: Option<(RowLock, bool)>,
+        lock: Option<(RowLock, Replication)>,
         found: impl Iterator<Item = Bytes>,
     ) {
+        // An asynchronous lock replaces the refresh of its row (V2).
+        if let Some((lock, Replication::Async)) = lock {
+            return self.note_grants(lock.strength, found);
+        }
+        self.locks.asynchronous.has_others |= lock.is_some();
         let config = &self.sender.config;
         let level = self.isolation;
         // Skipped rows do not count as read.
         let skips = lock.is_some_and(|(lock, _)| lock.policy == WaitPolicy::Skip);
-        let is_replicated = lock.is_some_and(|(_, is_replicated)| is_replicated);
+        let is_replicated = lock.is_some_and(|(_, replication)| replication == Replication::Sync);
         // READ COMMITTED ignores rows inserted into a span that it has locked (V3).
         let by_rows = skips || (level == Isolation::ReadCommitted && lock.is_some());
         // An unreplicated lock can be lost, so the commit must validate its row (V1, V2).
@@ -239,7 +264,6 @@ impl Txn {
         // A span deletion depends on the scan that counted its rows.
         if self.isolation != Isolation::Serializable && self.erased.is_empty() {
             self.state.reads = std::mem::take(&mut self.firm);
-            self.locks.track_local(&mut self.state.reads);
         }
     }
 

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::clock::Clock;
-use kv::keys::successor;
 use tokio::sync::oneshot;
 
+use super::async_locks::AsyncLocks;
 use super::buffer::Savepoint;
 use super::sender::{FanOutDeadline, Sender, request};
-use super::spans::SpanSet;
 use crate::api::{BatchRequest, BatchResponse, LockNumbers, RequestKind, Resolve};
 
 /// Completes when the locks are released, or the release has failed and they stay until their owner
@@ -27,8 +26,11 @@ pub(super) struct HeldLocks {
     /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
     /// (V5 of `isolation`).
     pub(super) kept: BTreeSet<Bytes>,
-    /// The keys and numbers of the locks that stand in for replicated ones (V6 of `isolation`).
-    pub(super) local: BTreeMap<Bytes, u32>,
+    pub(super) asynchronous: AsyncLocks,
+    /// See [`super::Txn::protect_locks`].
+    pub(super) are_protected: bool,
+    /// See [`super::Txn::set_synchronous_locks`].
+    pub(super) are_synchronous: bool,
     pub(super) numbers: LockNumbering,
     /// Locks are being released.
     pub(super) releasing: Option<Released>,
@@ -39,7 +41,9 @@ impl HeldLocks {
         HeldLocks {
             keys: BTreeMap::new(),
             kept: BTreeSet::new(),
-            local: BTreeMap::new(),
+            asynchronous: AsyncLocks::default(),
+            are_protected: false,
+            are_synchronous: false,
             numbers: LockNumbering::new(),
             releasing: None,
         }
@@ -56,19 +60,13 @@ impl HeldLocks {
     pub(super) fn forget(&mut self, key: &Bytes) {
         self.keys.remove(key);
         self.kept.remove(key);
-    }
-
-    /// Adds the keys of the local locks to a read set that has been reset.
-    pub(super) fn track_local(&self, reads: &mut SpanSet) {
-        for key in self.local.keys() {
-            reads.insert(key.clone(), successor(key));
-        }
+        self.asynchronous.forget(key);
     }
 
     /// Releases the locks taken since a savepoint, in the background.
     pub(super) fn release_since(&mut self, savepoint: Savepoint, sender: &Sender, txn_id: &Bytes) {
         let Some(numbers) = self.numbers.roll_back(savepoint) else { return };
-        self.local.retain(|_, number| *number < numbers.first);
+        self.asynchronous.roll_back(numbers.first);
         let mut keys = Vec::new();
         self.keys.retain(|key, number| {
             let stays = *number < numbers.first;

@@ -10,9 +10,9 @@
 //!    outgrows it sends intents early (`flush`) without waiting (`pipeline`), and then tracks only
 //!    their spans.
 //! 2. `read` queries leaseholders range by range and overlays the buffer. Locking reads lock and
-//!    wait at the leaseholder (`locks`, `wait`), and plain reads pass idle writers (`passing`).
-//!    `scan_stream` has leaseholders compute on long scans. `provisional` lets an update start
-//!    before the row's last commit is durable.
+//!    wait at the leaseholder (`locks`, `async_locks`, `wait`), and plain reads pass idle writers
+//!    (`passing`). `scan_stream` has leaseholders compute on long scans. `provisional` lets an update
+//!    start before the row's last commit is durable.
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work, and `snapshot` gives a
 //!    READ COMMITTED statement a timestamp of its own.
@@ -47,6 +47,7 @@
 //!
 //! Not implemented: flushing the buffer for reads that are evaluated elsewhere.
 
+mod async_locks;
 mod buffer;
 mod certainty;
 pub(crate) mod cleanup;
@@ -731,8 +732,8 @@ impl Txn {
 
     fn ensure_alive(&self) -> Result<(), TxnError> {
         match self.heartbeater.as_ref().is_some_and(Heartbeater::is_aborted) {
-            true => Err(aborted_error()),
-            false => Ok(()),
+            true if !self.outlives_aborts() => Err(aborted_error()),
+            _ => Ok(()),
         }
     }
 
@@ -744,6 +745,7 @@ impl Txn {
         if let Err(error) = &result
             && error.is_retry()
             && !survives
+            && !self.outlives(error)
         {
             self.abandon();
             self.end_as(Phase::Failed(error.clone()));
@@ -774,6 +776,7 @@ impl Txn {
     fn abandon(&mut self) {
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
+        self.locks.asynchronous.stop();
         // Without heartbeats, nothing was locked or written (G5), or cleanup has begun.
         if self.heartbeater.take().is_none() {
             return;

@@ -27,7 +27,7 @@ use super::Txn;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
 use super::read_log::ReadLog;
-use super::row_lock::RowLock;
+use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
 use crate::api::{
@@ -100,7 +100,7 @@ impl Txn {
         if let Some(value) = lock.and_then(|lock| self.fast_lock(&key, lock)) {
             return Ok(buffered.unwrap_or(value));
         }
-        let locked = lock.map(|lock| (lock, self.replicates()));
+        let locked = lock.map(|lock| (lock, self.replication()));
         let (mut responses, _) =
             self.read(ReadTarget::Key(&key), lock, self.gets(chunk, locked, None)).await?;
         let response = responses.pop().expect("the sender counts answers");
@@ -158,20 +158,14 @@ impl Txn {
     /// Tries the local fast path for a locking read, after [`Txn::may_lock`]. Returns `None` if a
     /// request is needed, as it always is once the transaction has intents (R3).
     fn fast_lock(&mut self, key: &Bytes, lock: RowLock) -> Option<Option<Bytes>> {
-        let is_local = self.replicates();
-        if self.flushed || is_local && !self.may_lock_locally(lock) {
+        let replication = self.replication();
+        if self.flushed || replication == Replication::Sync {
             return None;
         }
-        let number = *self.locks.keys.get(key)?;
-        let read =
-            self.sender.here()?.fast_lock(&self.state.meta, key, lock.mode(number, false))?;
-        if is_local {
-            self.locks.local.insert(key.clone(), number);
-            self.state.reads.insert(key.clone(), successor(key));
-        } else {
-            let covered = (key.clone(), successor(key));
-            self.note_read(covered, Some((lock, false)), std::iter::once(key.clone()));
-        }
+        let mode = lock.mode(*self.locks.keys.get(key)?, replication);
+        let read = self.sender.here()?.fast_lock(&self.state.meta, key, mode)?;
+        let covered = (key.clone(), successor(key));
+        self.note_read(covered, Some((lock, replication)), std::iter::once(key.clone()));
         if let Some(log) = &mut self.read_log {
             log.note_fast_read(&self.sender, key, read.value.as_ref());
         }
@@ -220,13 +214,15 @@ impl Txn {
             let chunk = self.chunk(rest);
             self.may_lock(lock, chunk)?;
             // With an empty read set, a batch can move to the newest versions without a refresh.
-            let is_few = asked.len() == 1 || asked.len() <= FAST_LOCKS && self.has_read();
+            // An asynchronous lock leaves the read set as it is.
+            let is_free = self.has_read() || self.replication() == Replication::Async;
+            let is_few = asked.len() == 1 || asked.len() <= FAST_LOCKS && is_free;
             if is_few && let Some(value) = lock.and_then(|lock| self.fast_lock(first, lock)) {
                 found.push(value);
                 rest = &rest[1..];
                 continue;
             }
-            let locked = lock.map(|lock| (lock, self.replicates()));
+            let locked = lock.map(|lock| (lock, self.replication()));
             let gets = self.gets(chunk, locked, look);
             let (responses, _) = self.read(ReadTarget::Key(first), lock, gets).await?;
             let mut read = 0;
@@ -306,13 +302,13 @@ impl Txn {
     fn gets(
         &self,
         keys: &[Bytes],
-        lock: Option<(RowLock, bool)>,
+        lock: Option<(RowLock, Replication)>,
         look: Option<RowLock>,
     ) -> impl Fn(&RangeDescriptor) -> Vec<RequestKind> + use<> {
         let look = look.and_then(RowLock::look_mode);
         let get = |key: &Bytes| {
             let number = self.locks.keys.get(key).copied().unwrap_or_default();
-            let mode = lock.map(|(lock, replicated)| lock.mode(number, replicated)).or(look);
+            let mode = lock.map(|(lock, replication)| lock.mode(number, replication)).or(look);
             Get { key: key.clone(), lock: lock.is_some(), mode }
         };
         let gets: Vec<Get> = keys.iter().map(get).collect();
@@ -358,7 +354,7 @@ impl Txn {
                 self.hold(&start.clone().max(Bytes::from_static(b"\0")));
                 number = self.locks.numbers.take();
             }
-            let locked = lock.map(|lock| (lock, self.replicates()));
+            let locked = lock.map(|lock| (lock, self.replication()));
             // The next iteration makes up for rows hidden by buffered deletions.
             let page = (limit - rows.len()).min(PAGE_ROWS) as u32;
             let is_plain = lock.or(look).is_none();
@@ -367,7 +363,7 @@ impl Txn {
                 Some(read) => (read.rows, read.covered),
                 None => {
                     let mode = locked
-                        .map(|(lock, replicated)| lock.mode(number, replicated))
+                        .map(|(lock, replication)| lock.mode(number, replication))
                         .or(look.and_then(RowLock::look_mode));
                     self.request_page((&start, &end), order, page, (lock, mode)).await?
                 }
@@ -550,7 +546,8 @@ impl Txn {
             let mut requests: Vec<_> = read_on(&range).into_iter().map(request).collect();
             // A transaction with replicated locks must itself survive lease changes, so write its
             // record with the first lock.
-            let beats = lock.is_some() && self.replicates() && self.needs_record(&range);
+            let is_replicated = lock.is_some() && self.replication() == Replication::Sync;
+            let beats = is_replicated && self.needs_record(&range);
             if beats {
                 let now = self.sender.env.clock.now().raw();
                 requests

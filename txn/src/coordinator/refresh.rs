@@ -21,6 +21,7 @@ impl Txn {
         to: Timestamp,
         deadline: Duration,
     ) -> Result<(), TxnError> {
+        self.verify_unwritten_locks(to).await?;
         let from = self.state.read_ts();
         if to <= from || self.state.is_historical {
             return Ok(());
@@ -53,8 +54,12 @@ impl Txn {
             ..self.state.fixed_batch(Vec::new())
         };
         let batch = |spans: &[Span], is_kept| {
-            let refresh =
-                |span: &Span| Refresh { span: span.clone(), from_ts: from.raw(), is_kept };
+            let refresh = |span: &Span| Refresh {
+                span: span.clone(),
+                from_ts: from.raw(),
+                is_kept,
+                lock: None,
+            };
             let requests = spans.iter().map(refresh).map(RequestKind::Refresh).map(request);
             BatchRequest { requests: requests.collect(), ..at_goal.clone() }
         };

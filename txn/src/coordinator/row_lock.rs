@@ -11,6 +11,17 @@ pub struct RowLock {
     pub policy: WaitPolicy,
 }
 
+/// When a lock is written to its range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Replication {
+    /// The commit refreshes the row instead.
+    Never,
+    /// In the background, if the transaction lasts (`async_locks`).
+    Async,
+    /// Before the locking read returns.
+    Sync,
+}
+
 impl RowLock {
     /// SELECT FOR UPDATE.
     pub const UPDATE: RowLock =
@@ -18,11 +29,13 @@ impl RowLock {
 
     /// The mode of a read that takes no lock: none, unless it leaves out rows that others hold.
     pub(super) fn look_mode(self) -> Option<LockMode> {
-        (self.policy == WaitPolicy::Skip).then(|| self.mode(0, false))
+        (self.policy == WaitPolicy::Skip).then(|| self.mode(0, Replication::Never))
     }
 
-    pub(super) fn mode(self, number: u32, replicated: bool) -> LockMode {
+    pub(super) fn mode(self, number: u32, replication: Replication) -> LockMode {
         let (strength, policy) = (self.strength as i32, self.policy as i32);
-        LockMode { strength, policy, number, replicated }
+        let (replicated, is_async) =
+            (replication == Replication::Sync, replication == Replication::Async);
+        LockMode { strength, policy, number, replicated, is_async }
     }
 }

@@ -33,7 +33,7 @@ use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
 use super::locks::{Released, release};
-use super::row_lock::RowLock;
+use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, FanOutDeadline, Sender, request};
 use super::spans::SpanSet;
 use super::state::TxnState;
@@ -111,7 +111,7 @@ impl SessionLocks {
             }
             let range = self.sender.lookup(key, deadline).await.map_err(TxnError::from_send)?;
             let budget = wait.budget(&self.sender, timeout, None)?;
-            let (batch, beats) = self.batch(&range, key, lock.mode(number, true));
+            let (batch, beats) = self.batch(&range, key, lock.mode(number, Replication::Sync));
             let batch = wait.complete(batch, budget);
             let sent = self.sender.send(range, Arc::new(batch), true, deadline).await;
             let answer = match sent {

@@ -28,22 +28,25 @@ pub(super) struct Mode {
     pub(super) policy: WaitPolicy,
     pub(super) number: u32,
     pub(super) replicated: bool,
+    pub(super) is_async: bool,
 }
 
 impl Mode {
-    /// The mode of a write. A deletion has already taken a stronger lock.
+    /// The mode of a write that keeps its key.
     pub(super) const WRITE: Mode = Mode {
         strength: LockStrength::NoKeyUpdate,
         policy: WaitPolicy::Block,
         number: 0,
         replicated: false,
+        is_async: false,
     };
 
     /// Returns the mode of a locking read.
     pub(super) fn of_read(lock: bool, mode: Option<LockMode>) -> Option<Mode> {
         let mode = mode.unwrap_or_default();
         let (strength, policy, number) = (mode.strength(), mode.policy(), mode.number);
-        lock.then_some(Mode { strength, policy, number, replicated: mode.replicated })
+        let LockMode { replicated, is_async, .. } = mode;
+        lock.then_some(Mode { strength, policy, number, replicated, is_async })
     }
 
     /// Returns the mode of a non-locking read that skips locked rows.

@@ -37,6 +37,7 @@ pub(super) fn try_lock(
     let eval = server.ranges.begin_here(&Access::read((key, &span.end), read_ts))?;
     if server.unread.has(&eval.descriptor)
         || server.ended.has(&txn.id)
+        || mode.is_async && !server.locks.has_room(key)
         || !server.locks.admits(key, &txn.id, mode.strength(), None)
     {
         return None;
@@ -61,7 +62,8 @@ pub(super) fn try_lock(
         return None;
     }
     let now = server.env.clock.now();
-    server.locks.acquire(key, &owned(txn), (mode.number, mode.strength()), now);
+    let (lock, since) = ((mode.number, mode.strength()), mode.is_async.then_some(read_ts));
+    server.locks.acquire_since(key, &owned(txn), lock, now, since);
     server.reads.add_key(key, read_ts, Some(&txn.id));
     if server.env.tasks.observer().is_some()
         && let Some(server) = server.own.upgrade()

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::lease::Lease;
+use kv::version::Gate;
 
 use super::ServerState;
 use super::evaluation::{Conflict, Evaluation, Mode, Stop, error};
@@ -72,8 +73,8 @@ impl Evaluation<'_> {
         self.server.uncertainty(txn, observed, &self.eval.lease)
     }
 
-    /// Returns true if the key may be locked now, or false if it must be skipped.
-    pub(super) fn may_lock(&self, key: &Bytes, txn: &TxnMeta, mode: Mode) -> Result<bool, Stop> {
+    /// Rejects a lock request that has arrived after the lock's release.
+    pub(super) fn not_released(&self, txn: &TxnMeta, mode: Mode) -> Result<(), Stop> {
         self.not_ended(txn)?;
         // A delayed request would take a lock that its savepoint rollback has already tried to
         // release.
@@ -81,8 +82,19 @@ impl Evaluation<'_> {
             let message = "the lock request was undone by a savepoint rollback";
             return Err(error(ErrorKind::Aborted, Timestamp::ZERO, message));
         }
-        if mode.replicated {
-            self.room_to_replicate(key)?;
+        Ok(())
+    }
+
+    /// Returns true if the key may be locked now, or false if it must be skipped.
+    pub(super) fn may_lock(&self, key: &Bytes, txn: &TxnMeta, mode: Mode) -> Result<bool, Stop> {
+        self.not_released(txn, mode)?;
+        if mode.is_async
+            && let Err(why) = self.server.env.version.check_readable(Gate::AsyncLocks)
+        {
+            return Err(error(ErrorKind::Invalid, Timestamp::ZERO, &why.to_string()));
+        }
+        if mode.replicated || mode.is_async {
+            self.room_for_lock(key)?;
         }
         if self.server.locks.admits(key, &txn.id, mode.strength, self.place)
             || self.server.env.mutation(Mutant::LockHeldTwice)
@@ -101,9 +113,11 @@ impl Evaluation<'_> {
         Err(Stop::Conflict(Conflict::Locked(key.clone(), mode)))
     }
 
-    pub(super) fn lock(&mut self, key: &Bytes, txn: &TxnMeta, mode: Mode) {
+    /// Locks a key that has no version above `since`.
+    pub(super) fn lock(&mut self, key: &Bytes, txn: &TxnMeta, mode: Mode, since: Timestamp) {
         let owner = self.owner.get_or_insert_with(|| owned(txn));
-        if self.server.locks.acquire(key, owner, (mode.number, mode.strength), self.now) {
+        let (lock, since) = ((mode.number, mode.strength), mode.is_async.then_some(since));
+        if self.server.locks.acquire_since(key, owner, lock, self.now, since) {
             self.locked.insert(key.clone());
         }
         if mode.replicated {

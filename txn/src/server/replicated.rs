@@ -167,8 +167,8 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Fails if the lock table is full, since a replicated lock must be recorded there.
-    pub(super) fn room_to_replicate(&self, key: &Bytes) -> Result<(), Stop> {
+    /// Fails if the lock table is full, since a replicated or asynchronous lock must be recorded.
+    pub(super) fn room_for_lock(&self, key: &Bytes) -> Result<(), Stop> {
         match self.server.locks.has_room(key) {
             true => Ok(()),
             false => Err(error(ErrorKind::TooLarge, Timestamp::ZERO, "there are too many locks")),
@@ -183,10 +183,10 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Removes a transaction's replicated locks on `keys`. `committed` is its commit timestamp, or
-    /// zero.
+    /// Removes a transaction's replicated locks on `keys`, and lets the table evict its others.
+    /// `committed` is its commit timestamp, or zero.
     pub(super) fn remove_locks(&mut self, keys: &[Bytes], id: &Bytes, committed: Timestamp) {
-        for key in keys.iter().filter(|key| self.server.locks.is_replicated(key, id)) {
+        for key in keys.iter().filter(|key| self.server.locks.unpin(key, id)) {
             self.held_until(key, committed);
             lock::remove(&mut self.batch, key.clone(), id.clone());
             self.batch_ts = self.batch_ts.max(self.now);

@@ -1,4 +1,4 @@
-//! Tracks replicated locks, which the table must never evict.
+//! Tracks replicated and asynchronous locks, which the table must never evict.
 //!
 //! - R1. A request that changes replicated locks holds the key's latch and updates the table when
 //!   the change applies. The table thus mirrors the range.
@@ -6,6 +6,7 @@
 //!   regardless of other releases.
 
 use bytes::Bytes;
+use kv::clock::Timestamp;
 
 use super::{Holder, LockTable, MAX_KEYS, State};
 use crate::api::{KeyLocks, LockInfo, LockNumbers, LockStrength, NumberedLock};
@@ -20,6 +21,7 @@ fn listed(holder: &Holder, locks: &[(u32, LockStrength)]) -> KeyLocks {
         txn: holder.txn.clone(),
         last_active: holder.last_active.raw(),
         locks: locks.iter().map(lock).collect(),
+        held_since: holder.held_since.map(Timestamp::raw),
     }
 }
 
@@ -61,6 +63,34 @@ impl LockTable {
     /// Does the table have locks of a transaction on a key, be they replicated or not?
     pub fn is_held_by(&self, key: &[u8], txn_id: &[u8]) -> bool {
         self.with(key, |state| state.holder(key, txn_id).is_some())
+    }
+
+    /// Returns whether a transaction has a lock of at least `strength`, and has had some lock for
+    /// every change of the key after `since`.
+    pub fn is_held_since(
+        &self,
+        key: &[u8],
+        txn_id: &[u8],
+        strength: LockStrength,
+        since: Timestamp,
+    ) -> bool {
+        self.with(key, |state| {
+            state.holder(key, txn_id).is_some_and(|holder| {
+                holder.held_since.is_some_and(|held| held <= since)
+                    && holder.locks.iter().any(|(_, held)| *held <= strength)
+            })
+        })
+    }
+
+    /// Allows the eviction of a transaction's asynchronous locks on a key. Returns whether it has
+    /// replicated ones.
+    pub fn unpin(&self, key: &[u8], txn_id: &[u8]) -> bool {
+        self.with(key, |state| {
+            state.holder(key, txn_id).is_some_and(|holder| {
+                holder.is_pinned = false;
+                holder.replicated.is_some()
+            })
+        })
     }
 
     /// Does the range have locks of a transaction on a key?
@@ -121,15 +151,17 @@ impl LockTable {
         let mut locks: Vec<_> = of_key.locks.iter().map(strength).collect();
         locks.sort_unstable();
         let txn = owned(&of_key.txn);
-        let last_active = kv::clock::Timestamp::from_raw(of_key.last_active);
+        let last_active = Timestamp::from_raw(of_key.last_active);
         let replicated = Some(locks.clone());
-        let mut holder = Holder { txn, last_active, intent: false, locks, replicated };
+        let mut holder = Holder { locks, replicated, ..Holder::new(txn, last_active) };
+        holder.pin(of_key.held_since.map(Timestamp::from_raw));
         self.with(key, |state| {
             let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();
             let is_own = |other: &Holder| other.txn.id == holder.txn.id;
             if let Some(at) = entry.holders.iter().position(is_own) {
-                let others = entry.holders.swap_remove(at).locks;
-                others.into_iter().for_each(|(number, held)| holder.add_lock(number, held));
+                let other = entry.holders.swap_remove(at);
+                holder.pin(other.held_since);
+                other.locks.into_iter().for_each(|(number, held)| holder.add_lock(number, held));
             }
             entry.holders.push(holder);
         });

@@ -18,6 +18,8 @@ use crate::concurrency::owned;
 const KEY_BYTES: usize = 16;
 /// Maximum encoded size of a lock.
 const LOCK_BYTES: usize = 10;
+/// Encoded size of the fields of an asynchronous lock.
+const ASYNC_BYTES: usize = 13;
 
 /// One transaction's transferred locks.
 #[derive(Clone, PartialEq, Message)]
@@ -40,6 +42,12 @@ struct LockedKey {
     key: Bytes,
     #[prost(message, repeated, tag = "2")]
     locks: Vec<NumberedLock>,
+    /// See [`Holder::held_since`]. Only asynchronous locks have it, which need `Gate::AsyncLocks`.
+    #[prost(fixed64, optional, tag = "810")]
+    held_since: Option<u64>,
+    /// See [`Holder::is_pinned`].
+    #[prost(bool, tag = "811")]
+    is_pinned: bool,
 }
 
 impl LockTable {
@@ -62,15 +70,18 @@ impl LockTable {
                         left = left.saturating_sub(holder.txn.encoded_len() + KEY_BYTES);
                         TxnLocks { txn: holder.txn.clone(), ..TxnLocks::default() }
                     });
-                    left =
-                        left.checked_sub(key.len() + KEY_BYTES + holder.locks.len() * LOCK_BYTES)?;
+                    let held_since = holder.held_since.map(Timestamp::raw);
+                    let size =
+                        holder.locks.len() * LOCK_BYTES + held_since.map_or(0, |_| ASYNC_BYTES);
+                    left = left.checked_sub(key.len() + KEY_BYTES + size)?;
                     let lock = |(number, strength): &(u32, LockStrength)| NumberedLock {
                         number: *number,
                         strength: *strength as i32,
                     };
                     let locks = holder.locks.iter().map(lock).collect();
                     of_txn.last_active = of_txn.last_active.max(holder.last_active.raw());
-                    of_txn.keys.push(LockedKey { key: key.clone(), locks });
+                    let (key, is_pinned) = (key.clone(), holder.is_pinned);
+                    of_txn.keys.push(LockedKey { key, locks, held_since, is_pinned });
                 }
             }
         }
@@ -81,18 +92,16 @@ impl LockTable {
     pub fn take_over(&self, locks: &[TxnLocks]) {
         for TxnLocks { txn, last_active, keys } in locks {
             let (txn, last_active) = (owned(txn), Timestamp::from_raw(*last_active));
-            for LockedKey { key, locks } in keys {
+            for LockedKey { key, locks, held_since, is_pinned } in keys {
                 let mut holder = Holder {
-                    txn: txn.clone(),
-                    last_active,
-                    intent: false,
-                    locks: Vec::new(),
-                    replicated: None,
+                    held_since: held_since.map(Timestamp::from_raw),
+                    is_pinned: *is_pinned,
+                    ..Holder::new(txn.clone(), last_active)
                 };
                 locks.iter().for_each(|lock| holder.add_lock(lock.number, lock.strength()));
                 self.with(key, |state| {
-                    // The same limit applies as for locks acquired locally.
-                    if state.keys.len() < MAX_KEYS || state.keys.contains_key(key) {
+                    // The same limit applies as for locks acquired locally. H2 bounds the excess.
+                    if *is_pinned || state.keys.len() < MAX_KEYS || state.keys.contains_key(key) {
                         let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();
                         entry.holders.push(holder);
                     }

@@ -60,7 +60,8 @@ impl Command for Get {
             return Ok(skipped);
         }
         if let Some(mode) = mode {
-            evaluation.lock(&self.key, txn, mode);
+            let since = outcome.uncertain.unwrap_or_default().max(evaluation.read_ts);
+            evaluation.lock(&self.key, txn, mode, since);
         }
         if let Some(ts) = outcome.uncertain {
             evaluation.refresh_ts = evaluation.refresh_ts.max(refresh_target(mode, ts));

@@ -88,7 +88,8 @@ impl ModifyRow {
         if is_large(new.as_ref()) || is_locked() {
             return Ok(None);
         }
-        match (Put { key: self.key.clone(), value: new.clone(), sequence: 1 }).evaluate(evaluation)
+        match (Put { key: self.key.clone(), value: new.clone(), sequence: 1, lock: None })
+            .evaluate(evaluation)
         {
             Ok(_) => {}
             // The gateway's ordinary path waits, or reports the error.

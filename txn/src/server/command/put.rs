@@ -6,6 +6,7 @@
 //! - I2. A duplicate write has no effect, because the intent has its sequence number. A write
 //!   delivered after its transaction ended leaves an intent that never commits (`mvcc::Finished`
 //!   and the markers).
+//! - I3. A write that names a lock succeeds only if the key is unchanged since that lock's grant.
 
 use kv::api::{DiskShortage, DiskStatus};
 use kv::clock::Timestamp;
@@ -14,9 +15,11 @@ use kv::mutant::Mutant;
 use kv::range::bootstrap::SYSTEM_PREFIX;
 
 use super::{BatchContext, Command};
-use crate::api::{ErrorKind, Put, Response};
+use crate::api::{ErrorKind, LOCK_LOST, LockStrength, Put, Response};
 use crate::mvcc::{self, Intent, intent};
-use crate::server::evaluation::{Conflict, Evaluation, Mode, NewVersion, Stop, error};
+use crate::server::evaluation::{
+    Conflict, Evaluation, Mode, NewVersion, Stop, error, refresh_failed,
+};
 use crate::server::plan::Plan;
 
 impl Put {
@@ -30,6 +33,32 @@ impl Put {
         }
         let message = format!("could not write rows: the disk of {node} is nearly full");
         Err(error(ErrorKind::DiskFull, Timestamp::ZERO, &message))
+    }
+
+    /// Returns the mode in which the write waits. The removal of a key must wait for FOR KEY SHARE
+    /// even if its own lock was lost, or was never taken.
+    fn mode(&self) -> Mode {
+        let held = self.lock.map(|lock| lock.strength());
+        match self.value.is_none() || held == Some(LockStrength::Update) {
+            true => Mode { strength: LockStrength::Update, ..Mode::WRITE },
+            false => Mode::WRITE,
+        }
+    }
+
+    /// Enforces I3 for a key that was last changed at `changed`, if it has a version.
+    fn check_lock(
+        &self,
+        evaluation: &Evaluation<'_>,
+        changed: Option<Timestamp>,
+    ) -> Result<(), Stop> {
+        let Some(lock) = self.lock else { return Ok(()) };
+        // Garbage collection may have removed a deletion.
+        let changed = changed.unwrap_or(evaluation.eval.gc_threshold);
+        if changed.raw() <= lock.since || evaluation.server.env.mutation(Mutant::WriteOverLostLock)
+        {
+            return Ok(());
+        }
+        Err(refresh_failed(evaluation.server, &self.key, LOCK_LOST))
     }
 }
 
@@ -48,7 +77,7 @@ impl Command for Put {
             evaluation.not_ended(txn)?;
         }
         self.fits_disk(evaluation.shortage)?;
-        let mode = Mode::WRITE;
+        let mode = self.mode();
         if !evaluation.ahead.is_free(&self.key)
             && !evaluation.server.env.mutation(Mutant::WriteOverLocks)
             && !evaluation.server.locks.admits(&self.key, &txn.id, mode.strength, evaluation.place)
@@ -107,6 +136,10 @@ impl Command for Put {
         let stored_ts = newest.as_ref().map_or(Timestamp::ZERO, |version| version.ts);
         // A write below a range tombstone would be hidden by a deletion that never saw it.
         let newest_ts = stored_ts.max(mvcc::erased_at(&evaluation.eval.snapshot, &self.key)?);
+        // An earlier write has been checked, or the locking read saw it instead of any version.
+        if existing.as_ref().is_none_or(|own| own.visible_at(u32::MAX, &txn.ignored).is_none()) {
+            self.check_lock(evaluation, newest.as_ref().map(|_| newest_ts))?;
+        }
         // Followers already serve reads at closed timestamps, without the timestamp cache.
         let above_closed = evaluation.above_closed();
         let ts = evaluation.write_ts.max(above_reads).max(newest_ts.next()).max(above_closed);

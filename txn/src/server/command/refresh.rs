@@ -1,37 +1,102 @@
-//! Checks that a span, read at an earlier time, still reads the same at the read timestamp.
+//! Checks that a span, read at an earlier time, still reads the same at the read timestamp. It can
+//! also take an asynchronous lock again (`coordinator::async_locks`).
+//!
+//! - K1. A lock is taken again only if no other transaction has written its key since the grant, at
+//!   any timestamp. FOR KEY SHARE admits writes, so it passes if it has been held throughout.
 
 use kv::clock::Timestamp;
+use kv::keys::successor;
 use kv::mutant::Mutant;
 
 use super::{BatchContext, Command};
-use crate::api::{Refresh, Response};
-use crate::mvcc::{self, Refreshed};
-use crate::server::evaluation::{Conflict, Evaluation, Stop, refresh_failed};
+use crate::api::{LockStrength, Refresh, Response};
+use crate::mvcc::{self, Refreshed, intent};
+use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, refresh_failed};
 use crate::server::plan::Plan;
 
 impl Command for Refresh {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         batch.txn()?;
+        if let Some(lock) = self.lock {
+            batch.anchored()?;
+            if self.span.end != successor(&self.span.start) {
+                return Err("a refresh can lock only one key".into());
+            }
+            if lock.replicated {
+                plan.replicates();
+            }
+        }
         plan.reads = true;
         let from = Timestamp::from_raw(self.from_ts);
         plan.refreshes_from = Some(plan.refreshes_from.map_or(from, |ts| ts.min(from)));
-        plan.span(&self.span, false)
+        plan.span(&self.span, self.lock.is_some())
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
+        if let Some(mode) = Mode::of_read(self.lock.is_some(), self.lock) {
+            return self.lock_again(evaluation, mode);
+        }
+        // After a lost FOR KEY SHARE lock, later writes conflict too
+        // (V5 of `coordinator::isolation`).
+        let is_lost = self.is_kept
+            && !evaluation.server.locks.is_held_by(&self.span.start, &evaluation.txn()?.id)
+            && !evaluation.server.env.mutation(Mutant::KeptKeyUnchecked);
+        let until = if is_lost { Timestamp::MAX } else { evaluation.read_ts };
+        self.check(evaluation, Timestamp::from_raw(self.from_ts), until)?;
+        Ok(Response::default())
+    }
+}
+
+impl Refresh {
+    /// Takes the lock again (K1). The response is `skipped` if the transaction's intent replaces it.
+    fn lock_again(&self, evaluation: &mut Evaluation<'_>, mode: Mode) -> Result<Response, Stop> {
+        let (txn, key) = (evaluation.txn()?, &self.span.start);
+        let since = Timestamp::from_raw(self.from_ts);
+        evaluation.not_released(txn, mode)?;
+        let found = match evaluation.has_intents {
+            true => intent::get(&evaluation.eval.snapshot, key)?,
+            false => None,
+        };
+        let own = found.filter(|intent| intent.txn.id == txn.id);
+        let is_held = evaluation.server.locks.is_held_since(key, &txn.id, mode.strength, since);
+        let is_proven = match mode.strength {
+            LockStrength::KeyShare => is_held,
+            // The write has checked the lock (I3 of `command::put`).
+            _ => own.as_ref().is_some_and(|own| own.visible_at(u32::MAX, &txn.ignored).is_some()),
+        };
+        match is_proven || evaluation.server.env.mutation(Mutant::LockRetakenAfterChange) {
+            true => evaluation.reads.push((key.clone(), self.span.end.clone())),
+            false => {
+                // A range tombstone does not change a key that has no version, and the locking read
+                // has not moved above it.
+                let snapshot = &evaluation.eval.snapshot;
+                let erased = mvcc::erased_at(snapshot, key)?;
+                let is_absent = erased > since && mvcc::newest(snapshot, key)?.is_none();
+                self.check(evaluation, if is_absent { erased } else { since }, Timestamp::MAX)?;
+            }
+        }
+        // A lock beside the intent would occupy the table until the transaction ends. A holder
+        // need not ask: under FOR KEY SHARE, it would meet the intent of an update that it admits.
+        let takes = own.is_none() && (is_held || evaluation.may_lock(key, txn, mode)?);
+        if takes {
+            evaluation.lock(key, txn, mode, since);
+        }
+        Ok(Response { skipped: !takes, ..Response::default() })
+    }
+
+    /// Fails if another transaction may have written to the span between `from` and `until`.
+    fn check(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        from: Timestamp,
+        until: Timestamp,
+    ) -> Result<(), Stop> {
         let txn = evaluation.txn()?;
         let (start, end) = (&self.span.start, &self.span.end);
-        let from = Timestamp::from_raw(self.from_ts);
         let snapshot = &evaluation.eval.snapshot;
         let whose = (&txn.id[..], evaluation.owners);
         let span = (&start[..], &end[..]);
         let dead = evaluation.server.dead.within(span, from);
-        // After a lost FOR KEY SHARE lock, later writes conflict too
-        // (V5 of `coordinator::isolation`).
-        let is_lost = self.is_kept
-            && !evaluation.server.locks.is_held_by(start, &txn.id)
-            && !evaluation.server.env.mutation(Mutant::KeptKeyUnchecked);
-        let until = if is_lost { Timestamp::MAX } else { evaluation.read_ts };
         match mvcc::refresh(snapshot, whose, (span, &dead), from, until)? {
             Refreshed::Unchanged => {
                 // Record the read at its new timestamp, or a later write could slip below it and
@@ -39,10 +104,10 @@ impl Command for Refresh {
                 if !evaluation.server.env.mutation(Mutant::RefreshForgotten) {
                     evaluation.reads.push((start.clone(), end.clone()));
                 }
-                Ok(Response::default())
+                Ok(())
             }
             Refreshed::Intents(_) if evaluation.server.env.mutation(Mutant::RefreshOverIntents) => {
-                Ok(Response::default())
+                Ok(())
             }
             Refreshed::Changed(key) => Err(refresh_failed(
                 evaluation.server,

@@ -64,10 +64,11 @@ impl Command for Scan {
             // Also lock the rows that the scan will see after its refresh, so that they cannot
             // change again meanwhile.
             let keys: Vec<Bytes> = found.chain(outcome.newer.iter().cloned()).collect();
+            let since = outcome.uncertain.unwrap_or_default().max(evaluation.read_ts);
             let mut skipped = BTreeSet::new();
             for key in keys {
                 match (evaluation.may_lock(&key, txn, wanted)?, mode) {
-                    (true, Some(mode)) => evaluation.lock(&key, txn, mode),
+                    (true, Some(mode)) => evaluation.lock(&key, txn, mode, since),
                     (true, None) => {}
                     (false, _) => drop(skipped.insert(key)),
                 }

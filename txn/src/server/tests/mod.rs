@@ -48,7 +48,7 @@ fn span(start: &str, end: &str) -> Span {
 }
 
 fn put(at: &str, value: &str, sequence: u32) -> RequestKind {
-    RequestKind::Put(Put { key: key(at), value: Some(key(value)), sequence })
+    RequestKind::Put(Put { key: key(at), value: Some(key(value)), sequence, lock: None })
 }
 
 fn end(commit: bool, one_phase: bool, keys: &[&str]) -> RequestKind {
@@ -168,8 +168,12 @@ impl TestTxn {
     }
 
     async fn refresh(&mut self, from: &str, to: &str, from_ts: u64) -> Result<(), BatchError> {
-        let refresh =
-            RequestKind::Refresh(Refresh { span: span(from, to), from_ts, is_kept: false });
+        let refresh = RequestKind::Refresh(Refresh {
+            span: span(from, to),
+            from_ts,
+            is_kept: false,
+            lock: None,
+        });
         self.send(from, vec![refresh]).await.map(drop)
     }
 

@@ -63,7 +63,8 @@ async fn a_key_that_is_written_twice_has_its_last_value() {
     let cluster = with_old(&keys, 0).await;
     let mut txn = TestTxn::new(&cluster, 1);
     let mut request = txn.one_phase(&of(&keys, "new"));
-    let again = RequestKind::Put(Put { key: key(&keys[7]), value: None, sequence: 1_000 });
+    let again =
+        RequestKind::Put(Put { key: key(&keys[7]), value: None, sequence: 1_000, lock: None });
     request.requests.insert(8, Request { kind: Some(again) });
     txn.send_raw(&keys[0], request).await.unwrap();
     let found = values(&cluster, &keys).await;

@@ -11,7 +11,7 @@ const MIB: usize = 1 << 20;
 
 fn large(at: &str, bytes: usize, sequence: u32) -> RequestKind {
     let value = Some(Bytes::from(vec![b'x'; bytes]));
-    RequestKind::Put(Put { key: key(at), value, sequence })
+    RequestKind::Put(Put { key: key(at), value, sequence, lock: None })
 }
 
 fn names(count: usize) -> Vec<String> {
@@ -83,7 +83,8 @@ async fn a_commit_in_one_phase_counts_the_versions_that_it_moves() {
     }
     let mut txn = TestTxn::new(&cluster, 1);
     txn.anchor("k0000");
-    let delete = |at: &String| RequestKind::Put(Put { key: key(at), value: None, sequence: 1 });
+    let delete =
+        |at: &String| RequestKind::Put(Put { key: key(at), value: None, sequence: 1, lock: None });
     let deletions = || keys.iter().map(delete).collect::<Vec<_>>();
     let mut requests = deletions();
     requests.push(end(true, true, &[]));
@@ -156,7 +157,8 @@ async fn intents_of_finished_transactions_do_not_block_readers() {
     for (n, at) in names(2_000).into_iter().enumerate() {
         let whose = if n % 2 == 0 { &mut committed } else { &mut aborted };
         whose.anchor(&at);
-        let delete = RequestKind::Put(Put { key: key(&at), value: None, sequence: 9_999 });
+        let delete =
+            RequestKind::Put(Put { key: key(&at), value: None, sequence: 9_999, lock: None });
         let kind = if n == 1_000 { delete } else { put(&at, "new", n as u32 + 1) };
         whose.send(&at, vec![kind]).await.unwrap();
     }

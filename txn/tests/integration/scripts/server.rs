@@ -82,7 +82,7 @@ fn mode(line: &Line) -> Answer<Option<LockMode>> {
         other => return Err(format!("no policy {other}").into()),
     };
     let number = args.take_key("number").unwrap_or("1").parse()?;
-    Ok(Some(LockMode { strength, policy: policy as i32, number, replicated: false }))
+    Ok(Some(LockMode { strength, policy: policy as i32, number, ..LockMode::default() }))
 }
 
 impl Client {
@@ -112,7 +112,7 @@ impl Client {
     fn put(&mut self, at: &str, value: &str) -> RequestKind {
         self.meta.sequence += 1;
         let value = (value != "-").then(|| key(value));
-        RequestKind::Put(Put { key: key(at), value, sequence: self.meta.sequence })
+        RequestKind::Put(Put { key: key(at), value, sequence: self.meta.sequence, lock: None })
     }
 
     /// The requests of a line, and a key of the range that they are for.
@@ -175,7 +175,7 @@ impl Client {
             }
             "refresh" => {
                 let (span, from_ts) = (span(&positions), self.moved_from);
-                vec![RequestKind::Refresh(Refresh { span, from_ts, is_kept: false })]
+                vec![RequestKind::Refresh(Refresh { span, from_ts, is_kept: false, lock: None })]
             }
             "beat" => {
                 vec![RequestKind::Heartbeat(Heartbeat { now: now.raw(), is_committing: false })]

@@ -1,0 +1,432 @@
+//! Asynchronous locks: the row locks of a READ COMMITTED transaction that its client cannot retry.
+//!
+//! ```text
+//!  granted from memory ─▶ pending ─┬─ the row's write checks it ─────────────▶ intent or version
+//!                                  ├─ a background round takes it again ─────▶ replicated
+//!                                  └─ the commit takes it again, at its timestamp
+//! ```
+//!
+//! A leaseholder never evicts such a lock, and passes it on in a lease transfer, split or merge.
+//! Only its failure loses the lock. To *take a lock again* is to check that its row has not changed
+//! since the grant, and that no other transaction holds it (`command::refresh`).
+//!
+//! - A1. A write of a row carries the row's pending lock, and fails if the row has changed since the
+//!   grant. It needs no other check.
+//! - A2. A transaction commits only at a timestamp at which it has taken its other pending locks
+//!   again. They include FOR KEY SHARE on a written row, for the time before its stronger lock.
+//! - A3. A lock stops being pending only when its replication is acknowledged, its row's write is
+//!   an intent, or a savepoint rollback releases it.
+//! - A4. The record is confirmed before any lock is replicated. Otherwise the failure of the
+//!   anchor's leaseholder would abort the transaction, and its locks with it.
+//! - A5. A transaction that is aborted before then continues under a new ID, if it has no intents
+//!   and only asynchronous locks. All of them are still pending (A4), so A1 and A2 cover them.
+//! - A6. A statement takes earlier locks again only after such an abort, or after a background round
+//!   was refused.
+//!
+//! A cluster's only node loses its transactions together with its locks, so it starts no rounds.
+//!
+//! HAZARD: another transaction may take and release a lost lock without changing the row. Nothing
+//! detects that, so a lock that protects other data than its row must be synchronous, or the commit
+//! must validate that data ([`Txn::rely`]).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::keys::successor;
+use kv::mutant::Mutant;
+use tokio::sync::oneshot;
+
+use super::Txn;
+use super::error::{RetryCause, TxnError};
+use super::heartbeat::{Heartbeater, aborted_error, beat_once};
+use super::heartbeat_state::HeartbeatState;
+use super::row_lock::{Replication, RowLock};
+use super::sender::{FanOutDeadline, Piece, Sender, request};
+use crate::api::{
+    BatchRequest, ErrorKind, HeldLock, LOCK_LOST, LockMode, LockStrength, Put, Refresh,
+    RequestKind, Span, TxnMeta, WaitPolicy,
+};
+use crate::sync::{Mutex, MutexGuard};
+
+/// The pause before each background round. Most transactions end sooner, and replicate no lock.
+const ROUND_DELAY: Duration = Duration::from_millis(100);
+
+/// A lock that only a leaseholder's memory is known to have.
+#[derive(Clone, PartialEq)]
+struct Grant {
+    key: Bytes,
+    number: u32,
+    strength: LockStrength,
+    /// The timestamp of the locking read.
+    since: Timestamp,
+}
+
+impl Grant {
+    fn slot(&self) -> (Bytes, bool) {
+        (self.key.clone(), self.strength == LockStrength::KeyShare)
+    }
+}
+
+impl Piece for Grant {
+    fn start(&self) -> &Bytes {
+        &self.key
+    }
+    fn cut(&mut self, _: &Bytes) -> Option<Self> {
+        None
+    }
+    fn size(&self) -> usize {
+        2 * self.key.len()
+    }
+}
+
+/// The state that a transaction shares with its background task.
+#[derive(Default)]
+struct Pending {
+    /// By key, and by whether the lock is FOR KEY SHARE, which admits writes.
+    grants: BTreeMap<(Bytes, bool), Grant>,
+    /// The number of the running task. Any other task must leave this state alone.
+    task: Option<u64>,
+    tasks_started: u64,
+    /// Closes when the round in flight ends.
+    round: Option<oneshot::Receiver<()>>,
+    /// The next statement must take the locks again (A6).
+    is_doubted: bool,
+    /// The node was found to be alone, which is not checked again before this read timestamp.
+    is_single_node_until: Timestamp,
+}
+
+fn state_of(pending: &Mutex<Pending>) -> MutexGuard<'_, Pending> {
+    pending.lock().expect("lock poisoned")
+}
+
+/// A transaction's asynchronous locks.
+#[derive(Default)]
+pub(super) struct AsyncLocks {
+    /// Created with the first lock.
+    pending: Option<Arc<Mutex<Pending>>>,
+    /// During the commit: the pending locks that no write checks (A2).
+    unwritten: Vec<Grant>,
+    /// The timestamp at which the commit last took them again.
+    verified_at: Timestamp,
+    /// The transaction also depends on locks of another kind, which a new ID would lose (A5).
+    pub(super) has_others: bool,
+    /// A request has found the transaction aborted, and it has no new ID yet.
+    is_aborted: bool,
+}
+
+impl AsyncLocks {
+    fn state(&self) -> Option<MutexGuard<'_, Pending>> {
+        self.pending.as_deref().map(state_of)
+    }
+
+    /// Adds their rows' pending locks to writes (A1).
+    pub(super) fn attach(&self, puts: &mut [Put]) {
+        let Some(state) = self.state() else { return };
+        for put in puts {
+            let held = |grant: &Grant| HeldLock {
+                since: grant.since.raw(),
+                strength: grant.strength as i32,
+            };
+            put.lock = state.grants.get(&(put.key.clone(), false)).map(held);
+        }
+    }
+
+    /// Forgets the lock that the write of an intent has checked.
+    pub(super) fn forget(&self, key: &Bytes) {
+        if let Some(mut state) = self.state() {
+            state.grants.remove(&(key.clone(), false));
+        }
+    }
+
+    /// Forgets the locks from number `first` on.
+    pub(super) fn roll_back(&self, first: u32) {
+        if let Some(mut state) = self.state() {
+            state.grants.retain(|_, grant| grant.number < first);
+        }
+    }
+
+    /// Ends the background task, and discards the result of a round in flight.
+    pub(super) fn stop(&self) {
+        if let Some(mut state) = self.state() {
+            (state.task, state.round) = (None, None);
+        }
+    }
+
+    /// True if the commit may not choose another timestamp without the gateway (A2).
+    pub(super) fn has_unwritten(&self) -> bool {
+        !self.unwritten.is_empty()
+    }
+}
+
+/// Takes ascending locks again at the read timestamp of `meta`. Never waits for another holder,
+/// which would show that the lock has not excluded it.
+async fn take_again(
+    sender: &Sender,
+    meta: &TxnMeta,
+    grants: Vec<Grant>,
+    replicated: bool,
+    bound: FanOutDeadline,
+) -> Result<(), TxnError> {
+    let refresh = |grant: &Grant| {
+        let lock = RowLock { strength: grant.strength, policy: WaitPolicy::Error };
+        request(RequestKind::Refresh(Refresh {
+            span: Span { start: grant.key.clone(), end: successor(&grant.key) },
+            from_ts: grant.since.raw(),
+            is_kept: false,
+            lock: Some(LockMode { replicated, ..lock.mode(grant.number, Replication::Async) }),
+        }))
+    };
+    let batch = |grants: &[Grant]| BatchRequest {
+        txn: Some(meta.clone()),
+        requests: grants.iter().map(refresh).collect(),
+        ..BatchRequest::default()
+    };
+    let answers = sender.fan_out(grants, bound, batch).await.map_err(TxnError::from_send)?;
+    let Some(error) = answers.iter().find_map(|(_, answer)| answer.response.error.as_ref()) else {
+        return Ok(());
+    };
+    let key = match error.kind() {
+        ErrorKind::RefreshFailed => error.conflict_key.clone(),
+        ErrorKind::Locked => error.ticket.clone().unwrap_or_default().key,
+        _ => return Err(TxnError::from_server(error)),
+    };
+    Err(TxnError::retry_for(RetryCause::Conflict(key), LOCK_LOST))
+}
+
+/// The background task that replicates a transaction's pending locks.
+struct Replicator {
+    sender: Sender,
+    /// Its read timestamp stays behind, so that the rounds push no writer.
+    meta: TxnMeta,
+    heartbeats: Arc<HeartbeatState>,
+    pending: Weak<Mutex<Pending>>,
+    number: u64,
+}
+
+impl Replicator {
+    /// Applies `change`, unless the task has been stopped.
+    fn with_state<T>(&self, change: impl FnOnce(&mut Pending) -> T) -> Option<T> {
+        let pending = self.pending.upgrade()?;
+        let mut state = state_of(&pending);
+        (state.task == Some(self.number)).then(|| change(&mut state))
+    }
+
+    async fn run(self) {
+        loop {
+            self.sender.env.clock.sleep(ROUND_DELAY).await;
+            let (_in_flight, round) = oneshot::channel();
+            let begin = |state: &mut Pending| {
+                let grants: Vec<Grant> = state.grants.values().cloned().collect();
+                match grants.is_empty() {
+                    true => state.task = None,
+                    false if self.sender.env.mutation(Mutant::LockReplicationUnawaited) => {
+                        state.grants.clear();
+                    }
+                    false => state.round = Some(round),
+                }
+                grants
+            };
+            let Some(grants) = self.with_state(begin).filter(|grants| !grants.is_empty()) else {
+                return;
+            };
+            let result = Box::pin(self.round(grants.clone())).await;
+            self.with_state(|state| match result {
+                Ok(()) => {
+                    // A lock that has become stronger meanwhile stays pending.
+                    for grant in &grants {
+                        if state.grants.get(&grant.slot()) == Some(grant) {
+                            state.grants.remove(&grant.slot());
+                        }
+                    }
+                }
+                Err(TxnError::Unavailable | TxnError::RangeUnavailable(_)) => {}
+                // The refused lock may be one that a savepoint rollback has released since, so only
+                // the transaction itself can decide.
+                Err(_) => (state.task, state.is_doubted) = (None, true),
+            });
+        }
+    }
+
+    async fn round(&self, grants: Vec<Grant>) -> Result<(), TxnError> {
+        let (sender, each) = (&self.sender, self.sender.config.op_timeout);
+        let has_record = || self.heartbeats.lasts.get() > Timestamp::ZERO;
+        if !has_record() {
+            let beat = beat_once(sender, &self.meta, &self.heartbeats, sender.deadline_in(each));
+            beat.await.map_err(TxnError::from_send)?;
+            // The record must come first (A4).
+            if !has_record() {
+                return Err(aborted_error());
+            }
+        }
+        take_again(sender, &self.meta, grants, true, FanOutDeadline { each, end: Duration::MAX })
+            .await
+    }
+}
+
+fn is_abort(error: &TxnError) -> bool {
+    matches!(error, TxnError::Retry { cause, .. } if **cause == RetryCause::Aborted)
+}
+
+impl Txn {
+    /// Records the locks that a read has just taken at the read timestamp.
+    pub(super) fn note_grants(
+        &mut self,
+        strength: LockStrength,
+        keys: impl Iterator<Item = Bytes>,
+    ) {
+        let since = self.state.read_ts();
+        let mut state = state_of(self.locks.asynchronous.pending.get_or_insert_default());
+        for key in keys {
+            // The check of an earlier, stronger lock covers this one.
+            let is_weak = strength == LockStrength::KeyShare;
+            if is_weak && state.grants.contains_key(&(key.clone(), false)) {
+                continue;
+            }
+            let number = self.locks.keys.get(&key).copied().unwrap_or_default();
+            let grant = Grant { key, number, strength, since };
+            // An earlier grant keeps its timestamp, because the lock may have been lost in between.
+            let known = state.grants.entry(grant.slot()).or_insert(grant);
+            known.strength = known.strength.min(strength);
+        }
+        drop(state);
+        self.start_replicator();
+    }
+
+    /// Starts the background task, if it is needed and not running.
+    pub(super) fn start_replicator(&self) {
+        let (Some(pending), Some(heartbeater)) =
+            (&self.locks.asynchronous.pending, &self.heartbeater)
+        else {
+            return;
+        };
+        let mut state = state_of(pending);
+        let is_needed = state.task.is_none() && !state.is_doubted && !state.grants.is_empty();
+        if !is_needed || self.read_ts() < state.is_single_node_until {
+            return;
+        }
+        if self.is_on_single_node() {
+            state.is_single_node_until = self.read_ts().saturating_add(ROUND_DELAY);
+            return;
+        }
+        state.tasks_started += 1;
+        state.task = Some(state.tasks_started);
+        let replicator = Replicator {
+            sender: self.sender.clone(),
+            meta: self.state.meta.clone(),
+            heartbeats: heartbeater.state(),
+            pending: Arc::downgrade(pending),
+            number: state.tasks_started,
+        };
+        drop(state);
+        self.sender.env.tasks.spawn("replicate-locks", Box::pin(replicator.run()));
+    }
+
+    /// Takes locks again at `ts`, without replicating them.
+    async fn verify_locks(&self, grants: Vec<Grant>, ts: Timestamp) -> Result<(), TxnError> {
+        let (read_ts, write_ts) = (ts.raw(), self.state.write_ts().max(ts).raw());
+        let meta = TxnMeta { read_ts, write_ts, ..self.state.meta.clone() };
+        let taken = take_again(&self.sender, &meta, grants, false, self.fan_out_deadline());
+        self.unless_aborted(taken).await?
+    }
+
+    /// True if [`Txn::recover_locks`] must precede the next statement (A6).
+    pub(super) fn may_have_lost_locks(&self) -> bool {
+        self.is_aborted() || self.locks.asynchronous.state().is_some_and(|state| state.is_doubted)
+    }
+
+    /// Takes all pending locks again, under a new ID if the transaction was aborted.
+    pub(super) async fn recover_locks(&mut self) -> Result<(), TxnError> {
+        let mut grants = Vec::new();
+        if let Some(mut state) = self.locks.asynchronous.state() {
+            // The doubt remains if this future fails or is dropped.
+            (state.task, state.is_doubted) = (None, true);
+            grants.extend(state.grants.values().cloned());
+        }
+        let mut result = match self.is_aborted() {
+            true => Err(aborted_error()),
+            false => self.verify_locks(grants.clone(), self.read_ts()).await,
+        };
+        if !self.flushed && result.as_ref().is_err_and(|error| self.renew_after(error)) {
+            result = self.verify_locks(grants, self.read_ts()).await;
+        }
+        if let Some(mut state) = self.locks.asynchronous.state() {
+            state.is_doubted = result.is_err();
+        }
+        result
+    }
+
+    fn is_aborted(&self) -> bool {
+        self.locks.asynchronous.is_aborted
+            || self.heartbeater.as_ref().is_some_and(Heartbeater::is_aborted)
+    }
+
+    /// True if all locks that the transaction depends on are pending (A5).
+    fn has_only_pending_locks(&self) -> bool {
+        let has_no_record = |beats: &Heartbeater| beats.lasts().get() == Timestamp::ZERO;
+        self.replication() == Replication::Async
+            && !self.locks.asynchronous.has_others
+            && self.heartbeater.as_ref().is_some_and(has_no_record)
+    }
+
+    /// True if an abort would fail only the current statement (A5).
+    pub(super) fn outlives_aborts(&self) -> bool {
+        !self.flushed && !self.commit.has_begun && self.has_only_pending_locks()
+    }
+
+    /// Returns whether `error` is such an abort, and if so leaves the new ID to the next statement.
+    pub(super) fn outlives(&mut self, error: &TxnError) -> bool {
+        let outlives = is_abort(error) && self.outlives_aborts();
+        self.locks.asynchronous.is_aborted |= outlives;
+        outlives
+    }
+
+    /// Continues under a new ID if `error` is an abort and A5 allows it. The buffer must still have
+    /// all writes.
+    pub(super) fn renew_after(&mut self, error: &TxnError) -> bool {
+        // Stop first, so that no lock stops being pending after the check.
+        self.locks.asynchronous.stop();
+        if !is_abort(error) || !self.has_only_pending_locks() {
+            return false;
+        }
+        self.abandon();
+        self.state.renew(&self.sender.env);
+        (self.flushed, self.commit.staged, self.locks.asynchronous.is_aborted) =
+            (false, None, false);
+        self.hold(&self.state.meta.anchor.clone());
+        true
+    }
+
+    /// Ends the replication before a commit, and finds the locks that A2 applies to.
+    pub(super) async fn finish_lock_replication(&mut self) {
+        // A lock that was replicated after the commit had released it would stay behind.
+        let round = self.locks.asynchronous.state().and_then(|mut state| state.round.take());
+        if let Some(round) = round {
+            // The channel only ever closes.
+            let _ = round.await;
+        }
+        let locks = &mut self.locks.asynchronous;
+        let Some(mut state) = locks.pending.as_deref().map(state_of) else { return };
+        state.task = None;
+        let is_unwritten = |grant: &&Grant| {
+            grant.strength == LockStrength::KeyShare || self.buffer.get(&grant.key).is_none()
+        };
+        locks.unwritten = state.grants.values().filter(is_unwritten).cloned().collect();
+        locks.verified_at = Timestamp::ZERO;
+    }
+
+    /// Prepares for a commit at `ts` (A2). Does nothing before the commit.
+    pub(super) async fn verify_unwritten_locks(&mut self, ts: Timestamp) -> Result<(), TxnError> {
+        let locks = &self.locks.asynchronous;
+        if locks.has_unwritten()
+            && locks.verified_at < ts
+            && !self.mutation(Mutant::LostLockUnverified)
+        {
+            Box::pin(self.verify_locks(locks.unwritten.clone(), ts)).await?;
+            self.locks.asynchronous.verified_at = ts;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,333 @@
+//! Asynchronous locks: their cost, their replication, and what follows their loss.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::env::Env;
+use kv::keys::Space;
+use kv::mutant::Mutant;
+use kv::version::{ClusterVersion, NodeVersion, VersionRange};
+use tokio::time::sleep;
+use txn::api::LOCK_LOST;
+use txn::db::{
+    Config, Db, Isolation, LockStrength, RowLock, Txn, TxnError, TxnOptions, WaitPolicy,
+};
+use txn::mvcc::Order;
+use txn_testing::LocalCluster;
+
+use super::end_to_end::{bytes, db, get};
+
+const KEY_SHARE: RowLock = RowLock { strength: LockStrength::KeyShare, policy: WaitPolicy::Block };
+const NOWAIT: RowLock = RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE };
+/// Time for a background round.
+const ROUND: Duration = Duration::from_millis(150);
+
+/// Returns two ranges, with a row `a` on the first and a row `n` on the second.
+async fn start(mutant: Option<Mutant>) -> (Arc<LocalCluster>, Db) {
+    let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+    cluster.split("m");
+    let db = db(&cluster);
+    set(&db, "a", Some(1)).await;
+    set(&db, "n", Some(1)).await;
+    (cluster, db)
+}
+
+async fn set(db: &Db, key: &'static str, value: Option<i64>) {
+    let mut txn = db.begin(TxnOptions::default());
+    match value {
+        Some(value) => txn.put(key.into(), bytes(value)).expect("small"),
+        None => txn.delete(key.into()).expect("small"),
+    }
+    txn.commit().await.expect("committed");
+}
+
+/// Returns a READ COMMITTED block that has locked each key in a statement of its own.
+async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> Txn {
+    let mut txn =
+        db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..Default::default() });
+    txn.protect_locks(true);
+    for (key, lock) in locks {
+        txn.begin_statement().await.expect("open");
+        txn.get_locked((*key).into(), *lock).await.expect("free");
+    }
+    txn
+}
+
+async fn both_rows(db: &Db) -> Txn {
+    block(db, &[("a", RowLock::UPDATE), ("n", RowLock::UPDATE)]).await
+}
+
+async fn commit(mut txn: Txn, written: &[&'static str]) -> Result<(), TxnError> {
+    for key in written {
+        txn.put((*key).into(), bytes(2))?;
+    }
+    txn.commit().await.map(drop)
+}
+
+async fn is_locked(db: &Db, key: impl Into<Bytes>) -> bool {
+    let mut txn = db.begin(TxnOptions::default());
+    let is_locked = txn.get_locked(key.into(), NOWAIT).await == Err(TxnError::Locked);
+    txn.rollback();
+    txn.released().await;
+    is_locked
+}
+
+fn is_lost(result: &Result<(), TxnError>) -> bool {
+    matches!(result, Err(TxnError::Retry { reason, .. }) if reason == LOCK_LOST)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_transaction_sends_only_its_locks_and_its_commit() {
+    let (cluster, db) = start(None).await;
+    let before = cluster.sent().len();
+    let txn = block(&db, &[("a", RowLock::UPDATE), ("b", RowLock::UPDATE)]).await;
+    assert_eq!((cluster.count(Space::Held), cluster.count(Space::RangeLocal)), (0, 0));
+    commit(txn, &["a", "b"]).await.unwrap();
+    sleep(10 * ROUND).await;
+    assert_eq!((cluster.sent().len() - before, cluster.server().locked_keys()), (3, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicated_locks_survive_a_failure_and_need_no_check() {
+    let (cluster, db) = start(None).await;
+    let txn = both_rows(&db).await;
+    sleep(ROUND).await;
+    assert_eq!((cluster.count(Space::Held), cluster.count(Space::RangeLocal)), (2, 1));
+    ["a", "n"].iter().for_each(|key| cluster.change_lease(key.as_bytes()));
+    assert!(is_locked(&db, "a").await && is_locked(&db, "n").await);
+    commit(txn, &["a"]).await.unwrap();
+    sleep(10 * ROUND).await;
+    assert_eq!((cluster.count(Space::Held), cluster.server().locked_keys()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_commit_awaits_a_round_in_flight() {
+    let (cluster, db) = start(None).await;
+    let txn = block(&db, &[("a", RowLock::UPDATE), ("b", KEY_SHARE)]).await;
+    cluster.set_apply_delay(ROUND);
+    sleep(ROUND).await;
+    commit(txn, &["a"]).await.unwrap();
+    sleep(10 * ROUND).await;
+    assert_eq!((cluster.count(Space::Held), cluster.server().locked_keys()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_node_replicates_no_lock_until_another_joins() {
+    let (cluster, db) = start(None).await;
+    let is_single = Arc::new(std::sync::atomic::AtomicBool::new(true));
+    let shared = is_single.clone();
+    db.detect_single_node(move || shared.load(std::sync::atomic::Ordering::SeqCst));
+    let mut txn = both_rows(&db).await;
+    sleep(10 * ROUND).await;
+    assert_eq!(cluster.count(Space::Held), 0);
+    is_single.store(false, std::sync::atomic::Ordering::SeqCst);
+    txn.begin_statement().await.unwrap();
+    sleep(ROUND).await;
+    assert_eq!(cluster.count(Space::Held), 2);
+}
+
+/// The loss of `a` also aborts the transaction, whose record would be there.
+#[tokio::test(start_paused = true)]
+async fn a_lost_lock_fails_the_commit_exactly_if_its_row_has_changed() {
+    for (lost, waits) in [("a", false), ("a", true), ("n", false), ("n", true)] {
+        for written in [&[][..], &["a"], &["n"], &["a", "n"]] {
+            for change in [None, Some(Some(7)), Some(None)] {
+                let (cluster, db) = start(None).await;
+                let txn = both_rows(&db).await;
+                cluster.change_lease(lost.as_bytes());
+                if let Some(value) = change {
+                    set(&db, lost, value).await;
+                }
+                if waits {
+                    sleep(ROUND).await;
+                }
+                let result = commit(txn, written).await;
+                let case = format!("{lost} {waits} {written:?} {change:?}: {result:?}");
+                assert_eq!(
+                    (result.is_ok(), is_lost(&result)),
+                    (change.is_none(), change.is_some()),
+                    "{case}"
+                );
+                let unchanged = if written.contains(&lost) { 2 } else { 1 };
+                let expected = change.map_or(unchanged, |value| value.unwrap_or(0));
+                assert_eq!(get(&db, lost).await, expected, "{case}");
+                sleep(10 * ROUND).await;
+                let left = [Space::Held, Space::Lock].map(|space| cluster.count(space));
+                assert_eq!((left, cluster.server().locked_keys()), ([0, 0], 0), "{case}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_check_of_a_lost_lock_is_needed() {
+    for (mutant, waits, written) in [
+        (Mutant::WriteOverLostLock, false, "n"),
+        (Mutant::LostLockUnverified, false, "a"),
+        (Mutant::LockRetakenAfterChange, true, "n"),
+        (Mutant::LockReplicationUnawaited, true, "n"),
+    ] {
+        let (cluster, db) = start(Some(mutant)).await;
+        let txn = both_rows(&db).await;
+        cluster.change_lease(b"n");
+        set(&db, "n", Some(7)).await;
+        if waits {
+            sleep(ROUND).await;
+        }
+        assert_eq!(commit(txn, &[written]).await, Ok(()), "{mutant:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_lock_is_taken_again_before_the_next_statement() {
+    for lost in ["a", "n"] {
+        let (cluster, db) = start(None).await;
+        let mut txn = both_rows(&db).await;
+        let first_id = txn.id().clone();
+        cluster.change_lease(lost.as_bytes());
+        sleep(ROUND).await;
+        txn.begin_statement().await.unwrap();
+        assert_eq!(*txn.id() != first_id, lost == "a");
+        assert!(is_locked(&db, "a").await && is_locked(&db, "n").await);
+        sleep(ROUND).await;
+        assert_eq!(cluster.count(Space::Held), 2);
+        commit(txn, &["a", "n"]).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_that_another_has_taken_fails_the_next_statement_unless_it_is_rolled_back() {
+    for rolls_back in [false, true] {
+        let (cluster, db) = start(None).await;
+        let mut txn = block(&db, &[("a", RowLock::UPDATE)]).await;
+        let savepoint = txn.savepoint().unwrap();
+        txn.get_for_update("n".into()).await.unwrap();
+        cluster.change_lease(b"n");
+        let _other = block(&db, &[("n", RowLock::UPDATE)]).await;
+        sleep(ROUND).await;
+        if rolls_back {
+            txn.rollback_to(savepoint).unwrap();
+        }
+        let result = txn.begin_statement().await;
+        assert_eq!((result.is_ok(), is_lost(&result)), (rolls_back, !rolls_back));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abort_is_final_with_an_intent_or_a_lock_of_another_kind() {
+    for has_intent in [false, true] {
+        let (cluster, db) = start(None).await;
+        let mut txn = block(&db, &[("a", RowLock::UPDATE)]).await;
+        if has_intent {
+            txn.write_through([("n".into(), Some(bytes(2)))]).await.unwrap();
+        } else {
+            txn.replicate_locks(true);
+            txn.get_for_update("n".into()).await.unwrap();
+            txn.protect_locks(true);
+        }
+        cluster.change_lease(b"a");
+        assert!(commit(txn, &["a"]).await.unwrap_err().is_retry());
+        assert_eq!([get(&db, "a").await, get(&db, "n").await], [1, 1]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_grant_does_not_hide_the_loss_of_the_first() {
+    for lock in [RowLock::UPDATE, KEY_SHARE] {
+        let (cluster, db) = start(None).await;
+        let mut txn = block(&db, &[("a", RowLock::UPDATE), ("n", lock)]).await;
+        cluster.change_lease(b"n");
+        set(&db, "n", None).await;
+        txn.begin_statement().await.unwrap();
+        assert_eq!(txn.get_locked("n".into(), lock).await, Ok(None));
+        assert!(is_lost(&commit(txn, &["a"]).await));
+    }
+}
+
+/// The second grant comes after the replication of the first, if the test waits.
+#[tokio::test(start_paused = true)]
+async fn for_key_share_admits_updates_across_transfers_and_splits() {
+    for waits in [false, true] {
+        let (cluster, db) = start(None).await;
+        let mut txn = block(&db, &[("n", KEY_SHARE), ("a", RowLock::UPDATE)]).await;
+        if waits {
+            sleep(ROUND).await;
+        }
+        txn.get_locked("n".into(), KEY_SHARE).await.unwrap();
+        set(&db, "n", Some(5)).await;
+        cluster.split("n");
+        for key in [b"a", b"n"] {
+            cluster.take_over(key, cluster.prepare_transfer(key).await);
+        }
+        let mut writer = db.begin(TxnOptions::default());
+        writer.write_through([("n".into(), Some(bytes(6)))]).await.unwrap();
+        assert!(is_locked(&db, "n").await);
+        let id = txn.id().clone();
+        txn.put("a".into(), bytes(2)).unwrap();
+        txn.commit().await.unwrap();
+        assert_eq!(*txn.id(), id);
+    }
+}
+
+/// The deleter has lost its lock, or is an autocommit statement that has taken none.
+#[tokio::test(start_paused = true)]
+async fn the_removal_of_a_key_waits_for_a_lock_that_was_granted_meanwhile() {
+    for has_locked in [false, true] {
+        let (cluster, db) = start(None).await;
+        let mut remover = block(&db, &[("a", RowLock::UPDATE)]).await;
+        if has_locked {
+            remover.get_for_update("n".into()).await.unwrap();
+            remover.put("n".into(), bytes(9)).unwrap();
+            cluster.change_lease(b"n");
+        } else {
+            remover.delete("n".into()).unwrap();
+        }
+        let _referrer = block(&db, &[("n", KEY_SHARE)]).await;
+        remover.set_lock_timeout(Some(Duration::from_millis(50)));
+        assert_eq!(remover.write_through([]).await, Err(TxnError::LockTimeout));
+    }
+}
+
+/// A locking read of an absent key does not move above a range tombstone.
+#[tokio::test(start_paused = true)]
+async fn an_earlier_span_deletion_is_no_change_of_an_absent_row() {
+    for written in [&["b"][..], &[]] {
+        let (_cluster, db) = start(None).await;
+        let mut txn = block(&db, &[]).await;
+        let mut eraser = db.begin(TxnOptions::default());
+        eraser.delete_spans([("a".into(), "c".into())]).unwrap();
+        eraser.commit().await.unwrap();
+        assert_eq!(txn.get_for_update("b".into()).await, Ok(None));
+        commit(txn, written).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_lock_table_refuses_a_lock_and_evicts_none() {
+    let (cluster, db) = start(None).await;
+    db.detect_single_node(|| true);
+    let mut txn = block(&db, &[]).await;
+    txn.scan_rows(("a".into(), "b".into()), Order::Ascending, 9, Some(RowLock::UPDATE))
+        .await
+        .unwrap();
+    let keys: Vec<Bytes> = (0..110_000).map(|n| format!("b{n}").into()).collect();
+    assert_eq!(txn.get_many_for_update(&keys).await, Err(TxnError::TooLarge));
+    assert!(cluster.server().locked_keys() > 1_000 && is_locked(&db, "a").await);
+    assert_eq!(cluster.count(Space::Held), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_setting_and_an_earlier_cluster_version_replicate_each_lock_at_once() {
+    for cluster_version in [2, 3] {
+        let cluster = LocalCluster::new();
+        let version = NodeVersion::new(VersionRange::BUILD);
+        version.activate(ClusterVersion(cluster_version));
+        let db =
+            Db::new(Env { version, ..cluster.env.clone() }, cluster.clone(), Config::default());
+        let mut txn = block(&db, &[]).await;
+        txn.set_synchronous_locks(cluster_version == 3);
+        txn.get_for_update("a".into()).await.unwrap();
+        assert_eq!(cluster.count(Space::Held), 1);
+    }
+}
