@@ -207,6 +207,7 @@ impl Session {
         let longest = self.running.changes_schema.then_some(CHANGE_LOCK_TIMEOUT);
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         open.txn.set_connection(self.client.connection_id);
+        open.txn.set_synchronous_locks(self.settings.present().synchronous_locks);
         if let Some(entry) = &self.client.activity
             && let Some(locks) = open.catalog.table_locks()
         {

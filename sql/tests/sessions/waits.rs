@@ -43,20 +43,51 @@ async fn a_single_node_excludes_writers_without_replicating_locks() {
     ok(first, "savepoint s; update t set n = 9 where id = 2; rollback to s").await;
     ok(second, "update t set n = n + 1 where id = 2").await;
     ok(first, "select from t where id = 2 for key share").await;
-    assert_ne!(count(&cluster, is_replicated_lock), 0);
     ok(second, "update t set n = n + 1 where id = 2").await;
     assert_eq!(ok(first, "select n from t order by id").await[..3], ["1", "2", "0"]);
     ok(first, "commit").await;
+    assert_eq!(count(&cluster, is_replicated_lock), 0);
+
+    ok(first, &format!("{BEGIN}; set local synchronous_locks = on")).await;
+    ok(first, "update t set n = 0 where id = 1").await;
+    assert_eq!(count(&cluster, is_replicated_lock), 1);
+}
+
+/// The statements have the shapes of TPC-C's new order and delivery.
+#[tokio::test(start_paused = true)]
+async fn read_committed_sends_no_more_batches_than_serializable() {
+    let cluster = LocalCluster::new();
+    let [session, _] = &mut *single_node(&cluster).await;
+    ok(session, "create table line (o int, l int, n int, primary key (o, l))").await;
+    let mut batches = Vec::new();
+    // The first run takes the schema leases.
+    for (o, begin) in ["begin", "begin", BEGIN].into_iter().enumerate() {
+        let before = cluster.sent().len();
+        ok(session, begin).await;
+        ok(session, "update t set n = n + 1 where id = 1 returning n").await;
+        ok(session, "select a.n, b.n from t a, t b where a.id = 1 and b.id = 2").await;
+        for l in 0..40 {
+            ok(session, &format!("insert into line values ({o}, {l}, 0)")).await;
+        }
+        ok(session, "commit").await;
+        ok(session, begin).await;
+        ok(session, &format!("select l from line where o = {o} order by l limit 1 for update"))
+            .await;
+        ok(session, &format!("delete from line where o = {o} and l = 0")).await;
+        ok(session, &format!("update line set n = 1 where o = {o}")).await;
+        ok(session, &format!("select sum(n) from line where o = {o}")).await;
+        ok(session, "commit").await;
+        batches.push(cluster.sent().len() - before);
+    }
+    assert!(batches[2] <= batches[1], "{batches:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_local_lock_loses_no_update() {
+async fn a_lost_lock_loses_no_update() {
     for rest in ["commit", "select from t where id = 2; commit"] {
         let cluster = LocalCluster::new();
         let [first, second] = &mut *single_node(&cluster).await;
         ok(first, BEGIN).await;
-        // This replicated lock writes the record, so the transaction survives the lease change.
-        ok(first, "select from t where id = 2 for key share").await;
         ok(first, "update t set n = n + 1 where id = 1").await;
         cluster.change_lease(b"t");
         ok(second, "update t set n = n + 10 where id = 1").await;

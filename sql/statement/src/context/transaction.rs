@@ -418,7 +418,7 @@ impl OpenTxn {
         self.txn.begin_statement().await.or_sql()?;
         self.catalog.forget_read();
         // A multi-statement transaction needs locks that survive a leaseholder change.
-        self.txn.replicate_locks(true);
+        self.txn.protect_locks(true);
         self.call_state.lock().large_objects.begin_statement();
         self.call_state.lock().cursors.is_unrepeatable = false;
         self.mark =
@@ -430,7 +430,7 @@ impl OpenTxn {
     pub fn set_alone(&mut self, alone: bool) {
         self.alone = alone;
         // A single statement can simply retry if its commit finds a lock lost.
-        self.txn.replicate_locks(self.is_read_committed() && !alone);
+        self.txn.protect_locks(self.is_read_committed() && !alone);
     }
 
     /// Ends a successful statement.

@@ -296,6 +296,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("stats_fetch_consistency", "cache", Kind::OneOf(&["none", "cache", "snapshot"])),
     known("synchronize_seqscans", "on", Kind::Bool),
     known("synchronous_commit", "on", Kind::Switch(&["local", "remote_write", "remote_apply"])),
+    // Meridian's own: READ COMMITTED replicates each row lock before granting it.
+    known("synchronous_locks", "off", Kind::Bool),
     // A vanished client holds up garbage collection in the whole cluster, so the defaults detect
     // it in two minutes instead of the operating system's two hours.
     known("tcp_keepalives_count", "6", Kind::SocketOption(None)),

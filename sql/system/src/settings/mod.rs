@@ -148,6 +148,8 @@ pub struct ParsedSettings {
     pub autocommit_before_ddl: bool,
     /// Acknowledge a commit only once no later transaction can be ordered before it.
     pub commit_wait: bool,
+    /// READ COMMITTED replicates each row lock before granting it.
+    pub synchronous_locks: bool,
     /// Optimizations disabled by `debug_plan_without`.
     pub without: Option<DisabledOptimization>,
     /// `scan_pushdown` is `off`.
@@ -470,6 +472,7 @@ impl Settings {
                 .filter(|role| **role != *"none"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
             commit_wait: self.is_on("commit_wait"),
+            synchronous_locks: self.is_on("synchronous_locks"),
             without: match self.get("debug_plan_without").as_deref() {
                 Some("rules") => Some(DisabledOptimization::Rules),
                 Some("direct_operators") => Some(DisabledOptimization::DirectOperators),
