@@ -91,6 +91,8 @@ pub enum Parts {
     CommitDrills,
     /// Only the drill for hot rows, on a cluster whose transactions commit in one phase.
     HotRows,
+    /// Only the drill for asynchronous locks.
+    LockDrill,
     /// Only the scenario of recovery from a lost majority.
     Recovery,
     /// Only the scenario of ingestion and span removal.
@@ -121,6 +123,7 @@ impl Parts {
             Parts::ScanDrill => Selection::Scans,
             Parts::CommitDrills => Selection::Commits,
             Parts::HotRows => Selection::HotRows,
+            Parts::LockDrill => Selection::Locks,
             _ => Selection::All,
         }
     }
@@ -169,7 +172,11 @@ impl SeedOptions {
             self.workloads.is_none() && self.faults.is_none() && self.duration == DURATION;
         matches!(
             self.parts,
-            Parts::Drills | Parts::ScanDrill | Parts::CommitDrills | Parts::HotRows
+            Parts::Drills
+                | Parts::ScanDrill
+                | Parts::CommitDrills
+                | Parts::HotRows
+                | Parts::LockDrill
         ) || self.parts == Parts::All && is_whole
     }
 

@@ -9,6 +9,7 @@ mod fault_free;
 pub mod fixture;
 mod hot_rows;
 mod leases;
+mod lost_locks;
 mod row_calls;
 mod scans;
 mod stalled_write;
@@ -43,6 +44,7 @@ enum Drill {
     RowCalls,
     Contention,
     HotRows(&'static [hot_rows::Fate]),
+    LostLocks,
 }
 
 /// Which drills run.
@@ -55,6 +57,8 @@ pub(super) enum Selection {
     Commits,
     /// The one for hot rows, with every fate of their commits.
     HotRows,
+    /// That for asynchronous locks.
+    Locks,
 }
 
 /// Runs each selected drill once, in the seed's order. An error names a drill that failed.
@@ -83,12 +87,13 @@ pub(super) async fn run(
     drills.push(Upgrade(upgrade::Race::of_seed(fixture.cluster.seed)));
     // These need the newest version.
     let fate = &hot_rows::FATES[(fixture.cluster.seed / 2) as usize % hot_rows::FATES.len()];
-    drills.extend([Scans, RowCalls, Contention, HotRows(std::slice::from_ref(fate))]);
+    drills.extend([Scans, RowCalls, Contention, LostLocks, HotRows(std::slice::from_ref(fate))]);
     match selection {
         Selection::All => {}
         Selection::Scans => drills = vec![Scans],
         Selection::Commits => drills = vec![RowCalls, Contention],
         Selection::HotRows => drills = vec![HotRows(&hot_rows::FATES)],
+        Selection::Locks => drills = vec![LostLocks],
     }
     if fixture.rng.percent(50) {
         for node in NODES {
@@ -119,6 +124,9 @@ pub(super) async fn run(
                 HotRows(fates) => {
                     let drill = Box::pin(hot_rows::run(&fixture, fates));
                     drill.await.map_err(|why| format!("{why:#}"))?
+                }
+                LostLocks => {
+                    Box::pin(lost_locks::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
                 }
                 Contention => {
                     Box::pin(contention::run(&fixture)).await.map_err(|why| format!("{why:#}"))?

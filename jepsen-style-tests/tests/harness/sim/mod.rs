@@ -11,6 +11,7 @@ mod hot_rows;
 mod large_cluster;
 mod log_bytes;
 mod moves;
+mod read_committed;
 mod read_only;
 mod restore;
 mod scale;
