@@ -8,6 +8,8 @@
 //!   first. The evaluation's latches keep other commands from changing it.
 //! - B3. A range with followers copies only recent values. The leaseholder has just read the
 //!   source, but a follower would read an old one from disk, and stall its whole apply loop.
+//! - B4. A command with many keys copies only long values. Its evaluation has scanned the sources,
+//!   so no row cache has them, and a lookup costs more than logging a short value.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +24,10 @@ use crate::range::span_entry::SpanEntry;
 
 /// Shorter values are not copied: naming them would save less than the read costs.
 const COPIED_BYTES_MIN: usize = 32;
+/// The most short values that a command copies (B4).
+const SHORT_COPIES_MAX: usize = 64;
+/// The length at which logging a value costs about as much as a lookup in the engine's tree.
+const LONG_BYTES: usize = 1 << 10;
 
 /// One change to the keyed part of a range.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -109,13 +115,15 @@ impl WriteBatch {
         }
     }
 
-    /// Returns the operations, with copies in place of the repeated bytes that B2 and B3 allow.
+    /// Returns the operations, with copies in place of the repeated bytes that B2 to B4 allow.
     pub fn into_copying_ops(mut self, has_followers: bool) -> Vec<BatchOp> {
         // A bulk change precedes the operations, and may replace any source.
         if self.bulk.is_some() {
             return self.ops;
         }
-        let allowed = self.repeated.iter().filter(|(_, part)| part.is_recent || !has_followers);
+        let len_min = if self.repeated.len() > SHORT_COPIES_MAX { LONG_BYTES } else { 0 };
+        let is_cheap = |part: &Repeated| part.len >= len_min && (part.is_recent || !has_followers);
+        let allowed = self.repeated.iter().filter(|(_, part)| is_cheap(part));
         let (mut allowed, mut written) = (allowed.peekable(), BTreeSet::new());
         for (at, BatchOp { space, key, suffix, value, copied }) in self.ops.iter_mut().enumerate() {
             let key: &Bytes = key;

@@ -10,6 +10,10 @@ use super::costs::plain_seed;
 use super::{holder, in_the_world};
 
 const ROW_BYTES: u64 = 100;
+/// What the store counts for an entry besides its command.
+const ENTRY_BYTES: u64 = 128;
+/// The keys, timestamps and other fields of an update's command.
+const COMMAND_BYTES: u64 = 120;
 const UPDATES: u64 = 50;
 
 #[tokio::test(start_paused = true)]
@@ -40,7 +44,8 @@ async fn the_log_holds_each_version_of_a_row_once() {
             costs.push((one_phase, cost("UPDATE t SET n = n + 1", UPDATES).await));
         }
         eprintln!("log bytes of an update in one range and in two: {costs:?}");
-        assert!((ROW_BYTES..2 * ROW_BYTES + 10).contains(&costs[0].0), "{costs:?}");
+        let least = ENTRY_BYTES + ROW_BYTES;
+        assert!((least..least + COMMAND_BYTES).contains(&costs[0].0), "{costs:?}");
         // Each version adds its bytes once, although intents are written, resolved and replaced.
         let added = 2 * ROW_BYTES;
         assert!((costs[1].0 - costs[0].0).abs_diff(added) < added / 4, "{costs:?}");

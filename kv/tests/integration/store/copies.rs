@@ -114,6 +114,13 @@ fn a_command_copies_only_what_replicas_have_at_hand() {
     old.put(Space::History, "k".into(), "1".into(), value(1));
     old.note_repeated(Repeated { space: Space::Data, len: 100, is_recent: false });
     assert_eq!([copies(old.clone(), false), copies(old, true)], [[true], [false]]);
+    let mut many = replace("k", vec![1; 2_000].into(), value(2));
+    for number in 0..100_u8 {
+        many.put(Space::History, vec![b'm', number].into(), "1".into(), value(1));
+        many.note_repeated(Repeated { space: Space::Data, len: 100, is_recent: true });
+    }
+    let copied = copies(many, false);
+    assert!(copied[0] && !copied[1..].contains(&true), "only the long value");
 }
 
 #[test]
