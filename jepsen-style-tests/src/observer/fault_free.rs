@@ -112,7 +112,7 @@ pub(super) fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) 
                 model.txn(id).is_contended |= read >= meta.write_ts && reader != Some(id)
                     || model.closed.get(&put.key) >= meta.write_ts;
                 let end = successor(&put.key);
-                if let Some(lock) = put.lock {
+                if let Some(lock) = put.lock.filter(|lock| lock.since != u64::MAX) {
                     model.txn(id).has_stale_read |=
                         is_written(model, id, (&put.key, &end), lock.since);
                 }

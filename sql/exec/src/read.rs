@@ -95,8 +95,9 @@ async fn point(
     update: Option<&Node>,
     run: &mut Run<'_>,
 ) -> SqlResult<Option<(Bytes, Bytes)>> {
-    // A retryable statement need not lock an uncontended key.
-    let is_free = matches!(how, ReadMode::Locked(_)) && run.ctx.may_repeat;
+    // A retryable statement need not lock an uncontended key, unless it must exclude FOR KEY SHARE.
+    let is_weak = |lock: RowLock| lock.strength != sql_plan::LockStrength::Update;
+    let is_free = matches!(how, ReadMode::Locked(lock) if is_weak(lock)) && run.ctx.may_repeat;
     if is_free && let Some(value) = run.txn.get_unlocked(&key).or_sql()? {
         return Ok(value.map(|value| (key, value)));
     }

@@ -53,6 +53,27 @@ async fn a_single_node_excludes_writers_without_replicating_locks() {
     assert_eq!(count(&cluster, is_replicated_lock), 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_autocommit_statement_removes_no_key_that_a_block_has_begun_to_reference() {
+    for removal in [
+        "update p set u = 2 + length(pg_sleep(1)::text) where id = 1",
+        "delete from p where id = 1 returning pg_sleep(1)",
+    ] {
+        let cluster = LocalCluster::new();
+        let [remover, referrer] = &mut *single_node(&cluster).await;
+        ok(remover, "create table p (id int primary key, u int unique)").await;
+        ok(remover, "create table c (u int references p (u)); insert into p values (1, 1)").await;
+        ok(referrer, "select from p, c").await;
+        ok(referrer, BEGIN).await;
+        let refer = async {
+            tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+            state(referrer, "insert into c values (1)").await
+        };
+        let (_, referred) = tokio::join!(ok(remover, removal), refer);
+        assert_eq!(referred, "23503", "{removal}");
+    }
+}
+
 /// The statements have the shapes of TPC-C's new order and delivery.
 #[tokio::test(start_paused = true)]
 async fn read_committed_sends_no_more_batches_than_serializable() {

@@ -437,7 +437,7 @@ impl Txn {
 
     fn buffered_puts(&mut self) -> Vec<Put> {
         let mut puts = self.buffer.send();
-        self.locks.asynchronous.attach(&mut puts);
+        self.locks.attach(&mut puts);
         puts
     }
 

@@ -30,6 +30,9 @@
 //!   timestamp than the remover is therefore not enough: if the lock was lost, a refresh fails on
 //!   any other transaction's write to the key. A reference written too late for the check lands
 //!   above it and forces that refresh.
+//! - V6. A write that may remove a key waits for FOR KEY SHARE, even if its own lock was lost. The
+//!   holder of that lock would otherwise commit a reference without any check. A deletion always
+//!   waits, and an update does if it names its FOR UPDATE lock.
 //!
 //! If a write depends on data that no row lock protects (a table descriptor, or a span being
 //! empty), the reader must declare it firm with [`Txn::rely`].
@@ -198,6 +201,15 @@ impl Txn {
     /// True if this node appears to be the cluster's only one.
     pub fn is_on_single_node(&self) -> bool {
         self.sender.is_single_node.get().is_some_and(|test| test())
+    }
+
+    /// Records that a read has found a row, which it may have locked (V6).
+    pub(super) fn note_locked_row(&mut self, key: &[u8], lock: Option<(RowLock, Replication)>) {
+        if let Some((RowLock { strength: LockStrength::Update, .. }, Replication::Never)) = lock
+            && self.version().is_active(Gate::AsyncLocks)
+        {
+            self.locks.exclusive.insert(Bytes::copy_from_slice(key));
+        }
     }
 
     /// Records the span that a read covered and the keys that it found.

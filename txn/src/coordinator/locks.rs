@@ -10,7 +10,9 @@ use tokio::sync::oneshot;
 use super::async_locks::AsyncLocks;
 use super::buffer::Savepoint;
 use super::sender::{FanOutDeadline, Sender, request};
-use crate::api::{BatchRequest, BatchResponse, LockNumbers, RequestKind, Resolve};
+use crate::api::{
+    BatchRequest, BatchResponse, HeldLock, LockNumbers, LockStrength, Put, RequestKind, Resolve,
+};
 
 /// Completes when the locks are released, or the release has failed and they stay until their owner
 /// ends.
@@ -26,6 +28,8 @@ pub(super) struct HeldLocks {
     /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
     /// (V5 of `isolation`).
     pub(super) kept: BTreeSet<Bytes>,
+    /// Existing rows with unreplicated FOR UPDATE locks (V6 of `isolation`).
+    pub(super) exclusive: BTreeSet<Bytes>,
     pub(super) asynchronous: AsyncLocks,
     /// See [`super::Txn::protect_locks`].
     pub(super) are_protected: bool,
@@ -41,6 +45,7 @@ impl HeldLocks {
         HeldLocks {
             keys: BTreeMap::new(),
             kept: BTreeSet::new(),
+            exclusive: BTreeSet::new(),
             asynchronous: AsyncLocks::default(),
             are_protected: false,
             are_synchronous: false,
@@ -60,7 +65,19 @@ impl HeldLocks {
     pub(super) fn forget(&mut self, key: &Bytes) {
         self.keys.remove(key);
         self.kept.remove(key);
+        self.exclusive.remove(key);
         self.asynchronous.forget(key);
+    }
+
+    /// Adds to writes the locks that they rely on, and that may have been lost.
+    pub(super) fn attach(&self, puts: &mut [Put]) {
+        self.asynchronous.attach(puts);
+        // The commit's refresh detects a change of such a row.
+        let unchecked = HeldLock { since: u64::MAX, strength: LockStrength::Update as i32 };
+        for put in puts.iter_mut().filter(|put| self.exclusive.contains(&put.key)) {
+            put.lock =
+                Some(HeldLock { strength: unchecked.strength, ..put.lock.unwrap_or(unchecked) });
+        }
     }
 
     /// Releases the locks taken since a savepoint, in the background.
@@ -72,6 +89,7 @@ impl HeldLocks {
             let stays = *number < numbers.first;
             if !stays {
                 self.kept.remove(key);
+                self.exclusive.remove(key);
                 keys.push(key.clone());
             }
             stays

@@ -108,10 +108,9 @@ impl Txn {
             return Ok(None);
         }
         self.note_read((key.clone(), successor(&key)), locked, std::iter::once(key.clone()));
-        Ok(match buffered {
-            Some(value) => value,
-            None => value_of(response, &key)?,
-        })
+        let value = value_of(response, &key)?;
+        self.note_locked_row(&key, locked.filter(|_| value.is_some()));
+        Ok(buffered.unwrap_or(value))
     }
 
     /// Tries the local fast path for a point read. Returns `None` if a request is needed.
@@ -166,6 +165,7 @@ impl Txn {
         let read = self.sender.here()?.fast_lock(&self.state.meta, key, mode)?;
         let covered = (key.clone(), successor(key));
         self.note_read(covered, Some((lock, replication)), std::iter::once(key.clone()));
+        self.note_locked_row(key, read.value.is_some().then_some((lock, replication)));
         if let Some(log) = &mut self.read_log {
             log.note_fast_read(&self.sender, key, read.value.as_ref());
         }
@@ -243,7 +243,9 @@ impl Txn {
                 if response.own_sequence > 0 {
                     own.push((key.clone(), response.own_sequence));
                 }
-                found.push(value_of(response, key)?);
+                let value = value_of(response, key)?;
+                self.note_locked_row(key, locked.filter(|_| value.is_some()));
+                found.push(value);
             }
             if read == 0 {
                 return Err(TxnError::Invalid("read batch returned no results".into()));
@@ -372,6 +374,7 @@ impl Txn {
             if lock.is_some() {
                 for (key, _) in found.iter() {
                     self.locks.keys.entry(Bytes::copy_from_slice(key)).or_insert(number);
+                    self.note_locked_row(key, locked);
                 }
                 if self.locks.keys.len() > self.sender.config.max_locks {
                     return Err(TxnError::TooLarge);

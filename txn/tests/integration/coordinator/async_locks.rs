@@ -270,12 +270,13 @@ async fn for_key_share_admits_updates_across_transfers_and_splits() {
     }
 }
 
-/// The deleter has lost its lock, or is an autocommit statement that has taken none.
+/// An update of a referenced column has lost its lock, or a deletion has taken none.
 #[tokio::test(start_paused = true)]
 async fn the_removal_of_a_key_waits_for_a_lock_that_was_granted_meanwhile() {
-    for has_locked in [false, true] {
+    for (has_locked, is_async) in [(false, false), (true, false), (true, true)] {
         let (cluster, db) = start(None).await;
         let mut remover = block(&db, &[("a", RowLock::UPDATE)]).await;
+        remover.protect_locks(is_async);
         if has_locked {
             remover.get_for_update("n".into()).await.unwrap();
             remover.put("n".into(), bytes(9)).unwrap();
