@@ -30,8 +30,8 @@
 //!   timestamp than the remover is therefore not enough: if the lock was lost, a refresh fails on
 //!   any other transaction's write to the key. A reference written too late for the check lands
 //!   above it and forces that refresh.
-//! - V6. A write that may remove a key waits for FOR KEY SHARE, even if its own lock was lost. The
-//!   holder of that lock would otherwise commit a reference without any check. A deletion always
+//! - V6. A write that may remove a key waits for FOR KEY SHARE, even if its own lock was lost or
+//!   is weaker. The holder would otherwise commit a reference without any check. A deletion always
 //!   waits, and an update does if it names its FOR UPDATE lock.
 //!
 //! If a write depends on data that no row lock protects (a table descriptor, or a span being
@@ -205,9 +205,14 @@ impl Txn {
 
     /// Records that a read has found a row, which it may have locked (V6).
     pub(super) fn note_locked_row(&mut self, key: &[u8], lock: Option<(RowLock, Replication)>) {
-        if let Some((RowLock { strength: LockStrength::Update, .. }, Replication::Never)) = lock
-            && self.version().is_active(Gate::AsyncLocks)
-        {
+        if let Some((lock, Replication::Never)) = lock {
+            self.lock_at_write(key, lock);
+        }
+    }
+
+    /// If `lock` is FOR UPDATE, makes the row's write wait with that strength (V6).
+    pub(super) fn lock_at_write(&mut self, key: &[u8], lock: RowLock) {
+        if lock.strength == LockStrength::Update && self.version().is_active(Gate::AsyncLocks) {
             self.locks.exclusive.insert(Bytes::copy_from_slice(key));
         }
     }

@@ -28,7 +28,7 @@ pub(super) struct HeldLocks {
     /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
     /// (V5 of `isolation`).
     pub(super) kept: BTreeSet<Bytes>,
-    /// Existing rows with unreplicated FOR UPDATE locks (V6 of `isolation`).
+    /// Rows whose FOR UPDATE locks the leaseholder may not have (V6 of `isolation`).
     pub(super) exclusive: BTreeSet<Bytes>,
     pub(super) asynchronous: AsyncLocks,
     /// See [`super::Txn::protect_locks`].
@@ -72,7 +72,7 @@ impl HeldLocks {
     /// Adds to writes the locks that they rely on, and that may have been lost.
     pub(super) fn attach(&self, puts: &mut [Put]) {
         self.asynchronous.attach(puts);
-        // The commit's refresh detects a change of such a row.
+        // The row's first lock, or the commit's refresh, already rules out a change.
         let unchecked = HeldLock { since: u64::MAX, strength: LockStrength::Update as i32 };
         for put in puts.iter_mut().filter(|put| self.exclusive.contains(&put.key)) {
             put.lock =

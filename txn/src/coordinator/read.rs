@@ -84,6 +84,8 @@ impl Txn {
         if let Some(value) = &buffered
             && (lock.is_none() || self.locks.keys.contains_key(&key))
         {
+            // The key's lock may be weaker than this one.
+            lock.into_iter().for_each(|lock| self.lock_at_write(&key, lock));
             return Ok(value.clone());
         }
         // The write has left the buffer, but may not have reached the server (P2 of `pipeline`).
@@ -192,6 +194,11 @@ impl Txn {
             is_nowhere || is_buffered && (lock.is_none() || self.locks.keys.contains_key(key))
         };
         let mut order: Vec<usize> = (0..keys.len()).filter(|at| !is_known(&keys[*at])).collect();
+        if let Some(lock) = lock.filter(|_| order.len() < keys.len()) {
+            // Their locks may be weaker than this one.
+            let known: Vec<&Bytes> = keys.iter().filter(|key| is_known(key)).collect();
+            known.into_iter().for_each(|key| self.lock_at_write(key, lock));
+        }
         order.sort_by_key(|at| &keys[*at]);
         // The distinct keys in order, and the position of each given key among them.
         let mut asked: Vec<Bytes> = Vec::with_capacity(order.len());

@@ -290,6 +290,23 @@ async fn the_removal_of_a_key_waits_for_a_lock_that_was_granted_meanwhile() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_second_update_that_changes_the_key_waits_for_a_referrer() {
+    for is_batch in [false, true] {
+        let (_cluster, db) = start(None).await;
+        let _referrer = block(&db, &[("n", KEY_SHARE)]).await;
+        let weak = RowLock { strength: LockStrength::NoKeyUpdate, ..RowLock::UPDATE };
+        let mut writer = block(&db, &[("n", weak)]).await;
+        writer.put("n".into(), bytes(9)).unwrap();
+        match is_batch {
+            true => drop(writer.get_many_for_update(&["n".into()]).await.unwrap()),
+            false => drop(writer.get_for_update("n".into()).await.unwrap()),
+        }
+        writer.set_lock_timeout(Some(Duration::from_millis(50)));
+        assert_eq!(writer.write_through([]).await, Err(TxnError::LockTimeout));
+    }
+}
+
 /// A locking read of an absent key does not move above a range tombstone.
 #[tokio::test(start_paused = true)]
 async fn an_earlier_span_deletion_is_no_change_of_an_absent_row() {
