@@ -135,3 +135,75 @@ async fn a_direct_writer_obeys_a_bound_that_is_newer_than_its_snapshot() {
         assert_eq!(misplaced == "t", end == "00000", "{level}");
     }
 }
+
+/// Partition `a` has partitions of its own, but none for `n = 7`.
+const TWO_LEVELS: &str = "create table t (id int, n int) partition by list (id);
+    create table a partition of t for values in (1, 3) partition by list (n);
+    create table a0 partition of a for values in (0);
+    create table b partition of t for values in (2, 4); insert into t values (1, 0), (2, 0);
+    create table a7 (id int, n int); insert into a7 values (1, 7); create table log (n int)";
+const ATTACH_BELOW: &str = "alter table a attach partition a7 for values in (7)";
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_a_partitioned_partition_and_the_users_of_the_others_do_not_wait() {
+    for change in [
+        "lock a",
+        "alter table a add check (n >= 0)",
+        "create table a1 partition of a for values in (1)",
+        "alter table a detach partition a0",
+        "drop table a0",
+    ] {
+        for level in ["read committed", "serializable"] {
+            let [changer, user] = &mut *pair(TWO_LEVELS).await;
+            let (case, begin) = ((change, level), format!("begin isolation level {level}"));
+            ok(changer, &format!("{begin}; {change}")).await;
+            assert_eq!(outcome(user, PREPARE, 100).await, "00000", "{case:?}");
+            assert_eq!(outcome(user, OF_B, 100).await, "00000", "{case:?}");
+            for text in ["select from t", "execute find(1)", "insert into t values (1, 1)"] {
+                assert_eq!(outcome(user, text, LONG).await, "waits", "{case:?}: {text}");
+            }
+            ok(changer, "rollback").await;
+            ok(user, &format!("{begin}; {OF_B}")).await;
+            let end = outcome(changer, &format!("{begin}; {change}; commit"), LONG).await;
+            assert_eq!(end, "00000", "{case:?}");
+            ok(user, &format!("{OF_B}; commit")).await;
+        }
+    }
+}
+
+/// The query scans nothing below `a`, and so holds no lease on it (G6 of `store::children`).
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_below_an_unused_one_is_no_phantom() {
+    let count = "select count(*) from t where id = 1 and n = 7";
+    for (level, seen, end) in [
+        ("read committed", "1", "00000"),
+        ("repeatable read", "0", "00000"),
+        ("serializable", "0", "40001"),
+    ] {
+        let [changer, user] = &mut *pair(TWO_LEVELS).await;
+        pause(600).await;
+        ok(user, &format!("begin isolation level {level}; select from b; {count}")).await;
+        pause(600).await;
+        ok(changer, &format!("begin; select count(*) from log; {ATTACH_BELOW}; commit")).await;
+        assert_eq!(first(user, count).await, seen, "{level}");
+        assert_eq!(outcome(user, "insert into log values (1); commit", LONG).await, end, "{level}");
+    }
+}
+
+/// The plan is checked against the old `a`, and then waits for a table that the change holds.
+#[tokio::test(start_paused = true)]
+async fn a_statement_whose_snapshot_passes_a_new_partition_below_an_unused_one_finds_it() {
+    let count = "select count(*) from t, log where id = 1 and t.n = 7";
+    for level in ["read committed", "serializable"] {
+        let [changer, user] = &mut *pair(TWO_LEVELS).await;
+        ok(user, count).await;
+        ok(changer, "begin; lock log; insert into log values (1)").await;
+        let text = format!("begin isolation level {level}; {count}");
+        let change = async {
+            pause(300).await;
+            ok(changer, &format!("{ATTACH_BELOW}; commit")).await
+        };
+        let (found, _) = tokio::join!(Box::pin(ok(user, &text)), Box::pin(change));
+        assert_eq!(found[1], "1", "{level}");
+    }
+}

@@ -17,6 +17,8 @@
 //! - G5. A partition leaves in two transactions. The first marks it, which raises the generation and
 //!   hides it from new plans. Older plans hold a lease on the partition itself, so the second drains
 //!   only that. A plan of an older parent that finds the partition gone fails with 40001.
+//! - G6. A plan may find no rows in a partitioned partition, and then only glances at it. G1 and G2
+//!   apply all the same. Without a lease the generation can fall, so G1 compares the lists.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +38,18 @@ fn is_exposed(used: &Used) -> bool {
     let may_grow = |table: &TableDescriptor| {
         table.has_family() || !used.stays_childless && table.kind == RelationKind::Table
     };
-    used.lease.is_some() && used.table.relation().is_some_and(|table| may_grow(table))
+    used.table.relation().is_some_and(|table| match used.is_glanced {
+        true => table.is_partitioned(),
+        false => used.lease.is_some() && may_grow(table),
+    })
+}
+
+/// Whether `other` has no child, and no bound, that `known` lacks (G6).
+fn adds_no_child(known: &TableDescriptor, other: &Descriptor) -> bool {
+    // Both lists are in the order of the bounds.
+    let mut known = known.family.present();
+    let mut others = other.relation().into_iter().flat_map(|table| table.family.present());
+    others.all(|child| known.any(|it| it == child))
 }
 
 /// Writes the marker if a change has raised the generation (G2).
@@ -74,10 +87,19 @@ impl TxnCatalog {
         let used_by_plan: BTreeSet<TableId> = tables.iter().map(|(id, _)| *id).collect();
         for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
             let Some(table) = used.table.relation().filter(|_| is_exposed(used)) else { continue };
+            let has_all = table.family.present().all(|child| used_by_plan.contains(&child.table));
+            // The table only supplies the bound of a partition that is written directly.
+            if used.is_glanced && !has_all {
+                continue;
+            }
             let read_ts = txn.read_ts();
-            let is_known = |other: &Descriptor| generation(other) <= table.family.generation();
+            let is_known = |other: &Descriptor| match used.is_glanced {
+                true => other.version == table.version || adds_no_child(table, other),
+                false => generation(other) <= table.family.generation(),
+            };
             // No change can commit at or below `read_ts` once the lease's release has to follow it.
             let cached = self.leases.by_id(table.place(), Level::Privileges);
+            let cached = cached.filter(|it| !used.is_glanced || it.start <= read_ts);
             if cached.as_ref().is_some_and(|it| read_ts < it.end && is_known(&it.table)) {
                 self.leases.relied_on_at(read_ts);
             } else {
@@ -91,8 +113,7 @@ impl TxnCatalog {
             }
             // A write to one partition needs only its own bound, which a new sibling leaves alone.
             let is_routed = is_row_call && table.is_partitioned();
-            if !is_routed && table.family.present().all(|child| used_by_plan.contains(&child.table))
-            {
+            if !is_routed && has_all {
                 let marker = keys::children(table.id);
                 txn.track_read((marker.clone(), sql_rows::row::after(&marker)));
             }

@@ -2,13 +2,15 @@
 //!
 //! A statement then neither waits for their changes nor delays them (`sql_schema::store::glance`).
 //!
-//! - Q1. A partition is left out only if the run neither scans nor writes it, and its parent is
-//!   acquired. The optimizer removes no scan because of the scanned table's own constraints, so only
-//!   the bounds in the parent matter.
+//! - Q1. A partition is left out only if the run neither scans nor writes it or a table below it,
+//!   and routes no row through it. The optimizer removes no scan because of the scanned table's own
+//!   constraints, so only the bounds in its ancestors matter. An ancestor that is left out too may
+//!   gain a partition unnoticed, which G6 of `sql_schema::store::children` covers.
 //! - Q2. A parent is left out only if it supplies nothing but the bound of a partition that the
 //!   transaction holds for writing. Any change of that bound drains the partition and gives it
 //!   a new version, unless it is a default one. The committed version must be the plan's.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
@@ -43,11 +45,13 @@ pub(super) struct Acquisition<'p> {
     /// The parent that Q2 may apply to, and its partition.
     above: Option<(TableId, TableId)>,
     scanned: Option<BTreeSet<TableId>>,
+    locked: Option<Locked>,
 }
 
 impl<'p> Acquisition<'p> {
     pub(super) fn new(plan: &'p Plan, written: &'p Reached, selection: Selection<'p>) -> Self {
-        Self { plan, written, selection, partitions: BTreeSet::new(), above: None, scanned: None }
+        let partitions = BTreeSet::new();
+        Self { plan, written, selection, partitions, above: None, scanned: None, locked: None }
     }
 
     /// Returns the descriptor that the plan's version of a table must equal.
@@ -72,7 +76,8 @@ impl<'p> Acquisition<'p> {
         };
         if !is_written
             && catalog.may_bar_row_locks(id)
-            && found.as_ref().and_then(Descriptor::relation).is_some_and(|it| locks(self.plan, it))
+            && let Some(table) = found.as_ref().and_then(Descriptor::relation)
+            && self.locked.get_or_insert_with(|| Locked::by(self.plan)).may_include(table)
         {
             catalog.prepare_row_locks(txn, id).await?;
             found = catalog.descriptor_by_id(txn, id).await?;
@@ -112,11 +117,20 @@ impl<'p> Acquisition<'p> {
             return Ok(found);
         }
         let (plan, selection) = (self.plan, self.selection);
-        if self.scanned.get_or_insert_with(|| scanned_by(plan, selection)).contains(&id) {
-            return Ok(None);
+        let scanned = &*self.scanned.get_or_insert_with(|| scanned_by(plan, selection));
+        let (mut first, mut pending, mut top) = (Some(id), Vec::new(), None);
+        while let Some(next) = first.take().or_else(|| pending.pop()) {
+            if scanned.contains(&next) || self.written.touches(next) {
+                return Ok(None);
+            }
+            let Some(found) = catalog.glance(txn, next).await? else { return Ok(None) };
+            if let Some(table) = found.relation() {
+                pending.extend(table.family.present().map(|child| child.table));
+                self.partitions.extend(table.family.present().map(|child| child.table));
+            }
+            top.get_or_insert(found);
         }
-        let found = catalog.glance(txn, id).await?;
-        Ok(found.filter(|it| it.relation().is_some_and(|table| !table.is_partitioned())))
+        Ok(top)
     }
 }
 
@@ -164,17 +178,43 @@ fn add_scanned(node: &Node, params: Option<&[Datum]>, found: &mut BTreeSet<Table
     grow_stack(|| node.inputs(&mut |input, _| add_scanned(input, params, found)));
 }
 
-/// Returns whether the plan may lock rows of a table.
-fn locks(plan: &Plan, table: &TableDescriptor) -> bool {
-    // A lock on a parent's rows reaches all of its descendants.
-    let covers = |locked: &TableDescriptor| {
-        locked.id == table.id || locked.has_family() && !table.family.parents.is_empty()
-    };
-    let is_lock = |node: &Node| match node {
-        Node::Scan(scan) => scan.lock.is_some() && covers(&scan.table),
-        Node::LockRows(rows) => covers(&rows.table),
-        Node::LockSources(lock) => lock.sources.iter().any(|source| covers(&source.table)),
-        _ => false,
-    };
-    plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&is_lock))
+/// The tables whose rows a plan locks.
+#[derive(Default)]
+struct Locked {
+    tables: Vec<TableId>,
+    has_parent: bool,
+    has_child: bool,
+}
+
+impl Locked {
+    fn by(plan: &Plan) -> Self {
+        let found = RefCell::new(Locked::default());
+        let add = |table: &TableDescriptor| {
+            let mut found = found.borrow_mut();
+            found.tables.push(table.id);
+            found.has_parent |= table.has_family();
+            found.has_child |= !table.family.parents.is_empty();
+        };
+        let note = |node: &Node| {
+            match node {
+                Node::Scan(scan) if scan.lock.is_some() => add(&scan.table),
+                Node::LockRows(rows) => add(&rows.table),
+                Node::LockSources(lock) => lock.sources.iter().for_each(|it| add(&it.table)),
+                _ => {}
+            }
+            false
+        };
+        for root in plan.ctes.iter().chain([&plan.root]) {
+            root.contains(&note);
+        }
+        found.into_inner()
+    }
+
+    /// A lock on a parent's rows reaches all of its descendants. A lock on a child's rows counts
+    /// for the parents too: a change of the family must wait before it keeps writers from those.
+    fn may_include(&self, table: &TableDescriptor) -> bool {
+        self.tables.contains(&table.id)
+            || self.has_parent && !table.family.parents.is_empty()
+            || self.has_child && table.has_family()
+    }
 }

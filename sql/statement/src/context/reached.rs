@@ -21,6 +21,8 @@ use txn::db::Txn;
 pub(super) struct Reached {
     /// The targets, and the partitions or children that their rows may lie in.
     pub(super) tables: BTreeSet<TableId>,
+    /// The partitioned tables that may route a row.
+    routers: BTreeSet<TableId>,
     /// The tables whose default partition may gain a row, with the generation of their children.
     defaults_of: Vec<(TableId, usize)>,
 }
@@ -49,6 +51,11 @@ impl Reached {
         let mut found = Reached::default();
         each_write(plan, &mut |_, target, _| _ = found.tables.insert(target));
         found
+    }
+
+    /// Returns whether a row may be written to a table, or be routed by it.
+    pub(super) fn touches(&self, id: TableId) -> bool {
+        self.tables.contains(&id) || self.routers.contains(&id)
     }
 
     fn add_leaves(&mut self, plan: &Plan, node: &Node, leaves: &Leaves, params: &[Datum]) {
@@ -86,6 +93,7 @@ impl Reached {
             let Some(key) = routing.key.iter().map(value).collect::<Option<Vec<_>>>() else {
                 return false;
             };
+            self.routers.insert(routing.table.id);
             let family = &routing.table.family;
             // The statement fails on a row without a partition.
             let Some(at) = family.place(&key) else { return true };
@@ -110,6 +118,7 @@ impl Reached {
     }
 
     fn add_all(&mut self, routing: &PartitionRouting, leaves: &Leaves) {
+        self.routers.insert(routing.table.id);
         if routing.table.family.default_partition().is_some() {
             self.add_default(routing);
         }
