@@ -6,6 +6,7 @@ use sql_catalog::descriptor::Descriptor;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTypeAction, ColumnSpec, Name};
 use sql_plan::Expr;
+use sql_schema::level::Level;
 use sql_schema::links;
 use sql_statement::context::StatementContext;
 use sql_statement::context::schema_change::check_unused;
@@ -124,6 +125,7 @@ pub(super) async fn alter_composite(
             }
             check_no_definition_uses(&mut cx.open.txn, old).await?;
             fields[at] = field(cx, spec).await?;
+            Box::pin(exclude_users(cx, old, handle)).await?;
         }
         AlterTypeAction::RenameField { from, to } => {
             let at = place(from).ok_or_else(|| missing(from))?;
@@ -140,6 +142,7 @@ pub(super) async fn alter_composite(
                 return Ok(vec![skipping(&missing(name))]);
             };
             check_no_definition_uses(&mut cx.open.txn, old).await?;
+            Box::pin(exclude_users(cx, old, handle)).await?;
             // Column aliases of functions that return the type lose the attribute too.
             let mut marked = handle.cloned();
             marked.fields.to_mut()[at].name = Cow::Borrowed("");
@@ -172,6 +175,16 @@ pub(super) async fn alter_composite(
     }
     definition::put_type(cx, old, UserType::Composite(ty)).await?;
     Ok(Vec::new())
+}
+
+/// Prepares a change after which a value of the old type is none of the new one.
+async fn exclude_users(
+    cx: &mut StatementContext<'_>,
+    old: &Descriptor,
+    handle: Handle<CompositeType>,
+) -> SqlResult<()> {
+    cx.open.catalog.set_change_level(Level::Structure);
+    types::lock_users_when_unused(cx, old.id, UserType::Composite(handle), Vec::new()).await
 }
 
 /// Rewrites a table's values of `ty` without the field that was at position `dropped`.

@@ -116,7 +116,11 @@ async fn alter_type(
         AlterTypeAction::Add { .. } | AlterTypeAction::RenameValue { .. } => {
             matches!(found.user_type(), Some(UserType::Enum(_)))
         }
-        AlterTypeAction::AddField(_) | AlterTypeAction::RenameField { .. } => {
+        // `alter_composite` goes on to exclude the users, if the change needs that.
+        AlterTypeAction::AddField(_)
+        | AlterTypeAction::RenameField { .. }
+        | AlterTypeAction::RetypeField(_)
+        | AlterTypeAction::DropField { .. } => {
             matches!(found.user_type(), Some(UserType::Composite(_)))
         }
         _ => false,

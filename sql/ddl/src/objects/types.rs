@@ -94,7 +94,7 @@ pub(super) async fn respell(
     ty: UserType,
     word: &str,
 ) -> SqlResult<()> {
-    let (mut ids, admits_users) = definition::spelling(cx, ty, word).await?;
+    let (ids, admits_users) = definition::spelling(cx, ty, word).await?;
     if admits_users {
         return match ids.is_empty() {
             true => Ok(()),
@@ -103,10 +103,8 @@ pub(super) async fn respell(
     }
     // A statement could not tell the versions apart, so they must change together for every user.
     let passive = cx.open.catalog.set_change_level(Level::Structure);
-    if !ids.is_empty() && level::has_narrow_levels(&cx.open.txn) {
-        let users = type_users::users_of_type(&mut Catalog::of(cx), ty).await?;
-        ids.extend(users.iter().map(|(user, _)| user.id).chain([id]));
-        Box::pin(level::lock_when_unused(cx, &ids, Level::Structure)).await?;
+    if !ids.is_empty() {
+        lock_users_when_unused(cx, id, ty, ids).await?;
     }
     if definition::convert_to(cx, ty, word).await? {
         cx.follow_object_change(id).await?;
@@ -114,6 +112,23 @@ pub(super) async fn respell(
         cx.open.catalog.set_change_level(passive);
     }
     Ok(())
+}
+
+/// Keeps all users from the type `id`, from the objects that hold it and from `others`, without
+/// making them queue behind a long transaction. Until all nodes can find the deadlocks of such a
+/// wait, the caller's ordinary locks apply.
+pub(super) async fn lock_users_when_unused(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+    ty: UserType,
+    mut others: Vec<TableId>,
+) -> SqlResult<()> {
+    if !level::has_narrow_levels(&cx.open.txn) {
+        return Ok(());
+    }
+    let users = type_users::users_of_type(&mut Catalog::of(cx), ty).await?;
+    others.extend(users.iter().map(|(user, _)| user.id).chain([id]));
+    Box::pin(level::lock_when_unused(cx, &others, Level::Structure)).await
 }
 
 /// Returns the identity of a new type, whose array type has the next OID.
