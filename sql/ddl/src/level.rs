@@ -153,26 +153,25 @@ async fn of_new_index(cx: &mut StatementContext<'_>, create: &CreateIndex) -> Sq
     let Some(table) = cx.find_table(&create.table).await? else {
         return Ok(Level::Structure);
     };
-    let admits_readers = if is_on_columns(create) {
-        !table.is_partitioned() || Box::pin(has_complete_indexes(cx, &table)).await?
+    if table.is_partitioned() && !Box::pin(has_complete_indexes(cx, &table)).await? {
+        return Ok(Level::Structure);
+    }
+    Ok(if is_on_columns(create) {
+        Level::Writes
+    } else if table.is_unbound || table.is_temporary() {
+        Level::Structure
+    } else if cx.open.alone && !table.is_partitioned() {
+        // A job locks a few rows at a time, and the statement for a small table can restart unseen.
+        Level::Writes
     } else {
-        // The rows are rewritten, so the build waits for their locks. A reader that has locked a row
-        // may go on to write, and would then deadlock with it. A lone statement can restart unseen,
-        // and a further change of the same table runs that risk at any level.
-        let open = &*cx.open;
-        may_extend_rows(&cx.open.txn, &table) && (open.alone || open.catalog.is_changed(table.id))
-    };
-    Ok(if admits_readers { Level::Writes } else { Level::Structure })
+        // The build waits for the locks of the rows that it extends. Their holder may go on to
+        // write, and would deadlock with it if the table were already shut for writers.
+        Level::RowLocks
+    })
 }
 
 fn is_on_columns(create: &CreateIndex) -> bool {
     create.predicate.is_none() && create.parts.iter().all(|part| part.column.is_some())
-}
-
-/// Returns whether readers can ignore the hidden column of an index expression or predicate. A query
-/// of a parent needs that column in all children or in none.
-pub(crate) fn may_extend_rows(txn: &Txn, table: &Table) -> bool {
-    has_narrow_levels(txn) && !table.has_family() && !table.is_unbound
 }
 
 /// Returns whether all partitions have their parents' indexes. A new index adds the missing ones,

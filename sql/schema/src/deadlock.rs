@@ -48,7 +48,14 @@ pub(crate) struct Holdings {
 impl Holdings {
     /// Whether a change of the table at this level must wait for one of the leases.
     pub(crate) fn block(&self, table: TableId, change: Level) -> bool {
-        self.leases.get(&table.0).is_some_and(|held| *held >= change as i32)
+        let held = self.leases.get(&table.0).and_then(|held| Level::try_from(*held).ok());
+        held.is_some_and(|held| held >= change)
+    }
+
+    /// Counts row locks as reads. An earlier release would take them for the widest lease.
+    fn hide_row_locks(&mut self) {
+        let locking = self.leases.values_mut().filter(|held| **held == Level::RowLocks as i32);
+        locking.for_each(|held| *held = Level::Structure.into());
     }
 }
 
@@ -200,7 +207,10 @@ impl Detector {
     }
 
     async fn check(&mut self) -> Result<Option<Verdict>, TxnError> {
-        let (claims, waiter) = (&self.leases.claims, self.waiter.clone());
+        let (claims, mut waiter) = (&self.leases.claims, self.waiter.clone());
+        if !self.leases.db().version().is_active(Gate::ScopedLocks) {
+            waiter.holdings.hide_row_locks();
+        }
         let claim = self.claim.get_or_insert_with(|| {
             let owner = claims.env.rng.next_u64();
             claims.claim(Kind::WAIT, keys::waiter(owner), owner)
@@ -256,10 +266,8 @@ impl TableLocks for Holder {
     fn list(&self) -> Vec<(u32, TableLock)> {
         let Holdings { leases, schema_locks } = self.holdings().clone();
         let leases = leases.into_iter().map(|(table, level)| {
-            (
-                table,
-                if level == Level::Structure as i32 { TableLock::Reads } else { TableLock::Writes },
-            )
+            let writes = Level::try_from(level).is_ok_and(|level| level >= Level::Writes);
+            (table, if writes { TableLock::Writes } else { TableLock::Reads })
         });
         let changes = schema_locks.into_iter().map(|table| (table, TableLock::Changes));
         leases.chain(changes).chain(*self.awaited()).collect()

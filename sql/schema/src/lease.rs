@@ -106,7 +106,7 @@ pub(crate) struct Release {
     table: TableId,
     holder: u64,
     /// The end of the lease at each released level.
-    ends: [Option<Timestamp>; 3],
+    ends: [Option<Timestamp>; Level::ALL.len()],
     relied_until: Timestamp,
 }
 
@@ -115,10 +115,11 @@ impl Release {
     pub(crate) async fn write(self, txn: &mut Txn) -> Result<(), TxnError> {
         let own = keys::lease(self.table, self.holder);
         let Some(row) = codec::get::<LeaseRecord>(txn, own.clone()).await? else { return Ok(()) };
-        let left = row.with_ends(|level, end| match Some(end) <= self.ends[level as usize] {
+        let left = row.with_ends(|level, end| match Some(end) <= self.ends[level.rank()] {
             true => Timestamp::ZERO,
             false => end,
         });
+        let left = left.gated(txn.version());
         match left.expiry() == Timestamp::ZERO {
             true => txn.delete(own)?,
             false => txn.put(own, codec::encode(&left))?,
@@ -418,7 +419,8 @@ impl Leases {
                 let written: LeaseRecord =
                     codec::get(txn, term.key.clone()).await?.unwrap_or_default();
                 let record = LeaseRecord { version: table.version, node, ..written }
-                    .with_ends(|at, old| if at <= level { old.max(term.until) } else { old });
+                    .with_ends(|at, old| if at <= level { old.max(term.until) } else { old })
+                    .gated(txn.version());
                 term.put(txn, &record)?;
                 Ok(Some((table, level, shared, txn.read_ts())))
             })

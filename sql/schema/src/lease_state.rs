@@ -7,6 +7,7 @@ use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{Descriptor, Header, TableId};
 use txn::Timestamp;
 use txn::db::CommitDeadline;
+use txn::version::{Gate, NodeVersion};
 
 use crate::claim::Record;
 use crate::level::Level;
@@ -29,6 +30,9 @@ pub(crate) struct LeaseRecord {
     /// The holder's node, or zero before `Gate::LockNotices`.
     #[prost(uint64, tag = "690")]
     pub(crate) node: u64,
+    /// Absent if it equals `end`, and before `Gate::ScopedLocks`.
+    #[prost(fixed64, optional, tag = "800")]
+    pub(crate) row_locks_end: Option<u64>,
 }
 
 impl Record for LeaseRecord {
@@ -41,6 +45,7 @@ impl LeaseRecord {
     pub(crate) fn end_at(&self, level: Level) -> Timestamp {
         Timestamp::from_raw(match level {
             Level::Structure => self.end,
+            Level::RowLocks => self.row_locks_end.unwrap_or(self.end),
             Level::Writes => self.writes_end.unwrap_or(self.end),
             Level::Privileges => self.privileges_end.unwrap_or(self.end),
         })
@@ -53,9 +58,17 @@ impl LeaseRecord {
 
     /// The record with `change` applied to the end of each level.
     pub(crate) fn with_ends(self, change: impl Fn(Level, Timestamp) -> Timestamp) -> LeaseRecord {
-        let [end, writes, privileges] =
+        let [end, row_locks, writes, privileges] =
             Level::ALL.map(|level| change(level, self.end_at(level)).raw());
-        LeaseRecord { end, writes_end: Some(writes), privileges_end: Some(privileges), ..self }
+        let (writes_end, privileges_end) = (Some(writes), Some(privileges));
+        let row_locks_end = (row_locks != end).then_some(row_locks);
+        LeaseRecord { end, row_locks_end, writes_end, privileges_end, ..self }
+    }
+
+    /// The record in a form that all nodes know. Every user may then count as one that locks rows.
+    pub(crate) fn gated(self, version: &NodeVersion) -> LeaseRecord {
+        let row_locks_end = self.row_locks_end.filter(|_| version.is_active(Gate::ScopedLocks));
+        LeaseRecord { row_locks_end, ..self }
     }
 }
 

@@ -3,6 +3,7 @@
 //! | level | a lease at this level is held | a change at this level waits for |
 //! |---|---|---|
 //! | `Structure` | by each transaction that uses the table | readers and writers |
+//! | `RowLocks` | by each transaction that locks its rows | row locks and writers |
 //! | `Writes` | by each transaction that writes to it | writers |
 //! | `Privileges` | only by the node's cache, which each statement consults | no transaction |
 //!
@@ -12,8 +13,10 @@
 //! A descriptor's version has one bit field per level. A change increments the field of its level
 //! and clears the lower bits, so two versions agree at a level exactly if their *epochs*, the bits
 //! down to that field, are equal. An overflow carries into the next field, which can cause a retry
-//! but never hides a change.
+//! but never hides a change. `RowLocks` has no field: its lease vouches for no more than the
+//! structure, and its change may alter no more than one at `Writes`.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, references};
@@ -24,11 +27,13 @@ use sql_catalog::descriptor::{Descriptor, Header, RelationKind, TableDescriptor}
 use sql_values::types::{SqlType, UserType};
 
 /// See the module.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Level {
     /// Everything that a query depends on: names, columns, existing indexes, the storage layout.
     Structure = 0,
+    /// The right to lock rows (`store::row_locks`). Earlier releases do not know this number.
+    RowLocks = 3,
     /// Foreign keys, triggers, the constraints of domains, and further indexes. Also the existence
     /// of an object without rows, of which only DDL counts as a writer (`store::objects`).
     Writes = 1,
@@ -39,12 +44,35 @@ pub enum Level {
     Privileges = 2,
 }
 
+impl Ord for Level {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.rank().cmp(&other.rank())
+    }
+}
+
+impl PartialOrd for Level {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 impl Level {
-    pub(crate) const ALL: [Level; 3] = [Level::Structure, Level::Writes, Level::Privileges];
+    pub(crate) const ALL: [Level; 4] =
+        [Level::Structure, Level::RowLocks, Level::Writes, Level::Privileges];
+
+    /// The position in [`Level::ALL`], which differs from the stored number.
+    pub(crate) fn rank(self) -> usize {
+        match self {
+            Level::Structure => 0,
+            Level::RowLocks => 1,
+            Level::Writes => 2,
+            Level::Privileges => 3,
+        }
+    }
 
     fn shift(self) -> u32 {
         match self {
-            Level::Structure => 32,
+            Level::Structure | Level::RowLocks => 32,
             Level::Writes => 16,
             Level::Privileges => 0,
         }
@@ -62,7 +90,8 @@ impl Level {
 
     /// The version after a change at this level.
     pub fn next_version(self, version: u64) -> u64 {
-        (self.epoch(version) + 1) << self.shift()
+        let field = if self == Level::RowLocks { Level::Writes } else { self };
+        (field.epoch(version) + 1) << field.shift()
     }
 
     /// The widest lease that a change at this level leaves valid.
@@ -86,7 +115,7 @@ impl Level {
             || old.is_routine_group()
                 && old.routines().iter().all(|it| new.routine(it.oid).is_some())
             || old.cast().is_some()
-            || self == Level::Writes && is_object(old);
+            || self <= Level::Writes && is_object(old);
         let mut expected = match (old.relation().zip(new.relation()), new.definition()) {
             (Some((old, new)), _) => Descriptor::from(self.with_permitted_changes(old, new)),
             (None, Some(definition)) if may_redefine => old.with_definition(definition.clone()),
@@ -137,7 +166,7 @@ impl Level {
             expected.family.children.clone_from(&new.family.children);
             expected.family.departures = new.family.departures;
         }
-        if self == Level::Writes {
+        if self <= Level::Writes {
             // Index expressions and predicates become hidden columns.
             let added = new.columns.iter().skip(old.columns.len());
             let computed = added.filter(|column| column.hidden && column.generated.is_some());

@@ -146,7 +146,7 @@ impl<'l> Wait<'l> {
             (Some(Level::Structure), _) => TableLock::WaitsToRead,
             (Some(_), _) => TableLock::WaitsToWrite,
             (None, None) => TableLock::WaitsToChange,
-            (None, Some(Level::Structure)) => TableLock::DrainsAll,
+            (None, Some(Level::Structure | Level::RowLocks)) => TableLock::DrainsAll,
             (None, Some(Level::Writes)) => TableLock::DrainsWriters,
             (None, Some(Level::Privileges)) => TableLock::Changes,
         }));
@@ -264,8 +264,6 @@ pub struct SchemaLockGuard {
     level: Level,
     /// A fence may have been written.
     is_fenced: bool,
-    /// The row bars row locks, or will with its next write.
-    bars_row_locks: bool,
 }
 
 impl SchemaLockGuard {
@@ -273,7 +271,7 @@ impl SchemaLockGuard {
         let owner = leases.env().rng.next_u64();
         let claim = leases.claims.claim(Kind::SCHEMA_LOCK, keys::heartbeat(table), owner);
         let leases = leases.clone();
-        SchemaLockGuard { leases, table, claim, level, is_fenced: false, bars_row_locks: false }
+        SchemaLockGuard { leases, table, claim, level, is_fenced: false }
     }
 
     /// Takes the schema lock if it is free, without draining any lease. The caller must drop it or
@@ -408,17 +406,6 @@ impl SchemaLockGuard {
         if nodes.is_some_and(|nodes| nodes.is_empty()) { Ok(()) } else { Err(lost()) }
     }
 
-    /// Opens the schema lock for the readers that lock no rows.
-    pub(crate) async fn admit_readers(&mut self) -> SqlResult<()> {
-        self.bars_row_locks = true;
-        self.lower(Level::Writes).await
-    }
-
-    /// Returns whether [`Self::admit_readers`] has been called.
-    pub(crate) fn bars_row_locks(&self) -> bool {
-        self.bars_row_locks
-    }
-
     /// The level at which the schema lock is shut.
     pub(crate) fn level(&self) -> Level {
         self.level
@@ -541,7 +528,7 @@ async fn blockers(txn: &mut Txn, table: TableId, level: Level) -> Result<Vec<u64
 /// Shuts the schema lock at `level` if no affected lease remains (L3), or leaves it held at that
 /// level. Returns the [`blockers`], or `None` if the owner has lost it.
 async fn shut(guard: &SchemaLockGuard, level: Level) -> Result<Option<Vec<u64>>, TxnError> {
-    let SchemaLockGuard { table, bars_row_locks, .. } = *guard;
+    let SchemaLockGuard { table, .. } = *guard;
     let (leases, owner) = (&guard.leases, guard.claim.owner);
     let shut = leases.db().run_dated(TxnOptions::default(), move |txn| {
         Box::pin(async move {
@@ -552,8 +539,10 @@ async fn shut(guard: &SchemaLockGuard, level: Level) -> Result<Option<Vec<u64>>,
             if is_last || schema_lock.level != level {
                 let shut_for_writes =
                     level <= Level::Writes && schema_lock.is_shut_for(Level::Writes);
-                let next =
-                    SchemaLock { shut_for_writes, bars_row_locks, ..row(owner, level, !is_last) };
+                let shut_for_row_locks =
+                    level <= Level::RowLocks && schema_lock.was_shut_at_row_locks();
+                let next = row(owner, level, !is_last);
+                let next = SchemaLock { shut_for_writes, shut_for_row_locks, ..next };
                 txn.put(keys::schema_lock(table), codec::encode(&next))?;
             }
             Ok(Some(nodes))

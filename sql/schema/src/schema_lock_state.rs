@@ -32,9 +32,9 @@ pub(crate) struct SchemaLock {
     /// The owner shut the schema lock for writers before it moved on to this level.
     #[prost(bool, tag = "131")]
     pub(crate) shut_for_writes: bool,
-    /// Queries that lock rows must wait like writers (`store::row_locks`).
-    #[prost(bool, tag = "770")]
-    pub(crate) bars_row_locks: bool,
+    /// The same for row locks.
+    #[prost(bool, tag = "801")]
+    pub(crate) shut_for_row_locks: bool,
 }
 
 /// The state of a held schema lock.
@@ -46,14 +46,21 @@ pub(crate) struct HeldLock {
     /// A change is waiting for a table that the caller holds.
     pub(crate) wanted: bool,
     pub(crate) level: Level,
-    pub(crate) bars_row_locks: bool,
     shut_for_writes: bool,
+    shut_for_row_locks: bool,
 }
 
 impl HeldLock {
     /// Whether a lease at this level can neither be taken nor renewed.
     pub(crate) fn is_shut_for(&self, level: Level) -> bool {
-        self.shut && level >= self.level || self.shut_for_writes && level >= Level::Writes
+        self.shut && level >= self.level
+            || self.shut_for_writes && level >= Level::Writes
+            || self.shut_for_row_locks && level >= Level::RowLocks
+    }
+
+    /// Whether the owner has shut it at level `RowLocks` itself, which needs `Gate::ScopedLocks`.
+    pub(crate) fn was_shut_at_row_locks(&self) -> bool {
+        self.shut && self.level == Level::RowLocks || self.shut_for_row_locks
     }
 }
 
@@ -80,7 +87,7 @@ fn read(
         wanted: false,
         level: schema_lock.level(),
         shut_for_writes: schema_lock.shut_for_writes,
-        bars_row_locks: schema_lock.bars_row_locks,
+        shut_for_row_locks: schema_lock.shut_for_row_locks,
     };
     Ok((!heartbeat.has_expired(now)).then_some(closed))
 }

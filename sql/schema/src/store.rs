@@ -90,6 +90,8 @@ struct Used {
     write_lease: Option<Lease>,
     /// When each of the two leases was taken.
     leased_since: [LockMark; 2],
+    /// The lease at level `RowLocks`, and when it was taken. It does not limit the commit.
+    lock_lease: Option<(Lease, LockMark)>,
     /// No such lease was available; see `unleased_writes`.
     writes_unleased: bool,
     /// The version at the snapshot when the table was leased, if it existed there.
@@ -110,8 +112,6 @@ struct Used {
     is_unfenced: bool,
     /// A first child of the table would have to wait for this transaction (G3 of `children`).
     stays_childless: bool,
-    /// A lock that bars row locks would have to wait for this transaction (X2 of `row_locks`).
-    admits_row_locks: bool,
 }
 
 impl Used {
@@ -122,6 +122,7 @@ impl Used {
             lease: None,
             write_lease: None,
             leased_since: Default::default(),
+            lock_lease: None,
             writes_unleased: false,
             snapshot_version: None,
             absent_at: None,
@@ -132,7 +133,6 @@ impl Used {
             is_in_use: false,
             is_unfenced: false,
             stays_childless: false,
-            admits_row_locks: false,
         }
     }
 

@@ -147,6 +147,65 @@ async fn an_exclusive_lock_admits_a_reader_until_it_locks_a_row() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_exclusive_lock_waits_for_row_locks_and_delays_no_reader() {
+    let lock = "begin; lock t in exclusive mode";
+    for locking in ["select from t for key share", "insert into child values (1, 1)"] {
+        let [locker, user] = &mut *pair(SETUP).await;
+        ok(user, "begin isolation level read committed; select from t; savepoint s").await;
+        ok(user, locking).await;
+        let others = async {
+            // Longer than a lease.
+            pause(12_000).await;
+            assert_eq!(outcome(user, "select from t", 100).await, "00000");
+            ok(user, "rollback to s").await;
+        };
+        let started = tokio::time::Instant::now();
+        let timed = async { (outcome(locker, lock, 13_000).await, started.elapsed().as_secs()) };
+        let (end, ()) = tokio::join!(Box::pin(timed), Box::pin(others));
+        assert_eq!(end, ("00000", 12), "{locking}");
+        assert_eq!(outcome(user, locking, LONG).await, "waits", "{locking}");
+    }
+}
+
+/// The lock is being raised, and so drains the reader, which must still not lock a row.
+#[tokio::test(start_paused = true)]
+async fn a_row_lock_behind_an_exclusive_lock_that_is_raised_is_a_deadlock() {
+    let [locker, reader] = &mut *pair(SETUP).await;
+    ok(reader, "begin isolation level read committed; select from t").await;
+    ok(locker, "begin isolation level read committed; lock t in exclusive mode").await;
+    let run = async |session: &mut Session, delay: u64, text: &str| {
+        pause(delay).await;
+        let end = outcome(session, text, 5_000).await;
+        ok(session, "rollback").await;
+        end
+    };
+    let raise = Box::pin(run(locker, 0, "lock t"));
+    let lock = Box::pin(run(reader, 300, "select from t for update"));
+    let mut ends: [&str; 2] = tokio::join!(raise, lock).into();
+    ends.sort_unstable();
+    assert_eq!(ends, ["00000", "40P01"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_exclusive_lock_waits_for_a_row_lock_from_before_the_upgrade() {
+    let (cluster, lock) = (LocalCluster::new(), "begin; lock t in exclusive mode");
+    let [(here, one), (there, other)] = [(); 2].map(|()| unfinalized(&cluster, ClusterVersion(2)));
+    let [locker, user] = &mut *Box::new([session(&here), session(&there)]);
+    ok(locker, SETUP).await;
+    ok(user, "begin isolation level read committed; select from t; savepoint s").await;
+    assert_eq!(outcome(locker, lock, LONG).await, "waits");
+    ok(locker, "rollback").await;
+    ok(user, "select from t for share").await;
+    for version in [one, other] {
+        version.activate(ClusterVersion::NEWEST);
+        assert_eq!(outcome(locker, lock, LONG).await, "waits");
+        ok(locker, "rollback").await;
+    }
+    ok(user, "rollback to s").await;
+    assert_eq!(outcome(locker, lock, LONG).await, "00000");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_partition_leaves_its_siblings_and_referenced_tables_readable() {
     let setup = "create table queue (name text primary key);
         create table job (name text references queue, id int) partition by list (name);
@@ -166,7 +225,9 @@ async fn a_new_index_waits_for_readers_until_the_upgrade_is_finalized() {
     for expected in ["waits", "00000"] {
         for change in [
             "begin; create index on t (n)",
+            "begin; create index on t ((n + 1))",
             "begin; lock t in share mode",
+            "begin; lock t in exclusive mode",
             "begin; alter type mood add value 'glad'",
             "begin; alter domain amount set not null",
             "begin; create or replace function twice(n int) returns int return n + n",

@@ -279,9 +279,12 @@ async fn a_reader_beside_an_expression_index_sees_all_rows_and_maintains_it() {
 
 #[tokio::test(start_paused = true)]
 async fn an_expression_index_lets_a_reader_with_a_row_lock_write_first() {
-    let setup = "create table t (id int primary key, n int); insert into t values (1, 1)";
-    for build in ["create index on t ((-n))", "begin; select 1; create index on t ((-n)); commit"] {
-        let [builder, user] = &mut *pair(setup).await;
+    let block = "begin; select 1; create index on t ((-n)); commit";
+    let parts = "partition by list (id); create table a partition of t for values in (1)";
+    for (variant, build) in [("", "create index on t ((-n))"), ("", block), (parts, block)] {
+        let setup =
+            format!("create table t (id int primary key, n int) {variant}; insert into t values (1, 1)");
+        let [builder, user] = &mut *pair(&setup).await;
         ok(user, "begin isolation level read committed; select from t for update").await;
         let write = async {
             pause(3_000).await;
@@ -292,21 +295,45 @@ async fn an_expression_index_lets_a_reader_with_a_row_lock_write_first() {
     }
 }
 
+/// The reader spans the build, and then reads rows that were written under the new definition.
 #[tokio::test(start_paused = true)]
-async fn an_ingested_expression_index_keeps_readers_from_the_old_rows() {
-    let setup = "create table t (id int primary key, n int);
-        insert into t select g, g from generate_series(1, 60) g; set ingest_threshold = 50";
-    for before in ["", "begin;", "begin; create index on t (n);"] {
-        let [builder, reader] = &mut *pair(setup).await;
-        ok(reader, "begin; select from t").await;
-        let build = format!("{before} create index on t ((-n))");
-        assert_eq!(outcome(builder, &build, LONG).await, "waits", "{build}");
-        ok(reader, "commit").await;
-        ok(builder, "rollback").await;
-        ok(builder, &build).await;
-        let expected = if before.is_empty() { "00000" } else { "waits" };
-        assert_eq!(outcome(reader, "select from t", LONG).await, expected, "{build}");
+async fn an_ingested_expression_index_admits_readers() {
+    let rows = "insert into t select g, g from generate_series(1, 60) g; set ingest_threshold = 25";
+    let parts = "partition by hash (id);
+        create table a partition of t for values with (modulus 2, remainder 0);
+        create table b partition of t for values with (modulus 2, remainder 1)";
+    let find = "select count(*) from t where -n < -50 and n > 10";
+    for variant in ["", parts] {
+        for (level, last) in LEVELS.into_iter().zip(["9", "10", "10"]) {
+            let case = (variant, level);
+            let setup = format!("create table t (id int primary key, n int) {variant}; {rows}");
+            let [builder, reader] = &mut *pair(&setup).await;
+            // The other partition, if there is one, is first used after the build.
+            ok(reader, &format!("begin isolation level {level}; select from t where id = 1")).await;
+            pause(600).await;
+            let build = "begin; create unique index on t (id, (-n)) where n > 10;
+                create index on t ((-n))";
+            assert_eq!(outcome(builder, build, 5_000).await, "00000", "{case:?}");
+            assert_eq!(outcome(reader, "select from t where id = 1", 100).await, "00000");
+            ok(builder, "commit; update t set n = 5 where id = 60").await;
+            assert_eq!(ok(reader, find).await[0], last, "{case:?}");
+            ok(reader, "commit; update t set n = 70 where id < 3; set enable_seqscan = off").await;
+            assert_eq!(ok(reader, find).await[0], "11", "{case:?}");
+            assert_eq!(ok(reader, "select count(*) from t where -n = -5").await[0], "2");
+        }
     }
+}
+
+/// A rolled-back build must leave no value behind, because the next one reuses its column's ID.
+#[tokio::test(start_paused = true)]
+async fn a_partial_index_finds_no_value_of_a_failed_build() {
+    let setup = "create table t (id int primary key, n int); insert into t values (1, 1), (2, 0)";
+    let [builder, _] = &mut *pair(setup).await;
+    ok(builder, "begin; savepoint s; create index on t (id) where n > 0; rollback to s").await;
+    assert_eq!(state(builder, "create index on t ((1 / n))").await, "22012");
+    ok(builder, "rollback to s; create unique index on t ((n * 0)) where n = 0; commit").await;
+    assert_eq!(ok(builder, "select id from t where n = 0").await, ["2", "SELECT 1"]);
+    assert_eq!(state(builder, "insert into t values (3, 0)").await, "23505");
 }
 
 #[tokio::test(start_paused = true)]

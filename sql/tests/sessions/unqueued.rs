@@ -9,9 +9,11 @@ const SETUP: &str = "create type mood as enum ('sad');
     create function f(int) returns int language sql immutable return 1;
     create function f(text) returns int language sql immutable return 2;
     create function f(bool) returns int language sql immutable return 3;
+    create type pair as (a int, b int); create table w (p pair);
     create table t (n int default f(1), m mood); create index old on t (m);
     create view v as select n from t where m = 'sad'; create table u (n int)";
-const USE: &str = "insert into t (n) select f('x'::text) where not exists (select from v)";
+const USE: &str = "insert into t (n) select f('x'::text)
+    where not exists (select from v) and not exists (select from w)";
 
 /// Returns two sessions on one node, and a third on another.
 async fn sessions() -> Box<[Session; 3]> {
@@ -30,6 +32,7 @@ async fn others_pass_while_a_change_waits_for_a_long_transaction() {
         "create index concurrently on t (n)",
         "drop index concurrently old",
         "create table heir () inherits (t)",
+        "alter type pair drop attribute b",
     ] {
         let [changer, holder, user] = &mut *sessions().await;
         ok(holder, &format!("begin isolation level read committed; {USE}")).await;
@@ -43,6 +46,24 @@ async fn others_pass_while_a_change_waits_for_a_long_transaction() {
         let (end, ()) = tokio::join!(Box::pin(outcome(changer, change, 20_000)), Box::pin(others));
         assert_eq!(end, "00000", "{change}");
     }
+}
+
+/// The job moves the rows, and so needs a moment without readers.
+#[tokio::test(start_paused = true)]
+async fn readers_pass_while_an_ingested_expression_index_waits_for_a_long_one() {
+    let [changer, holder, user] = &mut *sessions().await;
+    ok(changer, "insert into u select generate_series(1, 120); set ingest_threshold = 50").await;
+    ok(holder, "begin; select from u").await;
+    let others = async {
+        for round in 0..10 {
+            pause(500).await;
+            assert_eq!(outcome(user, "select from u", 100).await, "00000", "{round}");
+        }
+        ok(holder, "commit").await;
+    };
+    let index = Box::pin(outcome(changer, "create index on u ((-n))", 20_000));
+    assert_eq!(tokio::join!(index, Box::pin(others)).0, "00000");
+    assert_eq!(ok(user, "select n from u where -n = -7").await, ["7", "SELECT 1"]);
 }
 
 #[tokio::test(start_paused = true)]

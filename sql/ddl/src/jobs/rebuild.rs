@@ -360,7 +360,7 @@ impl Build {
         } else {
             Level::Structure
         };
-        if level == Level::Writes {
+        if matches!(job.task, Some(Task::Index(_))) && level::has_narrow_levels(&cx.open.txn) {
             Box::pin(level::lock_when_unused(cx, &[self.table.id], level)).await?;
         }
         let open = &mut *cx.open;

@@ -9,7 +9,6 @@ use sql_catalog::descriptor::{
 use sql_parse::{CreateIndex, Drop, DropIndex, Name};
 use sql_planner::bind::{self, Environment, Usage};
 use sql_schema::jobs::Task;
-use sql_schema::level::Level;
 use sql_statement::context::restricted::Restriction;
 use sql_statement::context::{StatementContext, undefined};
 use sql_system::operator_classes;
@@ -99,18 +98,11 @@ pub(super) async fn create_index(
         let text = format!("relation \"{name}\" already exists, skipping");
         return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
     }
-    let drains_readers = cx.open.catalog.change_level() == Level::Structure
-        && !cx.open.catalog.has_exclusive_use(found.id);
     if create.concurrently {
         cx.check_owns(&found)?;
         level::lock_one_when_unused(cx, found.id).await?;
     }
-    let before = cx.begin_change(found.id).await?;
     create_on(cx, found.id, create, Default::default()).await?;
-    if drains_readers && level::may_extend_rows(&cx.open.txn, &before) {
-        let open = &mut *cx.open;
-        open.catalog.admit_users(&mut open.txn, cx.schema_locks, &before, Level::Writes).await?;
-    }
     Ok((tag(), Vec::new()))
 }
 
@@ -257,7 +249,6 @@ async fn key_of_parts(
         }
     })?;
     if !may_use_job || !online::needs_job(cx, &old).await? {
-        Box::pin(prepare_rewrite(cx, &old)).await?;
         let mut values = rows::values_of_rows(&old, &table)?;
         for (at, column) in table.columns.iter().enumerate().skip(old.columns.len()) {
             let text = column.generated.as_deref().unwrap_or_default();
@@ -267,31 +258,16 @@ async fn key_of_parts(
         let source = crate::xmin::carry(&cx.open.txn, &old, &mut values);
         let restriction = Restriction::begin(cx, old.rights.own.owner).await?;
         let owner = &mut cx.as_role(Some(restriction.role()));
-        ingestion::rewrite(owner, &source, &mut table, values).await?;
+        // Ingestion moves the rows to another span, where other readers would not find them.
+        if owner.open.catalog.has_exclusive_use(old.id) {
+            ingestion::rewrite(owner, &source, &mut table, values).await?;
+        } else {
+            Box::pin(rows::extend(owner, (&old, &source), &table, values)).await?;
+        }
         restriction.finish(cx)?;
     }
     Catalog::of(cx).update(&old, table)?;
     Ok((cx.begin_change(old.id).await?, key))
-}
-
-/// Prepares to store index expressions in the rows of a table that may still have readers.
-async fn prepare_rewrite(cx: &mut StatementContext<'_>, table: &Table) -> SqlResult<()> {
-    if cx.open.catalog.has_exclusive_use(table.id) {
-        return Ok(());
-    }
-    let is_ingested = ingestion::is_worthwhile(cx, table).await?;
-    if is_ingested {
-        // Ingestion moves the rows to another span, where an old descriptor would not find them.
-        let locks = &mut *cx.schema_locks;
-        cx.open
-            .catalog
-            .begin_change_at(&mut cx.open.txn, locks, table.id, Level::Structure)
-            .await?;
-    } else {
-        // The readers' row locks are waited for as their leases would be, without giving up early.
-        cx.open.txn.set_lock_timeout(cx.session.settings.present().lock_timeout);
-    }
-    Ok(())
 }
 
 /// Runs ALTER INDEX ... SET or RESET.

@@ -224,7 +224,7 @@ impl TxnCatalog {
         self.is_past || self.changing.contains(&id) || self.locked.contains(&id)
     }
 
-    fn cached_lease(&self, id: TableId, level: Level) -> Option<Lease> {
+    pub(super) fn cached_lease(&self, id: TableId, level: Level) -> Option<Lease> {
         if self.is_exclusive(id) { None } else { self.leases.by_id(self.place(id), level) }
     }
 
@@ -241,7 +241,7 @@ impl TxnCatalog {
 
     /// Whether the snapshot can move to the present unnoticed, and the committed catalog is the one
     /// that the transaction sees.
-    fn may_begin_later(&self, txn: &Txn) -> bool {
+    pub(super) fn may_begin_later(&self, txn: &Txn) -> bool {
         let is_free = !txn.has_read() || txn.isolation() == Isolation::ReadCommitted;
         is_free && self.changing.is_empty() && self.locked.is_empty() && !self.is_past
     }
@@ -262,7 +262,6 @@ impl TxnCatalog {
             && let Some(used) = self.used.get_mut(&id)
         {
             (used.is_stale, used.stays_childless) = (false, is_childless);
-            used.admits_row_locks = true;
         }
         true
     }
@@ -442,7 +441,7 @@ impl TxnCatalog {
             self.recheck_functions();
         }
         if lease.is_none() && self.used.get(&id).is_some_and(|used| !used.is_in_use) {
-            lease = Box::pin(self.queue_as_writer(txn, id)).await?;
+            lease = Box::pin(self.queue_for(txn, id, Level::Writes)).await?;
             if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
                 // The table has been dropped, or was read without a lease.
                 self.holder.holdings().leases.remove(&id.0);
@@ -488,20 +487,20 @@ impl TxnCatalog {
 
     /// Makes the statement look for newer function bodies after a wait. The change that it waited
     /// for may have replaced them too.
-    fn recheck_functions(&mut self) {
+    pub(super) fn recheck_functions(&mut self) {
         let groups = self.used.values_mut().filter(|used| used.table.is_routine_group());
         groups.for_each(|used| used.is_rechecked |= !std::mem::replace(&mut used.is_stale, true));
     }
 
-    /// Waits for a `Writes` lease on a table that has only been looked up, and acquires it again.
+    /// Waits for a wider lease on a table that has only been looked up, and acquires it again.
     ///
     /// The transaction holds no lease on the table meanwhile. The change that it waits for may go on
     /// to alter the structure, and would otherwise wait for it in turn.
-    async fn queue_as_writer(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Lease>> {
+    pub(super) async fn queue_for(&mut self, txn: &mut Txn, id: TableId, level: Level) -> SqlResult<Option<Lease>> {
         let admits_drop = self.used.get(&id).is_some_and(Used::admits_drop);
         self.holder.holdings().leases.remove(&id.0);
         self.forget(id);
-        let lease = self.wait_for_lease(txn, id, Level::Writes).await?.0;
+        let lease = self.wait_for_lease(txn, id, level).await?.0;
         if lease.is_none() && admits_drop && self.notice_drop(txn, id).await? {
             return Ok(None);
         }
@@ -515,11 +514,10 @@ impl TxnCatalog {
     pub(super) async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         let Some(used) = self.used.get(&id).filter(|used| used.is_stale) else { return Ok(()) };
         let is_leased = used.lease.is_some();
-        let (mut current, mut stays_childless, mut is_unlocked) = (None, false, false);
+        let (mut current, mut stays_childless) = (None, false);
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
             current = self.leases.by_id(self.place(id), Level::Privileges).map(|it| it.table);
             stays_childless = current.as_ref().is_some_and(|table| generation(table) == 0);
-            is_unlocked = is_leased && current.is_some();
             if current.is_none() {
                 current = Box::pin(self.read_committed_descriptor(txn, id)).await?;
             }
@@ -544,7 +542,6 @@ impl TxnCatalog {
         let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
         used.is_stale = false;
         used.stays_childless |= stays_childless;
-        used.admits_row_locks |= is_unlocked;
         // The snapshot may lie between two changes, and needs the children that the first added.
         if let Some(seen) = in_snapshot.filter(|seen| seen.version > used.table.version) {
             used.table = seen;

@@ -61,8 +61,9 @@ impl TxnCatalog {
         self.mark = self.mark.max(other.mark);
         self.role_changes.named.append(&mut other.role_changes.named);
         for (id, used) in std::mem::take(&mut other.used) {
-            let protection =
-                |used: &Used| (used.leases().count(), !used.is_browsed, used.is_in_use);
+            let protection = |used: &Used| {
+                (used.leases().count(), used.lock_lease.is_some(), !used.is_browsed, used.is_in_use)
+            };
             if self.used.get(&id).is_none_or(|own| protection(own) < protection(&used)) {
                 self.used.insert(id, used);
             }

@@ -344,18 +344,24 @@ impl TxnCatalog {
     }
 
     /// Gives up the transaction's leases on a table. If it may have written under them, the commit
-    /// checks the descriptor instead, and the leases are returned for the caller to drop.
+    /// checks the descriptor instead. After writes or row locks, they are returned for the caller to drop.
     fn surrender_leases(&mut self, id: TableId) -> Vec<Lease> {
         self.holder.holdings().leases.remove(&id.0);
         let Some(used) = self.used.get_mut(&id) else { return Vec::new() };
         // The catalogs of calling statements have clones, for which the change must not wait.
         let [lease, write_lease] =
             [used.lease.take(), used.write_lease.take()].map(|lease| lease.map(Lease::into_sole));
+        let lock_lease = used.lock_lease.take().map(|(lease, _)| lease.into_sole());
         // Objects that the transaction has created may name any role.
         let needed = if id == ROLES { &lease } else { &write_lease };
-        let Some(needed) = needed.as_ref().filter(|_| used.is_in_use) else { return Vec::new() };
-        self.unleased_writes.entry(id).or_insert_with(|| needed.table.clone());
-        lease.into_iter().chain(write_lease).collect()
+        match needed.as_ref().filter(|_| used.is_in_use) {
+            Some(needed) => {
+                self.unleased_writes.entry(id).or_insert_with(|| needed.table.clone());
+            }
+            None if lock_lease.is_none() => return Vec::new(),
+            None => {}
+        }
+        lease.into_iter().chain(lock_lease).chain(write_lease).collect()
     }
 
     /// Starts a separate transaction for catalog reads, unless this one has uncommitted changes.

@@ -26,20 +26,32 @@ impl TxnCatalog {
 
     /// Exempts the present leases from release, because work that outlives a savepoint uses them.
     pub fn keep_leases(&mut self) {
-        self.used.values_mut().for_each(|used| used.leased_since = Default::default());
+        for used in self.used.values_mut() {
+            used.leased_since = Default::default();
+            used.lock_lease.iter_mut().for_each(|(_, since)| *since = LockMark::default());
+        }
     }
 
     /// Gives up the leases that were taken since `mark` (E1).
     pub fn release_leases(&mut self, txn: &mut Txn, mark: LockMark) {
         let taken = self.used.iter().filter(|(_, used)| used.lease.is_some());
-        let later = taken.filter(|(_, used)| used.leased_since.iter().any(|at| *at >= mark));
+        let later = taken.filter(|(_, used)| {
+            let locked_since = used.lock_lease.iter().map(|(_, since)| since);
+            used.leased_since.iter().chain(locked_since).any(|at| *at >= mark)
+        });
         let later: Vec<TableId> = later.map(|(id, _)| *id).collect();
         for id in later {
             self.leases.relied_on_at(txn.read_ts());
             let Some(used) = self.used.get_mut(&id) else { continue };
             if used.leased_since[0] < mark {
-                (used.write_lease, used.leased_since[1]) = (None, LockMark::default());
-                self.holder.holdings().leases.insert(id.0, Level::Structure.into());
+                if used.leased_since[1] >= mark {
+                    (used.write_lease, used.leased_since[1]) = (None, LockMark::default());
+                }
+                used.lock_lease.take_if(|(_, since)| *since >= mark);
+                let locking = used.lock_lease.as_ref().map(|(lease, _)| lease);
+                let widest = used.write_lease.as_ref().or(locking);
+                let level = widest.map_or(Level::Structure, |lease| lease.level);
+                self.holder.holdings().leases.insert(id.0, level.into());
                 continue;
             }
             if txn.isolation() == Isolation::Serializable && txn.has_read() {

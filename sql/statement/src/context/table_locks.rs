@@ -10,8 +10,8 @@
 //! | EXCLUSIVE | the same | the schema lock, against row locks too |
 //! | ACCESS EXCLUSIVE | the same | the schema lock, against readers too |
 //!
-//! - K1. No mode is weaker than in PostgreSQL. EXCLUSIVE must stop SELECT FOR UPDATE, which holds
-//!   the same lease as a plain read (`sql_schema::store::row_locks`).
+//! - K1. No mode is weaker than in PostgreSQL. EXCLUSIVE must stop SELECT FOR UPDATE and foreign
+//!   key checks (`sql_schema::store::row_locks`).
 //! - K2. A transaction waiting for a table's advisory lock holds no lease on it that could block
 //!   the owner. Mutual lock waits thus appear in the lock table's deadlock detector.
 //! - K3. Earlier releases do not report cycles through both an advisory lock and a schema lock.
@@ -237,13 +237,13 @@ impl StatementContext<'_> {
         if is_strong {
             // An earlier release looks for the fence only if it has no lease at all.
             let is_scoped = open.txn.version().is_active(Gate::ScopedLocks);
-            if is_scoped && lock.mode == TableLockMode::Exclusive {
-                open.catalog.keep_lockers_from(&mut open.txn, self.schema_locks, id).await?;
-            } else {
-                let admits_readers = is_scoped && lock.mode < TableLockMode::Exclusive;
-                let level = if admits_readers { Level::Writes } else { Level::Structure };
-                open.catalog.keep_others_from(&mut open.txn, self.schema_locks, id, level).await?;
-            }
+            let level = match lock.mode {
+                _ if !is_scoped => Level::Structure,
+                TableLockMode::Share | TableLockMode::ShareRowExclusive => Level::Writes,
+                TableLockMode::Exclusive => Level::RowLocks,
+                _ => Level::Structure,
+            };
+            open.catalog.keep_others_from(&mut open.txn, self.schema_locks, id, level).await?;
             open.has_locked_table = true;
         } else if lock.mode >= TableLockMode::RowExclusive {
             open.catalog.table_for_writes(&mut open.txn, id).await?;
