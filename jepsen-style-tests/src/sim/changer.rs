@@ -9,7 +9,7 @@ use kv::env::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{long_txns, settings, table_rewrite};
+use super::{long_txns, partitions, settings, table_rewrite};
 use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
@@ -77,12 +77,10 @@ pub(crate) fn disturb(
         let lingering = long_txns::linger(cluster.clone(), rng, number, end);
         tasks.push(spawn_client("linger", lingering));
     }
-    let (rng, changes) =
-        (rng(1 + long_txns::TABLES), table_rewrite::CHANGES.map(str::to_owned).to_vec());
     let changing = change_schema(
         cluster.clone(),
-        rng,
-        changes,
+        rng(1 + long_txns::TABLES),
+        table_rewrite::CHANGES.map(str::to_owned).to_vec(),
         (PAUSE / 2, table_rewrite::REFUSALS),
         [calm, end],
     );
@@ -93,6 +91,17 @@ pub(crate) fn disturb(
             "reshaped",
             table_rewrite::write(cluster.clone(), rng, number, end),
         ));
+    }
+    for (number, changes) in (2..).zip([&partitions::CHANGES[..], &partitions::TYPE_CHANGES]) {
+        let changes = changes.iter().copied().map(str::to_owned).collect();
+        let (rng, pace) = (rng(number + long_txns::TABLES), (PAUSE / 4, partitions::REFUSALS));
+        let changing = change_schema(cluster.clone(), rng, changes, pace, [calm, end]);
+        tasks.push(spawn_client("schema", changing));
+    }
+    for number in 0..partitions::CLIENTS {
+        let rng = SeedRng::stream(seed, "partitioned", number);
+        tasks
+            .push(spawn_client("partitioned", partitions::work(cluster.clone(), rng, number, end)));
     }
     tasks
 }
@@ -181,6 +190,7 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
                 link.run(&long_txns::index(table), &[]).await?;
                 long_txns::check(&mut link, table).await?;
             }
+            partitions::final_check(&mut link).await?;
             table_rewrite::final_check(&mut link).await
         };
         // Allow time per table: with one-key batches, an index lookup takes a round trip per row.

@@ -47,6 +47,7 @@ mod mutant_bias;
 mod mutants;
 pub mod nemesis;
 mod night;
+mod partitions;
 mod recovery;
 mod replicas;
 pub mod restore;

@@ -8,7 +8,7 @@ use sql::catalog::descriptor::{FIRST_INDEX, IndexId, TableId};
 use sql::row::{encode_key_datum, index_prefix};
 use sql::types::{Datum, SqlType};
 
-use super::{bulk_delete, library, long_txns, table_rewrite, wire_atomicity};
+use super::{bulk_delete, library, long_txns, partitions, table_rewrite, wire_atomicity};
 use crate::client::{Key, Workload};
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
@@ -45,6 +45,7 @@ pub async fn load(
             library::CREATION.into_iter().chain(wire_atomicity::CREATION).map(str::to_owned),
         );
         creation.extend(table_rewrite::creation(cluster.seed));
+        creation.extend(partitions::CREATION.map(str::to_owned));
     }
     let mut statements: Vec<_> = creation.into_iter().map(|text| (text, Vec::new())).collect();
     statements.extend(rows.iter().map(|(key, value)| sql_client::first_row(*key, *value)));

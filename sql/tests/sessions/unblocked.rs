@@ -282,8 +282,9 @@ async fn an_expression_index_lets_a_reader_with_a_row_lock_write_first() {
     let block = "begin; select 1; create index on t ((-n)); commit";
     let parts = "partition by list (id); create table a partition of t for values in (1)";
     for (variant, build) in [("", "create index on t ((-n))"), ("", block), (parts, block)] {
-        let setup =
-            format!("create table t (id int primary key, n int) {variant}; insert into t values (1, 1)");
+        let setup = format!(
+            "create table t (id int primary key, n int) {variant}; insert into t values (1, 1)"
+        );
         let [builder, user] = &mut *pair(&setup).await;
         ok(user, "begin isolation level read committed; select from t for update").await;
         let write = async {

@@ -496,7 +496,12 @@ impl TxnCatalog {
     ///
     /// The transaction holds no lease on the table meanwhile. The change that it waits for may go on
     /// to alter the structure, and would otherwise wait for it in turn.
-    pub(super) async fn queue_for(&mut self, txn: &mut Txn, id: TableId, level: Level) -> SqlResult<Option<Lease>> {
+    pub(super) async fn queue_for(
+        &mut self,
+        txn: &mut Txn,
+        id: TableId,
+        level: Level,
+    ) -> SqlResult<Option<Lease>> {
         let admits_drop = self.used.get(&id).is_some_and(Used::admits_drop);
         self.holder.holdings().leases.remove(&id.0);
         self.forget(id);
