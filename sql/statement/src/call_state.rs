@@ -4,15 +4,18 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::FunctionRef;
+use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Memory, Reservation};
+use sql_values::types::{CompositeType, Handle, Loaded, SqlType};
 use txn::Timestamp;
 
 use crate::cursors::Cursors;
 use crate::open_objects::OpenObjects;
 use crate::own_sequences::OwnSequences;
+use crate::plpgsql_code::bindings::is_same;
 
 /// Clones share the state.
 #[derive(Clone, Default)]
@@ -27,6 +30,8 @@ pub struct Shared {
     pub sequences: OwnSequences,
     /// A snapshot's timestamp, and the tables whose descriptors were found to be valid at it.
     checked: (Timestamp, Vec<TableId>),
+    /// The row types of the tables whose triggers have fired last.
+    row_types: Vec<(TableId, Loaded<CompositeType>)>,
     /// By role name, whether a schema of that name exists.
     pub(crate) user_schemas: BTreeMap<String, bool>,
     /// The DDL that the running statement's functions have run and not rolled back.
@@ -90,6 +95,32 @@ impl CallState {
         let held = &mut self.lock().deferred_held;
         let held = held.get_or_insert_with(|| memory.statement(usize::MAX).reserve());
         held.grow(if uncharged == 0 { 0 } else { uncharged + ENTRY_BYTES })
+    }
+
+    /// Returns a table's row type. Comparing it with the last one costs less than loading it.
+    pub(crate) fn row_type(&self, table: &TableDescriptor) -> SqlResult<Handle<CompositeType>> {
+        const MAX_TABLES: usize = 8;
+        let is_current = |row: &CompositeType| {
+            let mut columns = table.columns.iter().filter(|column| !column.hidden);
+            (&*row.identity.schema, &*row.identity.name) == (&*table.schema, &*table.name)
+                && row.fields.iter().all(|field| {
+                    columns
+                        .next()
+                        .is_some_and(|it| *it.name == *field.name && is_same(it.ty, field.ty))
+                })
+                && columns.next().is_none()
+        };
+        let known = &mut self.lock().row_types;
+        if let Some((_, row)) = known.iter().find(|(id, row)| *id == table.id && is_current(row)) {
+            SqlType::Composite(row.handle()).hold();
+            return Ok(row.handle());
+        }
+        let SqlType::Composite(row) = system::type_of_rows(table)? else {
+            return Err(SqlError::internal("table has no row type"));
+        };
+        known.truncate(MAX_TABLES - 1);
+        known.insert(0, (table.id, row.get()));
+        Ok(row)
     }
 
     pub(crate) fn push(&self, location: Location) -> Frame {

@@ -2,7 +2,6 @@
 
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
-use sql_catalog::system;
 use sql_exec::changes::TriggerCall;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Array, CompositeType, Datum, Dimension, Handle, SqlType, TypeId, tid};
@@ -119,9 +118,7 @@ impl StatementContext<'_> {
         name: &str,
         firing: &TriggerCall<'_>,
     ) -> SqlResult<Datum> {
-        let SqlType::Composite(row) = system::type_of_rows(firing.table)? else {
-            return Err(SqlError::internal("table has no row type"));
-        };
+        let row = self.open.call_state.row_type(firing.table)?;
         let tables: Vec<&str> = transition_tables(firing).map(|(name, _)| name).collect();
         let variant = u64::from(firing.table.id.0) << 32 | u64::from(firing.trigger.oid);
         let instance = instance_of(self, (routine.oid, variant), name, routine, &tables, || {
