@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::Context;
-use jepsen_style_tests::compare::{self, Run, expressions};
+use jepsen_style_tests::compare::{self, Difference, Run, expressions, prepared};
 use jepsen_style_tests::shapes;
 use jepsen_style_tests::shapes::server::Server;
 
@@ -51,6 +51,10 @@ pub(crate) struct Compare {
     /// while the queries run.
     #[arg(long, conflicts_with = "expressions")]
     pushdown: bool,
+    /// Compare repeated executions of prepared statements with the general path, across changes of
+    /// definitions, privileges, policies and settings.
+    #[arg(long, conflicts_with_all = ["postgres", "first", "steer", "set", "pushdown"])]
+    prepared: bool,
     /// Print how often each construct was used.
     #[arg(long)]
     constructs: bool,
@@ -99,12 +103,16 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
             outcome.differences.is_empty()
         }
         (None, false) => {
-            let outcome = runtime.block_on(compare::run(&run, &mut |difference| {
+            let report = &mut |difference: &Difference| {
                 println!(
                     "statement {}: {}\n    {}\n",
                     difference.number, difference.what, difference.text
                 );
-            }))?;
+            };
+            let outcome = match compare.prepared {
+                true => runtime.block_on(prepared::run(&run, report))?,
+                false => runtime.block_on(compare::run(&run, report))?,
+            };
             if compare.constructs {
                 outcome
                     .used

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The reference is PostgreSQL if available, or else Meridian with a different plan ([`oracle`]).
-//! [`expressions`] separately tests every function that both servers have.
+//! [`expressions`] separately tests every function that both servers have, and [`prepared`]
+//! tests repeated executions of prepared statements.
 //!
 //! - S1. Statements are deterministic ([`grammar`]). Row order is compared only under a total
 //!   order.
@@ -29,6 +30,7 @@ pub mod migrations;
 mod oracle;
 mod pair;
 mod plans;
+pub mod prepared;
 mod rules;
 mod session;
 mod tree;

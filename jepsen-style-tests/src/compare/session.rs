@@ -5,9 +5,11 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use futures::TryStreamExt;
 use tokio::net::TcpStream;
 use tokio_postgres::config::Host;
-use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
+use tokio_postgres::types::{FromSql, Type};
+use tokio_postgres::{Client, Config, NoTls, Row, SimpleQueryMessage, Statement};
 
 /// Client-side timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -65,6 +67,37 @@ impl Session {
         }
     }
 
+    /// Prepares a statement with two integer parameters.
+    pub(super) async fn prepare(&self, text: &str) -> Result<Statement, Response> {
+        self.client.prepare_typed(text, &[Type::INT4, Type::INT4]).await.map_err(error_response)
+    }
+
+    /// Executes the result of [`Session::prepare`]. The values are shown in their binary format.
+    pub(super) async fn execute(&self, statement: &Statement, values: [Option<i32>; 2]) -> Response {
+        let run = async {
+            let rows = self.client.query_raw(statement, values).await?;
+            let mut rows = std::pin::pin!(rows);
+            let mut shown = Vec::new();
+            while let Some(row) = rows.try_next().await? {
+                shown.push(binary_values(&row));
+            }
+            shown.push(format!("({:?} rows)", rows.rows_affected()));
+            Ok(Response::Rows(vec![shown]))
+        };
+        match tokio::time::timeout(TIMEOUT, run).await {
+            Ok(answer) => answer.unwrap_or_else(error_response),
+            Err(_) => Response::Nothing("no answer in time".into()),
+        }
+    }
+
+    /// Prepares a statement for one execution.
+    pub(super) async fn execute_once(&self, text: &str, values: [Option<i32>; 2]) -> Response {
+        match self.prepare(text).await {
+            Ok(statement) => self.execute(&statement, values).await,
+            Err(refusal) => refusal,
+        }
+    }
+
     /// Returns the first column of a statement's result.
     pub(super) async fn values(&self, text: &str) -> Result<Vec<Option<String>>, Response> {
         let answer = tokio::time::timeout(TIMEOUT, self.client.simple_query(text)).await;
@@ -104,6 +137,27 @@ impl Session {
             Response::Nothing(why) => anyhow::bail!("{text}: {why}"),
         }
     }
+}
+
+/// A value of any type, in its binary format.
+struct Binary<'a>(&'a [u8]);
+
+impl<'a> FromSql<'a> for Binary<'a> {
+    fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn std::error::Error + Sync + Send>> {
+        Ok(Binary(raw))
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+}
+
+fn binary_values(row: &Row) -> String {
+    let value = |at| match row.get::<_, Option<Binary<'_>>>(at) {
+        Some(Binary(bytes)) => bytes.escape_ascii().to_string(),
+        None => "∅".to_owned(),
+    };
+    (0..row.len()).map(value).collect::<Vec<_>>().join(" | ")
 }
 
 fn error_response(error: tokio_postgres::Error) -> Response {

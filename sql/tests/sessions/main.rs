@@ -46,6 +46,7 @@ mod partition_changes;
 mod partition_locks;
 mod passwords;
 mod procedural;
+mod programs;
 mod pushdown;
 mod renames;
 mod reported_version;

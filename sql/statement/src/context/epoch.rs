@@ -88,8 +88,10 @@ pub(super) async fn of(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<
     let is_seen = |(id, version): &(TableId, u64)| {
         id.0 < FIRST_USER_OID || catalog.sees_committed(*id, *version)
     };
-    // The bootstrap role's checks cost less than an epoch (W3 of `authority`).
+    // The bootstrap role's checks cost less than an epoch (W3 of `authority`). A session with
+    // `debug_plan_without` is the reference of a test.
     if identity.is_first(present)
+        || present.without.is_some()
         || plan.compiled.identity().is_none()
         || catalog.is_changing()
         || cx.open.past().is_some()

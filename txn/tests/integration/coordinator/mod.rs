@@ -17,6 +17,7 @@ mod delete_span;
 mod end_to_end;
 mod fake;
 mod fast_read;
+mod fast_scan;
 mod handoff;
 mod joint;
 mod large;

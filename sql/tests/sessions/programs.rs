@@ -1,0 +1,208 @@
+//! Prepared statements run as compiled programs, and repeat their checks when anything has changed.
+
+use std::sync::Arc;
+
+use allocator::counting::allocated;
+use sql::error::SqlResult;
+use sql::session::{ResultSink, Session, SqlEngine, Value};
+use sql::types::Datum;
+use txn_testing::LocalCluster;
+
+use super::{Transcript, code_of, db, engine_over, ok, rows, session, text};
+
+const TABLES: &str = "create table kinds (g int primary key, label text);
+    create table t (id int primary key, k int, g int, s varchar(20));
+    insert into kinds select g, 'kind ' || g from generate_series(0, 2) g;
+    insert into t select i, nullif(i * 7 % 600, 14), i % 4, 's' || i % 50 from generate_series(1, 600) i;
+    create index on t (k); analyze";
+
+/// Returns a node that reads directly from its own leaseholder, as a real one does.
+async fn node() -> (Arc<LocalCluster>, Arc<SqlEngine>) {
+    let cluster = LocalCluster::new();
+    let engine = engine_over(db(&cluster).beside(cluster.server().local_server()), &cluster.env);
+    ok(&mut session(&engine), TABLES).await;
+    (cluster, engine)
+}
+
+async fn send(
+    client: &mut Session,
+    name: &str,
+    value: &Value,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<()> {
+    client.bind("", name, std::slice::from_ref(value)).await?;
+    client.execute("", 0, true, sink).await?;
+    client.sync().await?;
+    client.set_idle();
+    Ok(())
+}
+
+/// Returns the output of a prepared statement, or its SQLSTATE.
+async fn execute(client: &mut Session, name: &str, value: i32) -> Vec<String> {
+    let mut output = Transcript::default();
+    match send(client, name, &text(&value.to_string()), &mut output).await {
+        Ok(()) => output.lines,
+        Err(error) => vec![code_of(error.state).to_owned()],
+    }
+}
+
+/// Drops all rows.
+struct Discard;
+
+impl ResultSink for Discard {
+    fn row(&mut self, _: &[Datum]) -> SqlResult<()> {
+        Ok(())
+    }
+    fn can_discard(&self) -> bool {
+        true
+    }
+}
+
+/// Returns the allocations of Bind, Execute and Sync, once the caches are warm.
+async fn allocations(client: &mut Session, statement: &str) -> u64 {
+    client.parse("", statement, &[]).await.unwrap();
+    let mut least = u64::MAX;
+    for key in 20..26 {
+        let (value, before) = (text(&key.to_string()), allocated().count);
+        send(client, "", &value, &mut Discard).await.unwrap();
+        least = least.min(allocated().count - before);
+    }
+    least
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_execution_allocates_little_and_sends_no_request() {
+    let (cluster, engine) = node().await;
+    let client = &mut session(&engine);
+    ok(client, "create role r; grant all on t, kinds to r").await;
+    let mut excess = Vec::new();
+    // The bounds are for the bootstrap role at SERIALIZABLE, and the rest may add a few.
+    for (setting, more) in [
+        ("reset role", 0),
+        ("set role r", 0),
+        ("set default_transaction_isolation = 'read committed'", 0),
+    ] {
+        ok(client, setting).await;
+        for (statement, most) in [
+            ("select $1::int", 0),
+            ("select k from t where id = $1", 0),
+            ("select id, k from t where id between $1 and $1 + 99", 0),
+            ("select sum(k) from t where id between $1 and $1 + 99", 0),
+            ("select id, g from t where k > $1 order by k limit 20", 0),
+            ("select b.g, label from t a join t b on b.id = a.k join kinds on kinds.g = b.g where a.id = $1", 0),
+        ] {
+            let count = allocations(client, statement).await;
+            excess.extend((count > most + more).then(|| format!("{setting}: {statement}: {count}")));
+            let sent = cluster.sent().len();
+            send(client, "", &text("30"), &mut Discard).await.unwrap();
+            assert_eq!(cluster.sent().len(), sent, "{statement}");
+        }
+    }
+    ok(client, "reset role; begin").await;
+    for (statement, most) in [
+        ("select k from t where id = $1", 0),
+        ("update t set g = g + 1 where id = $1", 0),
+        ("insert into kinds values ($1, 'new')", 0),
+    ] {
+        let count = allocations(client, statement).await;
+        excess.extend((count > most).then(|| format!("in a block: {statement}: {count}")));
+    }
+    assert!(excess.is_empty(), "{excess:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn programs_give_the_rows_of_batches_in_the_same_order() {
+    let (_cluster, engine) = node().await;
+    let (compiled, batches) = (&mut session(&engine), &mut session(&engine));
+    ok(batches, "set debug_plan_without = direct_operators").await;
+    let queries = [
+        "select s, id, s from t where id = $1",
+        "select id from t where id >= $1",
+        "select id, s from t where id < $1 and g = 1 order by id desc limit 9 offset 3",
+        "select id, s from t where k > $1 order by k limit 20",
+        "select k from t where k < $1 order by k desc limit 300",
+        "select id from t where k in ($1, 7, 21, 28, 35, 42) or k is null",
+        "select s from t where id in ($1, 3, 900) order by id desc",
+        "select s, g from t where id between $1 and $1 + 70 order by g desc, nullif(s, 's7')",
+        "select distinct on (g) g, id from t where id between $1 and $1 + 70",
+        "select s, count(distinct g), avg(k), string_agg(g::text, '') filter (where g > 0)
+            from t where id between $1 and $1 + 120 group by s",
+        "select count(*), max(k) from t where id between $1 and 2",
+        "select id, label from t left join kinds using (g) where id between $1 and $1 + 9",
+        "select a.id, b.id from t a join t b on b.k = a.id and b.g <> a.g where a.id in ($1, 7, 8)",
+        "select id from t a where id > $1 and not exists (select from t where k = a.id + 590) limit 30",
+        "select a.id, b.k from t a, lateral (select k from t where k > a.k order by k limit 2) b
+            where a.id = $1",
+        "select 10 / (id - 5) from t where id between $1 and $1 + 3",
+        "select id from t where id > 590 limit $1",
+    ];
+    for (name, query) in queries.iter().enumerate() {
+        for client in [&mut *compiled, &mut *batches] {
+            client.parse(&name.to_string(), query, &[]).await.unwrap();
+        }
+        for value in [0, 2, 13, 590, 599, 700, -1] {
+            let ours = execute(compiled, &name.to_string(), value).await;
+            assert_eq!(ours, execute(batches, &name.to_string(), value).await, "{query}: {value}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_that_meets_many_rows_counts_them_once_and_is_tried_again() {
+    let (_cluster, engine) = node().await;
+    let client = &mut session(&engine);
+    let query = "select count(*) from t where id >= $1 + 570";
+    let short = allocations(client, query).await;
+    client.parse("q", query, &[]).await.unwrap();
+    let read = "select idx_tup_fetch from pg_stat_user_tables where relname = 't'";
+    let before: u64 = rows(client, read).await[0].parse().unwrap();
+    for _ in 0..3 {
+        assert_eq!(execute(client, "q", -270).await[0], "301");
+    }
+    assert_eq!(rows(client, read).await, [(before + 3 * 301).to_string()]);
+    assert_eq!(allocations(client, query).await, short);
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_change_reaches_a_statement_whose_checks_have_passed() {
+    let (_cluster, engine) = node().await;
+    let (client, other) = (&mut session(&engine), &mut session(&engine));
+    let roles = "create role member; create role team; create role stranger; grant team to member;
+        create schema s; grant usage on schema s to team, stranger;
+        create table s.u as select 1 id; alter table s.u owner to team;
+        create view s.v as select id from s.u; grant select on s.v, s.u to team;
+        create policy nothing on s.u using (false); alter table s.u enable row level security;
+        alter view s.v owner to team";
+    ok(other, roles).await;
+    ok(client, "set role member").await;
+    client.parse("q", "select count(*) from s.v where id = $1", &[]).await.unwrap();
+    for (is_own, change, expected, undo) in [
+        (false, "revoke select on s.v from team", "42501", "grant select on s.v to team"),
+        (true, "revoke select on s.v from team", "42501", "grant select on s.v to team"),
+        (true, "revoke select on s.u from team", "42501", "grant select on s.u to team"),
+        (false, "revoke team from member", "42501", "grant team to member"),
+        (false, "alter role member noinherit", "42501", "alter role member inherit"),
+        (false, "revoke usage on schema s from team", "42501", "grant usage on schema s to team"),
+        (true, "set role stranger", "42501", "set role member"),
+        (
+            false,
+            "alter table s.u force row level security",
+            "0",
+            "alter table s.u no force row level security",
+        ),
+    ] {
+        let is_definition = change.starts_with("alter table");
+        for in_block in [false, true].into_iter().filter(|it| !it || !is_definition) {
+            if in_block {
+                ok(client, "begin").await;
+            }
+            for _ in 0..4 {
+                assert_eq!(execute(client, "q", 1).await[0], "1", "before {change}");
+            }
+            ok(if is_own { &mut *client } else { &mut *other }, change).await;
+            assert_eq!(execute(client, "q", 1).await[0], expected, "{change}, {in_block}");
+            ok(client, "rollback").await;
+            ok(if is_own { &mut *client } else { &mut *other }, undo).await;
+        }
+    }
+}
