@@ -26,6 +26,8 @@ struct ResultColumn {
     format: Format,
     /// A long `ctid` is sent as its alias.
     is_aliased: bool,
+    /// An integer type in text format, whose output no setting changes.
+    is_decimal: bool,
 }
 
 /// Takes a statement's results.
@@ -75,7 +77,9 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin + Send> WireSink<'a, T> {
         for (index, column) in columns.iter().enumerate() {
             let format = format_of(self.formats.unwrap_or(&all), index, columns.len())?;
             let is_aliased = format == Format::Binary && column.is_row_address();
-            self.columns.push(ResultColumn { ty: column.ty, format, is_aliased });
+            let is_decimal = format == Format::Text
+                && matches!(column.ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
+            self.columns.push(ResultColumn { ty: column.ty, format, is_aliased, is_decimal });
         }
         Ok(())
     }
@@ -253,6 +257,34 @@ fn format_of(formats: &[Format], index: usize, columns: usize) -> SqlResult<Form
     }
 }
 
+/// Appends the length and the digits of an integer in one copy. Returns false for another value.
+fn put_decimal(out: &mut BytesMut, datum: &Datum) -> bool {
+    let value = match *datum {
+        Datum::Int2(value) => i64::from(value),
+        Datum::Int4(value) => i64::from(value),
+        Datum::Int8(value) => value,
+        _ => return false,
+    };
+    // Room for the length, a sign and 19 digits.
+    let mut field = [0; 24];
+    let (mut at, mut rest) = (field.len(), value.unsigned_abs());
+    loop {
+        at -= 1;
+        field[at] = b'0' + (rest % 10) as u8;
+        rest /= 10;
+        if rest == 0 {
+            break;
+        }
+    }
+    if value < 0 {
+        at -= 1;
+        field[at] = b'-';
+    }
+    field[at - 1] = (field.len() - at) as u8;
+    out.extend_from_slice(&field[at - 4..]);
+    true
+}
+
 fn data_row(
     out: &mut BytesMut,
     row: &[Datum],
@@ -273,6 +305,9 @@ fn data_row(
         }
         let length_at = out.len();
         values.check_size(length_at - start, datum, column.format)?;
+        if column.is_decimal && put_decimal(out, datum) {
+            continue;
+        }
         out.extend_from_slice(&[0; 4]);
         let alias = column.is_aliased.then(|| values.aliases.shorten(datum));
         values.write(out, alias.as_ref().unwrap_or(datum), column.ty, column.format)?;
@@ -286,4 +321,18 @@ fn data_row(
     }
     backend::end_message(out, start);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_integer_is_sent_with_its_length() {
+        for value in [0, 7, -7, 10, 1_000_000, i64::MAX, i64::MIN] {
+            let (mut out, text) = (BytesMut::new(), value.to_string());
+            assert!(put_decimal(&mut out, &Datum::Int8(value)));
+            assert_eq!(out, [&[0, 0, 0, text.len() as u8][..], text.as_bytes()].concat());
+        }
+    }
 }

@@ -174,6 +174,12 @@ impl Pending {
         self.entries.contains_key(key) || self.written.contains(key) || is_own
     }
 
+    /// True if [`Pending::contains`] is false for every key.
+    pub(crate) fn is_empty(&self) -> bool {
+        let has_own = self.own.as_ref().is_some_and(|own| !own.is_empty());
+        self.entries.is_empty() && self.written.is_empty() && !has_own
+    }
+
     /// True if some writes are buffered.
     pub(crate) fn has_entries(&self) -> bool {
         !self.entries.is_empty()

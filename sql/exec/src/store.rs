@@ -57,6 +57,25 @@ pub(crate) fn entry_key(
     }
 }
 
+/// True if two rows are certain to have the same key in an ordered index and, unless that holds the
+/// rows, the same entry. It spares an update the encoding of both.
+pub(crate) fn keeps_key(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    old: &[Datum],
+    new: &[Datum],
+) -> bool {
+    let is_same = |at: usize| match (old.get(at), new.get(at)) {
+        // Equal values of these kinds may differ in their representation.
+        (Some(Datum::Float4(_) | Datum::Float8(_) | Datum::Numeric(_)), _) => false,
+        (Some(Datum::Array(_) | Datum::Record(_) | Datum::Range(_)), _) => false,
+        (old, new) => old.is_some() && old == new,
+    };
+    table.primary_for(index).is_some_and(|primary| {
+        index.key.iter().chain(&primary.key).all(|(id, _)| table.position(*id).is_some_and(is_same))
+    })
+}
+
 pub(crate) fn is_exclusive(
     table: &TableDescriptor,
     index: &IndexDescriptor,

@@ -385,7 +385,10 @@ impl TxnCatalog {
         }
         used.table.types.hold();
         let Header { id, schema, name, .. } = &*used.table;
-        self.names.insert((schema.clone(), name.clone()), *id);
+        // Every statement of a plain role enters the roles, and none asks for them by name.
+        if *id != ROLES {
+            self.names.insert((schema.clone(), name.clone()), *id);
+        }
         self.used.insert(*id, used);
     }
 

@@ -186,8 +186,15 @@ impl Run<'_> {
                 )?;
                 continue;
             }
-            let before = store::entry_key(table, index, old)?;
+            let keeps_key = store::keeps_key(table, index, old, new);
+            if keeps_key && standing == EntryState::Entered && !table.holds_rows(index) {
+                continue;
+            }
             let after = store::entry(table, index, new)?;
+            let before = match keeps_key {
+                true => after.key.clone(),
+                false => store::entry_key(table, index, old)?,
+            };
             if table.holds_rows(index) {
                 successor = self.successor(table, &before).await?;
             }
@@ -243,8 +250,11 @@ impl Run<'_> {
     fn is_written(&self, table: &TableDescriptor, row: &[Datum]) -> SqlResult<bool> {
         let primary = table.primary();
         let primary = primary.ok_or_else(|| SqlError::internal("table has no primary key"))?;
-        let key = store::entry_key(table, primary, row)?;
         let pending = &self.shared.pending;
+        if pending.is_empty() {
+            return Ok(false);
+        }
+        let key = store::entry_key(table, primary, row)?;
         Ok(pending.contains(&key) && !pending.is_contested(&key))
     }
 }

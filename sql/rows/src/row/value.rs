@@ -200,17 +200,15 @@ pub fn decode_wanted(
     wanted: &[ColumnId],
     bytes: &[u8],
 ) -> SqlResult<Vec<Datum>> {
-    let found = decode_columns(bytes, &table.layout.all_stored(wanted))?.into_iter().zip(wanted);
-    let adopted = |(value, id): (Option<Datum>, &ColumnId)| match value {
-        Some(value) => {
-            decoder::adopted(value, table.layout.is_widened, || decoder::type_of(table, *id))
-        }
-        None => Ok(missing(table, *id)),
+    let mut row = match table.columns.iter().any(|column| column.missing.is_some()) {
+        true => wanted.iter().map(|id| missing(table, *id)).collect(),
+        false => vec![Datum::Null; wanted.len()],
     };
-    let mut row = Vec::with_capacity(wanted.len());
-    for found in found {
-        row.push(adopted(found)?);
-    }
+    let (stored, is_widened) = (table.layout.all_stored(wanted), table.layout.is_widened);
+    Projection::new(&stored).each(bytes, &mut |at, value| {
+        row[at] = decoder::decoded(value, is_widened, || decoder::type_of(table, wanted[at]))?;
+        Ok(())
+    })?;
     Ok(row)
 }
 

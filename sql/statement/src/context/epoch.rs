@@ -100,7 +100,7 @@ pub(super) async fn of(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<
         return Ok(None);
     }
     Ok(Some(Epoch {
-        roles: cx.roles().await?.map(|roles| roles.version),
+        roles: cx.open.catalog.roles_version(&mut cx.open.txn).await?,
         settings: present.epoch.clone(),
         login: identity.connected.role(),
         definer: identity.definer.map(|definer| definer.role),

@@ -32,10 +32,7 @@ impl RowDecoder {
         let row = &mut out[start..];
         let wanted = Projection { columns: &self.stored, twice: self.twice, mask: self.mask };
         wanted.each(bytes, &mut |at, value| {
-            row[at] = match common(value).filter(|_| !self.is_widened) {
-                Some(value) => value,
-                None => adopted(decode_datum(value.0)?, self.is_widened, || self.columns[at].0)?,
-            };
+            row[at] = decoded(value, self.is_widened, || self.columns[at].0)?;
             Ok(())
         })
     }
@@ -55,13 +52,17 @@ pub(super) fn type_of(table: &TableDescriptor, column: ColumnId) -> SqlType {
     table.position(column).map_or(SqlType::Unknown, |at| table.columns[at].ty)
 }
 
-/// Converts a stored value to the current type of its column.
+/// Decodes a stored value as the current type of its column.
 #[inline]
-pub(super) fn adopted(
-    value: Datum,
+pub(super) fn decoded(
+    value: Encoded<'_>,
     is_widened: bool,
     ty: impl FnOnce() -> SqlType,
 ) -> SqlResult<Datum> {
+    if let Some(value) = common(value).filter(|_| !is_widened) {
+        return Ok(value);
+    }
+    let value = decode_datum(value.0)?;
     match value {
         // Restore enum labels and record field names, which rows do not store.
         Datum::Packed(TypeId::Enum, _) | Datum::Array(_) | Datum::Record(_) | Datum::Range(_) => {
