@@ -166,7 +166,12 @@ pub(crate) fn row_keys(
     index: &IndexDescriptor,
     entries: &Rows,
 ) -> SqlResult<Vec<Bytes>> {
-    entries.iter().map(|(key, value)| row::primary_key_of_entry(table, index, key, value)).collect()
+    let decoder = row::PointerDecoder::new(table, index)?;
+    let mut keys = Vec::with_capacity(entries.len());
+    for (key, value) in entries.iter() {
+        keys.push(decoder.primary_key(key, value)?);
+    }
+    Ok(keys)
 }
 
 /// Fetches the rows for entries of any index.

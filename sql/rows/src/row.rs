@@ -24,6 +24,7 @@ mod encoder;
 mod entry;
 mod key;
 mod ordered;
+mod pointer;
 mod value;
 
 use std::ops::Range;
@@ -35,6 +36,7 @@ pub use encoder::KeyEncoder;
 pub use entry::EntryLayout;
 pub use key::{decode_key_datum, encode_key_datum};
 pub use ordered::steps;
+pub use pointer::PointerDecoder;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
@@ -275,27 +277,7 @@ pub fn primary_key_of_entry(
     key: &[u8],
     value: &[u8],
 ) -> SqlResult<Bytes> {
-    let mut rest = columns_in(table, index, key)?;
-    for at in 0..index.key.len() {
-        let (ty, descending) = key_column(table, index, at)?;
-        decode_key_datum(&mut rest, ty, descending)?;
-    }
-    let (version, pointer) =
-        value.split_first().ok_or_else(|| corrupted("an index entry is empty"))?;
-    if *version != VALUE_VERSION {
-        return Err(corrupted("an index entry has an unknown version"));
-    }
-    // The primary key is in either the key suffix or the value, never both.
-    let suffix = if rest.is_empty() { pointer } else { rest };
-    if suffix.is_empty() || (!rest.is_empty() && !pointer.is_empty()) {
-        return Err(corrupted("index entry has an invalid primary key"));
-    }
-    let primary = primary(table, index)?;
-    let mut out = index_prefix(table.place(), primary.id);
-    let start = out.len();
-    out.extend_from_slice(suffix);
-    buckets::insert(&mut out, start, primary);
-    Ok(out.into())
+    PointerDecoder::new(table, index)?.primary_key(key, value)
 }
 
 /// Decodes an entry's key columns. They equal the row's values but may not be identical (I3).

@@ -23,9 +23,9 @@ use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 
-use super::Txn;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
+use super::{Isolation, Txn};
 use super::read_log::ReadLog;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, request};
@@ -144,8 +144,14 @@ impl Txn {
         }
         let observed = self.state.observed(self.sender.env.node_id);
         let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys)?;
-        for key in keys {
-            self.note_read((key.clone(), successor(key)), None, std::iter::empty());
+        // At SERIALIZABLE only the read set records them, and it sorts them if it is refreshed.
+        if self.isolation == Isolation::Serializable && keys.len() > 1 {
+            let read = keys.iter().map(|key| (key, b"")).collect();
+            self.state.reads.insert_keys(read, &self.sender.config);
+        } else {
+            for key in keys {
+                self.note_read((key.clone(), successor(key)), None, std::iter::empty());
+            }
         }
         if let Some(log) = &mut self.read_log {
             log.note_fast_read(&self.sender, &keys[0], None);

@@ -54,12 +54,15 @@ impl<'b> Encoded<'b> {
 /// Splits off a varint of up to 63 bits.
 #[inline]
 pub(super) fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
-    let mut value = 0;
-    for (at, byte) in bytes.iter().take(9).enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * at);
+    let (mut value, mut shift, mut rest) = (0, 0, bytes);
+    while shift < 63
+        && let [byte, after @ ..] = rest
+    {
+        value |= u64::from(byte & 0x7f) << shift;
         if *byte < 0x80 {
-            return Some((value, &bytes[at + 1..]));
+            return Some((value, after));
         }
+        (shift, rest) = (shift + 7, after);
     }
     None
 }

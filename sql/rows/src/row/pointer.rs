@@ -1,0 +1,55 @@
+//! Finds the rows that many entries of one secondary index point to.
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_values::error::SqlResult;
+
+use super::{
+    VALUE_VERSION, buckets, corrupted, decode_key_datum, index_prefix, key_column, primary,
+};
+
+/// A secondary index and its primary index, with their prefixes.
+pub struct PointerDecoder<'t> {
+    table: &'t TableDescriptor,
+    index: &'t IndexDescriptor,
+    primary: &'t IndexDescriptor,
+    entry_prefix: Vec<u8>,
+    row_prefix: Vec<u8>,
+}
+
+impl<'t> PointerDecoder<'t> {
+    /// Resolves an index.
+    pub fn new(table: &'t TableDescriptor, index: &'t IndexDescriptor) -> SqlResult<Self> {
+        let primary = primary(table, index)?;
+        let [entry_prefix, row_prefix] =
+            [index, primary].map(|index| index_prefix(table.place(), index.id));
+        Ok(PointerDecoder { table, index, primary, entry_prefix, row_prefix })
+    }
+
+    /// Returns the primary key that an entry points to.
+    pub fn primary_key(&self, key: &[u8], value: &[u8]) -> SqlResult<Bytes> {
+        let rest = key.strip_prefix(&self.entry_prefix[..]);
+        let rest = rest.and_then(|rest| rest.get(usize::from(self.index.bucket_count() > 0)..));
+        let mut rest = rest.ok_or_else(|| corrupted("key does not belong to its index"))?;
+        for at in 0..self.index.key.len() {
+            let (ty, descending) = key_column(self.table, self.index, at)?;
+            decode_key_datum(&mut rest, ty, descending)?;
+        }
+        let (version, pointer) =
+            value.split_first().ok_or_else(|| corrupted("an index entry is empty"))?;
+        if *version != VALUE_VERSION {
+            return Err(corrupted("an index entry has an unknown version"));
+        }
+        // The primary key is in either the key suffix or the value, never both.
+        let suffix = if rest.is_empty() { pointer } else { rest };
+        if suffix.is_empty() || (!rest.is_empty() && !pointer.is_empty()) {
+            return Err(corrupted("index entry has an invalid primary key"));
+        }
+        // One more byte is for the bucket.
+        let mut out = Vec::with_capacity(self.row_prefix.len() + suffix.len() + 1);
+        out.extend_from_slice(&self.row_prefix);
+        out.extend_from_slice(suffix);
+        buckets::insert(&mut out, self.row_prefix.len(), self.primary);
+        Ok(out.into())
+    }
+}
