@@ -274,8 +274,12 @@ impl Sessions<'_> {
         let (number, outcome) = (self.executions, &mut self.outcome);
         self.executions += 1;
         *outcome.used.entry(text).or_default() += 1;
-        match compare(ours, theirs, text.contains("ORDER BY") && !text.contains("LATERAL"), usize::MAX)
-        {
+        match compare(
+            ours,
+            theirs,
+            text.contains("ORDER BY") && !text.contains("LATERAL"),
+            usize::MAX,
+        ) {
             Verdict::Same if WRITES.contains(&text) => outcome.written += 1,
             Verdict::Same => outcome.same += 1,
             Verdict::BothRefuse(state) => *outcome.refused.entry(state).or_default() += 1,

@@ -73,7 +73,11 @@ impl Session {
     }
 
     /// Executes the result of [`Session::prepare`]. The values are shown in their binary format.
-    pub(super) async fn execute(&self, statement: &Statement, values: [Option<i32>; 2]) -> Response {
+    pub(super) async fn execute(
+        &self,
+        statement: &Statement,
+        values: [Option<i32>; 2],
+    ) -> Response {
         let run = async {
             let rows = self.client.query_raw(statement, values).await?;
             let mut rows = std::pin::pin!(rows);

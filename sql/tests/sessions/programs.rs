@@ -60,11 +60,11 @@ impl ResultSink for Discard {
 
 /// Returns the allocations of Bind, Execute and Sync, once the caches are warm.
 async fn allocations(client: &mut Session, statement: &str) -> u64 {
-    client.parse("", statement, &[]).await.unwrap();
+    assert!(client.parse("", statement, &[]).await.is_ok(), "{statement}");
     let mut least = u64::MAX;
     for key in 20..26 {
         let (value, before) = (text(&key.to_string()), allocated().count);
-        send(client, "", &value, &mut Discard).await.unwrap();
+        assert!(send(client, "", &value, &mut Discard).await.is_ok(), "{statement}");
         least = least.min(allocated().count - before);
     }
     least
@@ -89,10 +89,14 @@ async fn an_execution_allocates_little_and_sends_no_request() {
             ("select id, k from t where id between $1 and $1 + 99", 0),
             ("select sum(k) from t where id between $1 and $1 + 99", 0),
             ("select id, g from t where k > $1 order by k limit 20", 0),
-            ("select b.g, label from t a join t b on b.id = a.k join kinds on kinds.g = b.g where a.id = $1", 0),
+            (
+                "select b.g, label from t a join t b on b.id = a.k join kinds on kinds.g = b.g where a.id = $1",
+                0,
+            ),
         ] {
             let count = allocations(client, statement).await;
-            excess.extend((count > most + more).then(|| format!("{setting}: {statement}: {count}")));
+            excess
+                .extend((count > most + more).then(|| format!("{setting}: {statement}: {count}")));
             let sent = cluster.sent().len();
             send(client, "", &text("30"), &mut Discard).await.unwrap();
             assert_eq!(cluster.sent().len(), sent, "{statement}");

@@ -25,11 +25,11 @@ use kv::range::descriptor::RangeDescriptor;
 
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
-use super::{Isolation, Txn};
 use super::read_log::ReadLog;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
+use super::{Isolation, Txn};
 use crate::api::{
     BatchRequest, ErrorKind, Get, Heartbeat, LockMode, MAX_KEY_BYTES, RequestKind, Response, Scan,
     Span,

@@ -59,7 +59,11 @@ async fn a_short_scan_protects_exactly_the_part_that_it_has_read() {
         let mut reader = gateway.begin(TxnOptions::default());
         assert_eq!(scan(&mut reader, order, 2).await.len(), 2);
         writer.put(key.into(), bytes(1)).expect("there is room");
-        assert_eq!(writer.commit().await.expect("committed") > reader.read_ts(), is_covered, "{key}");
+        assert_eq!(
+            writer.commit().await.expect("committed") > reader.read_ts(),
+            is_covered,
+            "{key}"
+        );
         assert_eq!(reader.catch_up().await.is_err(), is_covered, "{key}");
     }
 }
