@@ -573,11 +573,19 @@ mutants! {
     DivisionDropsResults "division-drops-results" Backup 10;
     /// A backup fails if it cannot delete its marker.
     BackupNeedsDeletion "backup-needs-deletion" Backup 10;
-    /// A chunk is cached although it has newer writes (breaks C1 of `server::column_cache`).
+    /// A chunk is cached without its newer writes (breaks C1 of `server::column_cache`).
     StaleChunkCached "stale-chunk-cached" Keys 10;
     /// A chunk serves a read below its validity (breaks C1 of `server::column_cache`).
     ChunkServesOlderRead "chunk-serves-older-read" Keys 10;
-    /// A write leaves its chunk in the cache (breaks C2 of `server::column_cache`).
+    /// A scan sees a patch above its timestamp (breaks V2 of `column_cache::patches`).
+    PatchVisibleEarly "patch-visible-early" Keys 10;
+    /// A scan passes over a chunk's conflicting intents (breaks V2 of `column_cache::patches`).
+    PatchedIntentIgnored "patched-intent-ignored" Keys 10;
+    /// A fold leaves its chunk valid for older reads (breaks C1 of `server::column_cache`).
+    FoldServesOlderRead "fold-serves-older-read" Keys 10;
+    /// A fold removes patches that it has not folded (breaks C4 of `server::column_cache`).
+    FoldDropsNewerPatches "fold-drops-newer-patches" Keys 10;
+    /// A write does not patch its chunk (breaks C2 of `server::column_cache`).
     ChunkSurvivesWrite "chunk-survives-write" Keys 10;
     /// A range tombstone leaves its chunks in the cache (breaks C2 of `server::column_cache`).
     ChunkSurvivesRangeTombstone "chunk-survives-range-tombstone" Keys 10;

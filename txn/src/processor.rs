@@ -6,6 +6,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, BufMut, Bytes};
@@ -18,6 +19,16 @@ use crate::rows::Rows;
 pub trait ScanProcessor: Send + Sync {
     /// Decodes a program.
     fn prepare(&self, program: &Bytes) -> Option<Arc<dyn ScanProgram>>;
+
+    /// Like [`ScanProgram::splice`], for the column with any cache key. It decodes `patches`, which
+    /// may be empty, and returns a column that is fit for the cache.
+    fn fold(
+        &self,
+        key: &Bytes,
+        base: Option<&Column>,
+        patches: &Rows,
+        runs: &[Run],
+    ) -> Option<Column>;
 
     /// Runs the program of a [`ModifyRow`] on the key's value, with a bounded amount of work.
     fn modify(&self, _program: &Bytes, _value: Option<&Bytes>) -> Option<RowChange> {
@@ -66,13 +77,23 @@ pub trait ScanProgram: Send + Sync {
     fn column_keys(&self) -> &[Bytes];
     /// Decodes the input columns at the given positions, from at least one row.
     fn decode(&self, rows: &Rows, positions: &[usize]) -> Option<Vec<Column>>;
+    /// Puts the input column at a position together from at least one run. A source is `None` only
+    /// if no run refers to it.
+    fn splice(
+        &self,
+        position: usize,
+        base: Option<&Column>,
+        patches: Option<&Column>,
+        runs: &[Run],
+    ) -> Option<Column>;
     /// Begins to compute one output.
     fn start(&self) -> Option<Box<dyn ScanTask + '_>>;
 }
 
 /// Computes one output from consecutive chunks.
 pub trait ScanTask: Send {
-    /// Adds the input columns of a chunk that has at least one row.
+    /// Adds the input columns of a chunk that has at least one row. Inserts may have grown it beyond
+    /// the requested chunk size.
     fn push(&mut self, rows: usize, columns: &[Column]) -> Option<()>;
     /// Returns the result.
     fn finish(self: Box<Self>) -> Option<Arc<dyn ScanOutput>>;
@@ -97,6 +118,15 @@ pub struct Column {
     pub bytes: usize,
     /// The size of the values once a task has decompressed them. It bounds the task's input.
     pub unpacked_bytes: usize,
+}
+
+/// Consecutive rows of a cached chunk, or of the newer rows that patch it.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// The rows come from the patches.
+    pub is_patch: bool,
+    /// Their positions there. Never empty.
+    pub rows: Range<usize>,
 }
 
 /// The result of a program for part of a span. It starts where the previous piece ends.

@@ -56,7 +56,7 @@ fn requests(cluster: &LocalCluster) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn queries_share_columns_and_a_write_invalidates_one_chunk() {
+async fn queries_share_columns_and_writes_patch_them() {
     let (_, mut client, _) = numbers(4_000).await;
     let [rows, _, bytes] = counters(&mut client, "select sum(v), max(s) from t").await;
     assert!(rows > 3_900 && bytes < 4_000, "{rows} rows, {bytes} bytes");
@@ -64,7 +64,7 @@ async fn queries_share_columns_and_a_write_invalidates_one_chunk() {
         assert_eq!(counters(&mut client, query).await[..2], [rows, rows], "{query}");
     }
     ok(&mut client, "update t set v = 100 where k = 2500").await;
-    assert_eq!(counters(&mut client, "select max(v) from t").await[..2], [rows, rows - 1_024]);
+    assert_eq!(counters(&mut client, "select max(v) from t").await[..2], [rows, rows]);
     assert_eq!(ok(&mut client, "select max(v) from t").await[0], "100");
     let [rows, _, bytes] = counters(&mut client, "select * from t where s like '%999'").await;
     assert!(rows > 3_000 && bytes < 20_000, "{rows} rows, {bytes} bytes");
@@ -145,6 +145,66 @@ async fn cached_columns_follow_schema_changes() {
         ok(&mut client, change).await;
         check(&mut client, "table t").await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn patched_and_folded_columns_of_every_layout_equal_the_stored_rows() {
+    let (_, mut client, mut older) = numbers(1).await;
+    let setup = "create table m (k text primary key, i int, b bigint, n numeric, p numeric(9, 2),
+            f float8, t text, y bool, a int[]);
+        create index on m (i, t);
+        create function fill(g int, r int) returns m language sql as $$
+            select 'k' || g, nullif((g * r) % 7, 0), (g % 3)::bigint << (r % 60),
+                round(nullif(g % 4, r % 5), r % 3), nullif(r % 4, 1) * 1.25, 1.0::float8 / g,
+                nullif(repeat('é', (g + r) % 3), 'é'), nullif(g % 3, 0) > 1, array[g, r] $$;
+        insert into m select (fill(g, 0)).* from generate_series(1, 60, 2) g";
+    ok(&mut client, setup).await;
+    ok(&mut older, "begin isolation level repeatable read").await;
+    let queries =
+        ["table m", "select i, t from m where i > 1", "select sum(n), sum(p), max(t) from m"];
+    for round in 1..=30 {
+        let rows = format!("generate_series({round} % 11 + 1, 70, {round} % 5 + 7) g");
+        let change = match round % 6 {
+            0 => format!("delete from m where k in (select 'k' || g from {rows})"),
+            _ => format!(
+                "insert into m select (fill(g, {round})).* from {rows} on conflict (k) do update
+                set (i, b, n, p, t, y, a) = (excluded.i, excluded.b, excluded.n, excluded.p,
+                    excluded.t, excluded.y, excluded.a)"
+            ),
+        };
+        ok(&mut client, &change).await;
+        pause(400).await;
+        check(&mut client, queries[round % 3]).await;
+        check(&mut older, queries[round % 2]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn inserts_grow_a_cached_chunk_beyond_one_batch() {
+    let (_, mut client, _) = numbers(1).await;
+    ok(&mut client, "insert into t select 2 * g, 1, 'a' from generate_series(1, 3000) g").await;
+    let query = "select count(*), sum(v), max(s) from t";
+    ok(&mut client, query).await;
+    for round in 1..=3 {
+        let keys = format!("generate_series({round} * 200 + 2801, {round} * 200 + 2999, 2) g");
+        ok(&mut client, &format!("insert into t select g, 2, 'b{round}' from {keys}")).await;
+        pause(1_500).await;
+        let [rows, cached, _] = counters(&mut client, query).await;
+        assert!(rows > 2_900 && rows == cached, "{cached} of {rows}");
+        let found = ok(&mut client, query).await;
+        assert_eq!(
+            found,
+            ok(
+                &mut client,
+                &format!("select {}, {}, 'b{round}'", 3_001 + 100 * round, 3_001 + 200 * round)
+            )
+            .await
+        );
+    }
+    let ordered = "select k, s from t where k + 0 > 0";
+    let found = ok(&mut client, ordered).await;
+    ok(&mut client, "set scan_pushdown = off").await;
+    assert_eq!(found, ok(&mut client, ordered).await);
 }
 
 #[tokio::test(start_paused = true)]

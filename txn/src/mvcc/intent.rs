@@ -130,7 +130,7 @@ impl Intent {
         1 + self.encoded_len()
     }
 
-    pub(super) fn decode_stored(stored: Bytes) -> Result<Self, EngineError> {
+    pub(crate) fn decode_stored(stored: Bytes) -> Result<Self, EngineError> {
         match stored.first() {
             Some(&FORMAT) => Intent::decode(stored.slice(1..))
                 .map_err(|e| EngineError::Corrupt(format!("undecodable intent: {e}"))),

@@ -117,6 +117,25 @@ pub(crate) fn find(
     }
 }
 
+/// Returns up to `most` of a key's versions above `ts`, newest first. A range tombstone counts as a
+/// deletion.
+pub(crate) fn versions_above(
+    snapshot: &RangeSnapshot,
+    key: &[u8],
+    ts: Timestamp,
+    most: usize,
+) -> Result<Vec<Version>, EngineError> {
+    let mut above = Vec::new();
+    if let Some(newest) = newest(snapshot, key)? {
+        let range_tombstones = RangeTombstones::over_key(snapshot, key)?;
+        find(snapshot, key, newest, range_tombstones.of(key), Timestamp::MAX, |version| {
+            above.extend((version.ts > ts).then(|| version.clone()));
+            version.ts <= ts || above.len() >= most
+        })?;
+    }
+    Ok(above)
+}
+
 /// Returns the highest version or range tombstone timestamp in a half-open span. Stops with a
 /// resume key after `most` keys.
 pub(crate) fn newest_ts_of_span(

@@ -37,7 +37,9 @@ pub use describe::describe;
 pub use finished::{Finished, Owners};
 pub use intent::Intent;
 pub use layout::Order;
-pub(crate) use layout::{erased_at, has_older, newest, newest_ts_of_span, put as put_version_over};
+pub(crate) use layout::{
+    erased_at, has_older, newest, newest_ts_of_span, put as put_version_over, versions_above,
+};
 pub use range_tombstone::RangeTombstone;
 pub(crate) use range_tombstone::entries as range_tombstones;
 pub use read::{Outcome, Reader, Uncertainty};

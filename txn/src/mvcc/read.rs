@@ -55,7 +55,7 @@ impl Uncertainty {
     pub const NONE: Uncertainty =
         Uncertainty { global_limit: Timestamp::ZERO, local_limit: Timestamp::ZERO };
 
-    fn contains(&self, ts: Timestamp, local_ts: Timestamp) -> bool {
+    pub(crate) fn contains(&self, ts: Timestamp, local_ts: Timestamp) -> bool {
         ts <= self.global_limit && local_ts <= self.local_limit
     }
 }
@@ -108,9 +108,9 @@ pub struct Outcome {
     pub own_sequence: u32,
     /// Long runs of deleted keys that the scan found.
     pub dead: Vec<DeadSpan>,
-    /// The read met an intent, or a version or range tombstone above its timestamp. Otherwise a
-    /// read of this snapshot at any later timestamp has the same result.
-    pub has_later_writes: bool,
+    /// The keys with an intent, or with a version or range tombstone above the read timestamp. A key
+    /// with both appears twice. For all other keys, a later read of this snapshot has the same result.
+    pub written_later: Vec<Bytes>,
     /// Replaces `MAX_BYTES`.
     max_bytes: Option<usize>,
 }
@@ -526,7 +526,7 @@ impl Reader<'_> {
         outcome: &mut Outcome,
     ) -> Result<Option<Bytes>, EngineError> {
         if let Some(intent) = intent {
-            outcome.has_later_writes = true;
+            outcome.written_later.push(key.clone());
             if intent.txn.id == *self.txn_id {
                 // If all own writes are rolled back or too new, the committed versions show (I3).
                 if let Some((sequence, value)) = intent.visible_at(self.sequence, self.ignored) {
@@ -556,7 +556,7 @@ impl Reader<'_> {
         if last.ts <= self.read_ts {
             return Ok(newest.value.filter(|_| is_live));
         }
-        outcome.has_later_writes = true;
+        outcome.written_later.push(key.clone());
         let mut uncertain = self.is_uncertain(last).then_some(last.ts);
         // The row will be visible once the reader has advanced, so the caller locks it now.
         if self.locking && is_live {

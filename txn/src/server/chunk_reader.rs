@@ -10,21 +10,22 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv::api::{Access, Eval, RangeSnapshot};
 use kv::clock::Timestamp;
+use kv::engine::EngineError;
 use kv::ids::RangeId;
 use kv::mutant::Mutant;
 use kv::rpc::RangeError;
 
 use super::ServerState;
-use super::column_cache::{Chunk, Epoch, Lookup};
+use super::column_cache::{
+    CHUNK_BYTES, Chunk, Epoch, Lookup, MAX_GROWTH, Patch, Sight, max_patches,
+};
 use crate::api::{BatchRequest, Span, TxnMeta};
 use crate::concurrency::LatchSpan;
-use crate::mvcc::{Order, Outcome, Owners, Reader, Uncertainty};
+use crate::mvcc::{Order, Outcome, Owners, Reader, Uncertainty, intent, versions_above};
 use crate::observer::{self, TxnEvent};
 
-/// A chunk ends once its keys and values have this size.
-pub(super) const CHUNK_BYTES: usize = 512 << 10;
-/// The most cached chunks that one step returns.
-const STEP_CHUNKS: usize = 64;
+/// The most cached chunks that one step returns. Each step may wait for the writes in flight.
+const STEP_CHUNKS: usize = 256;
 /// Scanning this many rows costs about as much as a point read.
 const ROWS_PER_READ: usize = 8;
 
@@ -47,7 +48,7 @@ impl ChunkReader<'_> {
         if self.request.of_past
             && let Some(snapshot) = server.ranges.look_back(self.range, (start, end), read_ts)?
         {
-            let outcome = self.scan(&snapshot, (start, end), Uncertainty::NONE, &[], true)?;
+            let outcome = self.scan(&snapshot, (start, end), 1, Uncertainty::NONE, &[], true)?;
             let chunks = Vec::from_iter(self.chunk(outcome, end));
             self.report(start, &chunks, true);
             return Ok(chunks);
@@ -66,6 +67,8 @@ impl ChunkReader<'_> {
         let mut chunks = server.columns.get((start, end), lookup, self.epoch(&eval));
         if chunks.is_empty() {
             chunks.extend(self.read_stored(&eval, (start, end))?);
+        } else {
+            self.keep_admitted(&eval, &mut chunks);
         }
         if let Some(last) = chunks.last()
             && !(last.is_hit && server.env.mutation(Mutant::CachedReadUntracked))
@@ -78,6 +81,9 @@ impl ChunkReader<'_> {
 
     /// Bounds an engine read. It stops before the first writer, which is probably beyond the chunk.
     fn miss_end(&self, start: &Bytes, end: &Bytes) -> Bytes {
+        if let Some(end) = self.server.columns.chunk_end((start, end), self.lookup.max_rows) {
+            return end;
+        }
         let end = self.server.columns.gap_end((start, end), self.lookup.max_rows);
         let writer = self.server.latches.written_within(start, &end).map(|(first, _)| first);
         writer.filter(|writer| writer > start).unwrap_or(end)
@@ -89,6 +95,30 @@ impl ChunkReader<'_> {
         Epoch { range: self.range, lease_sequence, generation: eval.descriptor.generation }
     }
 
+    fn uncertainty(&self, eval: &Eval) -> Uncertainty {
+        let own = self.server.env.node_id.0;
+        let observed = self.request.observed.iter().find(|it| it.node_id == own);
+        let observed = observed.map(|observed| Timestamp::from_raw(observed.ts));
+        self.server.uncertainty(self.txn, observed, &eval.lease)
+    }
+
+    /// Cuts hits off at the first whose patches make the reader decline (K2).
+    fn keep_admitted(&self, eval: &Eval, hits: &mut Vec<Chunk>) {
+        let outcome_of = |id: &Bytes| match self.server.env.mutation(Mutant::PatchedIntentIgnored) {
+            true => Some(Default::default()),
+            false => self.server.finished.recall(id),
+        };
+        let sight = Sight {
+            txn_id: &self.txn.id,
+            read_ts: self.lookup.read_ts,
+            uncertainty: self.uncertainty(eval),
+            outcome_of: &outcome_of,
+        };
+        if let Some(at) = hits.iter_mut().position(|hit| !hit.admit(&sight)) {
+            hits.truncate(at);
+        }
+    }
+
     /// Reads one chunk of a latched span from the engine, and registers it if it can be cached.
     fn read_stored(
         &self,
@@ -96,31 +126,67 @@ impl ChunkReader<'_> {
         (start, end): (&Bytes, &Bytes),
     ) -> Result<Option<Chunk>, RangeError> {
         let (server, lookup) = (self.server, self.lookup);
-        let end = &server.columns.gap_end((start, end), lookup.max_rows);
-        let observed = self.request.observed.iter().find(|it| it.node_id == server.env.node_id.0);
-        let observed = observed.map(|observed| Timestamp::from_raw(observed.ts));
-        let uncertainty = server.uncertainty(self.txn, observed, &eval.lease);
-        let dead = server.dead.within((start, end), lookup.read_ts);
+        // A chunk that lacks a column is read whole, although inserts may have grown it.
+        let (end, growth) = match server.columns.chunk_end((start, end), lookup.max_rows) {
+            Some(end) => (end, MAX_GROWTH),
+            None => (server.columns.gap_end((start, end), lookup.max_rows), 1),
+        };
+        let (span, uncertainty) = ((start, &end), self.uncertainty(eval));
+        let dead = server.dead.within((start, &end), lookup.read_ts);
         let has_intents = server.may_have_intents(&eval.descriptor);
         let mut outcome =
-            self.scan(&eval.snapshot, (start, end), uncertainty, &dead, has_intents)?;
+            self.scan(&eval.snapshot, span, growth, uncertainty, &dead, has_intents)?;
         server.intents.count_reads(self.range, outcome.rows.len() / ROWS_PER_READ);
         for span in std::mem::take(&mut outcome.dead) {
             server.dead.add(span, server.env.clock.now());
         }
-        let is_current = !outcome.has_later_writes || server.env.mutation(Mutant::StaleChunkCached);
-        let is_small = 2 * outcome.rows.len() < lookup.max_rows && 2 * outcome.bytes < CHUNK_BYTES;
-        let mut chunk = self.chunk(outcome, end);
-        if let Some(chunk) = chunk.as_mut().filter(|_| is_current) {
-            server.columns.register(start, chunk, is_small, lookup, self.epoch(eval));
+        let mut keys = std::mem::take(&mut outcome.written_later);
+        keys.dedup();
+        if server.env.mutation(Mutant::StaleChunkCached) {
+            keys.clear();
         }
-        Ok(chunk)
+        let Some(mut chunk) = self.chunk(outcome, &end) else { return Ok(None) };
+        let later = self.later_writes(&eval.snapshot, &keys, has_intents);
+        if let Some(later) = server.report_damage(later)? {
+            server.columns.register(start, &mut chunk, later, lookup, self.epoch(eval));
+        }
+        Ok(Some(chunk))
+    }
+
+    /// Returns the intents of `keys` and their versions above the read timestamp, or `None` if the
+    /// chunk cannot be cached with them.
+    fn later_writes(
+        &self,
+        snapshot: &RangeSnapshot,
+        keys: &[Bytes],
+        has_intents: bool,
+    ) -> Result<Option<Vec<Patch>>, EngineError> {
+        let (mut patches, most) = (Vec::new(), max_patches(self.lookup.max_rows));
+        if keys.len() > most {
+            return Ok(None);
+        }
+        for key in keys {
+            if has_intents && let Some(intent) = intent::get(snapshot, key)? {
+                // The rows show this write, which other readers must not see.
+                if intent.txn.id == self.txn.id {
+                    return Ok(None);
+                }
+                patches.push(Patch::of_intent(key, &intent));
+            }
+            let versions = versions_above(snapshot, key, self.lookup.read_ts, most + 1)?;
+            patches.extend(versions.iter().map(|version| Patch::of_version(key, version)));
+            if patches.len() > most {
+                return Ok(None);
+            }
+        }
+        Ok(Some(patches))
     }
 
     fn scan(
         &self,
         snapshot: &RangeSnapshot,
         (start, end): (&Bytes, &Bytes),
+        growth: usize,
         uncertainty: Uncertainty,
         dead: &[(Bytes, Bytes)],
         has_intents: bool,
@@ -139,27 +205,24 @@ impl ChunkReader<'_> {
             dead_min: self.server.dead_min,
             locking: false,
         };
-        let (order, rows) = (Order::Ascending, self.lookup.max_rows);
-        self.server.report_damage(reader.scan_within(start, end, order, rows, Some(CHUNK_BYTES)))
+        let (rows, bytes) = (growth * self.lookup.max_rows, Some(growth * CHUNK_BYTES));
+        self.server.report_damage(reader.scan_within(start, end, Order::Ascending, rows, bytes))
     }
 
     fn chunk(&self, outcome: Outcome, end: &Bytes) -> Option<Chunk> {
-        (outcome.conflicts.is_empty() && outcome.uncertain.is_none()).then(|| Chunk {
-            end: outcome.resume.unwrap_or_else(|| end.clone()),
-            len: outcome.rows.len(),
-            columns: vec![None; self.lookup.columns.len()],
-            rows: outcome.rows.finish(),
-            id: None,
-            is_hit: false,
-        })
+        let end = outcome.resume.unwrap_or_else(|| end.clone());
+        (outcome.conflicts.is_empty() && outcome.uncertain.is_none())
+            .then(|| Chunk::from_engine(end, outcome.rows.finish()))
     }
 
     fn report(&self, start: &Bytes, chunks: &[Chunk], is_closed: bool) {
         let Some(last) = chunks.last() else { return };
-        observer::report(&self.server.env, || TxnEvent::ChunksRead {
+        let env = &self.server.env;
+        let rows = chunks.iter().map(|chunk| chunk.observed_rows(env, self.lookup.read_ts));
+        observer::report(env, || TxnEvent::ChunksRead {
             txn: self.txn.clone(),
             span: Span { start: start.clone(), end: last.end.clone() },
-            rows: chunks.iter().flat_map(|chunk| chunk.rows.iter()).collect(),
+            rows: rows.flat_map(|rows| rows.to_vec()).map(|row| (row.key, row.value)).collect(),
             is_cached: last.is_hit,
             is_closed,
         });

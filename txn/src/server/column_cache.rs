@@ -1,40 +1,67 @@
-//! The column cache: decoded columns of spans that have not changed since they were read.
+//! The column cache: decoded columns of spans, which writes keep current.
 //!
-//! A chunk stands for the rows of one span. Each column is added when a scan first needs it.
+//! A chunk stands for the rows of one span. It has a base, whose columns are added when a scan first
+//! needs them, and a short list of newer writes ([`patches`]). Scans merge the two, and from time to
+//! time fold the patches into a new base ([`assembly`]).
 //!
-//! - C1. A chunk's span has no intent, and no version or range tombstone above `valid_from` affects
-//!   its rows. Every read at or above `valid_from` thus sees the same rows, with no conflict and no
-//!   uncertainty. A read below it does not use the chunk.
-//! - C2. Scans register and use a chunk under a read latch on its span. A writer removes the chunks
-//!   that it touches before it proposes, and keeps its latches until the write is applied. C1 thus
-//!   holds for the snapshot of any request that has latched the span.
+//! - C1. A chunk's patches include every intent of its span, and every version that is newer than
+//!   the key's row in the base, unless a version at or below `valid_from` supersedes it. No row of
+//!   the base is above `valid_from`. A read at or above `valid_from` thus finds the same rows,
+//!   conflicts and uncertain versions as in the engine. A read below it does not use the chunk.
+//! - C2. Scans register a chunk and take its patches under a read latch. A writer patches or removes
+//!   the chunks that it touches before it proposes. It keeps its latches until the write is applied,
+//!   and otherwise removes those chunks first. C1 thus holds for the keys that a request has
+//!   latched, and no scan sees a patch that can still be lost.
 //! - C3. A chunk is used only under the lease and descriptor that it was read under ([`Epoch`]),
-//!   because C2 covers only local proposals. Lease changes, snapshots, splits and merges all change
-//!   the epoch.
-//! - C4. The rows of a chunk ID never change, so columns may be added without a latch. A column's
-//!   key determines how it is decoded, so a schema change needs no invalidation.
-//! - C5. Chunks do not overlap, and their total size is within the capacity.
+//!   because C2 covers only local proposals. Lease changes, snapshots and merges end the epoch. A
+//!   split continues the lease, so its two sides inherit the chunks.
+//! - C4. The base of a chunk ID never changes, so columns may be added without a latch. A fold makes
+//!   a new ID. It uses only patches that were taken with the whole chunk latched, and removes
+//!   exactly those. A column's key determines how it is decoded, so a schema change needs no
+//!   invalidation.
+//! - C5. Chunks do not overlap, and their total size, with patches, is within the capacity.
 //!
 //! Eviction is pseudo-random: under LRU, repeated scans of a table slightly larger than the cache
 //! would never hit.
 
+mod assembly;
+mod keys;
+mod patches;
+
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use kv::api::RangeEvent;
+use kv::api::{BatchOp, RangeEvent};
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
+use kv::keys::Space;
+use kv::range::descriptor::RangeDescriptor;
 use xxhash_rust::xxh3::xxh3_64;
 
+pub(super) use self::assembly::Assembler;
+use self::keys::Keys;
+use self::patches::Patches;
+pub(super) use self::patches::{Patch, Sight, max_patches};
+use crate::mvcc::{Intent, Version};
 use crate::processor::Column;
 use crate::rows::Rows;
 use crate::sync::{Mutex, MutexGuard};
 
+/// A new chunk ends once its keys and values have this size.
+pub(super) const CHUNK_BYTES: usize = 512 << 10;
+/// Folds may grow a chunk to this multiple of the limits for a new one.
+pub(super) const MAX_GROWTH: usize = 2;
 /// Approximate bookkeeping cost of a chunk or a column.
 const ENTRY_BYTES: usize = 384;
 /// The most small chunks that one new chunk absorbs.
 const MAX_ABSORBED: usize = 1_024;
+/// This many merges cost about as much as a fold.
+const IDLE_MERGES: u32 = 16;
+/// A large batch releases the cache's lock after this many operations.
+const OPS_PER_LOCK: usize = 128;
 
 /// A period in which only this node proposes a range's writes (C3).
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,9 +71,9 @@ pub(super) struct Epoch {
     pub(super) generation: u64,
 }
 
-/// Identifies one registration of a chunk (C4).
+/// Identifies one base of a chunk (C4).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ChunkId(u64);
+struct ChunkId(u64);
 
 /// What a scan wants from the cache.
 #[derive(Clone, Copy)]
@@ -57,18 +84,98 @@ pub(super) struct Lookup<'a> {
     pub(super) columns: &'a [Bytes],
 }
 
-/// The rows of a span, as the input of a program.
+/// The rows of a span, before an [`Assembler`] makes them the input of a program.
 pub(super) struct Chunk {
     pub(super) end: Bytes,
-    pub(super) len: usize,
-    /// The requested columns, where cached.
-    pub(super) columns: Vec<Option<Column>>,
-    /// The undecoded rows. The cache keeps them only for the simulator's observer.
-    pub(super) rows: Rows,
-    /// `None` if the chunk cannot be cached.
-    pub(super) id: Option<ChunkId>,
     /// The engine was not read.
     pub(super) is_hit: bool,
+    /// The rows from the engine.
+    rows: Rows,
+    /// `None` if the chunk cannot be cached.
+    cached: Option<Cached>,
+}
+
+impl Chunk {
+    pub(super) fn from_engine(end: Bytes, rows: Rows) -> Chunk {
+        Chunk { end, is_hit: false, rows, cached: None }
+    }
+
+    /// Returns the approximate size of the input for a task.
+    pub(super) fn bytes(&self) -> usize {
+        let Some(Cached { columns, patches, .. }) = &self.cached else { return self.rows.bytes() };
+        let columns = columns.iter().flatten().map(|column| column.unpacked_bytes);
+        self.rows.bytes() + patches.bytes() + columns.sum::<usize>()
+    }
+
+    /// Returns false if a hit has a conflicting intent or an uncertain version.
+    pub(super) fn admit(&mut self, sight: &Sight<'_>) -> bool {
+        self.cached.as_mut().is_none_or(|cached| cached.patches.admit(sight))
+    }
+}
+
+/// A scan's snapshot of an [`Entry`].
+struct Cached {
+    id: ChunkId,
+    base: Arc<Base>,
+    /// The requested columns of the base, where cached.
+    columns: Vec<Option<Column>>,
+    patches: Patches,
+    decoded: Option<Arc<DecodedPatches>>,
+    /// The rows of the base that the scan wants, if its span covers only part of the chunk.
+    part: Option<Range<usize>>,
+    /// See [`IDLE_MERGES`].
+    is_idle: bool,
+}
+
+struct Base {
+    keys: Arc<Keys>,
+    /// The number of rows when the chunk was read from the engine.
+    first_len: usize,
+    /// The undecoded rows. The cache keeps them only for the simulator's observer.
+    observed: Rows,
+}
+
+/// Columns by their keys.
+#[derive(Clone, Default)]
+struct Columns {
+    by_key: BTreeMap<Bytes, Column>,
+    bytes: usize,
+}
+
+impl Columns {
+    fn get(&self, key: &Bytes) -> Option<&Column> {
+        self.by_key.get(key)
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.by_key.keys()
+    }
+
+    fn select(&self, keys: &[Bytes]) -> Vec<Option<Column>> {
+        keys.iter().map(|key| self.get(key).cloned()).collect()
+    }
+
+    /// Adds a column, unless it is there. Copies the key, which may share a large message buffer.
+    fn insert(&mut self, key: &Bytes, column: Column) {
+        if !self.by_key.contains_key(key) {
+            self.bytes += ENTRY_BYTES + key.len() + column.bytes;
+            self.by_key.insert(Bytes::copy_from_slice(key), column);
+        }
+    }
+}
+
+/// The columns of the patches with these serials.
+struct DecodedPatches {
+    serials: Vec<u64>,
+    columns: Columns,
+}
+
+/// A new base, and the patches that it includes.
+struct Fold {
+    base: Arc<Base>,
+    columns: Columns,
+    serials: Vec<u64>,
+    valid_from: Timestamp,
 }
 
 struct Entry {
@@ -76,18 +183,68 @@ struct Entry {
     end: Bytes,
     epoch: Epoch,
     valid_from: Timestamp,
-    len: usize,
     max_rows: usize,
     /// A new chunk on its left may absorb it, which keeps inserts from fragmenting the cache.
     is_small: bool,
-    columns: BTreeMap<Bytes, Column>,
-    observed_rows: Rows,
-    bytes: usize,
+    base: Arc<Base>,
+    columns: Columns,
+    patches: Patches,
+    decoded: Option<Arc<DecodedPatches>>,
+    /// The hits since the last write.
+    merges: u32,
 }
 
 impl Entry {
-    fn columns(&self, keys: &[Bytes]) -> Vec<Option<Column>> {
-        keys.iter().map(|key| self.columns.get(key).cloned()).collect()
+    fn bytes(&self) -> usize {
+        let decoded = self.decoded.as_ref();
+        let decoded = decoded.map_or(0, |it| size_of_val(&it.serials[..]) + it.columns.bytes);
+        // The start key is about as long as the end key.
+        let bounds = 2 * self.end.len();
+        let base = self.base.keys.bytes() + self.columns.bytes;
+        2 * ENTRY_BYTES + bounds + base + self.patches.bytes() + decoded
+    }
+
+    fn serves(&self, lookup: Lookup<'_>) -> bool {
+        let has = |key| self.columns.get(key).is_some();
+        self.valid_from <= lookup.read_ts
+            && self.max_rows == lookup.max_rows
+            && (self.base.keys.len() == 0 || lookup.columns.iter().all(has))
+    }
+
+    fn snapshot(&self, columns: &[Bytes]) -> Cached {
+        Cached {
+            id: self.id,
+            base: self.base.clone(),
+            columns: self.columns.select(columns),
+            patches: self.patches.clone(),
+            decoded: self.decoded.clone(),
+            part: None,
+            is_idle: self.merges >= IDLE_MERGES,
+        }
+    }
+
+    /// Applies an operation on the data or lock space. Returns false if the chunk must go.
+    fn patch(&mut self, op: &BatchOp) -> bool {
+        self.merges = 0;
+        let patch = match op.value.clone() {
+            None => {
+                self.patches.remove_intent(&op.key);
+                return true;
+            }
+            Some(stored) if op.space == Space::Lock as u32 => {
+                Intent::decode_stored(stored).map(|intent| Patch::of_intent(&op.key, &intent))
+            }
+            Some(stored) => Version::decode(stored).map(|it| Patch::of_version(&op.key, &it)),
+        };
+        if !patch.is_ok_and(|patch| self.patches.insert(patch, &self.base.keys)) {
+            return false;
+        }
+        if !self.patches.exceeds(self.max_rows, 1) {
+            return true;
+        }
+        // No scan has folded them in time. The chunk is still worth keeping if few rows are hot.
+        self.valid_from = self.valid_from.max(self.patches.drop_superseded());
+        !self.patches.exceeds(self.max_rows, 2)
     }
 }
 
@@ -103,28 +260,54 @@ struct State {
 }
 
 impl State {
-    /// Iterates over the adjacent chunks from `start` that have all that a scan wants.
+    /// Returns the start of the chunk that contains a key.
+    fn start_of(&self, key: &Bytes) -> Option<&Bytes> {
+        let (start, entry) = self.by_start.range::<Bytes, _>(..=key).next_back()?;
+        (*key < entry.end).then_some(start)
+    }
+
+    /// Iterates over the adjacent chunks from the one that contains `start`, while they have all
+    /// that a scan wants.
     fn run<'s>(
-        &'s self,
+        &'s mut self,
         (start, end): (&'s Bytes, &'s Bytes),
         lookup: Lookup<'s>,
-    ) -> impl Iterator<Item = &'s Entry> {
-        let mut next = start;
-        self.by_start.range::<Bytes, _>(start..end).map_while(move |(start, entry)| {
-            let has = |key| entry.columns.contains_key::<Bytes>(key);
-            let is_usable = start == std::mem::replace(&mut next, &entry.end)
-                && entry.end <= *end
-                && entry.valid_from <= lookup.read_ts
-                && entry.max_rows == lookup.max_rows
-                && (entry.len == 0 || lookup.columns.iter().all(has));
-            is_usable.then_some(entry)
+    ) -> impl Iterator<Item = (&'s Bytes, &'s mut Entry)> {
+        let mut next = self.start_of(start).unwrap_or(start).clone();
+        self.by_start.range_mut::<Bytes, _>(&next..end).take_while(move |(start, entry)| {
+            **start == std::mem::replace(&mut next, entry.end.clone()) && entry.serves(lookup)
         })
     }
 
-    fn remove(&mut self, start: &Bytes) {
-        if let Some(entry) = self.by_start.remove(start) {
-            self.starts.remove(&entry.id);
-            self.bytes -= entry.bytes;
+    fn new_id(&mut self) -> ChunkId {
+        self.counter += 1;
+        // An odd factor spreads the IDs evenly and keeps them unique.
+        ChunkId(self.counter.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    }
+
+    fn insert(&mut self, start: Bytes, entry: Entry) {
+        self.bytes += entry.bytes();
+        self.starts.insert(entry.id, start.clone());
+        self.by_start.insert(start, entry);
+    }
+
+    fn remove(&mut self, start: &Bytes) -> Option<Entry> {
+        let entry = self.by_start.remove(start)?;
+        self.starts.remove(&entry.id);
+        self.bytes -= entry.bytes();
+        Some(entry)
+    }
+
+    /// Removes a chunk and a small one on its left. The next scan then joins the two, so a queue
+    /// leaves no trail of empty chunks.
+    fn retire(&mut self, start: &Bytes) {
+        self.remove(start);
+        if let Some((left, entry)) = self.by_start.range::<Bytes, _>(..start).next_back()
+            && entry.is_small
+            && entry.end == *start
+        {
+            let left = left.clone();
+            self.remove(&left);
         }
     }
 
@@ -135,6 +318,39 @@ impl State {
         {
             let key = key.clone();
             self.remove(&key);
+        }
+    }
+
+    /// Patches the chunk that contains an operation's key. Returns false if there is none left.
+    fn patch(&mut self, op: &BatchOp) -> bool {
+        let found = self.by_start.range_mut::<Bytes, _>(..=&op.key).next_back();
+        let Some((start, entry)) = found.filter(|(_, entry)| op.key < entry.end) else {
+            return false;
+        };
+        self.bytes -= entry.bytes();
+        let is_kept = entry.patch(op);
+        self.bytes += entry.bytes();
+        if !is_kept {
+            let start = start.clone();
+            self.retire(&start);
+        }
+        is_kept
+    }
+
+    /// Passes the chunks of a split range to its sides (C3).
+    fn split(&mut self, left: &RangeDescriptor, right: &RangeDescriptor) {
+        let mut lost = Vec::new();
+        for (start, entry) in self.by_start.range_mut::<Bytes, _>(&left.start..&right.end) {
+            let side = if *start < right.start { left } else { right };
+            let Epoch { range, generation, .. } = &mut entry.epoch;
+            if (*range, *generation + 1) == (left.id(), left.generation) && entry.end <= side.end {
+                (*range, *generation) = (side.id(), side.generation);
+            } else {
+                lost.push(start.clone());
+            }
+        }
+        for start in lost {
+            self.remove(&start);
         }
     }
 
@@ -149,16 +365,39 @@ impl State {
     }
 }
 
+/// The keys that a proposal has patched. Dropping it removes their chunks, unless the proposal has
+/// been applied (C2).
+#[derive(Default)]
+pub(super) struct Unconfirmed(Option<(Arc<Mutex<State>>, Vec<Bytes>)>);
+
+impl Unconfirmed {
+    /// Keeps the patches or removes their chunks. The proposal must still hold its latches.
+    pub(super) fn settle(&mut self, is_applied: bool) {
+        if let Some((state, keys)) = self.0.take()
+            && !is_applied
+        {
+            let mut state = state.lock().expect("lock poisoned");
+            keys.iter().for_each(|key| state.remove_overlapping(key, Included(key)));
+        }
+    }
+}
+
+impl Drop for Unconfirmed {
+    fn drop(&mut self) {
+        self.settle(false);
+    }
+}
+
 /// The column cache of a node.
 pub(super) struct ColumnCache {
-    state: Mutex<State>,
+    state: Arc<Mutex<State>>,
     capacity: usize,
     is_observed: bool,
 }
 
 impl ColumnCache {
     pub(super) fn new(capacity: usize, is_observed: bool) -> Self {
-        ColumnCache { state: Mutex::default(), capacity, is_observed }
+        ColumnCache { state: Arc::default(), capacity, is_observed }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -178,25 +417,44 @@ impl ColumnCache {
         lookup: Lookup<'_>,
         max_chunks: usize,
     ) -> Option<Bytes> {
-        self.state().run(span, lookup).take(max_chunks).last().map(|entry| entry.end.clone())
+        let mut state = self.state();
+        let (_, last) = state.run(span, lookup).take(max_chunks).last()?;
+        Some((&last.end).min(span.1).clone())
     }
 
-    /// Returns the cached chunks at the start of a latched span.
+    /// Returns the cached chunks at the start of a latched span, cut to that span.
     pub(super) fn get(
         &self,
-        span: (&Bytes, &Bytes),
+        (start, end): (&Bytes, &Bytes),
         lookup: Lookup<'_>,
         epoch: Epoch,
     ) -> Vec<Chunk> {
-        let chunk = |entry: &Entry| Chunk {
-            end: entry.end.clone(),
-            len: entry.len,
-            columns: entry.columns(lookup.columns),
-            rows: entry.observed_rows.clone(),
-            id: Some(entry.id),
-            is_hit: true,
+        let chunk = |(first, entry): (&Bytes, &mut Entry)| {
+            entry.merges = entry.merges.saturating_add(1);
+            let mut cached = entry.snapshot(lookup.columns);
+            if first < start || *end < entry.end {
+                let row = |key: &Bytes| entry.base.keys.search(key).unwrap_or_else(|row| row);
+                cached.part = Some(row(start)..row(end));
+                cached.patches.restrict((start, end));
+            }
+            let end = (&entry.end).min(end).clone();
+            Chunk { end, is_hit: true, rows: Rows::default(), cached: Some(cached) }
         };
-        self.state().run(span, lookup).take_while(|entry| entry.epoch == epoch).map(chunk).collect()
+        let mut state = self.state();
+        let run = state.run((start, end), lookup);
+        run.take_while(|(_, entry)| entry.epoch == epoch).map(chunk).collect()
+    }
+
+    /// Returns the end of the chunk that begins at a span's start and lies within it. A scan that
+    /// reads exactly this chunk from the engine keeps its columns.
+    pub(super) fn chunk_end(
+        &self,
+        (start, end): (&Bytes, &Bytes),
+        max_rows: usize,
+    ) -> Option<Bytes> {
+        let state = self.state();
+        let entry = state.by_start.get(start)?;
+        (entry.max_rows == max_rows && entry.end <= *end).then(|| entry.end.clone())
     }
 
     /// Returns where a new chunk at the start of a span should end, to keep later chunks usable.
@@ -208,80 +466,131 @@ impl ColumnCache {
         kept.map_or(end, |(start, _)| start).clone()
     }
 
-    /// Registers a latched chunk that satisfies C1 at the read timestamp. Sets its ID and the
-    /// columns that are already cached.
+    /// Registers a chunk that was read from the engine under its latch. `later` has all its intents
+    /// and all its versions above the read timestamp.
     pub(super) fn register(
         &self,
         start: &Bytes,
         chunk: &mut Chunk,
-        is_small: bool,
+        later: Vec<Patch>,
         lookup: Lookup<'_>,
         epoch: Epoch,
     ) {
-        let mut state = self.state();
-        if let Some(entry) = state.by_start.get_mut(start)
-            && (&entry.end, entry.epoch, entry.max_rows) == (&chunk.end, epoch, lookup.max_rows)
+        let Lookup { read_ts, max_rows, columns } = lookup;
+        if let Some(entry) = self.state().by_start.get_mut(start)
+            && (&entry.end, entry.epoch, entry.max_rows) == (&chunk.end, epoch, max_rows)
         {
-            entry.valid_from = entry.valid_from.min(lookup.read_ts);
-            (chunk.id, chunk.columns) = (Some(entry.id), entry.columns(lookup.columns));
+            // Otherwise the base has rows that this reader does not see.
+            if !later.iter().any(|patch| patch.is_stored_by(entry.valid_from)) {
+                entry.valid_from = entry.valid_from.min(read_ts);
+                chunk.cached = Some(entry.snapshot(columns));
+            }
             return;
         }
+        let keys = Arc::new(Keys::new(chunk.rows.iter().map(|(key, _)| key)));
+        let (mut patches, first_len) = (Patches::default(), keys.len());
+        if !later.into_iter().all(|patch| patches.insert(patch, &keys))
+            || patches.exceeds(max_rows, 1)
+        {
+            return;
+        }
+        let observed = if self.is_observed { chunk.rows.clone() } else { Rows::default() };
+        let mut state = self.state();
         state.remove_overlapping(start, Excluded(&chunk.end));
-        state.counter += 1;
-        // An odd factor spreads the IDs evenly and keeps them unique.
-        let id = ChunkId(state.counter.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        // Copy the keys, which may share a large message buffer.
-        let start = Bytes::copy_from_slice(start);
+        // Copy the bounds, which may share a large message buffer.
         let entry = Entry {
-            id,
+            id: state.new_id(),
             end: Bytes::copy_from_slice(&chunk.end),
             epoch,
-            valid_from: lookup.read_ts,
-            len: chunk.len,
-            max_rows: lookup.max_rows,
-            is_small,
-            columns: BTreeMap::new(),
-            observed_rows: if self.is_observed { chunk.rows.clone() } else { Rows::default() },
-            bytes: ENTRY_BYTES + start.len() + chunk.end.len(),
+            valid_from: read_ts,
+            max_rows,
+            is_small: 2 * first_len < max_rows && 2 * chunk.rows.bytes() < CHUNK_BYTES,
+            base: Arc::new(Base { keys, first_len, observed }),
+            columns: Columns::default(),
+            patches,
+            decoded: None,
+            merges: 0,
         };
-        chunk.id = Some(id);
-        state.bytes += entry.bytes;
-        state.starts.insert(id, start.clone());
-        state.by_start.insert(start, entry);
+        chunk.cached = Some(entry.snapshot(columns));
+        state.insert(Bytes::copy_from_slice(start), entry);
         state.evict_to(self.capacity);
     }
 
-    /// Adds a column to a chunk, unless the chunk has been removed.
-    pub(super) fn add_column(&self, id: ChunkId, key: &Bytes, column: &Column) {
+    /// Changes a chunk, unless it has been removed or folded.
+    fn update(&self, id: ChunkId, change: impl FnOnce(&mut Entry)) {
         let state = &mut *self.state();
-        let entry = state.starts.get(&id).and_then(|start| state.by_start.get_mut(start));
-        if let Some(entry) = entry.filter(|entry| !entry.columns.contains_key(key)) {
-            let bytes = ENTRY_BYTES + key.len() + column.bytes;
-            entry.columns.insert(Bytes::copy_from_slice(key), column.clone());
-            entry.bytes += bytes;
-            state.bytes += bytes;
+        if let Some(entry) = state.starts.get(&id).and_then(|start| state.by_start.get_mut(start)) {
+            state.bytes -= entry.bytes();
+            change(entry);
+            state.bytes += entry.bytes();
             state.evict_to(self.capacity);
         }
     }
 
-    /// Removes the chunks that contain any of the keys.
-    pub(super) fn invalidate_keys<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
+    fn add_column(&self, id: ChunkId, key: &Bytes, column: &Column) {
+        self.update(id, |entry| entry.columns.insert(key, column.clone()));
+    }
+
+    fn set_decoded(&self, id: ChunkId, decoded: DecodedPatches) {
+        self.update(id, |entry| entry.decoded = Some(Arc::new(decoded)));
+    }
+
+    fn columns_of(&self, id: ChunkId) -> Option<Columns> {
+        let state = self.state();
+        Some(state.by_start.get(state.starts.get(&id)?)?.columns.clone())
+    }
+
+    /// Replaces the base with the ID `old`. Returns the new ID.
+    fn install(&self, old: ChunkId, fold: Fold) -> Option<ChunkId> {
         let mut state = self.state();
-        if !state.by_start.is_empty() {
-            keys.for_each(|key| state.remove_overlapping(key, Included(key)));
+        let start = state.starts.get(&old)?.clone();
+        let (mut entry, id) = (state.remove(&start)?, state.new_id());
+        entry.patches.rebase(&fold.serials, &fold.base.keys);
+        entry.valid_from = entry.valid_from.max(fold.valid_from);
+        entry.is_small &= 2 * fold.base.keys.len() < entry.max_rows;
+        let Fold { base, columns, .. } = fold;
+        state.insert(start, Entry { id, base, columns, decoded: None, merges: 0, ..entry });
+        state.evict_to(self.capacity);
+        Some(id)
+    }
+
+    fn retire(&self, id: ChunkId) {
+        let mut state = self.state();
+        if let Some(start) = state.starts.get(&id).cloned() {
+            state.retire(&start);
         }
+    }
+
+    /// Patches the chunks that a latched batch writes to, before it is proposed (C2).
+    pub(super) fn patch(&self, ops: &[BatchOp]) -> Unconfirmed {
+        // Garbage collection removes only versions that no reader sees.
+        let is_write = |op: &&BatchOp| {
+            op.space == Space::Lock as u32 || op.space == Space::Data as u32 && op.value.is_some()
+        };
+        let mut keys = Vec::new();
+        for ops in ops.chunks(OPS_PER_LOCK) {
+            let mut state = self.state();
+            if state.by_start.is_empty() {
+                break;
+            }
+            let patched = ops.iter().filter(is_write).filter(|op| state.patch(op));
+            keys.extend(patched.map(|op| op.key.clone()));
+            state.evict_to(self.capacity);
+        }
+        Unconfirmed((!keys.is_empty()).then(|| (self.state.clone(), keys)))
     }
 
     /// Frees the chunks that an event makes unusable (C3).
     pub(super) fn end_epoch(&self, event: &RangeEvent) {
-        let (first, last) = match event {
+        match event {
             RangeEvent::LeaseAcquired { descriptor, .. }
             | RangeEvent::LeaseLost { descriptor }
             | RangeEvent::Installed { descriptor }
-            | RangeEvent::Merged { merged: descriptor, .. } => (descriptor, descriptor),
-            RangeEvent::Split { left, right } => (left, right),
-        };
-        self.invalidate_span(&first.start, &last.end);
+            | RangeEvent::Merged { merged: descriptor, .. } => {
+                self.invalidate_span(&descriptor.start, &descriptor.end);
+            }
+            RangeEvent::Split { left, right } => self.state().split(left, right),
+        }
     }
 
     /// Removes the chunks that overlap a half-open span.
@@ -292,8 +601,6 @@ impl ColumnCache {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     const EPOCH: Epoch = Epoch { range: RangeId(1), lease_sequence: 1, generation: 1 };
@@ -304,10 +611,21 @@ mod tests {
     }
 
     fn add(cache: &ColumnCache, start: u8, end: u8, is_small: bool) -> ChunkId {
-        let (columns, rows) = (Vec::new(), Rows::default());
-        let mut chunk = Chunk { end: key(end), len: 1, columns, rows, id: None, is_hit: false };
-        cache.register(&key(start), &mut chunk, is_small, LOOKUP, EPOCH);
-        chunk.id.unwrap()
+        let rows = (0..if is_small { 1 } else { 2 }).map(|at| ([start, at], b"")).collect();
+        let mut chunk = Chunk::from_engine(key(end), rows);
+        cache.register(&key(start), &mut chunk, Vec::new(), LOOKUP, EPOCH);
+        chunk.cached.unwrap().id
+    }
+
+    fn write(cache: &ColumnCache, at: u8, ts: u64, bytes: usize) -> Unconfirmed {
+        let ts = Timestamp::from_raw(ts);
+        let value = Some(Version::new(ts, ts, Some(vec![0; bytes].into())).encode());
+        cache.patch(&[BatchOp {
+            space: Space::Data as u32,
+            key: key(at),
+            value,
+            ..BatchOp::default()
+        }])
     }
 
     fn starts(cache: &ColumnCache) -> Vec<u8> {
@@ -322,7 +640,9 @@ mod tests {
         }
         let all = (&key(0), &key(99));
         assert!(cache.get(all, LOOKUP, Epoch { generation: 2, ..EPOCH }).is_empty());
-        cache.invalidate_keys([key(10), key(50)].iter());
+        assert!(write(&cache, 50, 1, 0).0.is_none(), "an uncached key needs no bookkeeping");
+        write(&cache, 0, 1, 0).settle(true);
+        drop(write(&cache, 10, 1, 0));
         assert_eq!(starts(&cache), [0, 20, 30, 40]);
         assert_eq!(cache.get(all, LOOKUP, EPOCH).len(), 1, "hits end at the gap");
         assert_eq!(cache.gap_end((&key(10), &key(99)), LOOKUP.max_rows), key(30));
@@ -333,18 +653,31 @@ mod tests {
 
     #[test]
     fn the_size_is_bounded_and_late_columns_are_dropped() {
-        let cache = ColumnCache::new(20_000, false);
+        let cache = ColumnCache::new(22_000, false);
         let column = Column { values: Arc::new(()), bytes: 4_000, unpacked_bytes: 8_000 };
         for start in 0..100 {
             cache.add_column(add(&cache, start, start + 1, false), &key(0), &column);
-            assert!(cache.state().bytes <= 20_000);
+            assert!(cache.state().bytes <= 22_000);
         }
         assert_eq!(starts(&cache).len(), 4);
         let old = add(&cache, 0, 100, false);
-        cache.invalidate_keys([key(5)].iter());
-        assert_eq!(cache.state().bytes, 0);
+        write(&cache, 5, 1, 15_000).settle(true);
+        assert!(cache.state().bytes > 15_000);
+        write(&cache, 6, 1, 15_000).settle(true);
+        assert_eq!(cache.state().bytes, 0, "patches count towards the capacity");
         add(&cache, 0, 100, false);
         cache.add_column(old, &key(0), &column);
         assert!(cache.state().bytes < column.bytes);
+    }
+
+    #[test]
+    fn a_chunk_without_scans_outlives_a_hot_row_but_not_many_changed_rows() {
+        let cache = ColumnCache::new(usize::MAX, false);
+        add(&cache, 0, 100, false);
+        (1..=1_000).for_each(|ts| write(&cache, 5, ts, 100).settle(true));
+        assert!((1..5_000).contains(&cache.state().bytes));
+        assert!(cache.get((&key(0), &key(99)), LOOKUP, EPOCH).is_empty(), "old versions are gone");
+        (10..30).for_each(|at| write(&cache, at, 1, 100).settle(true));
+        assert_eq!(cache.state().bytes, 0);
     }
 }

@@ -1,7 +1,7 @@
 //! Runs a [`ScanProgram`] over a span of one range.
 //!
 //! The request reads chunks in key order ([`super::chunk_reader`]) and passes groups of them to
-//! parallel tasks. Those decode the missing columns and run the program.
+//! parallel tasks. Those decode the missing columns, merge the patches and run the program.
 //!
 //! - P1. Tasks hold no latch, snapshot or evaluation slot, and they yield after each chunk.
 //! - P2. A request is bounded in chunks, time and response size. The server keeps nothing between
@@ -18,10 +18,10 @@ use kv::ids::RangeId;
 use kv::rpc::RangeError;
 
 use super::ServerState;
-use super::chunk_reader::{CHUNK_BYTES, ChunkReader};
-use super::column_cache::{Chunk, Lookup};
+use super::chunk_reader::ChunkReader;
+use super::column_cache::{Assembler, CHUNK_BYTES, Chunk, Lookup};
 use crate::api::{BatchRequest, ProcessScan, Request, RequestKind, Response, TxnMeta};
-use crate::processor::{Column, Output, Processed, ScanPiece, ScanProgram};
+use crate::processor::{Output, Processed, ScanPiece, ScanProgram};
 use crate::task::spawn_owned;
 
 /// The most chunks per task.
@@ -106,16 +106,15 @@ async fn process(
                 if !chunk.is_hit {
                     end_slice(server, is_long).await;
                 }
-                group_bytes += chunk.rows.bytes();
-                group_bytes +=
-                    chunk.columns.iter().flatten().map(|it| it.unpacked_bytes).sum::<usize>();
+                group_bytes += chunk.bytes();
                 group.push(chunk);
                 is_late = server.env.clock.monotonic() >= deadline;
             }
             if group.is_empty() {
                 break;
             }
-            let work = compute(server.clone(), program.clone(), group, is_long);
+            let read = (reader.lookup.read_ts, reader.lookup.max_rows);
+            let work = compute(server.clone(), program.clone(), read, group, is_long);
             // A sole group has nothing to run beside, so it saves the spawn.
             let is_alone = tasks.is_empty() && unassigned.is_empty() && chunks_left == 0;
             tasks.push_back(match is_alone {
@@ -151,41 +150,34 @@ async fn end_slice(server: &ServerState, is_long: bool) {
 async fn compute(
     server: Arc<ServerState>,
     program: Arc<dyn ScanProgram>,
+    (read_ts, max_rows): (Timestamp, usize),
     chunks: Vec<Chunk>,
     is_long: bool,
 ) -> Computed {
     let mut task = program.start()?;
     let mut piece = ScanPiece { end: chunks.last()?.end.clone(), ..ScanPiece::default() };
-    for chunk in chunks.into_iter().filter(|chunk| chunk.len > 0) {
+    let assembler = Assembler {
+        env: &server.env,
+        cache: &server.columns,
+        processor: &**server.processor.get()?,
+        program: &*program,
+        lookup: Lookup { read_ts, max_rows, columns: program.column_keys() },
+    };
+    for chunk in chunks {
         if piece.rows > 0 {
             end_slice(&server, is_long).await;
         } else if is_long {
             server.env.throttle().await;
         }
-        let len = chunk.len;
+        let is_hit = chunk.is_hit;
+        let (len, columns) = assembler.assemble(chunk)?;
         piece.rows += len as u32;
-        piece.cached_rows += if chunk.is_hit { len as u32 } else { 0 };
-        task.push(len, &complete_columns(&server, &*program, chunk)?)?;
+        piece.cached_rows += if is_hit { len as u32 } else { 0 };
+        if len > 0 {
+            task.push(len, &columns)?;
+        }
     }
     let output = task.finish()?;
     let matched = output.matched_rows();
     Some((ScanPiece { output: Output::new(output), ..piece }, matched))
-}
-
-/// Decodes and caches the columns that a chunk lacks, and returns all of its columns.
-fn complete_columns(
-    server: &ServerState,
-    program: &dyn ScanProgram,
-    Chunk { mut columns, rows, id, .. }: Chunk,
-) -> Option<Vec<Column>> {
-    let missing: Vec<usize> = (0..columns.len()).filter(|at| columns[*at].is_none()).collect();
-    if !missing.is_empty() {
-        for (&at, column) in missing.iter().zip(program.decode(&rows, &missing)?) {
-            if let Some(id) = id {
-                server.columns.add_column(id, &program.column_keys()[at], &column);
-            }
-            columns[at] = Some(column);
-        }
-    }
-    columns.into_iter().collect()
 }

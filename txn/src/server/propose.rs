@@ -26,6 +26,7 @@ use kv::mutant::Mutant;
 use kv::range::bulk::Bulk;
 
 use super::ServerState;
+use super::column_cache::Unconfirmed;
 use super::evaluation::Effect;
 use super::provisional::Succession;
 use super::quarantine::quarantine_time;
@@ -34,6 +35,8 @@ use crate::concurrency::{LatchGuard, Wake};
 
 /// The latches and effects attached to a proposal.
 struct PendingProposal {
+    /// First, so that it is dropped before the latches.
+    patched: Unconfirmed,
     inner: Arc<ServerState>,
     range: RangeId,
     /// Expiration of the lease under which the batch was evaluated.
@@ -84,6 +87,7 @@ impl ProposalCallbacks for PendingProposal {
     }
 
     fn settled(mut self: Box<Self>, outcome: ProposalOutcome) {
+        self.patched.settle(outcome == ProposalOutcome::Applied);
         // The range must not count as intent-free on the strength of a scan that ran while this
         // batch was in flight (N1 of `server::intents`).
         if self.has_intents && !self.inner.env.mutation(Mutant::IntentsUnderWay) {
@@ -140,9 +144,8 @@ impl ServerState {
         if !self.env.mutation(Mutant::DeadSpansStay) {
             self.dead.revive(batch.ops.iter().filter(is_written).map(|op| &op.key));
         }
-        if !self.env.mutation(Mutant::ChunkSurvivesWrite) {
-            self.columns.invalidate_keys(batch.ops.iter().filter(is_written).map(|op| &op.key));
-        }
+        let is_missed = self.env.mutation(Mutant::ChunkSurvivesWrite);
+        let patched = self.columns.patch(if is_missed { &[] } else { &batch.ops });
         for op in &batch.ops {
             if let Some(end) = op.span_end()
                 && !self.env.mutation(Mutant::ChunkSurvivesRangeTombstone)
@@ -170,6 +173,7 @@ impl ServerState {
         }
         let inner = self.clone();
         let hanging = PendingProposal {
+            patched,
             inner,
             range,
             expiration,

@@ -1,4 +1,4 @@
-//! The scan drill: pushed-down scans around each event that must invalidate cached chunks.
+//! The scan drill: pushed-down scans around each event that must patch or remove cached chunks.
 //!
 //! The drill checks row counts, and the observer checks the rows of every chunk.
 
@@ -68,9 +68,14 @@ impl Count {
         Ok(true)
     }
 
-    async fn finish(mut self, txn: &mut Txn, expected: u64) -> Result<()> {
+    async fn total(mut self, txn: &mut Txn) -> Result<u64> {
         while self.step(txn).await? {}
-        ensure!(self.rows == expected, "a scan counted {} of {expected} rows", self.rows);
+        Ok(self.rows)
+    }
+
+    async fn finish(self, txn: &mut Txn, expected: u64) -> Result<()> {
+        let rows = self.total(txn).await?;
+        ensure!(rows == expected, "a scan counted {rows} of {expected} rows");
         Ok(())
     }
 }
@@ -99,6 +104,9 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
     drill.insert((0..ROWS).flat_map(|at| [left(2 * at), right(2 * at)]).collect()).await?;
     drill.check().await?;
     drill.older_reader().await.context("older reader")?;
+    drill.fold().await.context("fold")?;
+    drill.open_intent(right(25), false).await.context("aborted intent")?;
+    drill.open_intent(right(27), true).await.context("committed intent")?;
     drill.older_writer().await.context("older writer")?;
     drill.own_write().await.context("own write")?;
     drill.refresh().await.context("refresh")?;
@@ -140,6 +148,43 @@ impl Drill<'_> {
         expect_rows(&mut older, before).await?;
         self.check().await?;
         expect_rows(&mut older, before).await
+    }
+
+    /// A scan folds two patches of a chunk, and leaves out a third that is too young.
+    async fn fold(&mut self) -> Result<()> {
+        let (mut older, before) = (self.begin(), self.rows);
+        expect_rows(&mut older, before).await?;
+        self.insert(vec![right(15), successor(&right(15))]).await?;
+        self.fixture.pause(1_300, 1_400).await;
+        self.insert(vec![successor(&right(14))]).await?;
+        self.check().await?;
+        self.check().await?;
+        expect_rows(&mut older, before).await
+    }
+
+    /// A scan meets an insert into a cached chunk whose transaction ends a little later.
+    async fn open_intent(&mut self, key: Bytes, commits: bool) -> Result<()> {
+        self.check().await?;
+        let mut writer = self.gateway.db().begin(TxnOptions::default());
+        writer.write_through([(key, Some(Bytes::new()))]).await?;
+        self.fixture.pause(100, 200).await;
+        let mut reader = self.begin();
+        let count = async { Count::begin(&mut reader).await?.total(&mut reader).await };
+        let end = async {
+            self.fixture.pause(300, 400).await;
+            if commits {
+                return writer.commit().await.map(Some);
+            }
+            writer.rollback();
+            Ok(None)
+        };
+        let (rows, commit_ts) = futures::future::join(count, end).await;
+        let (rows, commit_ts) = (rows?, commit_ts?);
+        let expected = self.rows + u64::from(commit_ts.is_some_and(|ts| ts <= reader.read_ts()));
+        ensure!(rows == expected, "a scan counted {rows} of {expected} rows");
+        self.rows += u64::from(commits);
+        self.fixture.pause(100, 200).await;
+        self.check().await
     }
 
     async fn older_writer(&self) -> Result<()> {

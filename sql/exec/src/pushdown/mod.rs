@@ -24,6 +24,7 @@ mod row_leaf;
 mod row_program;
 mod row_statement;
 mod scan;
+mod splice;
 mod split;
 mod stages;
 mod task_context;

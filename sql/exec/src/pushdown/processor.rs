@@ -9,7 +9,7 @@ use sql_catalog::function::Registry;
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
-use txn::processor::{Column, RowChange, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
+use txn::processor::{Column, RowChange, Run, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
 use txn::rows::Rows;
 
 use super::aggregation::Aggregation;
@@ -22,12 +22,11 @@ use super::partial::{PartialGroups, test};
 use super::program::{STAGED_VERSION, VERSION, WireProgram};
 use super::reduction::{Reducer, Reduction};
 use super::row_program;
+use super::splice::splice;
 use super::stages::{Stage, StageTask};
 use super::task_context::{TASK_BYTES, TaskContext};
 use crate::batch::column::variable_bytes;
 use crate::batch::{Batch, MAX_ROWS, RowBuffer};
-
-const _: () = assert!(txn::concurrency::CHUNK_ROWS as usize <= MAX_ROWS, "a chunk is one batch");
 
 /// Creates the processor that a node registers with its transaction server.
 pub fn scan_processor(functions: &'static Registry) -> Arc<dyn ScanProcessor> {
@@ -61,9 +60,36 @@ impl ScanProcessor for Processor {
         }))
     }
 
+    fn fold(
+        &self,
+        key: &Bytes,
+        base: Option<&Column>,
+        patches: &Rows,
+        runs: &[Run],
+    ) -> Option<Column> {
+        let input = InputColumn::resolve(key)?;
+        let patches = match patches.is_empty() {
+            true => None,
+            false => columns::decode(&[&input], patches, &Pool::new(TASK_BYTES))?.pop(),
+        };
+        let values = splice(input.ty, base.and_then(unpack), patches, runs)?;
+        Some(column(values, if input.is_search() { Packed::plain } else { Packed::new }))
+    }
+
     fn modify(&self, program: &Bytes, value: Option<&Bytes>) -> Option<RowChange> {
         row_program::modify(program, value, self.0)
     }
+}
+
+fn column(values: ArrayRef, pack: fn(ArrayRef) -> Packed) -> Column {
+    let unpacked_bytes =
+        values.len() * values.data_type().primitive_width().unwrap_or(4) + variable_bytes(&values);
+    let packed = pack(values);
+    Column { bytes: packed.bytes(), unpacked_bytes, values: Arc::new(packed) }
+}
+
+fn unpack(column: &Column) -> Option<ArrayRef> {
+    column.values.downcast_ref::<Packed>()?.unpack()
 }
 
 struct Program {
@@ -85,14 +111,21 @@ impl ScanProgram for Program {
     fn decode(&self, rows: &Rows, positions: &[usize]) -> Option<Vec<Column>> {
         let wanted: Vec<_> = positions.iter().map(|at| &self.columns[*at]).collect();
         let is_search = wanted.iter().any(|column| column.is_search());
-        let column = |values: ArrayRef| {
-            let unpacked_bytes = values.len() * values.data_type().primitive_width().unwrap_or(4)
-                + variable_bytes(&values);
-            let packed = if is_search { Packed::plain(values) } else { Packed::new(values) };
-            Column { bytes: packed.bytes(), unpacked_bytes, values: Arc::new(packed) }
-        };
+        let pack = if is_search { Packed::plain } else { Packed::new };
         let arrays = columns::decode(&wanted, rows, &Pool::new(TASK_BYTES))?;
-        Some(arrays.into_iter().map(column).collect())
+        Some(arrays.into_iter().map(|values| column(values, pack)).collect())
+    }
+
+    fn splice(
+        &self,
+        position: usize,
+        base: Option<&Column>,
+        patches: Option<&Column>,
+        runs: &[Run],
+    ) -> Option<Column> {
+        let ty = self.columns[position].ty;
+        let values = splice(ty, base.and_then(unpack), patches.and_then(unpack), runs)?;
+        Some(column(values, Packed::Plain))
     }
 
     fn start(&self) -> Option<Box<dyn ScanTask + '_>> {
@@ -116,12 +149,8 @@ struct Task<'a> {
     output: Batches,
 }
 
-impl ScanTask for Task<'_> {
-    fn push(&mut self, rows: usize, columns: &[Column]) -> Option<()> {
-        let mut batch = Batch::nulls(&[], rows);
-        for (input, column) in self.program.columns.iter().zip(columns) {
-            batch = batch.with_column(input.ty, column.values.downcast_ref::<Packed>()?.unpack()?);
-        }
+impl Task<'_> {
+    fn run(&mut self, mut batch: Batch) -> Option<()> {
         let mut batches = self.context.run(|evaluator| {
             if let Some(filter) = &self.program.filter {
                 let passes = test(filter, &batch, evaluator)?;
@@ -147,6 +176,20 @@ impl ScanTask for Task<'_> {
             })?;
         }
         Some(())
+    }
+}
+
+impl ScanTask for Task<'_> {
+    fn push(&mut self, rows: usize, columns: &[Column]) -> Option<()> {
+        let mut batch = Batch::nulls(&[], rows);
+        for (input, column) in self.program.columns.iter().zip(columns) {
+            batch = batch.with_column(input.ty, unpack(column)?);
+        }
+        if rows <= MAX_ROWS {
+            return self.run(batch);
+        }
+        // Inserts have grown the chunk beyond one batch.
+        (0..rows).step_by(MAX_ROWS).try_for_each(|start| self.run(batch.slice(start, MAX_ROWS)?))
     }
 
     fn finish(self: Box<Self>) -> Option<Arc<dyn ScanOutput>> {

@@ -3,6 +3,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "plays the outside world, on tokio's paused clock")]
 
+mod chunks;
 mod commits;
 mod delete_span;
 mod leases;
