@@ -63,6 +63,7 @@ gates! {
     DamageRepair = 3, "store checks and the repair of damaged replicas";
     BackupSettings = 3, "cluster settings and schedules in backups";
     ScanReduction = 3, "top-N, DISTINCT and joins at the leaseholder";
+    IndexSearches = 3, "vector searches and packed posting lists at the leaseholder";
     RowCalls = 3, "single-row updates in one call";
     ReaderPush = 3, "reads that pass an open transaction's writes";
     JointCommit = 3, "one-phase commits over several ranges";

@@ -88,6 +88,11 @@ pub trait ScanProgram: Send + Sync {
     ) -> Option<Column>;
     /// Begins to compute one output.
     fn start(&self) -> Option<Box<dyn ScanTask + '_>>;
+    /// True if a task only collects its chunks, and searches them in [`ScanTask::advance`]. It then
+    /// gets as many as fit its input size.
+    fn is_search(&self) -> bool {
+        false
+    }
 }
 
 /// Computes one output from consecutive chunks.
@@ -95,6 +100,10 @@ pub trait ScanTask: Send {
     /// Adds the input columns of a chunk that has at least one row. Inserts may have grown it beyond
     /// the requested chunk size.
     fn push(&mut self, rows: usize, columns: &[Column]) -> Option<()>;
+    /// Does a part of the work that follows the last chunk. Returns whether more remains.
+    fn advance(&mut self) -> Option<bool> {
+        Some(false)
+    }
     /// Returns the result.
     fn finish(self: Box<Self>) -> Option<Arc<dyn ScanOutput>>;
 }
@@ -103,6 +112,10 @@ pub trait ScanTask: Send {
 pub trait ScanOutput: Any + Send + Sync {
     /// Returns the number of input rows that passed the program's filter.
     fn matched_rows(&self) -> usize;
+    /// Returns the number of cached input rows that a search did not need to look at.
+    fn skipped_rows(&self) -> usize {
+        0
+    }
     /// Returns the approximate size.
     fn bytes(&self) -> usize;
     /// Serializes the result for a gateway on another node.
@@ -135,7 +148,7 @@ pub struct ScanPiece {
     /// End key, exclusive.
     #[prost(bytes = "bytes", tag = "1")]
     pub end: Bytes,
-    /// The number of input rows.
+    /// The number of input rows, without those that a search has skipped.
     #[prost(uint32, tag = "2")]
     pub rows: u32,
     /// How many of them came from the column cache.

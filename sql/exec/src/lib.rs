@@ -21,7 +21,8 @@
 //!   also metered and can be cancelled ([`sql_values::interrupt`]).
 //! - X4. Queries read on demand. Statements that write run to completion before an [`Execution`]
 //!   returns their first row.
-//! - X5. The same plan over the same data gives the same rows in the same order.
+//! - X5. The same plan over the same data gives the same rows in the same order. The exception is
+//!   a search of a large vector index, which is approximate.
 //!
 //! Not implemented: streaming aggregation.
 

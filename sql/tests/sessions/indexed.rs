@@ -2,6 +2,7 @@
 
 mod catalog;
 mod conditions;
+mod long_lists;
 mod partial;
 mod searches;
 

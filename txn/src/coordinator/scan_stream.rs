@@ -31,6 +31,8 @@ use crate::task::spawn_owned;
 /// Each request may read this many times the chunks of the previous one, up to `MAX_CHUNKS`.
 const GROWTH: u32 = 4;
 const MAX_CHUNKS: u32 = 256;
+/// The chunks of a request that should cover its whole range.
+const RANGE_CHUNKS: u32 = 8_192;
 /// Ranges that one scan reads at a time for every `NODES_PER_STEP` nodes, up to `MAX_WINDOW`.
 const PARALLEL_RANGES: usize = 4;
 const NODES_PER_STEP: usize = 3;
@@ -47,6 +49,7 @@ pub struct ScanStream {
     window: usize,
     reading: Option<Reading>,
     last_rows: u32,
+    last_cached_rows: u32,
 }
 
 /// The requests and results that belong to one snapshot.
@@ -86,12 +89,22 @@ impl ScanStream {
     pub fn new((start, end): (Bytes, Bytes), program: Bytes, chunk_rows: u32) -> Self {
         let span = Span { start: bound(start), end: bound(end) };
         let scan = ProcessScan { span, program, chunk_rows, max_chunks: 1, limit: None };
-        ScanStream { scan, window: 0, reading: None, last_rows: 0 }
+        ScanStream { scan, window: 0, reading: None, last_rows: 0, last_cached_rows: 0 }
+    }
+
+    /// Makes each request cover as much of a range as it can, for a program that searches.
+    pub fn read_whole_ranges(&mut self) {
+        self.scan.max_chunks = RANGE_CHUNKS;
     }
 
     /// Returns the number of rows that were read to produce the last output.
     pub fn last_rows(&self) -> u32 {
         self.last_rows
+    }
+
+    /// Returns how many of those rows came from the column cache.
+    pub fn last_cached_rows(&self) -> u32 {
+        self.last_cached_rows
     }
 
     /// True if the stream reads ahead, and its ranges lie on enough nodes to read more at once.
@@ -153,7 +166,7 @@ impl ScanStream {
                     log.note_piece(&piece);
                 }
                 self.scan.span.start = piece.end;
-                self.last_rows = piece.rows;
+                (self.last_rows, self.last_cached_rows) = (piece.rows, piece.cached_rows);
                 return Ok(Some(piece.output));
             }
             reading.requester.scan.limit = limit;
@@ -307,7 +320,8 @@ impl Requester {
         for piece in &mut processed.pieces {
             piece.end = Bytes::copy_from_slice(&piece.end);
         }
-        self.scan.max_chunks = (self.scan.max_chunks * GROWTH).min(MAX_CHUNKS);
+        let chunks = self.scan.max_chunks;
+        self.scan.max_chunks = (chunks * GROWTH).min(MAX_CHUNKS).max(chunks);
         Ok((range_id, processed))
     }
 }

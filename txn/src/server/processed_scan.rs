@@ -3,7 +3,8 @@
 //! The request reads chunks in key order ([`super::chunk_reader`]) and passes groups of them to
 //! parallel tasks. Those decode the missing columns, merge the patches and run the program.
 //!
-//! - P1. Tasks hold no latch, snapshot or evaluation slot, and they yield after each chunk.
+//! - P1. Tasks hold no latch, snapshot or evaluation slot, and they yield after each chunk, or
+//!   after each step of a search.
 //! - P2. A request is bounded in chunks, time and response size. The server keeps nothing between
 //!   requests, so the gateway can resend one to any later leaseholder.
 //! - P3. Dropping the request cancels its tasks.
@@ -75,6 +76,9 @@ async fn process(
     scan: &ProcessScan,
 ) -> Result<Processed, RangeError> {
     let is_long = scan.max_chunks >= LONG_CHUNKS;
+    // A search is background work only where it reads the engine or needs several steps.
+    let is_search = program.is_search();
+    let group_chunks = if is_search { usize::MAX } else { GROUP_CHUNKS };
     let deadline = server.env.clock.monotonic() + MAX_TIME;
     let (mut next, end) = (scan.span.start.clone(), &scan.span.end);
     let mut chunks_left = scan.max_chunks as usize;
@@ -85,9 +89,9 @@ async fn process(
     loop {
         while tasks.len() < server.scan_tasks && bytes < TARGET_BYTES && !is_late {
             let (mut group, mut group_bytes) = (Vec::new(), 0);
-            while group.len() < GROUP_CHUNKS && group_bytes < CHUNK_BYTES && !is_late {
+            while group.len() < group_chunks && group_bytes < CHUNK_BYTES && !is_late {
                 if unassigned.is_empty() && chunks_left > 0 {
-                    if is_long {
+                    if is_long && !is_search {
                         server.env.throttle().await;
                     }
                     unassigned.extend(reader.step((&next, end), chunks_left).await?);
@@ -164,9 +168,10 @@ async fn compute(
         lookup: Lookup { read_ts, max_rows, columns: program.column_keys() },
     };
     for chunk in chunks {
-        if piece.rows > 0 {
+        let is_light = program.is_search() && chunk.is_hit;
+        if piece.rows > 0 && !is_light {
             end_slice(&server, is_long).await;
-        } else if is_long {
+        } else if is_long && !is_light {
             server.env.throttle().await;
         }
         let is_hit = chunk.is_hit;
@@ -177,7 +182,12 @@ async fn compute(
             task.push(len, &columns)?;
         }
     }
+    while task.advance()? {
+        end_slice(&server, is_long).await;
+    }
     let output = task.finish()?;
+    piece.rows -= output.skipped_rows() as u32;
+    piece.cached_rows = piece.cached_rows.saturating_sub(output.skipped_rows() as u32);
     let matched = output.matched_rows();
     Some((ScanPiece { output: Output::new(output), ..piece }, matched))
 }

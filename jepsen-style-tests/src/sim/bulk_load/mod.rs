@@ -5,6 +5,7 @@
 //! - B3. Readers see all rows of a load or none. An acknowledged load is there and a failed one is
 //!   not, also when two clients load one table.
 //! - B4. ANALYZE counts each row of a table with several ranges once.
+//! - B5. A search of a small vector index finds the same rows as a scan, although clients write.
 //!
 //! After the faults, each kind of statement must succeed and must have used ingestion.
 
@@ -38,6 +39,8 @@ const ITEMS: u64 = 130;
 /// More than the smallest sample.
 const ANALYZED_ROWS: i64 = 400;
 const LOAD_ROWS: i64 = 40;
+/// The searches of each vector index.
+const SEARCHES: u32 = 12;
 /// A duplicate key, an unfinished job, a job whose index was dropped, or a missing table.
 const REFUSALS: &[&str] = &["23505", "55006", "55000", "42P01"];
 
@@ -238,6 +241,9 @@ impl Scenario {
             }
             let is_ingested = self.check_indexes("item").await?;
             self.cluster.note(&|| format!("after {change}: ingested {is_ingested}"));
+            if change.contains("vector") {
+                self.search_vectors().await?;
+            }
             let wrong = self.retry_until_ok(differences).await?;
             ensure!(wrong.is_empty(), "after {change}, items {wrong:?} differ from their twins");
             if is_last && changed.is_ok() && is_ingested {
@@ -246,6 +252,21 @@ impl Scenario {
             self.pause(2_000).await;
         }
         bail!("no schema change ingests on the healed cluster")
+    }
+
+    /// Compares searches with scans (B5). Repeated searches build and use partitions.
+    async fn search_vectors(&self) -> Result<()> {
+        for _ in 0..SEARCHES {
+            let (id, weight) = (self.rng.below(ITEMS), self.rng.below(100));
+            let distance = format!("ARRAY[id, weight]::vector(2) <-> '[{id},{weight}]'");
+            // The addition hides the distance from the index.
+            let [found, scanned] = ["", "+ 0"]
+                .map(|it| format!("(SELECT id FROM item ORDER BY ({distance}) {it}, id LIMIT 20)"));
+            let text = format!("SELECT id::bigint FROM ({scanned} EXCEPT {found}) missed");
+            let missed = self.query(&text).await.unwrap_or_default();
+            ensure!(missed.is_empty(), "a search by {distance} missed the items {missed:?}");
+        }
+        Ok(())
     }
 
     /// Loads new tables until a load on the healed cluster has been checked.

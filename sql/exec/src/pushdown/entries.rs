@@ -10,10 +10,13 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 use txn::db::ScanStream;
 use txn::mvcc::Order;
+use txn::processor::Output;
+use txn::version::Gate;
 
 use super::columns::describe_search;
 use super::output::Batches;
 use super::program::{VERSION, WireProgram};
+use super::searches::WireSearch;
 use crate::context::Run;
 use crate::search::key::suffix;
 
@@ -25,7 +28,13 @@ pub(crate) struct EntryReader {
     /// The offset of the term in the keys.
     start: usize,
     with_values: bool,
-    stream: Option<Box<ScanStream>>,
+    stream: Option<Box<Stream>>,
+}
+
+struct Stream {
+    results: ScanStream,
+    /// It runs the caller's search. Until the gate opens, it returns the entries as columns instead.
+    is_search: bool,
 }
 
 impl EntryReader {
@@ -37,15 +46,28 @@ impl EntryReader {
         self.unread.start >= self.unread.end
     }
 
-    fn open(&self, run: &Run<'_>) -> Option<Box<ScanStream>> {
+    /// Returns the stream that produced the last output.
+    pub(super) fn stream(&mut self) -> Option<&mut ScanStream> {
+        self.stream.as_mut().map(|stream| &mut stream.results)
+    }
+
+    fn open(&self, search: Option<&WireSearch>, run: &Run<'_>) -> Option<Box<Stream>> {
         run.ctx.eval.session.setting("scan_pushdown").filter(|mode| mode != "off")?;
+        let span = (self.unread.start.clone(), self.unread.end.clone());
+        let rows = run.txn.scan_chunk_rows();
+        if let Some(search) = search.filter(|_| run.txn.version().is_active(Gate::IndexSearches)) {
+            let mut results = ScanStream::new(span, search.encode_to_vec().into(), rows);
+            if search.is_of_vectors() {
+                results.read_whole_ranges();
+            }
+            return Some(Box::new(Stream { results, is_search: true }));
+        }
         let parts = [false].into_iter().chain(self.with_values.then_some(true));
         let columns = parts.map(|is_value| describe_search(self.start, is_value));
         let columns = columns.collect::<Option<_>>()?;
         let program = WireProgram { version: VERSION, columns, ..WireProgram::default() };
-        let span = (self.unread.start.clone(), self.unread.end.clone());
-        let rows = run.txn.scan_chunk_rows();
-        Some(Box::new(ScanStream::new(span, program.encode_to_vec().into(), rows)))
+        let results = ScanStream::new(span, program.encode_to_vec().into(), rows);
+        Some(Box::new(Stream { results, is_search: false }))
     }
 
     /// Visits the next entries in key order: their primary key columns and, if requested, values.
@@ -54,13 +76,26 @@ impl EntryReader {
         run: &mut Run<'_>,
         visit: &mut (impl FnMut(&[u8], &[u8]) + Send),
     ) -> SqlResult<()> {
+        self.search(None, run, visit).await.map(drop)
+    }
+
+    /// Returns the leaseholder's output of `search` for the next entries. Where it cannot run, visits
+    /// them in key order instead: their primary key columns and, if requested, values.
+    pub(super) async fn search(
+        &mut self,
+        search: Option<&WireSearch>,
+        run: &mut Run<'_>,
+        visit: &mut (impl FnMut(&[u8], &[u8]) + Send),
+    ) -> SqlResult<Option<Output>> {
         run.ctx.eval.interrupt.spend(PAGE as u32)?;
         run.step().await?;
-        if let Some(mut stream) = self.stream.take().or_else(|| self.open(run))
-            && let Some(output) = Box::pin(stream.next(run.txn, None)).await.or_sql()?
+        if let Some(mut stream) = self.stream.take().or_else(|| self.open(search, run))
+            && let Some(output) = Box::pin(stream.results.next(run.txn, None)).await.or_sql()?
         {
-            self.unread.start = stream.resume_key().unwrap_or(&self.unread.end).clone();
-            self.stream = Some(stream);
+            self.unread.start = stream.results.resume_key().unwrap_or(&self.unread.end).clone();
+            if self.stream.insert(stream).is_search {
+                return Ok(Some(output));
+            }
             let types = &[SqlType::Bytea; 2][..1 + usize::from(self.with_values)];
             for batch in Batches::receive(&output, types, &run.shared.pool)?.batches {
                 let column = |at| batch.column(at).and_then(|it| it.as_binary_opt::<i32>());
@@ -70,7 +105,7 @@ impl EntryReader {
                     visit(keys.value(row), values.map_or(&[][..], |values| values.value(row)));
                 }
             }
-            return Ok(());
+            return Ok(None);
         }
         let span = (self.unread.start.clone(), self.unread.end.clone());
         let page = run.txn.scan_rows(span, Order::Ascending, PAGE, None).await.or_sql()?;
@@ -79,6 +114,6 @@ impl EntryReader {
         }
         let last = page.last_key().filter(|_| page.len() == PAGE);
         self.unread.start = last.map_or_else(|| self.unread.end.clone(), row::after);
-        Ok(())
+        Ok(None)
     }
 }

@@ -6,7 +6,7 @@
 //! - D2. A program that fails or exceeds its budget declines. The gateway then evaluates those rows
 //!   itself, so errors and cancellation behave as they do without pushdown.
 //! - D3. Results arrive in key order, and only aggregates that merge exactly are split. Neither the
-//!   rows nor their order depend on chunk or range boundaries.
+//!   rows nor their order depend on chunk or range boundaries, except in a vector search.
 
 mod aggregation;
 mod columns;
@@ -14,6 +14,7 @@ mod compile;
 mod entries;
 mod expr;
 mod join_filter;
+mod nearest;
 mod output;
 mod packed;
 mod partial;
@@ -24,6 +25,7 @@ mod row_leaf;
 mod row_program;
 mod row_statement;
 mod scan;
+mod searches;
 mod splice;
 mod split;
 mod stages;
@@ -31,6 +33,7 @@ mod task_context;
 
 pub(crate) use entries::EntryReader;
 pub(crate) use join_filter::JoinFilter;
+pub(crate) use nearest::Nearest;
 pub use processor::scan_processor;
 pub(crate) use reduction::Reduction;
 pub(crate) use row_leaf::{changed_leaves, on_leaf};

@@ -22,6 +22,7 @@ use super::partial::{PartialGroups, test};
 use super::program::{STAGED_VERSION, VERSION, WireProgram};
 use super::reduction::{Reducer, Reduction};
 use super::row_program;
+use super::searches;
 use super::splice::splice;
 use super::stages::{Stage, StageTask};
 use super::task_context::{TASK_BYTES, TaskContext};
@@ -38,6 +39,9 @@ struct Processor(&'static Registry);
 impl ScanProcessor for Processor {
     fn prepare(&self, program: &Bytes) -> Option<Arc<dyn ScanProgram>> {
         let wire = WireProgram::decode(program.clone()).ok()?;
+        if wire.version == searches::VERSION {
+            return searches::prepare(program);
+        }
         if wire.version != if wire.stages.is_empty() { VERSION } else { STAGED_VERSION } {
             return None;
         }
@@ -67,6 +71,9 @@ impl ScanProcessor for Processor {
         patches: &Rows,
         runs: &[Run],
     ) -> Option<Column> {
+        if searches::owns_column(key) {
+            return searches::fold(key, base, patches, runs);
+        }
         let input = InputColumn::resolve(key)?;
         let patches = match patches.is_empty() {
             true => None,

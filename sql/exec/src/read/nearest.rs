@@ -2,158 +2,139 @@
 //!
 //! Each entry gives an interval for its row's distance. The search takes rows by ascending upper
 //! end until enough have passed the filter, and adds all rows whose intervals begin before that end.
+//! If the entries run out first, it asks the index for more.
 
-use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::IndexDescriptor;
-use sql_catalog::function::{Body, Function};
+use sql_catalog::descriptor::method::IndexMethod;
 use sql_plan::node;
-use sql_rows::row::{self, VALUE_VERSION};
+use sql_rows::row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::{ReadMode, many};
 use crate::context::Run;
-use crate::pushdown::EntryReader;
+use crate::pushdown::Nearest;
 use crate::search::key::{RowKey, TermSpace};
-use crate::search::quantize::Quantized;
+use crate::search::vector::{Effort, Neighbour};
 use crate::{search, store};
 
-/// The entries that are kept for each wanted row, without and with a filter.
+/// The entries that a range first returns for each wanted row, without and with a filter.
+const ASKED_PER_ROW: usize = 4;
+const ASKED_PER_FILTERED_ROW: usize = 16;
+/// The same for the entries that the gateway keeps, which cost less.
 const KEPT_PER_ROW: usize = 32;
 const KEPT_PER_FILTERED_ROW: usize = 256;
+/// A wider search asks for this many times the entries that it expects to need.
+const WIDENING: usize = 3;
 /// Rows that are fetched together to test the filter.
 const FETCHED_ROWS: usize = 64;
+/// A range with the rows of up to this many chunks is searched exhaustively.
+const EXACT_CHUNKS: usize = 4;
+/// pgvector's default for the parameter `lists`.
+const DEFAULT_LISTS: usize = 100;
 
-struct Neighbour {
-    low: f64,
-    high: f64,
-    key: RowKey,
-}
-
-impl Neighbour {
-    fn order(&self, other: &Self) -> Ordering {
-        self.high.total_cmp(&other.high).then_with(|| self.key.cmp(&other.key))
-    }
-}
-
-/// The entries with the lowest upper ends.
-struct Closest {
-    kept: Vec<Neighbour>,
-    capacity: usize,
-    /// An entry that ends here or later is dropped.
-    cutoff: f64,
-    /// The lowest distance that a dropped entry may have.
-    dropped: f64,
-    longest_key: usize,
-}
-
-impl Closest {
-    #[inline]
-    fn offer(&mut self, key: &[u8], (score, margin): (f64, f64)) {
-        let (low, high) = (score - margin, score + margin);
-        if high < self.cutoff {
-            self.longest_key = self.longest_key.max(key.len());
-            self.kept.push(Neighbour { low, high, key: RowKey::new(key) });
-            if self.kept.len() >= 2 * self.capacity {
-                self.trim();
-            }
-        } else if low < self.dropped {
-            self.dropped = low;
-        }
-    }
-
-    fn trim(&mut self) {
-        if self.kept.len() > self.capacity {
-            self.kept.select_nth_unstable_by(self.capacity, Neighbour::order);
-        }
-        for gone in self.kept.drain(self.capacity.min(self.kept.len())..) {
-            (self.cutoff, self.dropped) = (self.cutoff.min(gone.high), self.dropped.min(gone.low));
-        }
-    }
-}
-
-/// Reads the whole index. Returns `None` if a distance fails or memory is short.
-async fn closest(
-    (scan, index): (&node::Scan, &IndexDescriptor),
-    (distance, to): (&'static Function, &Datum),
-    capacity: usize,
-    run: &mut Run<'_>,
-) -> SqlResult<Option<Closest>> {
-    let quantized = Quantized::of_query(search::column(&scan.table, index, 0)?.0, to);
-    let ctx = run.ctx;
-    let estimate = |value: &[u8]| match (value, &quantized, &distance.body) {
-        ([VALUE_VERSION, code @ ..], Some(query), _) => query.estimate(code),
-        ([VALUE_VERSION, code @ ..], None, Body::Scalar(call)) => {
-            let args = [row::decode_datum(code).ok()?, to.clone()];
-            Some((call(&ctx.eval, &args).ok()?.as_f64()?, 0.0))
-        }
-        _ => None,
+/// Returns the effort that pgvector's settings ask for, with at least `entries` entries.
+fn effort(index: &IndexDescriptor, entries: usize, run: &Run<'_>) -> Effort {
+    let setting = |name| run.ctx.eval.session.setting(name).and_then(|text| text.parse().ok());
+    let breadth: usize = setting("hnsw.ef_search").unwrap_or(1);
+    let share = if index.method == IndexMethod::Ivfflat {
+        let lists = index.options.iter().find(|(name, _)| name == "lists");
+        let lists = lists.and_then(|(_, value)| value.parse().ok()).unwrap_or(DEFAULT_LISTS);
+        setting("ivfflat.probes").unwrap_or(1) as f64 / lists as f64
+    } else {
+        0.0
     };
-    let space = TermSpace::new(&scan.table, index, 0);
-    let mut reader = EntryReader::new(space.span(&[]), space.start.len(), true);
-    let (cutoff, dropped) = (f64::INFINITY, f64::INFINITY);
-    let mut closest = Closest { kept: Vec::new(), capacity, cutoff, dropped, longest_key: 0 };
-    let (mut held, mut has_failed) = (run.shared.pool.reserve(), false);
-    while !reader.is_done() {
-        let mut offer = |key: &[u8], value: &[u8]| match estimate(value) {
-            Some(estimate) => closest.offer(key, estimate),
-            None => has_failed = true,
-        };
-        reader.next(run, &mut offer).await?;
-        let bytes = closest.kept.len() * (size_of::<Neighbour>() + closest.longest_key);
-        if has_failed || held.set(bytes).is_err() {
-            return Ok(None);
-        }
-    }
-    closest.trim();
-    closest.kept.sort_unstable_by(Neighbour::order);
-    Ok(Some(closest))
+    let exact_rows = EXACT_CHUNKS * run.txn.scan_chunk_rows() as usize;
+    Effort { entries: entries.max(breadth), breadth, share, exact_rows }
 }
 
 /// Returns the candidates for the `count` nearest rows in key order. Returns `None` if the scan
 /// must read the table, as when too few of the nearest `max_rows` pass its filter.
 pub(super) async fn candidates(
     (scan, index): (&node::Scan, &IndexDescriptor),
-    target: (&'static Function, &Datum),
+    to: &Datum,
     (count, max_rows): (usize, usize),
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Vec<RowKey>>> {
-    if count > max_rows || target.1.is_null() {
+    if count > max_rows || to.is_null() {
         return Ok(None);
     }
-    let least = run.ctx.eval.session.setting("hnsw.ef_search");
-    let least: usize = least.and_then(|text| text.parse().ok()).unwrap_or(1);
-    let per_row = if scan.filter.is_some() { KEPT_PER_FILTERED_ROW } else { KEPT_PER_ROW };
-    let capacity = count.max(10).saturating_mul(per_row).min(max_rows).max(least);
-    let Some(closest) = closest((scan, index), target, capacity, run).await? else {
-        return Ok(None);
+    let space = TermSpace::new(&scan.table, index, 0);
+    let target = (search::column(&scan.table, index, 0)?.0, to);
+    let (asked, kept) = match scan.filter {
+        Some(_) => (ASKED_PER_FILTERED_ROW, KEPT_PER_FILTERED_ROW),
+        None => (ASKED_PER_ROW, KEPT_PER_ROW),
     };
-    let (table, kept) = (&*scan.table, &closest.kept);
-    let (mut passed, mut examined): (Vec<&Neighbour>, _) = (Vec::new(), 0);
-    while passed.len() < count && examined < kept.len() {
-        let Some(filter) = &scan.filter else {
-            passed.push(&kept[examined]);
-            examined += 1;
-            continue;
-        };
-        let part = &kept[examined..kept.len().min(examined + FETCHED_ROWS)];
-        let keys = part.iter().map(|it| it.key.in_table(table)).collect::<SqlResult<Vec<_>>>()?;
-        let rows = Box::pin(many(&keys, ReadMode::Plain, run)).await?;
-        for (neighbour, row) in part.iter().zip(rows) {
-            run.step().await?;
-            let row = row.ok_or_else(|| store::missing_row(table, index))?;
-            if run.holds(filter, &row::decode_wanted(table, &scan.columns, &row)?).await? {
-                passed.push(neighbour);
+    let (count, kept) = (count.max(1), count.max(10).saturating_mul(kept).min(max_rows));
+    let mut effort = effort(index, count.saturating_mul(asked).min(max_rows), run);
+    let (mut verdicts, mut held) = (BTreeMap::new(), run.shared.pool.reserve());
+    loop {
+        let capacity = kept.max(effort.entries);
+        let found = Nearest::find(&space, target, (effort, capacity), run).await?;
+        let Some(Nearest { closest, is_exhaustive }) = found else { return Ok(None) };
+        // An entry that ends later might have to yield to a dropped one.
+        let certain = closest.kept.partition_point(|it| it.high < closest.dropped);
+        let bytes = closest.kept.iter().map(|it| 2 * it.key.bytes()).sum();
+        if held.grow(bytes).is_err() {
+            return Ok(None);
+        }
+        let entries = &closest.kept[..certain];
+        let (mut passed, examined) =
+            first_passing((scan, index), entries, count, &mut verdicts, run).await?;
+        if let Some(end) = passed.get(count - 1).map(|last| last.high) {
+            // Further rows guard an exhaustive search against the rare larger rounding error.
+            let least = if is_exhaustive { effort.breadth } else { 0 };
+            let rest = closest.kept.iter().enumerate().skip(examined);
+            let rest = rest.filter(|(rank, it)| it.low <= end || *rank < least);
+            passed.extend(rest.map(|(_, it)| it));
+            let mut keys: Vec<RowKey> = passed.into_iter().map(|it| it.key.clone()).collect();
+            keys.sort();
+            return Ok(Some(keys));
+        }
+        let needed = count.saturating_mul(examined) / (passed.len() + 1);
+        let has_all = is_exhaustive && closest.dropped == f64::INFINITY;
+        if has_all || effort.entries >= max_rows || needed > max_rows {
+            return Ok(None);
+        }
+        // A pass that scores every entry costs the same for any number of results.
+        let wider = if is_exhaustive { max_rows } else { needed.max(effort.entries) };
+        effort.entries = wider.saturating_mul(WIDENING).min(max_rows);
+    }
+}
+
+/// Examines entries in order until `count` have passed the scan's filter. Returns those, perhaps
+/// with some more, and the number examined. `verdicts` remembers the rows that it has tested.
+async fn first_passing<'e>(
+    (scan, index): (&node::Scan, &IndexDescriptor),
+    entries: &'e [Neighbour<RowKey>],
+    count: usize,
+    verdicts: &mut BTreeMap<RowKey, bool>,
+    run: &mut Run<'_>,
+) -> SqlResult<(Vec<&'e Neighbour<RowKey>>, usize)> {
+    let Some(filter) = &scan.filter else {
+        return Ok((entries.iter().take(count).collect(), count.min(entries.len())));
+    };
+    let (table, mut passed, mut examined) = (&*scan.table, Vec::new(), 0);
+    for part in entries.chunks(FETCHED_ROWS) {
+        let untested: Vec<&RowKey> =
+            part.iter().map(|it| &it.key).filter(|key| !verdicts.contains_key(*key)).collect();
+        let keys = untested.iter().map(|key| key.in_table(table)).collect::<SqlResult<Vec<_>>>()?;
+        if !keys.is_empty() {
+            let rows = Box::pin(many(&keys, ReadMode::Plain, run)).await?;
+            for (key, row) in untested.into_iter().zip(rows) {
+                run.step().await?;
+                let row = row.ok_or_else(|| store::missing_row(table, index))?;
+                let row = row::decode_wanted(table, &scan.columns, &row)?;
+                verdicts.insert(key.clone(), run.holds(filter, &row).await?);
             }
         }
+        passed.extend(part.iter().filter(|it| verdicts.get(&it.key) == Some(&true)));
         examined += part.len();
+        if passed.len() >= count {
+            break;
+        }
     }
-    let last = passed.get(count.saturating_sub(1)).filter(|last| last.high < closest.dropped);
-    let Some(end) = last.map(|last| last.high) else { return Ok(None) };
-    let rest = kept.iter().enumerate().skip(examined);
-    passed.extend(rest.filter(|(rank, it)| it.low <= end || *rank < least).map(|(_, it)| it));
-    let mut keys: Vec<RowKey> = passed.into_iter().map(|it| it.key.clone()).collect();
-    keys.sort();
-    Ok(Some(keys))
+    Ok((passed, examined))
 }

@@ -32,13 +32,12 @@ pub(crate) async fn run_search(
 ) -> SqlResult<Option<FoundRows>> {
     let IndexSearch { condition, max_rows, max_keys, output, .. } = search;
     if let SearchCondition::Column(index, _, test) = condition
-        && let SearchTest::Nearest { distance, to, count } = &**test
+        && let SearchTest::Nearest { to, count, .. } = &**test
     {
         let (to, count) = (run.eval(to, &[]).await?, run.eval(count, &[]).await?);
         let count = count.as_i64().and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX);
         let source = (scan, index_of(&scan.table, *index)?);
-        let keys = Box::pin(nearest::candidates(source, (*distance, &to), (count, *max_rows), run))
-            .await?;
+        let keys = Box::pin(nearest::candidates(source, &to, (count, *max_rows), run)).await?;
         return Ok(keys.and_then(|keys| FoundRows::new(scan, keys, None, run)));
     }
     // A filter that has moved to the scan's parent needs its columns.

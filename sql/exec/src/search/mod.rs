@@ -16,9 +16,9 @@ mod extents;
 pub(crate) mod interval;
 mod json;
 pub(crate) mod key;
-pub(crate) mod quantize;
 mod query;
 mod terms;
+pub(crate) mod vector;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::method::ExclusionOperator;
@@ -65,7 +65,7 @@ pub(crate) fn entries(
         let (space, (kind, ty)) = (TermSpace::new(table, index, at), column(table, index, at)?);
         terms::of_value(kind, ty, value, &mut |term| prefixes.push(space.prefix(term)))?;
         if index.method.is_vector() {
-            stored = quantize::encode(kind, value)?;
+            stored = vector::quantize::encode(kind, value)?;
         }
     }
     if let Some(ExclusionPlace { space, interval }) = ExclusionPlace::of(table, index, &values)? {

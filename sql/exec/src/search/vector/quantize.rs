@@ -5,7 +5,7 @@
 //! ```
 //!
 //! An element is about `offset + step * code`, and `error` is the length of the remainder. Each
-//! vector has its own scale, so the index needs no training. Sparse vectors and bit strings are
+//! vector has its own scale, so the codes need no training. Sparse vectors and bit strings are
 //! already compact, and are stored as they are.
 
 use bytes::Bytes;
@@ -24,7 +24,7 @@ const BLOCK: usize = 2_048;
 const DEVIATIONS: f64 = 2.0;
 
 /// A dense vector, rounded to equal steps.
-pub(crate) struct Quantized {
+pub(super) struct Quantized {
     metric: Metric,
     header: [f64; 5],
     codes: Vec<i16>,
@@ -34,7 +34,7 @@ pub(crate) struct Quantized {
 }
 
 /// Returns the value of a vector's entry.
-pub(super) fn encode(kind: TermKind, value: &Datum) -> SqlResult<Bytes> {
+pub(in crate::search) fn encode(kind: TermKind, value: &Datum) -> SqlResult<Bytes> {
     let mut stored = vec![VALUE_VERSION];
     match Quantized::new(kind, value, u8::MAX.into()) {
         Some(Quantized { header, codes, .. }) => {
@@ -46,9 +46,17 @@ pub(super) fn encode(kind: TermKind, value: &Datum) -> SqlResult<Bytes> {
     Ok(stored.into())
 }
 
+/// Appends the approximate elements of a stored code.
+pub(super) fn restore(stored: &[u8], elements: &mut Vec<f32>) {
+    let Some((header, codes)) = stored.split_first_chunk::<HEADER_BYTES>() else { return };
+    let words = header.as_chunks::<8>().0;
+    let [offset, step] = [0, 1].map(|at| f64::from_le_bytes(words[at]) as f32);
+    elements.extend(codes.iter().map(|code| offset + step * f32::from(*code)));
+}
+
 impl Quantized {
     /// Returns `None` unless the value is a dense vector.
-    pub(crate) fn of_query(kind: TermKind, value: &Datum) -> Option<Self> {
+    pub(super) fn of_query(kind: TermKind, value: &Datum) -> Option<Self> {
         Quantized::new(kind, value, MAX_QUERY_CODE)
     }
 
@@ -78,7 +86,7 @@ impl Quantized {
     /// Returns a score that grows with the distance to a stored vector, and its likely margin of
     /// error. The score is NaN if the distance is. Returns `None` if the dimensions differ.
     #[inline]
-    pub(crate) fn estimate(&self, stored: &[u8]) -> Option<(f64, f64)> {
+    pub(super) fn estimate(&self, stored: &[u8]) -> Option<(f64, f64)> {
         let (header, codes) = stored.split_first_chunk::<HEADER_BYTES>()?;
         if codes.len() != self.codes.len() {
             return None;
