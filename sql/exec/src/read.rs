@@ -8,6 +8,7 @@ mod lookups;
 mod matching;
 mod merge;
 mod nearest;
+mod posting_list;
 mod postings;
 pub(crate) mod recheck;
 mod searches;

@@ -1,6 +1,7 @@
 //! Reads a long span of an inverted or vector index through the column cache.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
 use bytes::Bytes;
@@ -16,9 +17,10 @@ use txn::version::Gate;
 use super::columns::describe_search;
 use super::output::Batches;
 use super::program::{VERSION, WireProgram};
-use super::searches::WireSearch;
+use super::searches::{PackedBlocks, WireSearch};
 use crate::context::Run;
 use crate::search::key::suffix;
+use crate::search::packed::{PackedKeys, Packer};
 
 /// The entries of an ordinary page.
 const PAGE: usize = 512;
@@ -70,13 +72,19 @@ impl EntryReader {
         Some(Box::new(Stream { results, is_search: false }))
     }
 
-    /// Visits the next entries in key order: their primary key columns and, if requested, values.
-    pub(crate) async fn next(
+    /// Returns the primary key columns of the next entries, and how many of them were cached.
+    pub(crate) async fn next_keys(
         &mut self,
         run: &mut Run<'_>,
-        visit: &mut (impl FnMut(&[u8], &[u8]) + Send),
-    ) -> SqlResult<()> {
-        self.search(None, run, visit).await.map(drop)
+    ) -> SqlResult<(Vec<Arc<PackedKeys>>, usize)> {
+        let (program, mut packer) = (WireSearch::of_postings(self.start), Packer::default());
+        let mut pack = |key: &[u8], _: &[u8]| packer.push(key);
+        let blocks = match self.search(Some(&program), run, &mut pack).await? {
+            Some(output) => PackedBlocks::receive(&output)
+                .ok_or_else(|| SqlError::internal("a node returned a malformed posting list"))?,
+            None => vec![Arc::new(packer.finish())],
+        };
+        Ok((blocks, self.stream().map_or(0, |stream| stream.last_cached_rows() as usize)))
     }
 
     /// Returns the leaseholder's output of `search` for the next entries. Where it cannot run, visits

@@ -2,10 +2,12 @@
 //!
 //! One request reads the start of every posting list, which shows how dense each is. The sparsest
 //! lists that cover the query supply the candidates. The others remove candidates, and are read only
-//! while that is cheaper than fetching the rows.
+//! while that is cheaper than fetching the rows or looking up their entries. Lists stay packed
+//! unless they supply candidates.
 
 use std::cmp::Reverse;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -13,10 +15,12 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::memory::Reservation;
 
+use super::posting_list::List;
 use crate::context::Run;
 use crate::pushdown::EntryReader;
 use crate::search::Query;
 use crate::search::key::{RowKey, suffix};
+use crate::search::packed::Packer;
 
 /// The entries that the first request reads of each span, and its most spans.
 const FIRST_ENTRIES: usize = 16;
@@ -25,6 +29,10 @@ const SPANS_PER_REQUEST: usize = 256;
 const ENTRIES_PER_FETCH: usize = 64;
 /// The same for a redundant list, which is less likely to be cached.
 const REDUNDANT_ENTRIES_PER_FETCH: usize = 32;
+/// The same for looking up one entry.
+const ENTRIES_PER_LOOKUP: usize = 16;
+/// This many entries that are known to be cached count as one, because a search skips most of them.
+const CACHED_PER_ENTRY: usize = 8;
 /// Below this many candidates, a redundant list is read only if its first entries remove some.
 const MANY_CANDIDATES: usize = 512;
 /// This many candidates are not worth another request.
@@ -33,16 +41,6 @@ const FEW_CANDIDATES: usize = 8;
 const INTERSECTION_FACTOR: usize = 8;
 /// The memory of a key in a list and in the copies that are merged, without a long key's bytes.
 const KEY_BYTES: usize = 4 * size_of::<RowKey>();
-
-/// The rows with an entry in some spans.
-struct List {
-    /// Sorted and distinct if `is_ordered` or nothing is unread.
-    keys: Vec<RowKey>,
-    unread: Vec<EntryReader>,
-    start: usize,
-    is_ordered: bool,
-    is_redundant: bool,
-}
 
 enum Tree {
     List(usize),
@@ -99,40 +97,30 @@ pub(super) async fn candidates(
             if search.held.grow(page.bytes() + page.len() * KEY_BYTES).is_err() {
                 return Ok(None);
             }
-            let list = &mut search.lists[*at];
+            let (list, mut packer) = (&mut search.lists[*at], Packer::default());
             for (key, _) in page.iter() {
-                list.keys.push(RowKey::new(suffix(key, list.start)?));
+                packer.push(suffix(key, list.start)?);
             }
+            list.push(Arc::new(packer.finish()));
             list.unread.extend(rest.map(|rest| EntryReader::new(rest, list.start, false)));
         }
     }
-    search.lists.iter_mut().for_each(List::sort_if_complete);
+    for list in &mut search.lists {
+        list.is_charged = list.is_complete();
+        list.sort_if_complete();
+    }
     if let (&Tree::List(at), Some(limit)) = (&tree, limit)
-        && search.lists[at].is_ordered
+        && search.lists[at].is_ordered()
         && limit <= max_rows
     {
-        while search.lists[at].keys.len() < limit && search.extend(at, run).await? {}
-        if search.lists[at].keys.len() >= limit {
-            return Ok(Some((search.lists.swap_remove(at).keys, true)));
+        while search.lists[at].len < limit && search.extend(at, run).await? {}
+        if search.lists[at].len >= limit {
+            return Ok(search.charge_keys(at, run).then(|| (search.lists[at].keys(), true)));
         }
     }
     search.sort_by_size(&mut tree);
     let keys = search.generate(&tree, max_rows, run).await?;
     Ok(keys.map(|keys| (keys, search.is_exact)))
-}
-
-impl List {
-    fn sort_if_complete(&mut self) {
-        if self.unread.is_empty() && !self.is_ordered {
-            self.keys.sort();
-            self.keys.dedup();
-        }
-    }
-
-    /// True if the keys read so far show whether the list has `key`.
-    fn decides(&self, key: &RowKey) -> bool {
-        self.unread.is_empty() || self.is_ordered && self.keys.last().is_some_and(|it| key <= it)
-    }
 }
 
 impl Search {
@@ -141,9 +129,9 @@ impl Search {
             Query::Unrestricted => None,
             Query::Entries { spans, start, is_ordered, is_redundant } => {
                 let at = self.lists.len();
+                let prefix = spans.first().filter(|_| is_ordered).map(|span| span.start.clone());
                 all.extend(spans.into_iter().map(|span| (at, span)));
-                let (keys, unread) = (Vec::new(), Vec::new());
-                self.lists.push(List { keys, unread, start, is_ordered, is_redundant });
+                self.lists.push(List::new(start, prefix, is_redundant));
                 Some(Tree::List(at))
             }
             Query::Without(entries) => match self.add(*entries, all)? {
@@ -162,10 +150,10 @@ impl Search {
         match tree {
             Tree::Without(_) => Size::Unbounded,
             Tree::List(at) => match &self.lists[*at] {
-                list if list.unread.is_empty() => Size::Known(list.keys.len()),
+                list if list.is_complete() => Size::Known(list.len),
                 list => {
-                    let last = list.keys.last().filter(|_| list.is_ordered);
-                    Size::Reaches(Reverse(last.cloned().unwrap_or_default()))
+                    let last = list.last().filter(|_| list.is_ordered());
+                    Size::Reaches(Reverse(last.unwrap_or_default()))
                 }
             },
             Tree::AtLeast(count, parts) => {
@@ -181,21 +169,38 @@ impl Search {
 
     /// Reads more of a list. Returns false if it is complete or memory is short.
     async fn extend(&mut self, at: usize, run: &mut Run<'_>) -> SqlResult<bool> {
-        let List { keys, unread, .. } = &mut self.lists[at];
-        let Some(reader) = unread.last_mut().filter(|_| !self.is_out_of_memory) else {
+        let list = &mut self.lists[at];
+        let Some(reader) = list.unread.last_mut().filter(|_| !self.is_out_of_memory) else {
             return Ok(false);
         };
-        let mut bytes = 0;
-        let mut add = |key: &[u8], _: &[u8]| {
-            bytes += KEY_BYTES + key.len();
-            keys.push(RowKey::new(key));
-        };
-        reader.next(run, &mut add).await?;
-        unread.pop_if(|reader| reader.is_done());
+        let (blocks, cached) = reader.next_keys(run).await?;
+        list.unread.pop_if(|reader| reader.is_done());
+        list.cached += cached;
+        let bytes = blocks.iter().map(|block| block.bytes()).sum();
+        blocks.into_iter().for_each(|block| list.push(block));
+        self.charge(bytes, run);
+        // A list that cannot be sorted must not count as complete.
+        let is_due = self.lists[at].is_complete() && !self.lists[at].is_ordered();
+        if is_due && !self.charge_keys(at, run) {
+            self.lists[at].is_abandoned = true;
+        }
         self.lists[at].sort_if_complete();
-        self.is_out_of_memory = self.held.grow(bytes).is_err()
-            || self.held.bytes() > run.shared.pool.buffer_limit() / 2;
         Ok(true)
+    }
+
+    fn charge(&mut self, bytes: usize, run: &Run<'_>) {
+        self.is_out_of_memory |= self.held.grow(bytes).is_err()
+            || self.held.bytes() > run.shared.pool.buffer_limit() / 2;
+    }
+
+    /// Reserves the memory for unpacking a list. Returns false if that is short.
+    fn charge_keys(&mut self, at: usize, run: &Run<'_>) -> bool {
+        let list = &mut self.lists[at];
+        let bytes = list.len * KEY_BYTES + list.key_bytes();
+        list.is_charged = list.is_charged
+            || self.held.bytes() + bytes <= run.shared.pool.buffer_limit() / 2
+                && self.held.grow(bytes).is_ok();
+        list.is_charged
     }
 
     /// Returns the sorted candidates of a tree, unless there are more than `most`.
@@ -210,10 +215,10 @@ impl Search {
                 Tree::AtLeast(count, parts) => (*count, parts),
                 Tree::Without(_) => return Ok(None),
                 Tree::List(at) => {
-                    while self.lists[*at].keys.len() <= most && self.extend(*at, run).await? {}
+                    while self.lists[*at].len <= most && self.extend(*at, run).await? {}
                     let list = &self.lists[*at];
-                    let fits = list.unread.is_empty() && list.keys.len() <= most;
-                    return Ok(fits.then(|| list.keys.clone()));
+                    let fits = list.is_complete() && list.len <= most && self.charge_keys(*at, run);
+                    return Ok(fits.then(|| self.lists[*at].keys()));
                 }
             };
             // A row that is in `count` parts is in one of any `parts.len() - count + 1`.
@@ -282,31 +287,38 @@ impl Search {
         keys: &[&RowKey],
         run: &mut Run<'_>,
     ) -> SqlResult<Vec<bool>> {
-        let (mut verdicts, mut position, mut misses) = (Vec::with_capacity(keys.len()), 0, 0);
+        let (mut verdicts, mut misses) = (Vec::with_capacity(keys.len()), 0);
         loop {
-            let list = &self.lists[at];
-            while let Some(key) = keys.get(verdicts.len()).filter(|key| list.decides(key)) {
-                position += list.keys[position..].iter().take_while(|own| own < key).count();
-                let is_hit = (list.keys.get(position) == Some(*key)) != is_negated;
-                misses += usize::from(!is_hit);
-                verdicts.push(is_hit);
-            }
+            let (list, decided) = (&self.lists[at], verdicts.len());
+            list.decide(&keys[decided..], &mut verdicts);
+            misses += verdicts[decided..].iter().filter(|has| **has == is_negated).count();
             let open = keys.len() - verdicts.len();
-            // An unordered list removes nothing before its end.
-            let worth = if self.saves_all_fetches || !list.is_ordered {
+            let worth = if !list.is_ordered() {
+                // An unordered list removes nothing before its end.
                 keys.len() * ENTRIES_PER_FETCH
+            } else if self.saves_all_fetches {
+                keys.len() * ENTRIES_PER_LOOKUP
             } else if list.is_redundant && open < MANY_CANDIDATES {
                 misses * REDUNDANT_ENTRIES_PER_FETCH
             } else {
                 (misses + FEW_CANDIDATES) * ENTRIES_PER_FETCH
             };
+            // The cached entries of an unordered list must still be sorted.
+            let cheap = if list.is_ordered() { list.cached.min(list.len) } else { 0 };
+            let spent = list.len - cheap + cheap / CACHED_PER_ENTRY;
             let saved = if self.saves_all_fetches && open > 0 { keys.len() } else { open };
-            let pays = saved > FEW_CANDIDATES && list.keys.len() < worth;
-            if !pays || !self.extend(at, run).await? {
-                self.is_exact &= open == 0;
-                verdicts.resize(keys.len(), true);
-                return Ok(verdicts);
+            if saved > FEW_CANDIDATES && spent < worth && self.extend(at, run).await? {
+                continue;
             }
+            // The candidates are too sparse in this list. A lookup costs about as much as a fetch,
+            // so it pays only if it leaves no row to fetch.
+            if saved > FEW_CANDIDATES && self.saves_all_fetches && self.is_exact {
+                self.lists[at].look_up(&keys[verdicts.len()..], &mut verdicts, run).await?;
+            }
+            self.is_exact &= verdicts.len() == keys.len();
+            verdicts.iter_mut().for_each(|has| *has ^= is_negated);
+            verdicts.resize(keys.len(), true);
+            return Ok(verdicts);
         }
     }
 }

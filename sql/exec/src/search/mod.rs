@@ -16,6 +16,7 @@ mod extents;
 pub(crate) mod interval;
 mod json;
 pub(crate) mod key;
+pub(crate) mod packed;
 mod query;
 mod terms;
 pub(crate) mod vector;

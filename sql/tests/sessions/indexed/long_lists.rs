@@ -164,3 +164,28 @@ async fn searches_agree_with_scans_under_writes_splits_and_old_snapshots() {
     let [search, _] = nearest("t", 1, 1);
     assert!(counter(reader, &search, "ranges=").await > 2, "the vector index has not split");
 }
+
+#[tokio::test(start_paused = true)]
+async fn posting_lists_are_packed_and_a_rare_term_skips_a_common_one() {
+    let (cluster, _, mut client) = cluster(256).await;
+    let client = &mut client;
+    ok(client, "create table t (id int primary key, v tsvector); create index on t using gin (v)").await;
+    let words = "case when g % 400 > 0 then 'common ' end, case when g % 200 = 0 then 'rare ' end";
+    ok(client, &format!("insert into t select g, concat({words})::tsvector from generate_series(1, 4000) g"))
+        .await;
+    let count = |query: &str| format!("select count(*) from t where v @@ '{query}'");
+    for query in ["rare & common", "rare & !common"] {
+        let keys = counter(client, &count(query), "keys=").await;
+        assert!(keys < 1_500, "{query} read {keys} of 3,990 entries");
+        assert_eq!(first(client, &count(query)).await, "10");
+    }
+    let plan = ok(client, &format!("explain analyze {}", count("rare & common"))).await.join(" ");
+    assert!(!plan.contains("Removed"), "{plan}");
+
+    let old = &mut session(&unfinalized(&cluster, ClusterVersion(2)).0);
+    for (client, bytes_per_entry) in [(client, 1..2), (old, 4..20)] {
+        assert_eq!(first(client, &count("common")).await, "3990");
+        let bytes = counter(client, &count("common"), "bytes=").await;
+        assert!(bytes_per_entry.contains(&(bytes / 3_990)), "{bytes} bytes");
+    }
+}

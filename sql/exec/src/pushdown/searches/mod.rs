@@ -3,6 +3,7 @@
 
 mod column_key;
 mod neighbours;
+mod postings;
 
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use txn::rows::Rows;
 use self::column_key::ColumnKey;
 pub(super) use self::neighbours::Neighbours;
 use self::neighbours::WireNearest;
+pub(super) use self::postings::PackedBlocks;
 use super::program;
 use crate::search::vector::Effort;
 
@@ -41,6 +43,11 @@ impl WireSearch {
         Some(WireSearch { version: VERSION, start: start as u32, nearest })
     }
 
+    /// Returns the program whose output is [`PackedBlocks`].
+    pub(super) fn of_postings(start: usize) -> Self {
+        WireSearch { version: VERSION, start: start as u32, nearest: None }
+    }
+
     pub(super) fn is_of_vectors(&self) -> bool {
         self.nearest.is_some()
     }
@@ -49,7 +56,10 @@ impl WireSearch {
 /// Decodes a program that has [`VERSION`].
 pub(super) fn prepare(program: &Bytes) -> Option<Arc<dyn ScanProgram>> {
     let WireSearch { start, nearest, .. } = WireSearch::decode(program.clone()).ok()?;
-    nearest?.prepare(start)
+    match nearest {
+        Some(nearest) => nearest.prepare(start),
+        None => Some(postings::prepare(start)),
+    }
 }
 
 /// True if a cache key names a column of these programs.
@@ -60,5 +70,8 @@ pub(super) fn owns_column(key: &[u8]) -> bool {
 /// See [`txn::processor::ScanProcessor::fold`].
 pub(super) fn fold(key: &[u8], base: Option<&Column>, patches: &Rows, runs: &[Run]) -> Option<Column> {
     let ColumnKey { start, space } = ColumnKey::decode(key)?;
-    space.and_then(|_| neighbours::fold(start as usize, base, patches, runs))
+    match space {
+        Some(_) => neighbours::fold(start as usize, base, patches, runs),
+        None => postings::fold(start as usize, base, patches, runs),
+    }
 }
