@@ -14,6 +14,9 @@ const USAGE: &str = "usage: cargo xtask bench [CASE...] [--binary FILE] [--peer 
     [--client FILE] [--nodes 1|3] [--tls] [--isolation LEVEL] [--split RANGES] [--seconds N] \
     [--scale FACTOR]";
 
+/// The rate of a vector search counts only with this recall.
+const MIN_RECALL: f64 = 0.9;
+
 /// A name, a workload and its scale, the numbers of clients, and more flags of `workload run`,
 /// separated by `|`. A case with `--beside` compares the target with itself.
 type Case = (&'static str, &'static str, f64, &'static [u32], &'static str);
@@ -193,6 +196,13 @@ fn run_group(options: &Options, cases: &[&Case], directory: &Path) -> Result<()>
             let before = target.cpu_seconds()?;
             let report = workload("run", peer, &all)?;
             let cpu = target.cpu_seconds()? - before;
+            // The target's figures come first.
+            let recall = report.lines().find_map(|line| line.trim().strip_prefix("recall"));
+            if let Some(recall) = recall.map(str::trim)
+                && recall.parse::<f64>()? < MIN_RECALL
+            {
+                return Err(format!("the target's recall is {recall}, below {MIN_RECALL}").into());
+            }
             let rate = report.strip_prefix("target: ").and_then(|rest| rest.split(' ').next());
             // Other statements and the final checks would count as the operations' cost.
             if let Some(rate) = rate.filter(|_| name == "oltp" && !report.contains("background")) {

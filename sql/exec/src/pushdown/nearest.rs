@@ -37,11 +37,12 @@ impl Nearest {
         let (mut target, mut has_failed) = (None, false);
         let (mut held, mut read_ahead) = (run.shared.pool.reserve(), pool.reserve());
         while !reader.is_done() {
-            let mut offer = |key: &[u8], value: &[u8]| {
-                match target.get_or_insert_with(|| Target::new(kind, to.clone())).score(value) {
-                    Some(bounds) => found.closest.offer(bounds, || RowKey::new(key)),
-                    None => has_failed = true,
-                }
+            let mut offer = |key: &[u8], value: &[u8]| match target
+                .get_or_insert_with(|| Target::new(kind, to.clone()))
+                .score(value)
+            {
+                Some(bounds) => found.closest.offer(bounds, || RowKey::new(key)),
+                None => has_failed = true,
             };
             let output = reader.search(program.as_ref(), run, &mut offer).await?;
             if let Some(output) = &output {

@@ -107,7 +107,9 @@ impl List {
                 (blocks, cursor) = (&blocks[blocks.partition_point(is_before)..], None);
             }
             match blocks.first() {
-                Some(block) => verdicts.push(cursor.get_or_insert_with(|| block.cursor()).seek(&bytes)),
+                Some(block) => {
+                    verdicts.push(cursor.get_or_insert_with(|| block.cursor()).seek(&bytes))
+                }
                 None if is_complete => verdicts.push(false),
                 None => return,
             }

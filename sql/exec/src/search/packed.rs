@@ -164,7 +164,8 @@ impl Cursor<'_> {
     /// Returns whether ascending keys include `wanted`, which must not be below an earlier one.
     pub(crate) fn seek(&mut self, wanted: &[u8]) -> bool {
         let PackedKeys { data, groups, .. } = self.keys;
-        let is_reached = |at: &usize| take_bytes(&mut &data[at + 1..]).is_some_and(|it| it <= wanted);
+        let is_reached =
+            |at: &usize| take_bytes(&mut &data[at + 1..]).is_some_and(|it| it <= wanted);
         let next = self.read.div_ceil(GROUP_KEYS);
         if groups.get(next).is_some_and(is_reached) {
             let group = next + groups[next + 1..].partition_point(is_reached);
@@ -206,7 +207,10 @@ mod tests {
         let mut keys = mixed();
         for _ in 0..2 {
             let sent = PackedKeys::from_data(pack(&keys).data).unwrap();
-            assert_eq!((unpack(&sent), sent.len(), sent.last()), (keys.clone(), 900, &keys[899][..]));
+            assert_eq!(
+                (unpack(&sent), sent.len(), sent.last()),
+                (keys.clone(), 900, &keys[899][..])
+            );
             assert_eq!(sent.groups, pack(&keys).groups);
             assert_eq!(sent.cursor().advance_to(77).unwrap(), keys[77]);
             keys.sort();

@@ -125,7 +125,8 @@ async fn searches_agree_with_scans_under_writes_splits_and_old_snapshots() {
     ok(writer, "create table t (id int primary key, e vector(6), a int[])").await;
     ok(writer, "create index on t using hnsw (e); create index on t using gin (a)").await;
     let values = |n: &str| format!("{}, array[0, 1 + ({n}) % 2, 10 + ({n}) % 29]", vector(n));
-    ok(writer, &format!("insert into t select g, {} from generate_series(1, 500) g", values("g"))).await;
+    ok(writer, &format!("insert into t select g, {} from generate_series(1, 500) g", values("g")))
+        .await;
     let compare = async |client: &mut Session, round: u32| {
         // An index this small is searched completely, although through its partitions.
         let [search, scan] = nearest("t", round, 30);
@@ -138,14 +139,18 @@ async fn searches_agree_with_scans_under_writes_splits_and_old_snapshots() {
     };
     for round in 0..24_u32 {
         if round % 8 == 2 {
-            ok(old, "rollback; begin isolation level repeatable read; select count(*) from t").await;
+            ok(old, "rollback; begin isolation level repeatable read; select count(*) from t")
+                .await;
         }
         let (some, id) = (format!("id % 41 = {}", round * 7 % 41), format!("id + {round}"));
         ok(writer, &format!("begin; update t set (e, a) = ({}) where {some}", values(&id))).await;
         ok(writer, &format!("delete from t where id % 97 = {round}")).await;
         let (new, series) = (values("g"), format!("generate_series({round}, 600, 97) g"));
-        ok(writer, &format!("insert into t select g + 50, {new} from {series} on conflict do nothing"))
-            .await;
+        ok(
+            writer,
+            &format!("insert into t select g + 50, {new} from {series} on conflict do nothing"),
+        )
+        .await;
         if round % 3 == 0 {
             compare(writer, round).await;
         }
@@ -169,10 +174,16 @@ async fn searches_agree_with_scans_under_writes_splits_and_old_snapshots() {
 async fn posting_lists_are_packed_and_a_rare_term_skips_a_common_one() {
     let (cluster, _, mut client) = cluster(256).await;
     let client = &mut client;
-    ok(client, "create table t (id int primary key, v tsvector); create index on t using gin (v)").await;
-    let words = "case when g % 400 > 0 then 'common ' end, case when g % 200 = 0 then 'rare ' end";
-    ok(client, &format!("insert into t select g, concat({words})::tsvector from generate_series(1, 4000) g"))
+    ok(client, "create table t (id int primary key, v tsvector); create index on t using gin (v)")
         .await;
+    let words = "case when g % 400 > 0 then 'common ' end, case when g % 200 = 0 then 'rare ' end";
+    ok(
+        client,
+        &format!(
+            "insert into t select g, concat({words})::tsvector from generate_series(1, 4000) g"
+        ),
+    )
+    .await;
     let count = |query: &str| format!("select count(*) from t where v @@ '{query}'");
     for query in ["rare & common", "rare & !common"] {
         let keys = counter(client, &count(query), "keys=").await;

@@ -38,7 +38,12 @@ pub(super) struct WireSearch {
 
 impl WireSearch {
     /// Returns the program whose output is [`Neighbours`].
-    pub(super) fn of_vectors(start: usize, kind: TermKind, to: &Datum, effort: Effort) -> Option<Self> {
+    pub(super) fn of_vectors(
+        start: usize,
+        kind: TermKind,
+        to: &Datum,
+        effort: Effort,
+    ) -> Option<Self> {
         let nearest = Some(WireNearest::new(kind, to, effort)?);
         Some(WireSearch { version: VERSION, start: start as u32, nearest })
     }
@@ -68,7 +73,12 @@ pub(super) fn owns_column(key: &[u8]) -> bool {
 }
 
 /// See [`txn::processor::ScanProcessor::fold`].
-pub(super) fn fold(key: &[u8], base: Option<&Column>, patches: &Rows, runs: &[Run]) -> Option<Column> {
+pub(super) fn fold(
+    key: &[u8],
+    base: Option<&Column>,
+    patches: &Rows,
+    runs: &[Run],
+) -> Option<Column> {
     let ColumnKey { start, space } = ColumnKey::decode(key)?;
     match space {
         Some(_) => neighbours::fold(start as usize, base, patches, runs),

@@ -38,9 +38,10 @@ impl Space {
             (Datum::Packed(TypeId::SparseVec, bytes), _) => {
                 hashed(vector::dimensions(value), vector::sparse_entries(bytes))
             }
-            (_, Some(bits)) => {
-                hashed(bits.len, (0..bits.len).filter(|at| bits.get(*at)).map(|at| (at as u32, 1.0)))
-            }
+            (_, Some(bits)) => hashed(
+                bits.len,
+                (0..bits.len).filter(|at| bits.get(*at)).map(|at| (at as u32, 1.0)),
+            ),
             _ => vector::elements(value).unwrap_or_default(),
         };
         if self.kind == TermKind::Vector(Metric::Cosine) || self.kind == JACCARD {

@@ -44,7 +44,9 @@ impl<F: Fn(u64) -> Datum> Index<F> {
     }
 
     fn part(&self, first: u64) -> Part {
-        let entry = |row: u64| (row.to_be_bytes(), quantize::encode(self.kind, &(self.value)(row)).unwrap());
+        let entry = |row: u64| {
+            (row.to_be_bytes(), quantize::encode(self.kind, &(self.value)(row)).unwrap())
+        };
         let entries: Vec<_> = (first..first + BLOCK_ROWS).map(entry).collect();
         let block = Block::new(entries.iter().map(|(key, value)| Some((&key[..], &value[..]))));
         Part { block: Arc::new(block.unwrap()), rows: None, is_recent: false }
@@ -68,8 +70,10 @@ impl<F: Fn(u64) -> Datum> Index<F> {
         let target = Target::new(self.kind, (self.value)(row));
         let mut search = Search::new(&target, effort);
         self.parts.iter().for_each(|part| search.push(part.clone()));
-        let work = std::iter::from_fn(|| Some(search.step().unwrap()).filter(|work| *work > 0)).sum();
-        let found = search.finish().1.map(|it| (it.high, u64::from_be_bytes(it.key.try_into().unwrap())));
+        let work =
+            std::iter::from_fn(|| Some(search.step().unwrap()).filter(|work| *work > 0)).sum();
+        let found =
+            search.finish().1.map(|it| (it.high, u64::from_be_bytes(it.key.try_into().unwrap())));
         let mut found: Vec<_> = found.collect();
         found.sort_by(|a, b| a.partial_cmp(b).unwrap());
         found.truncate(10);
@@ -91,16 +95,16 @@ impl<F: Fn(u64) -> Datum> Index<F> {
 
 #[test]
 fn eight_times_the_rows_need_less_than_twice_the_distances() {
-    let [small, large] = [2_000, 16_000].map(|rows| {
-        Index::new(L2, rows, |row| dense(&point(row, rows / 100, 16))).measure(EFFORT)
-    });
+    let [small, large] = [2_000, 16_000]
+        .map(|rows| Index::new(L2, rows, |row| dense(&point(row, rows / 100, 16))).measure(EFFORT));
     assert!(small.0 >= 90 && large.0 >= 90 && large.1 < 2 * small.1, "{small:?} {large:?}");
 }
 
 #[test]
 fn recall_holds_without_clusters_and_follows_the_breadth() {
     let index = Index::new(L2, 4_000, |row| dense(&point(row, 1, 32)));
-    let [narrow, usual, wide] = [5, 40, 200].map(|breadth| index.measure(Effort { breadth, ..EFFORT }));
+    let [narrow, usual, wide] =
+        [5, 40, 200].map(|breadth| index.measure(Effort { breadth, ..EFFORT }));
     assert!(usual.0 >= 90 && wide.0 == 100, "{usual:?} {wide:?}");
     assert!(narrow.1 < usual.1 / 2 && usual.1 < wide.1, "{narrow:?} {usual:?} {wide:?}");
 }
@@ -108,7 +112,8 @@ fn recall_holds_without_clusters_and_follows_the_breadth() {
 #[test]
 fn every_distance_and_type_skips_most_rows() {
     fn check(kind: TermKind, value: impl Fn(u64) -> Datum) {
-        let (recall, work) = Index::new(kind, 1_250, value).measure(Effort { breadth: 20, ..EFFORT });
+        let (recall, work) =
+            Index::new(kind, 1_250, value).measure(Effort { breadth: 20, ..EFFORT });
         assert!(recall >= 90 && work < 625, "{kind:?}: recall {recall} after {work} distances");
     }
     for metric in [Metric::NegativeInnerProduct, Metric::Cosine, Metric::L1] {
@@ -164,7 +169,8 @@ fn partitions_follow_the_data_and_leave_with_it() {
 #[test]
 fn equal_and_extreme_vectors_are_searched_completely() {
     for scale in [0.0, 3e38] {
-        let index = Index::new(L2, 750, |row| dense(&[scale * random(row, 0), scale * random(row, 1)]));
+        let index =
+            Index::new(L2, 750, |row| dense(&[scale * random(row, 0), scale * random(row, 1)]));
         assert!(index.measure(EFFORT).0 >= 90, "scale {scale}");
     }
 }
