@@ -27,7 +27,7 @@ use super::{StatementContext, explain, paused, restricted, schema_change, set_co
 use crate::boxed::pin_in_place;
 use crate::cursors::{Rest, position_parameters, positioned_target};
 use crate::plan_cache::Shape;
-use crate::sinks::send_row;
+use crate::sinks::{Collected, send_row};
 
 /// Rows that are fetched at a time.
 const BATCH_ROWS: usize = 1_000;
@@ -77,23 +77,6 @@ impl Outcome {
 
     pub(crate) fn columns(&self) -> &[OutputColumn] {
         self.plan.as_ref().map_or(&self.columns, |plan| &plan.columns)
-    }
-}
-
-/// Keeps the row of a statement that has one at most.
-struct OneRow(Vec<Row>);
-
-impl ResultSink for OneRow {
-    fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
-        self.0.push(row.to_vec());
-        Ok(())
-    }
-    fn can_discard(&self) -> bool {
-        true
-    }
-    /// Asks for OIDs, not for the names that they display.
-    fn is_binary(&self, _: usize) -> bool {
-        true
     }
 }
 
@@ -313,14 +296,17 @@ pub(super) async fn collect(
     }
     // Only EXECUTE hides writes from a statement that may write itself.
     let hides_writes = cx.calls.pin.is_some() && !cx.calls.is_read_only;
-    if hides_writes || !plan.ctes.is_empty() || !sql_exec::is_single_row(&plan) {
+    // Only a fetch appends keys and object names to its rows.
+    let has_extras = plan.cursor_source.is_some()
+        || plan.columns.iter().any(|column| column.ty.may_show_names());
+    if hides_writes || has_extras || !plan.ctes.is_empty() || !sql_exec::is_single_row(&plan) {
         return pin_in_place(|| fetch_all(cx, plan, params, wanted, hides_writes)).await;
     }
     // The statement cannot stop early, so it runs in one step, as a client's does.
     if let Some(pin) = cx.calls.pin {
         cx.open.txn.resume(pin);
     }
-    let (mut rows, mut held) = (OneRow(Vec::new()), cx.memory().reserve());
+    let (mut rows, mut held) = (Collected::default(), cx.memory().reserve());
     let count = cx.run(&plan, params, &mut rows).await?;
     rows.0.iter().try_for_each(|row| held.grow_row(row))?;
     Ok(Outcome::of_plan(plan, rows.0, count, held))
