@@ -74,8 +74,10 @@ pub(crate) fn add_page(
     let (places, wanted): (Vec<usize>, Vec<ColumnId>) =
         all.filter(|(_, id)| needed.contains(id)).unzip();
     let mut row: Row = vec![Datum::Null; table.columns.len()];
+    let (decoder, mut decoded) = (row::RowDecoder::new(table, &wanted), Vec::new());
     for (number, (_, value)) in (first..).zip(page.iter()) {
-        for (at, value) in places.iter().zip(row::decode_wanted(table, &wanted, value)?) {
+        decoder.append(value, &mut decoded)?;
+        for (at, value) in places.iter().zip(decoded.drain(..)) {
             let column = &table.columns[*at];
             if value.is_null() && not_null.contains(&column.id) {
                 return Err(rows::contains_null(table, &column.name));
@@ -98,7 +100,7 @@ async fn publish(
     let (open, interrupt) = (&mut *cx.open, cx.session.interrupt);
     let written = writer.finish(&mut open.txn, interrupt).await?;
     let ts = written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
-    writer.verify(ts, interrupt).await?;
+    writer.verify(&cx.session.engine.env, ts, interrupt).await?;
     if !open.txn.try_catch_up().await.or_sql()? {
         return Ok(false);
     }

@@ -224,18 +224,28 @@ pub fn index_entry(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<(Bytes, Bytes)> {
+    let (mut key, mut value) = (index_prefix(table.place(), index.id), Vec::with_capacity(1));
+    append_index_entry(table, index, row, (&mut key, &mut value))?;
+    Ok((key.into(), value.into()))
+}
+
+/// Like [`index_entry`], into buffers. `key` must hold the [`index_prefix`], and `value` nothing.
+pub fn append_index_entry(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+    (key, value): (&mut Vec<u8>, &mut Vec<u8>),
+) -> SqlResult<()> {
     if !index.is_ordered() {
         return Err(SqlError::internal("expected an ordered index"));
     }
-    let mut key = index_prefix(table.place(), index.id);
     let start = key.len();
-    let has_null = append_columns(&mut key, table, index, row)?;
-    buckets::insert(&mut key, start, index);
-    let mut value = vec![VALUE_VERSION];
+    let has_null = append_columns(key, table, index, row)?;
+    buckets::insert(key, start, index);
+    value.push(VALUE_VERSION);
     // NULLs are distinct, so a unique entry with a NULL is encoded like a non-unique one.
-    let to = if index.unique && !has_null { &mut value } else { &mut key };
-    append_columns(to, table, primary(table, index)?, row)?;
-    Ok((key.into(), value.into()))
+    let to = if index.unique && !has_null { value } else { key };
+    append_columns(to, table, primary(table, index)?, row).map(drop)
 }
 
 /// Returns the encoded primary key columns that an index's entries point to.

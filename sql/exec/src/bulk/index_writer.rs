@@ -16,6 +16,7 @@ use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Db, TxnError};
 use txn::ingest::{Checksum, Existing, IngestError, IngestOptions, Ingested, Ingester, RunSource};
 
+use super::read_back::Cuts;
 use super::sorter::{EntrySorter, Record};
 
 /// Maximum runs in one merge.
@@ -46,13 +47,14 @@ pub(super) struct IndexWriter {
     /// The index's span, if it was split in advance and the ingester does not know its ranges yet.
     unaligned: Option<Range<Bytes>>,
     /// The last key, for as long as all keys have ascended.
-    ascending: Option<Bytes>,
+    ascending: Option<Vec<u8>>,
     /// The greatest key of earlier passes.
     highest: Vec<u8>,
     /// Some key needs a uniqueness check.
     is_exclusive: bool,
     /// The count and checksum of all entries, taken before they are sorted.
     pub(super) totals: (u64, Checksum),
+    pub(super) cuts: Cuts,
     /// The entry of the earliest row that is known to repeat a key. Repeats are not ingested.
     pub(super) duplicate: Option<RowEntry>,
 }
@@ -71,10 +73,11 @@ impl IndexWriter {
             sorter: EntrySorter::new(prefix_len),
             ingester: db.ingester(IngestOptions::default()),
             unaligned: None,
-            ascending: Some(Bytes::new()),
+            ascending: Some(Vec::new()),
             highest: Vec::new(),
             is_exclusive: false,
             totals: Default::default(),
+            cuts: Cuts::default(),
             duplicate: None,
         }
     }
@@ -95,7 +98,7 @@ impl IndexWriter {
 
     pub(super) fn push(
         &mut self,
-        key: Bytes,
+        key: &[u8],
         value: &[u8],
         exclusive: bool,
         row: u64,
@@ -105,16 +108,20 @@ impl IndexWriter {
         }
         self.is_exclusive |= exclusive;
         self.totals.0 += 1;
-        self.totals.1.add(&key, value);
-        let ascends = self.ascending.as_ref().is_some_and(|last| *last < key);
+        self.totals.1.add(key, value);
+        self.cuts.note(key, self.totals.0);
+        let ascends = self.ascending.as_ref().is_some_and(|last| &last[..] < key);
         // Once a pass has sent the first ascending keys, the following ones skip the sorter.
         if ascends && !self.highest.is_empty() {
-            self.ingester.push(&key, value).map_err(from_ingest)?;
-            key[..].clone_into(&mut self.highest);
+            self.ingester.push(key, value).map_err(from_ingest)?;
+            key.clone_into(&mut self.highest);
         } else {
-            self.sorter.push(Record { key: &key, value, row });
+            self.sorter.push(Record { key, value, row });
         }
-        self.ascending = ascends.then_some(key);
+        match &mut self.ascending {
+            Some(last) if ascends => key.clone_into(last),
+            ascending => *ascending = None,
+        }
         Ok(())
     }
 

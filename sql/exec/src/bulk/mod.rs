@@ -9,6 +9,7 @@
 
 mod index_writer;
 mod load;
+mod read_back;
 mod sorter;
 mod writer;
 

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
 use sql_rows::OrSql;
-use sql_rows::pages::{Pages, snapshot};
+use sql_rows::pages::snapshot;
 use sql_rows::row::{self, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use sql_values::types::Datum;
-use txn::Timestamp;
 use txn::db::{Db, Txn};
 use txn::ingest::{Checksum, RunSource};
+use txn::{Env, Timestamp};
 
 use super::index_writer::IndexWriter;
+use super::read_back;
 use crate::store::{self, Entry};
 
 /// Returns a row's entries in an index. Bulk work accepts any number, with distinct keys.
@@ -65,6 +66,9 @@ pub struct BulkWriter {
     db: Db,
     table: Arc<TableDescriptor>,
     indexes: Vec<(IndexDescriptor, IndexWriter)>,
+    /// For each index, a buffer that begins with its prefix, and the length of that.
+    keys: Vec<(Vec<u8>, usize)>,
+    value: Vec<u8>,
     pool: Pool,
     held: Reservation,
 }
@@ -72,13 +76,15 @@ pub struct BulkWriter {
 impl BulkWriter {
     /// Creates a writer for the `staged` indexes of `table`.
     pub fn new(db: &Db, table: Arc<TableDescriptor>, staged: &[IndexId], pool: Pool) -> Self {
-        let writer = |index: &IndexDescriptor| {
+        let (mut indexes, mut keys) = (Vec::new(), Vec::new());
+        for index in table.maintained().filter(|index| staged.contains(&index.id)) {
             let prefix = row::index_prefix(table.place(), index.id);
-            (index.clone(), IndexWriter::new(db, prefix.len()))
-        };
-        let indexes = table.maintained().filter(|index| staged.contains(&index.id));
-        let indexes = indexes.map(writer).collect();
-        BulkWriter { db: db.clone(), table, indexes, held: pool.reserve(), pool }
+            let prefix_len = prefix.len();
+            indexes.push((index.clone(), IndexWriter::new(db, prefix_len)));
+            keys.push((prefix, prefix_len));
+        }
+        let (db, value) = (db.clone(), Vec::new());
+        BulkWriter { db, table, indexes, keys, value, held: pool.reserve(), pool }
     }
 
     /// Prepares a new writer for some of the rows, whose entries another attempt may also write. A
@@ -118,14 +124,22 @@ impl BulkWriter {
         number: u64,
     ) -> SqlResult<()> {
         let table = &*self.table;
-        for (index, writer) in &mut self.indexes {
+        for ((index, writer), (key, prefix_len)) in self.indexes.iter_mut().zip(&mut self.keys) {
+            // The common case allocates nothing.
+            if index.is_ordered() && !table.holds_rows(index) {
+                key.truncate(*prefix_len);
+                self.value.clear();
+                row::append_index_entry(table, index, row, (key, &mut self.value))?;
+                writer.push(key, &self.value, store::is_exclusive(table, index, row), number)?;
+                continue;
+            }
             if let Some(value) = stored.filter(|_| table.holds_rows(index)) {
                 let key = store::entry_key(table, index, row)?;
-                writer.push(key, value, store::is_exclusive(table, index, row), number)?;
+                writer.push(&key, value, store::is_exclusive(table, index, row), number)?;
                 continue;
             }
             for Entry { key, value, exclusive } in entries(table, index, row)? {
-                writer.push(key, &value, exclusive, number)?;
+                writer.push(&key, &value, exclusive, number)?;
             }
         }
         Ok(())
@@ -185,20 +199,19 @@ impl BulkWriter {
     /// Reads the finished secondary indexes at `ts` and compares them with the rows that were
     /// added. The rows themselves are much larger, and are checked only as acknowledged (B2).
     #[txn::boxed]
-    pub async fn verify(&mut self, ts: Timestamp, interrupt: &Interrupt) -> SqlResult<()> {
-        let mut txn = snapshot(&self.db, ts);
+    pub async fn verify(
+        &mut self,
+        env: &Env,
+        ts: Timestamp,
+        interrupt: &Interrupt,
+    ) -> SqlResult<()> {
         for (index, writer) in &mut self.indexes {
             if self.table.holds_rows(index) {
                 continue;
             }
-            let mut pages = Pages::new(row::index_span(self.table.place(), index.id));
-            let (mut count, mut checksum) = (0, Checksum::default());
-            while let Some(page) = pages.next(&mut txn).await? {
-                count += page.len() as u64;
-                page.iter().for_each(|(key, value)| checksum.add(key, value));
-                interrupt.give_way().await?;
-            }
-            check_totals(index, writer.totals, (count, checksum))?;
+            let parts = writer.cuts.divide(row::index_span(self.table.place(), index.id));
+            let stored = read_back::totals((env, &self.db), parts, ts, interrupt).await?;
+            check_totals(index, writer.totals, stored)?;
         }
         Ok(())
     }
