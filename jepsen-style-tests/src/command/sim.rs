@@ -187,7 +187,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
     }
     let is_covered = report_paths(&paths.into_inner().expect("reporting does not panic"), sim);
     let mut summary = summary.into_inner().expect("reporting does not panic");
-    if sim.drills || sim.parts().is_scenario() {
+    if sim.drills || sim.hot_rows || sim.parts().is_scenario() {
         // The minimum size of a seed is about its workloads.
         summary.short.clear();
     }

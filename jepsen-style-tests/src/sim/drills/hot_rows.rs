@@ -301,12 +301,14 @@ async fn round(fixture: &Fixture, prefix: &[u8], apart: usize, fate: Fate) -> Re
                 sleep(STAGGER * at).await;
                 session.run(probe.during).await
             });
-        tokio::join!(join_all(probes), decide(fixture, holder, fate)).0
+        let (probed, ()) = tokio::join!(join_all(probes), decide(fixture, holder, fate));
+        // A predecessor that is sent again waits for the locks of these transactions.
+        let ends =
+            sessions.iter_mut().zip(&PROBES).map(|(session, probe)| session.run(probe.after));
+        probed.into_iter().chain(join_all(ends).await).collect::<Result<()>>()
     };
     let (committed, probed) = tokio::join!(predecessor.run(&["COMMIT"]), probing);
-    probed.into_iter().chain([committed]).collect::<Result<()>>()?;
-    let ends = sessions.iter_mut().zip(&PROBES).map(|(session, probe)| session.run(probe.after));
-    join_all(ends).await.into_iter().collect::<Result<()>>()?;
+    probed.and(committed)?;
     fixture.recover().await.map_err(|problem| anyhow!(problem))?;
     let read = format!("SELECT n FROM hot WHERE id BETWEEN {first} AND {last} ORDER BY id");
     let mut values = Session::open(fixture, [0; 3]).await?.insist(&read).await?;
