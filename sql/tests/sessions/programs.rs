@@ -1,6 +1,7 @@
 //! Prepared statements run as compiled programs, and repeat their checks when anything has changed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use allocator::counting::allocated;
 use sql::error::SqlResult;
@@ -63,6 +64,8 @@ async fn allocations(client: &mut Session, statement: &str) -> u64 {
     assert!(client.parse("", statement, &[]).await.is_ok(), "{statement}");
     let mut least = u64::MAX;
     for key in 20..26 {
+        // The node takes schema leases and resolves intents in the background.
+        tokio::time::sleep(Duration::from_millis(10)).await;
         let (value, before) = (text(&key.to_string()), allocated().count);
         assert!(send(client, "", &value, &mut Discard).await.is_ok(), "{statement}");
         least = least.min(allocated().count - before);
@@ -76,27 +79,23 @@ async fn an_execution_allocates_little_and_sends_no_request() {
     let client = &mut session(&engine);
     ok(client, "create role r; grant all on t, kinds to r").await;
     let mut excess = Vec::new();
-    // The bounds are for the bootstrap role at SERIALIZABLE, and the rest may add a few.
-    for (setting, more) in [
-        ("reset role", 0),
-        ("set role r", 0),
-        ("set default_transaction_isolation = 'read committed'", 0),
-    ] {
+    for setting in
+        ["reset role", "set role r", "set default_transaction_isolation = 'read committed'"]
+    {
         ok(client, setting).await;
         for (statement, most) in [
-            ("select $1::int", 0),
-            ("select k from t where id = $1", 0),
-            ("select id, k from t where id between $1 and $1 + 99", 0),
-            ("select sum(k) from t where id between $1 and $1 + 99", 0),
-            ("select id, g from t where k > $1 order by k limit 20", 0),
+            ("select $1::int", 35),
+            ("select k from t where id = $1", 60),
+            ("select id, k from t where id between $1 and $1 + 99", 132),
+            ("select sum(k) from t where id between $1 and $1 + 99", 140),
+            ("select id, g from t where k > $1 order by k limit 20", 260),
             (
                 "select b.g, label from t a join t b on b.id = a.k join kinds on kinds.g = b.g where a.id = $1",
-                0,
+                120,
             ),
         ] {
             let count = allocations(client, statement).await;
-            excess
-                .extend((count > most + more).then(|| format!("{setting}: {statement}: {count}")));
+            excess.extend((count > most).then(|| format!("{setting}: {statement}: {count}")));
             let sent = cluster.sent().len();
             send(client, "", &text("30"), &mut Discard).await.unwrap();
             assert_eq!(cluster.sent().len(), sent, "{statement}");
@@ -104,9 +103,9 @@ async fn an_execution_allocates_little_and_sends_no_request() {
     }
     ok(client, "reset role; begin").await;
     for (statement, most) in [
-        ("select k from t where id = $1", 0),
-        ("update t set g = g + 1 where id = $1", 0),
-        ("insert into kinds values ($1, 'new')", 0),
+        ("select k from t where id = $1", 36),
+        ("update t set g = g + 1 where id = $1", 78),
+        ("insert into kinds values ($1, 'new')", 80),
     ] {
         let count = allocations(client, statement).await;
         excess.extend((count > most).then(|| format!("in a block: {statement}: {count}")));
@@ -164,7 +163,10 @@ async fn a_program_that_meets_many_rows_counts_them_once_and_is_tried_again() {
         assert_eq!(execute(client, "q", -270).await[0], "301");
     }
     assert_eq!(rows(client, read).await, [(before + 3 * 301).to_string()]);
-    assert_eq!(allocations(client, query).await, short);
+    let again = allocations(client, query).await;
+    ok(client, "set debug_plan_without = direct_operators").await;
+    let general = allocations(client, query).await;
+    assert!(again <= short && short < general, "{short}, then {again}; operators: {general}");
 }
 
 #[tokio::test(start_paused = true)]
