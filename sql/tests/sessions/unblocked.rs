@@ -325,6 +325,24 @@ async fn an_ingested_expression_index_admits_readers() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_expression_index_excludes_readers_only_from_a_very_large_table() {
+    let parts = "partition by list (id); create table rest partition of t default";
+    for variant in ["", parts] {
+        let setup = format!(
+            "create table t (id int primary key, n int) {variant};
+            insert into t select g, g from generate_series(1, 120) g"
+        );
+        let [builder, reader] = &mut *pair(&setup).await;
+        for (threshold, expected) in [(0, "00000"), (3, "00000"), (2, "waits")] {
+            ok(builder, &format!("set ingest_threshold = {threshold}")).await;
+            ok(builder, "begin; create index on t ((-n))").await;
+            assert_eq!(outcome(reader, "select from t", LONG).await, expected, "{threshold}");
+            assert_eq!(ok(builder, "select id from t where -n = -7; rollback").await[0], "7");
+        }
+    }
+}
+
 /// A rolled-back build must leave no value behind, because the next one reuses its column's ID.
 #[tokio::test(start_paused = true)]
 async fn a_partial_index_finds_no_value_of_a_failed_build() {
