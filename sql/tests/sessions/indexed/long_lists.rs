@@ -38,7 +38,8 @@ async fn counter(client: &mut Session, query: &str, name: &str) -> usize {
 /// Returns a search for the nearest rows, and the same as a scan.
 fn nearest(from: &str, target: u32, limit: usize) -> [String; 2] {
     let distance = format!("e <-> {}", vector(&target.to_string()));
-    ["", "+ 0"].map(|it| format!("select id from {from} order by ({distance}) {it} limit {limit}"))
+    ["", "+ 0"]
+        .map(|it| format!("select id from {from} order by ({distance}) {it}, id limit {limit}"))
 }
 
 /// Checks that searches return `limit` rows each, and nine tenths of the true neighbours.
@@ -123,7 +124,8 @@ async fn searches_agree_with_scans_under_writes_splits_and_old_snapshots() {
     let (cluster, engine, mut writer) = cluster(16).await;
     let (writer, reader, old) = (&mut writer, &mut session(&engine), &mut session(&engine));
     ok(writer, "create table t (id int primary key, e vector(6), a int[])").await;
-    ok(writer, "create index on t using hnsw (e); create index on t using gin (a)").await;
+    ok(writer, "create index on t using hnsw (e vector_l2_ops); create index on t using gin (a)")
+        .await;
     let values = |n: &str| format!("{}, array[0, 1 + ({n}) % 2, 10 + ({n}) % 29]", vector(n));
     ok(writer, &format!("insert into t select g, {} from generate_series(1, 500) g", values("g")))
         .await;
@@ -167,16 +169,21 @@ async fn searches_agree_with_scans_under_writes_splits_and_old_snapshots() {
         }
     }
     let [search, _] = nearest("t", 1, 1);
-    assert!(counter(reader, &search, "ranges=").await > 2, "the vector index has not split");
+    let before = cluster.sent().len();
+    ok(reader, &search).await;
+    let requests = cluster.sent().into_iter().skip(before).flat_map(|batch| batch.requests);
+    let ranges = requests.filter(|it| matches!(it.kind, Some(RequestKind::ProcessScan(_))));
+    assert!(ranges.count() > 2, "the vector index has not split");
 }
 
 #[tokio::test(start_paused = true)]
 async fn posting_lists_are_packed_and_a_rare_term_skips_a_common_one() {
-    let (cluster, _, mut client) = cluster(256).await;
+    let (cluster, _, mut client) = cluster(64).await;
     let client = &mut client;
     ok(client, "create table t (id int primary key, v tsvector); create index on t using gin (v)")
         .await;
-    let words = "case when g % 400 > 0 then 'common ' end, case when g % 200 = 0 then 'rare ' end";
+    let words =
+        "case when g % 400 > 0 then 'common usual ' end, case when g % 200 = 0 then 'rare ' end";
     ok(
         client,
         &format!(
@@ -185,7 +192,8 @@ async fn posting_lists_are_packed_and_a_rare_term_skips_a_common_one() {
     )
     .await;
     let count = |query: &str| format!("select count(*) from t where v @@ '{query}'");
-    for query in ["rare & common", "rare & !common"] {
+    // Each query meets a list that is not cached.
+    for query in ["rare & common", "rare & !usual"] {
         let keys = counter(client, &count(query), "keys=").await;
         assert!(keys < 1_500, "{query} read {keys} of 3,990 entries");
         assert_eq!(first(client, &count(query)).await, "10");
