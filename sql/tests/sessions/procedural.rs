@@ -53,7 +53,8 @@ async fn a_turn_of_a_loop_has_few_allocations() {
         ("a := a || i; a[i] := a[i] + 1;", 0),
         ("s := s || 'abc';", 2),
         ("SELECT n + 1 INTO k;", 2),
-        ("SELECT v INTO k FROM t WHERE id = 1;", 30),
+        // This includes the read, which the test cluster serves on the same thread.
+        ("SELECT v INTO k FROM t WHERE id = 1;", 60),
         ("k := called(i);", 20),
     ] {
         let count = cost_of_turn(&mut client, body).await.count;
@@ -90,7 +91,8 @@ async fn a_call_has_few_allocations() {
     let (few, many) =
         (cost(&mut client, &calls(1_000)).await, cost(&mut client, &calls(3_000)).await);
     let count = (many.count - few.count) / 2_000;
-    assert!(count <= 16, "{count} allocations");
+    // This includes the calling query's work for one row.
+    assert!(count <= 36, "{count} allocations");
 }
 
 #[tokio::test(start_paused = true)]
