@@ -135,6 +135,8 @@ impl Txn {
         self.settle(moved)?;
         self.state.begin_statement(&self.sender.env);
         self.firm_before = self.firm.clone();
+        // A second node may have joined.
+        self.start_replicator();
         Ok(())
     }
 
@@ -192,9 +194,8 @@ impl Txn {
         if self.may_have_lost_locks() {
             let recovered = Box::pin(self.recover_locks()).await;
             self.settle(recovered)?;
+            self.start_replicator();
         }
-        // A second node may have joined.
-        self.start_replicator();
         Ok(())
     }
 
