@@ -187,7 +187,7 @@ async fn inserts_grow_a_cached_chunk_beyond_one_batch() {
     ok(&mut client, query).await;
     for round in 1..=3 {
         let keys = format!("generate_series({round} * 200 + 2801, {round} * 200 + 2999, 2) g");
-        ok(&mut client, &format!("insert into t select g, 2, 'b{round}' from {keys}")).await;
+        ok(&mut client, &format!("insert into t select g, 2, 'z{round}' from {keys}")).await;
         pause(1_500).await;
         let [rows, cached, _] = counters(&mut client, query).await;
         assert!(rows > 2_900 && rows == cached, "{cached} of {rows}");
@@ -196,7 +196,7 @@ async fn inserts_grow_a_cached_chunk_beyond_one_batch() {
             found,
             ok(
                 &mut client,
-                &format!("select {}, {}, 'b{round}'", 3_001 + 100 * round, 3_001 + 200 * round)
+                &format!("select {}, {}, 'z{round}'", 3_001 + 100 * round, 3_001 + 200 * round)
             )
             .await
         );
