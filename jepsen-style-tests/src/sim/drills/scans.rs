@@ -102,7 +102,7 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
     let (gateway, _) = fixture.cluster.node(gateway).context("the gateway is down")?;
     let mut drill = Drill { fixture, gateway, rows: 0 };
     drill.insert((0..ROWS).flat_map(|at| [left(2 * at), right(2 * at)]).collect()).await?;
-    drill.check().await?;
+    drill.late_build().await.context("late build")?;
     drill.older_reader().await.context("older reader")?;
     drill.fold().await.context("fold")?;
     drill.open_intent(right(25), false).await.context("aborted intent")?;
@@ -139,6 +139,15 @@ impl Drill<'_> {
     /// Counts the committed rows, which also fills the cache.
     async fn check(&self) -> Result<()> {
         expect_rows(&mut self.begin(), self.rows).await
+    }
+
+    /// The first scan builds the chunks, and must keep a write above its timestamp as a patch.
+    async fn late_build(&mut self) -> Result<()> {
+        let (mut older, before) = (self.begin(), self.rows);
+        older.get(left(0)).await?;
+        self.insert(vec![left(1)]).await?;
+        expect_rows(&mut older, before).await?;
+        self.check().await
     }
 
     async fn older_reader(&mut self) -> Result<()> {
