@@ -178,8 +178,12 @@ impl ScanStream {
             }
             // If these rows make the scan long, the transaction moves before they are returned.
             // Reading them again from the cache is cheaper than refreshing them.
-            let rows = processed.pieces.iter().map(|piece| piece.rows as usize);
-            txn.certainty.scanned_rows += rows.sum::<usize>();
+            // The cached rows of a search do not count, because it would then always run twice.
+            let is_search = self.scan.max_chunks == RANGE_CHUNKS;
+            for piece in &processed.pieces {
+                let exempt = if is_search { piece.cached_rows } else { 0 };
+                txn.certainty.scanned_rows += piece.rows.saturating_sub(exempt) as usize;
+            }
             (reading.pieces, reading.is_declined) =
                 (processed.pieces.into(), processed.is_declined);
         }

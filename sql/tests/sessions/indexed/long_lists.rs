@@ -35,6 +35,14 @@ async fn counter(client: &mut Session, query: &str, name: &str) -> usize {
     value.unwrap_or_else(|| panic!("no {name} in {plan}")).parse().expect("a number")
 }
 
+/// Returns the number of processed scans that a query sends.
+async fn processed_scans(cluster: &LocalCluster, client: &mut Session, query: &str) -> usize {
+    let before = cluster.sent().len();
+    ok(client, query).await;
+    let requests = cluster.sent().into_iter().skip(before).flat_map(|batch| batch.requests);
+    requests.filter(|it| matches!(it.kind, Some(RequestKind::ProcessScan(_)))).count()
+}
+
 /// Returns a search for the nearest rows, and the same as a scan.
 fn nearest(from: &str, target: u32, limit: usize) -> [String; 2] {
     let distance = format!("e <-> {}", vector(&target.to_string()));
@@ -80,6 +88,7 @@ async fn a_vector_index_that_began_empty_skips_most_entries() {
         ok(client, &format!("reset all; set {setting}")).await;
         let scored = counter(client, &search, "Pushdown: rows=").await;
         assert!(expected.contains(&scored), "{setting}: {scored} entries");
+        assert_eq!(processed_scans(&cluster, client, &search).await, 1, "{setting}");
     }
     ok(client, "reset all").await;
 
@@ -169,11 +178,8 @@ async fn searches_agree_with_scans_under_writes_splits_and_old_snapshots() {
         }
     }
     let [search, _] = nearest("t", 1, 1);
-    let before = cluster.sent().len();
-    ok(reader, &search).await;
-    let requests = cluster.sent().into_iter().skip(before).flat_map(|batch| batch.requests);
-    let ranges = requests.filter(|it| matches!(it.kind, Some(RequestKind::ProcessScan(_))));
-    assert!(ranges.count() > 2, "the vector index has not split");
+    let ranges = processed_scans(&cluster, reader, &search).await;
+    assert!(ranges > 2, "the vector index has not split");
 }
 
 #[tokio::test(start_paused = true)]
