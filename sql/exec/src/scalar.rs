@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::{
-    Body, EvalContext, ExecutorRequest, Registry, UserFunctionCall, Volatility,
+    Body, EvalContext, ExecutorRequest, Registry, ScalarFn, UserFunctionCall, Volatility,
 };
 use sql_catalog::{CatalogPreload, CatalogView};
 use sql_plan::{Expr, Node, Plan};
@@ -17,7 +17,7 @@ use sql_values::types::{Datum, SqlType};
 
 use crate::changes::ChangeLog;
 use crate::context::ExecContext;
-use crate::eval::{Evaluator, Stop, Value};
+use crate::eval::{Evaluator, Stop, Value, truth};
 use crate::result_cache::ResultCache;
 
 /// Returns the only expression of a node, and the node that computes the value that it reads.
@@ -92,6 +92,110 @@ pub fn expression(plan: &Plan) -> Option<&Expr> {
     step(&plan.root).filter(|(_, input)| input.is_none()).map(|(expr, _)| expr)
 }
 
+/// Built-in calls over values of a fixed size. They allocate nothing and take constant time, so they
+/// need none of the evaluator's accounting, which costs several times more than the calls.
+pub struct Arithmetic(Term);
+
+enum Term {
+    Const(Datum),
+    Param(usize),
+    /// A field of a parameter.
+    Field(usize, usize),
+    /// Strict functions.
+    Unary(ScalarFn, Box<Term>),
+    Binary(ScalarFn, Box<[Term; 2]>),
+    /// AND with false, or OR with true: the value that decides.
+    Junction(bool, Vec<Term>),
+}
+
+impl Arithmetic {
+    /// Compiles the [`expression`] of a plan, if it has this form.
+    pub fn of(plan: &Plan) -> Option<Arithmetic> {
+        /// Bounds the recursion, which does not grow the stack.
+        const MAX_DEPTH: usize = 16;
+        Term::of(expression(plan)?, MAX_DEPTH).map(Arithmetic)
+    }
+}
+
+impl Term {
+    fn of(expr: &Expr, depth: usize) -> Option<Term> {
+        use SqlType::{Bool, Date, Float4, Float8, Int2, Int4, Int8};
+        let is_fixed = matches!(expr.ty(), Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Date);
+        let depth = depth.checked_sub(1).filter(|_| is_fixed)?;
+        let part = |part: &Expr| Term::of(part, depth);
+        Some(match expr {
+            Expr::Const(value, _) => Term::Const(value.clone()),
+            Expr::Param(at, _) => Term::Param(*at),
+            Expr::Field(row, field, _) if let Expr::Param(at, _) = **row => Term::Field(at, *field),
+            Expr::Call { function, args, .. } if function.strict => {
+                match (&function.body, &args[..]) {
+                    (Body::Scalar(body), [only]) => Term::Unary(*body, Box::new(part(only)?)),
+                    (Body::Scalar(body), [left, right]) => {
+                        Term::Binary(*body, Box::new([part(left)?, part(right)?]))
+                    }
+                    _ => return None,
+                }
+            }
+            Expr::And(parts) | Expr::Or(parts) => {
+                let parts = parts.iter().map(part).collect::<Option<_>>()?;
+                Term::Junction(matches!(expr, Expr::Or(_)), parts)
+            }
+            _ => return None,
+        })
+    }
+
+    /// Follows V2 and V3 of `eval`.
+    fn value(&self, eval: &EvalContext<'_>, params: &[Datum]) -> SqlResult<Datum> {
+        // A leaf is read in place, without a call and a result to unwrap.
+        macro_rules! operand {
+            ($term:expr) => {
+                match $term {
+                    Term::Param(at) => copy(&params[*at]),
+                    Term::Const(value) => copy(value),
+                    term => term.value(eval, params)?,
+                }
+            };
+        }
+        match self {
+            Term::Binary(body, terms) => match [operand!(&terms[0]), operand!(&terms[1])] {
+                [Datum::Null, _] | [_, Datum::Null] => Ok(Datum::Null),
+                ref args => body(eval, args),
+            },
+            Term::Unary(body, term) => match [operand!(&**term)] {
+                [Datum::Null] => Ok(Datum::Null),
+                ref args => body(eval, args),
+            },
+            Term::Const(value) => Ok(copy(value)),
+            Term::Param(at) => Ok(copy(&params[*at])),
+            Term::Field(at, field) => Ok(match &params[*at] {
+                Datum::Record(fields) => fields.get(*field).map_or(Datum::Null, copy),
+                _ => Datum::Null,
+            }),
+            Term::Junction(decides, terms) => {
+                let mut result = Datum::Bool(!decides);
+                for term in terms {
+                    match truth(&term.value(eval, params)?)? {
+                        Some(value) if value == *decides => return Ok(Datum::Bool(value)),
+                        Some(_) => {}
+                        None => result = Datum::Null,
+                    }
+                }
+                Ok(result)
+            }
+        }
+    }
+}
+
+/// Clones a value, and the most common ones without a call.
+#[inline(always)]
+fn copy(value: &Datum) -> Datum {
+    match value {
+        Datum::Int4(value) => Datum::Int4(*value),
+        Datum::Int8(value) => Datum::Int8(*value),
+        value => value.clone(),
+    }
+}
+
 /// An evaluation that waits for calls of user-defined functions.
 #[derive(Default)]
 pub struct Evaluation {
@@ -130,6 +234,12 @@ impl<'a> Scalars<'a> {
         let value = value_of(&Evaluator::new(&context, &[]), &plan.root);
         context.eval.memory.set_scratch(0);
         value
+    }
+
+    /// Returns the value of a plan that has been compiled. `params` has all its parameters.
+    #[inline]
+    pub fn compute(&self, arithmetic: &Arithmetic, params: &[Datum]) -> SqlResult<Datum> {
+        arithmetic.0.value(&self.0.eval, params)
     }
 
     /// Evaluates a plan of [`Kind::Calls`] up to its next call.

@@ -81,6 +81,23 @@ impl Direct<'_> {
     #[inline]
     fn step(&mut self, op: &Op) -> SqlResult<Then> {
         Ok(match op {
+            Op::Assign(target, source)
+                if let Variable {
+                    slot,
+                    is_constant: false,
+                    not_null: false,
+                    is_record: false,
+                    ..
+                } = target.variable
+                    && target.path.is_empty()
+                    && let Some(arithmetic) =
+                        self.bindings.arithmetic(source.site, self.state.variables.typing) =>
+            {
+                // The variable has the expression's type, so neither value has heap memory.
+                let value = self.scalars.compute(arithmetic, self.state.variables.parameters())?;
+                self.state.variables.set_plain(slot, value);
+                Then::Next
+            }
             Op::Assign(target, source) if target.path.is_empty() => {
                 next_if(self.assign(&target.variable, source)?)
             }
@@ -119,11 +136,15 @@ impl Direct<'_> {
     /// Evaluates an expression, unless it needs to be bound, checked or run as a query.
     #[inline]
     fn value(&mut self, source: &Source, cast: Option<SqlType>) -> SqlResult<Option<Datum>> {
+        if let Some(arithmetic) = self.bindings.arithmetic(source.site, self.state.variables.typing)
+        {
+            return self.scalars.compute(arithmetic, self.state.variables.parameters()).map(Some);
+        }
         if let Some((value, _)) = self.state.referenced(self.bindings, source, cast) {
             return Ok(Some(value));
         }
         let variables = &mut self.state.variables;
-        match self.bindings.ready(source.site, cast, variables.types()) {
+        match self.bindings.ready_at(source.site, cast, (variables.types(), variables.typing)) {
             Some((bound, plan)) => {
                 variables.evaluate((&bound.inputs, plan), self.scalars).map(Some)
             }
@@ -159,7 +180,8 @@ impl Direct<'_> {
             return self.state.variables.set(variable, value).map(|()| true);
         }
         let variables = &mut self.state.variables;
-        let Some((bound, plan)) = self.bindings.ready(source.site, cast, variables.types()) else {
+        let types = (variables.types(), variables.typing);
+        let Some((bound, plan)) = self.bindings.ready_at(source.site, cast, types) else {
             return Ok(false);
         };
         let expression = (&bound.inputs[..], plan);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_exec::scalar::{self, Kind};
+use sql_exec::scalar::{self, Arithmetic, Kind};
 use sql_parse::{Parsed, Statement};
 use sql_plan::{Node, Plan};
 use sql_planner::bind::first_lock;
@@ -241,6 +241,8 @@ impl Interpreter<'_, '_> {
             types: inputs.iter().map(|input| types[input.slot]).collect(),
             inputs,
             is_simple,
+            arithmetic: Arithmetic::of(&plan).filter(|_| is_simple && !has_aliases),
+            seen: (0, 0),
             calls,
             is_closed: is_reusable && !has_dependencies && clock.is_none(),
             is_reusable,

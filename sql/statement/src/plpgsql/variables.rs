@@ -13,6 +13,7 @@ use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation, datum_bytes, heap_bytes};
 use sql_values::types::{Array, Datum, Derivation, SqlType};
 
+use crate::plpgsql_code::bindings::is_same;
 use crate::plpgsql_code::program::{Input, Variable};
 
 /// Maximum nesting of a variable's rows. Dropping or comparing a value recurses through them.
@@ -31,6 +32,8 @@ pub(super) struct Stack {
 pub(super) struct Variables {
     stack: Stack,
     held: Reservation,
+    /// Changes whenever a slot may have another type.
+    pub(super) typing: u64,
     /// The arguments' collation, which variables take unless they declare their own.
     pub(super) collation: Option<Derivation>,
 }
@@ -76,7 +79,7 @@ impl Variables {
             bytes: Vec::with_capacity(slots),
             tails: Vec::new(),
         };
-        Variables { stack, held: memory.reserve(), collation: None }
+        Variables { stack, held: memory.reserve(), typing: 0, collation: None }
     }
 
     pub(super) fn save(&self) -> Stack {
@@ -126,6 +129,7 @@ impl Variables {
 
     /// Adds a variable without charging its value.
     pub(super) fn push(&mut self, ty: SqlType, value: Datum) {
+        self.typing += 1;
         self.stack.values.push(value);
         self.stack.types.push(ty);
         self.stack.bytes.push(0);
@@ -174,6 +178,7 @@ impl Variables {
     }
 
     pub(super) fn set_type(&mut self, slot: usize, ty: SqlType) {
+        self.typing += u64::from(!is_same(self.stack.types[slot], ty));
         self.stack.types[slot] = ty;
     }
 

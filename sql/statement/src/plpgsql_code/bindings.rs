@@ -12,6 +12,7 @@ use std::sync::{Arc, Weak};
 
 use sql_catalog::function::Volatility;
 use sql_catalog::system::PostgresVersion;
+use sql_exec::scalar::Arithmetic;
 use sql_parse::QueryKind;
 use sql_parse::procedural::VariableConflict;
 use sql_plan::{Expr, Plan};
@@ -110,6 +111,9 @@ pub(crate) struct Bound {
     pub(crate) types: Vec<SqlType>,
     /// Its value or type can be had without running a query.
     pub(crate) is_simple: bool,
+    pub(crate) arithmetic: Option<Arithmetic>,
+    /// The epoch and the version of the variables' types in which it was last found ready.
+    pub(crate) seen: (u64, u64),
     /// Set if only calls of user-defined functions keep it from being simple.
     pub(crate) calls: Option<Volatility>,
     /// It depends on nothing but B1.
@@ -245,6 +249,35 @@ impl Bindings {
         let bound: &Bound = self.candidate(site, cast, types)?;
         let is_ready = bound.is_simple && (bound.is_closed || bound.epoch == epoch);
         Some((bound, bound.plan.as_deref().filter(|_| is_ready)?))
+    }
+
+    /// Returns a site's arithmetic if it was ready, and neither the epoch nor `typing` has changed
+    /// since. The type that a site converts to depends on nothing else.
+    #[inline]
+    pub(crate) fn arithmetic(&self, site: usize, typing: u64) -> Option<&Arithmetic> {
+        match &self.sites[site].bound {
+            Some(bound) if bound.seen.0 == self.epoch && bound.seen.1 == typing => {
+                bound.arithmetic.as_ref()
+            }
+            _ => None,
+        }
+    }
+
+    /// Like [`Self::ready`], and remembers the result for [`Self::arithmetic`].
+    #[inline]
+    pub(crate) fn ready_at(
+        &mut self,
+        site: usize,
+        cast: Option<SqlType>,
+        (types, typing): (&[SqlType], u64),
+    ) -> Option<(&Bound, &Plan)> {
+        let epoch = self.epoch;
+        let bound = self.candidate(site, cast, types)?;
+        if !bound.is_simple || !bound.is_closed && bound.epoch != epoch {
+            return None;
+        }
+        bound.seen = (epoch, typing);
+        Some((&*bound, bound.plan.as_deref()?))
     }
 
     /// Returns the position and the type of the field that a site names.
