@@ -335,7 +335,10 @@ impl Model {
                 self.end_open().await;
                 cluster.change_lease(&row(self.rng.below(KEYS)));
             }
-            97 | 98 if cluster.range_of(&row(90)).start == row(90) => cluster.merge(&row(90)),
+            97 | 98 if cluster.range_of(&row(90)).start == row(90) => {
+                self.end_open().await;
+                cluster.merge(&row(90));
+            }
             97 | 98 => cluster.split("k00090"),
             _ if self.times.len() > 2 => {
                 self.end_open().await;
