@@ -118,7 +118,7 @@ async fn a_reader_that_a_domain_constraint_did_not_wait_for_obeys_it() {
     for level in LEVELS {
         for (write, expected) in [("values (-2)", "23514"), ("select n from u", "00000")] {
             let [changer, user] = &mut *pair(setup).await;
-            ok(user, &format!("begin isolation level {level}; select from t, u")).await;
+            ok(user, &format!("begin isolation level {level}; select from t; select from u")).await;
             let change = "delete from u; alter domain amount add check (value > 0)";
             assert_eq!(outcome(changer, change, 5_000).await, "00000", "{level}");
             // An old snapshot still has the deleted row.
