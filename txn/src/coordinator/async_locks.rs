@@ -155,6 +155,14 @@ impl AsyncLocks {
         }
     }
 
+    /// Returns the last round. If there is none, ends the task before it can begin one.
+    fn take_round_or_stop(&self) -> Option<oneshot::Receiver<()>> {
+        let mut state = self.state()?;
+        let round = state.round.take();
+        state.task = state.task.filter(|_| round.is_some());
+        round
+    }
+
     /// True if the commit may not choose another timestamp without the gateway (A2).
     pub(super) fn has_unwritten(&self) -> bool {
         !self.unwritten.is_empty()
@@ -402,14 +410,12 @@ impl Txn {
     /// Ends the replication before a commit, and finds the locks that A2 applies to.
     pub(super) async fn finish_lock_replication(&mut self) {
         // A lock that was replicated after the commit had released it would stay behind.
-        let round = self.locks.asynchronous.state().and_then(|mut state| state.round.take());
-        if let Some(round) = round {
+        while let Some(round) = self.locks.asynchronous.take_round_or_stop() {
             // The channel only ever closes.
             let _ = round.await;
         }
         let locks = &mut self.locks.asynchronous;
-        let Some(mut state) = locks.pending.as_deref().map(state_of) else { return };
-        state.task = None;
+        let Some(state) = locks.pending.as_deref().map(state_of) else { return };
         let is_unwritten = |grant: &&Grant| {
             grant.strength == LockStrength::KeyShare || self.buffer.get(&grant.key).is_none()
         };
