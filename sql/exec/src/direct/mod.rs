@@ -8,7 +8,7 @@
 //! - D2. A short query holds its rows until it ends, and has no side effects. It can therefore give
 //!   up at any point, and the plan then runs as if it had no program. It gives up if the rows turn
 //!   out to be many, and if an expression fails, because other paths may not evaluate that row.
-//! - D3. Any other plan runs as a [`chain`] iff its shape guarantees at most one row: Filter and
+//! - D3. Any other plan runs as a [`chain()`] iff its shape guarantees at most one row: Filter and
 //!   Project over a point scan or a one-row Values, optionally under INSERT, UPDATE or DELETE.
 //!   Inner plans of an Apply also qualify, so per-row lookups build no batches.
 //! - D4. Rows and their order are the same as with batches. All paths share the evaluator, the
