@@ -11,7 +11,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::state::{State, loop_bound, subscript};
 use super::variables::is_flat;
-use crate::plpgsql_code::bindings::{Addition, Append, Bindings};
+use crate::plpgsql_code::bindings::{Addition, Append, Bindings, Bound};
 use crate::plpgsql_code::program::{
     Declaration, DeclaredType, Label, Op, Part, Program, Source, Target, Variable,
 };
@@ -145,6 +145,9 @@ impl Direct<'_> {
         }
         let variables = &mut self.state.variables;
         match self.bindings.ready_at(source.site, cast, (variables.types(), variables.typing)) {
+            Some((Bound { arithmetic: Some(arithmetic), .. }, _)) => {
+                self.scalars.compute(arithmetic, variables.parameters()).map(Some)
+            }
             Some((bound, plan)) => {
                 variables.evaluate((&bound.inputs, plan), self.scalars).map(Some)
             }
@@ -215,7 +218,10 @@ impl Direct<'_> {
                 _ => {}
             }
         }
-        let value = variables.evaluate(expression, self.scalars)?;
+        let value = match &bound.arithmetic {
+            Some(arithmetic) => self.scalars.compute(arithmetic, variables.parameters())?,
+            None => variables.evaluate(expression, self.scalars)?,
+        };
         variables.set(variable, value).map(|()| true)
     }
 
