@@ -72,7 +72,8 @@ async fn a_vector_index_that_began_empty_skips_most_entries() {
     for (from, to, most) in [(1, 200, 200), (201, 1_000, 1_000), (1_001, 3_000, 1_000)] {
         let series = format!("generate_series({from}, {to}) g");
         ok(client, &format!("insert into t select g, {} from {series}", vector("g"))).await;
-        for _ in 0..12 {
+        // Searches build the partitions, a bounded part each.
+        for _ in 0..24 {
             ok(client, &search).await;
         }
         let scored = counter(client, &search, "Pushdown: rows=").await;
@@ -152,6 +153,8 @@ async fn searches_agree_with_scans_under_writes_splits_and_old_snapshots() {
         if round % 8 == 2 {
             ok(old, "rollback; begin isolation level repeatable read; select count(*) from t")
                 .await;
+            // Otherwise a new leaseholder would find the next writes uncertain for this snapshot.
+            pause(1_000).await;
         }
         let (some, id) = (format!("id % 41 = {}", round * 7 % 41), format!("id + {round}"));
         ok(writer, &format!("begin; update t set (e, a) = ({}) where {some}", values(&id))).await;
