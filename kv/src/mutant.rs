@@ -62,6 +62,8 @@ pub enum DetectedBy {
     Backup,
     /// The scenario of a single node that others join.
     SingleNode,
+    /// The drill of hot rows whose commits are lost.
+    HotRows,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -105,6 +107,11 @@ mutants! {
     CollectVisible "collect-visible" Keys 30;
     /// One node's disk or memory corrupts written values (breaks V1 of `store::consistency`).
     ValuesFlipped "values-flipped" Keys 10;
+    /// A copy misses an earlier write of its engine batch (breaks C1 of `engine::copy`).
+    CopyIgnoresBatch "copy-ignores-batch" Keys 10;
+    /// A failed copy leaves its destination readable (breaks P1 of `store::copies`). Readers meet
+    /// the lost source first, so no history shows it: see `kv/tests/integration/store/copies.rs`.
+    FailedCopyIgnored "failed-copy-ignored" Nowhere 0;
     /// Reads ignore the lost spans (breaks D1 of `store::damage`).
     DamageServed "damage-served" Keys 10;
     /// A restart forgets the lost spans (breaks D2 of `store::damage`).
@@ -156,6 +163,14 @@ mutants! {
     /// L5 of `server::replicated`). Seeded clients write all keys that they lock, so
     /// `txn/testdata/transactions/replicated_locks` covers this.
     LocksHeldForNothing "locks-held-for-nothing" Nowhere 0;
+    /// A write does not check its row's pending lock (breaks A1 of `coordinator::async_locks`).
+    WriteOverLostLock "write-over-lost-lock" Keys 10;
+    /// A commit does not take its pending locks again (breaks A2 of `coordinator::async_locks`).
+    LostLockUnverified "lost-lock-unverified" Keys 10;
+    /// A lost lock is taken again although its row has changed (breaks K1 of `command::refresh`).
+    LockRetakenAfterChange "lock-retaken-after-change" Keys 10;
+    /// A lock counts as replicated once it is sent (breaks A3 of `coordinator::async_locks`).
+    LockReplicationUnawaited "lock-replication-unawaited" Keys 10;
     /// A write is acknowledged when proposed instead of committed (breaks I1 of `kv::store`).
     AnswerWhenProposed "answer-when-proposed" Keys 30;
     /// A batch is acknowledged at commit regardless of preceding entries (breaks
@@ -246,6 +261,30 @@ mutants! {
     HandoffDropsWrite "handoff-drops-write" Keys 10;
     /// A locking read takes a committed intent for aborted (breaks H2 of `server::handoff`).
     HandoffReadsStale "handoff-reads-stale" Keys 10;
+    /// A commit is released although an earlier entry may make it fail (breaks
+    /// C1 of `core::certain`).
+    ReleasedWhenUncertain "released-when-uncertain" HotRows 4;
+    /// A dependent batch is appended in a later term (breaks C2 of `core::certain`).
+    DependentIgnoresTerm "dependent-ignores-term" HotRows 4;
+    /// Any point read passes a released commit (breaks P2 of `server::provisional`).
+    ReadPassesProposal "read-passes-proposal" HotRows 4;
+    /// A refresh passes a released commit in its interval (breaks P2 of `server::provisional`).
+    RefreshPassesProposal "refresh-passes-proposal" HotRows 4;
+    /// A write passes a released commit and ignores its version (breaks
+    /// P3 of `server::provisional`).
+    WriteIgnoresProvisional "write-ignores-provisional" HotRows 4;
+    /// A row call that keeps a provisional value answers at once (breaks
+    /// P5 of `server::provisional`).
+    RowCallRevealsProvisional "row-call-reveals-provisional" HotRows 4;
+    /// An update whose result depends on a provisional value does not wait (breaks
+    /// B1 of `coordinator::provisional`).
+    UpdateRevealsProvisional "update-reveals-provisional" HotRows 4;
+    /// A transaction reads its write over a provisional version at once (breaks
+    /// B2 of `coordinator::provisional`).
+    OwnWriteRevealsProvisional "own-write-reveals-provisional" HotRows 4;
+    /// A transaction commits although a version that it read was lost (breaks
+    /// B3 of `coordinator::provisional`).
+    LostVersionUnchecked "lost-version-unchecked" HotRows 4;
     /// A reader without an anchor stays out of the wait-for graph (breaks N3 of `coordinator::wait`).
     /// Seeds seldom form such a cycle: see `sql/tests/sessions/wait_cycles.rs`.
     ReaderOutsideWaitGraph "reader-outside-wait-graph" Nowhere 0;
@@ -534,11 +573,19 @@ mutants! {
     DivisionDropsResults "division-drops-results" Backup 10;
     /// A backup fails if it cannot delete its marker.
     BackupNeedsDeletion "backup-needs-deletion" Backup 10;
-    /// A chunk is cached although it has newer writes (breaks C1 of `server::column_cache`).
+    /// A chunk is cached without its newer writes (breaks C1 of `server::column_cache`).
     StaleChunkCached "stale-chunk-cached" Keys 10;
     /// A chunk serves a read below its validity (breaks C1 of `server::column_cache`).
     ChunkServesOlderRead "chunk-serves-older-read" Keys 10;
-    /// A write leaves its chunk in the cache (breaks C2 of `server::column_cache`).
+    /// A scan sees a patch above its timestamp (breaks V2 of `column_cache::patches`).
+    PatchVisibleEarly "patch-visible-early" Keys 10;
+    /// A scan passes over a chunk's conflicting intents (breaks V2 of `column_cache::patches`).
+    PatchedIntentIgnored "patched-intent-ignored" Keys 10;
+    /// A fold leaves its chunk valid for older reads (breaks C1 of `server::column_cache`).
+    FoldServesOlderRead "fold-serves-older-read" Keys 10;
+    /// A fold removes patches that it has not folded (breaks C4 of `server::column_cache`).
+    FoldDropsNewerPatches "fold-drops-newer-patches" Keys 10;
+    /// A write does not patch its chunk (breaks C2 of `server::column_cache`).
     ChunkSurvivesWrite "chunk-survives-write" Keys 10;
     /// A range tombstone leaves its chunks in the cache (breaks C2 of `server::column_cache`).
     ChunkSurvivesRangeTombstone "chunk-survives-range-tombstone" Keys 10;

@@ -63,10 +63,13 @@ gates! {
     DamageRepair = 3, "store checks and the repair of damaged replicas";
     BackupSettings = 3, "cluster settings and schedules in backups";
     ScanReduction = 3, "top-N, DISTINCT and joins at the leaseholder";
+    IndexSearches = 3, "vector searches and packed posting lists at the leaseholder";
     RowCalls = 3, "single-row updates in one call";
     ReaderPush = 3, "reads that pass an open transaction's writes";
     JointCommit = 3, "one-phase commits over several ranges";
     DeferredCleanup = 3, "records and intent resolutions that share log entries";
+    EarlyRelease = 3, "updates of rows whose last commit is not durable yet";
+    AsyncLocks = 3, "row locks that are replicated in the background";
     Revocation = 3, "single-use tokens and revoked credentials";
     StatisticsObjects = 3, "extended statistics";
     DividedWork = 3, "backups, restores, index builds and ANALYZE on several nodes";
@@ -75,6 +78,7 @@ gates! {
     SharedRenewals = 3, "renewals of leases through delegates";
     PeerRuns = 3, "compact horizon reports";
     NotificationBuckets = 3, "notifications in several ranges";
+    CopiedValues = 3, "log entries that refer to stored values";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 

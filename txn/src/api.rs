@@ -4,6 +4,7 @@
 //! A batch is evaluated on one range, in order and atomically: either all its requests take effect
 //! in one replicated command, or none does and the response carries an error.
 
+mod provisional;
 mod response;
 
 use std::time::Duration;
@@ -13,6 +14,7 @@ use kv::api::{MAX_BATCH_BYTES, Protocol};
 use kv::clock::Timestamp;
 use kv::engine::Run;
 
+pub use self::provisional::{CheckVersion, Provisional};
 pub use self::response::{BatchError, BatchResponse, ErrorKind, Response};
 use crate::processor::ModifyRow;
 pub use crate::rows::Row;
@@ -38,6 +40,10 @@ pub const MAX_ONE_PHASE_BYTES: usize = 6 << 20;
 /// A transaction inactive for this long (five heartbeats) is abandoned, and any transaction that it
 /// blocks may finalize it.
 pub const TXN_EXPIRY: Duration = Duration::from_secs(5);
+
+/// The cause of a serialization failure after the loss of an asynchronous lock.
+pub const LOCK_LOST: &str =
+    "a row lock was lost in a node failure, and another transaction has changed or locked the row";
 
 /// Maximum keys, including deleted ones, in a span deletion. Other requests wait while the keys are
 /// checked. A transaction without reads is exempt, because it clears a span that is out of use.
@@ -99,6 +105,11 @@ pub trait LocalServer: Send + Sync {
         keys: &[&[u8]],
     ) -> Option<Rows>;
 
+    /// Like [`LocalServer::fast_read`] for a scan of one range, without locks. It may cover less
+    /// than its span even if it has not reached its limit.
+    fn fast_scan(&self, txn: &TxnMeta, observed: Option<Timestamp>, scan: Scan)
+    -> Option<FastScan>;
+
     /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
     /// effect, if a batch is needed.
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead>;
@@ -112,6 +123,14 @@ pub trait LocalServer: Send + Sync {
 pub struct FastRead {
     /// The key's value, if it has one.
     pub value: Option<Bytes>,
+}
+
+/// The result of a fast-path scan.
+pub struct FastScan {
+    /// All rows of `covered`, in the scan's order.
+    pub rows: Rows,
+    /// The part of the span that was read, which is not empty.
+    pub covered: Span,
 }
 
 /// A transaction as its requests carry it.
@@ -226,6 +245,10 @@ pub struct BatchRequest {
     /// parallel commit: asks for [`BatchResponse::may_defer`]. Requires `Gate::DeferredCleanup`.
     #[prost(bool, tag = "421")]
     pub may_defer: bool,
+    /// A sole locking `Get` may return a version that is not durable yet. Requires
+    /// `Gate::EarlyRelease`.
+    #[prost(bool, tag = "820")]
+    pub takes_provisional: bool,
 }
 
 /// A position in a key's lock queue. Best effort: it does not survive a lease change.
@@ -295,7 +318,7 @@ macro_rules! requests {
 }
 
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500, 820";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -342,6 +365,8 @@ requests! {
     ("21", boxed) ProcessScan(Box<ProcessScan>): ProcessScan;
     /// Changes a key by a program and commits. Must be alone in its batch.
     ("500", boxed) ModifyRow(Box<ModifyRow>): ModifyRow;
+    /// Checks that a provisional version was not lost.
+    ("820") CheckVersion(CheckVersion): CheckVersion;
 }
 
 /// PostgreSQL's row lock strengths, strongest first.
@@ -393,6 +418,21 @@ pub struct LockMode {
     /// The lock is replicated, and outlives its lease holder.
     #[prost(bool, tag = "4")]
     pub replicated: bool,
+    /// The lock table must not evict the lock (`coordinator::async_locks`). Requires
+    /// `Gate::AsyncLocks`.
+    #[prost(bool, tag = "810")]
+    pub is_async: bool,
+}
+
+/// An asynchronous lock that a write relies on. Requires `Gate::AsyncLocks`.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct HeldLock {
+    /// The timestamp of the locking read. The write fails if its key has a later version.
+    #[prost(fixed64, tag = "810")]
+    pub since: u64,
+    /// The lock strength.
+    #[prost(enumeration = "LockStrength", tag = "811")]
+    pub strength: i32,
 }
 
 /// A transaction's locks on one key. Replicated locks are stored under the key, after a version
@@ -408,6 +448,9 @@ pub struct KeyLocks {
     /// The locks.
     #[prost(message, repeated, tag = "3")]
     pub locks: Vec<NumberedLock>,
+    /// For asynchronous locks: every change of the key after this timestamp was made under them.
+    #[prost(fixed64, optional, tag = "810")]
+    pub held_since: Option<u64>,
 }
 
 /// A lock with its savepoint number.
@@ -549,6 +592,9 @@ pub struct Put {
     /// Number of this write within the transaction.
     #[prost(uint32, tag = "3")]
     pub sequence: u32,
+    /// The key's lock, if it may have been lost.
+    #[prost(message, optional, tag = "810")]
+    pub lock: Option<HeldLock>,
 }
 
 /// Deletes all keys in a span without returning them.
@@ -613,6 +659,10 @@ pub struct Refresh {
     /// transactions' writes count as changes however late their timestamps are.
     #[prost(bool, tag = "3")]
     pub is_kept: bool,
+    /// The span is a key that was locked at `from_ts`, and this lock is taken again. Requires
+    /// `Gate::AsyncLocks`.
+    #[prost(message, optional, tag = "810")]
+    pub lock: Option<LockMode>,
 }
 
 /// Reads a span's committed changes. No further commit can occur there at or below the response's

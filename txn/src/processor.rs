@@ -6,6 +6,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, BufMut, Bytes};
@@ -18,6 +19,16 @@ use crate::rows::Rows;
 pub trait ScanProcessor: Send + Sync {
     /// Decodes a program.
     fn prepare(&self, program: &Bytes) -> Option<Arc<dyn ScanProgram>>;
+
+    /// Like [`ScanProgram::splice`], for the column with any cache key. It decodes `patches`, which
+    /// may be empty, and returns a column that is fit for the cache.
+    fn fold(
+        &self,
+        key: &Bytes,
+        base: Option<&Column>,
+        patches: &Rows,
+        runs: &[Run],
+    ) -> Option<Column>;
 
     /// Runs the program of a [`ModifyRow`] on the key's value, with a bounded amount of work.
     fn modify(&self, _program: &Bytes, _value: Option<&Bytes>) -> Option<RowChange> {
@@ -66,14 +77,33 @@ pub trait ScanProgram: Send + Sync {
     fn column_keys(&self) -> &[Bytes];
     /// Decodes the input columns at the given positions, from at least one row.
     fn decode(&self, rows: &Rows, positions: &[usize]) -> Option<Vec<Column>>;
+    /// Puts the input column at a position together from at least one run. A source is `None` only
+    /// if no run refers to it.
+    fn splice(
+        &self,
+        position: usize,
+        base: Option<&Column>,
+        patches: Option<&Column>,
+        runs: &[Run],
+    ) -> Option<Column>;
     /// Begins to compute one output.
     fn start(&self) -> Option<Box<dyn ScanTask + '_>>;
+    /// True if a task only collects its chunks, and searches them in [`ScanTask::advance`]. It then
+    /// gets as many as fit its input size.
+    fn is_search(&self) -> bool {
+        false
+    }
 }
 
 /// Computes one output from consecutive chunks.
 pub trait ScanTask: Send {
-    /// Adds the input columns of a chunk that has at least one row.
+    /// Adds the input columns of a chunk that has at least one row. Inserts may have grown it beyond
+    /// the requested chunk size.
     fn push(&mut self, rows: usize, columns: &[Column]) -> Option<()>;
+    /// Does a part of the work that follows the last chunk. Returns whether more remains.
+    fn advance(&mut self) -> Option<bool> {
+        Some(false)
+    }
     /// Returns the result.
     fn finish(self: Box<Self>) -> Option<Arc<dyn ScanOutput>>;
 }
@@ -82,6 +112,10 @@ pub trait ScanTask: Send {
 pub trait ScanOutput: Any + Send + Sync {
     /// Returns the number of input rows that passed the program's filter.
     fn matched_rows(&self) -> usize;
+    /// Returns the number of cached input rows that a search did not need to look at.
+    fn skipped_rows(&self) -> usize {
+        0
+    }
     /// Returns the approximate size.
     fn bytes(&self) -> usize;
     /// Serializes the result for a gateway on another node.
@@ -99,13 +133,22 @@ pub struct Column {
     pub unpacked_bytes: usize,
 }
 
+/// Consecutive rows of a cached chunk, or of the newer rows that patch it.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// The rows come from the patches.
+    pub is_patch: bool,
+    /// Their positions there. Never empty.
+    pub rows: Range<usize>,
+}
+
 /// The result of a program for part of a span. It starts where the previous piece ends.
 #[derive(Clone, PartialEq, Message)]
 pub struct ScanPiece {
     /// End key, exclusive.
     #[prost(bytes = "bytes", tag = "1")]
     pub end: Bytes,
-    /// The number of input rows.
+    /// The number of input rows, without those that a search has skipped.
     #[prost(uint32, tag = "2")]
     pub rows: u32,
     /// How many of them came from the column cache.

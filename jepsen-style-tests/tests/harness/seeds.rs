@@ -159,6 +159,10 @@ fn the_scan_drill_passes_and_finds_each_pushdown_mutant() {
         Mutant::StaleChunkCached,
         Mutant::ChunkServesOlderRead,
         Mutant::ChunkSurvivesWrite,
+        Mutant::PatchVisibleEarly,
+        Mutant::PatchedIntentIgnored,
+        Mutant::FoldServesOlderRead,
+        Mutant::FoldDropsNewerPatches,
         Mutant::ChunkSurvivesRangeTombstone,
         Mutant::ChunkSurvivesLease,
         Mutant::CachedReadUntracked,
@@ -187,6 +191,22 @@ fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
     ] {
         let found = (1..=5).map(|seed| violations(seed, Some(mutant))).find(|it| !it.is_empty());
         assert!(found.as_ref().is_some_and(|it| it.starts_with(rule)), "{mutant:?}: {found:?}");
+    }
+}
+
+#[test]
+fn the_hot_row_drill_passes_and_finds_a_revealed_or_kept_lost_value() {
+    let violations = |mutant| {
+        let options = SeedOptions { seed: 1, mutant, parts: Parts::HotRows, ..Default::default() };
+        run_seed(&options).violations.concat()
+    };
+    assert_eq!(violations(None), "");
+    for (mutant, rule) in [
+        (Mutant::UpdateRevealsProvisional, "B1 of coordinator::provisional"),
+        (Mutant::LostVersionUnchecked, "P4 of server::provisional"),
+    ] {
+        let found = violations(Some(mutant));
+        assert!(found.starts_with(rule), "{mutant:?}: {found}");
     }
 }
 

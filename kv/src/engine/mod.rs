@@ -15,11 +15,13 @@
 
 mod batch;
 mod bulk;
+mod copy;
 pub mod fjall;
 mod fjall_compactor;
 mod fjall_hot;
 mod fjall_ingest;
 mod fjall_journal;
+mod fjall_links;
 mod fjall_manifest;
 mod fjall_pressure;
 mod fjall_reclaim;
@@ -41,6 +43,7 @@ use futures::future::BoxFuture;
 
 pub use batch::{EngineBatch, EngineOp};
 pub use bulk::BulkOp;
+pub use copy::{CopySource, FailedCopy};
 pub use read_pool::ReadPool;
 pub use run::{Run, RunBuilder};
 

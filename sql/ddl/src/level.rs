@@ -4,8 +4,10 @@ use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
 use sql_parse::{
     AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, DetachMode, Name, Refresh,
 };
+use sql_rows::pages::Pages;
+use sql_rows::row;
 use sql_schema::level::Level;
-use sql_statement::context::{StatementContext, monitoring};
+use sql_statement::context::{StatementContext, loads, monitoring};
 use sql_values::error::SqlResult;
 use txn::db::Txn;
 use txn::version::Gate;
@@ -16,6 +18,8 @@ use crate::change::Table;
 /// Prefixes of the storage parameters that no statement depends on.
 const PASSIVE_OPTIONS: [&str; 6] =
     ["fillfactor", "autovacuum_", "log_autovacuum_", "vacuum_", "toast", "parallel_workers"];
+/// An expression index is built beside readers up to this multiple of `ingest_threshold`.
+const IN_PLACE_FACTOR: usize = 50;
 
 /// Returns the level at which a statement changes existing descriptors. The catalog refuses a write
 /// that exceeds it.
@@ -153,26 +157,51 @@ async fn of_new_index(cx: &mut StatementContext<'_>, create: &CreateIndex) -> Sq
     let Some(table) = cx.find_table(&create.table).await? else {
         return Ok(Level::Structure);
     };
-    let admits_readers = if is_on_columns(create) {
-        !table.is_partitioned() || Box::pin(has_complete_indexes(cx, &table)).await?
+    if table.is_partitioned() && !Box::pin(has_complete_indexes(cx, &table)).await? {
+        return Ok(Level::Structure);
+    }
+    Ok(if is_on_columns(create) {
+        Level::Writes
+    } else if table.is_unbound || table.is_temporary() {
+        Level::Structure
+    } else if cx.open.alone && !table.is_partitioned() {
+        // A job locks a few rows at a time, and the statement for a small table can restart unseen.
+        Level::Writes
+    } else if Box::pin(is_too_large_to_extend(cx, &table)).await? {
+        // Ingestion is much faster, but moves the rows.
+        Level::Structure
     } else {
-        // The rows are rewritten, so the build waits for their locks. A reader that has locked a row
-        // may go on to write, and would then deadlock with it. A lone statement can restart unseen,
-        // and a further change of the same table runs that risk at any level.
-        let open = &*cx.open;
-        may_extend_rows(&cx.open.txn, &table) && (open.alone || open.catalog.is_changed(table.id))
-    };
-    Ok(if admits_readers { Level::Writes } else { Level::Structure })
+        // The build waits for the locks of the rows that it extends. Their holder may go on to
+        // write, and would deadlock with it if the table were already shut for writers.
+        Level::RowLocks
+    })
 }
 
 fn is_on_columns(create: &CreateIndex) -> bool {
     create.predicate.is_none() && create.parts.iter().all(|part| part.column.is_some())
 }
 
-/// Returns whether readers can ignore the hidden column of an index expression or predicate. A query
-/// of a parent needs that column in all children or in none.
-pub(crate) fn may_extend_rows(txn: &Txn, table: &Table) -> bool {
-    has_narrow_levels(txn) && !table.has_family() && !table.is_unbound
+/// Returns whether a table and its partitions have too many rows to update them with intents. The
+/// count precedes the lock, because raising a lock deadlocks with each reader that goes on to write.
+async fn is_too_large_to_extend(cx: &mut StatementContext<'_>, root: &Table) -> SqlResult<bool> {
+    let threshold = loads::threshold(cx).filter(|_| !cx.open.catalog.has_exclusive_use(root.id));
+    let Some(mut left) = threshold.map(|rows| rows * IN_PLACE_FACTOR) else { return Ok(false) };
+    // A statement that is about to be denied must not read the rows.
+    cx.check_owns(root)?;
+    let mut ids = vec![root.id];
+    if root.is_partitioned() {
+        ids = Catalog::of(cx).tables_below(root.id).await?;
+    }
+    for id in ids {
+        let Some(table) = Catalog::of(cx).table_by_id(id).await? else { continue };
+        let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()));
+        while let Some(page) = pages.next_unlocked(&mut cx.open.txn).await? {
+            let Some(rest) = left.checked_sub(page.len()) else { return Ok(true) };
+            left = rest;
+            cx.session.interrupt.give_way().await?;
+        }
+    }
+    Ok(false)
 }
 
 /// Returns whether all partitions have their parents' indexes. A new index adds the missing ones,

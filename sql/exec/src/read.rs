@@ -1,5 +1,6 @@
 //! Point reads, and row lookups for secondary index entries.
 
+mod blind;
 mod entries;
 mod found;
 pub(crate) mod locking;
@@ -7,13 +8,14 @@ mod lookups;
 mod matching;
 mod merge;
 mod nearest;
+mod posting_list;
 mod postings;
 pub(crate) mod recheck;
 mod searches;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::{RowLock, WaitPolicy, node};
+use sql_plan::{Node, RowLock, WaitPolicy, node};
 use sql_rows::row::{self, Projection, Row};
 use sql_rows::{OrSql, of_table};
 use sql_values::error::{SqlError, SqlResult};
@@ -48,6 +50,15 @@ pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
     })
 }
 
+/// True if the column types keep a long page of a table's rows small.
+pub(crate) fn has_small_rows(table: &TableDescriptor) -> bool {
+    const MAX_LENGTH: i32 = 1_024;
+    table.columns.iter().all(|column| {
+        column.ty.typlen() > 0
+            || column.ty.is_text() && (0..=MAX_LENGTH).contains(&column.ty.typmod())
+    })
+}
+
 /// How rows are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadMode {
@@ -79,9 +90,15 @@ impl ReadMode {
     }
 }
 
-async fn point(key: Bytes, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Option<(Bytes, Bytes)>> {
-    // A retryable statement need not lock an uncontended key.
-    let is_free = matches!(how, ReadMode::Locked(_)) && run.ctx.may_repeat;
+async fn point(
+    key: Bytes,
+    how: ReadMode,
+    update: Option<&Node>,
+    run: &mut Run<'_>,
+) -> SqlResult<Option<(Bytes, Bytes)>> {
+    // A retryable statement need not lock an uncontended key, unless it must exclude FOR KEY SHARE.
+    let is_weak = |lock: RowLock| lock.strength != sql_plan::LockStrength::Update;
+    let is_free = matches!(how, ReadMode::Locked(lock) if is_weak(lock)) && run.ctx.may_repeat;
     if is_free && let Some(value) = run.txn.get_unlocked(&key).or_sql()? {
         return Ok(value.map(|value| (key, value)));
     }
@@ -90,7 +107,10 @@ async fn point(key: Bytes, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Option
             let values = Box::pin(locking::keys(std::slice::from_ref(&key), lock, run)).await;
             values.map(|mut values| values.pop().flatten())
         }
-        ReadMode::Locked(lock) => run.txn.get_locked(key.clone(), store::txn_lock(lock)).await,
+        ReadMode::Locked(lock) => match update {
+            Some(update) => blind::lock_row(update, key.clone(), lock, run).await,
+            None => run.txn.get_locked(key.clone(), store::txn_lock(lock)).await,
+        },
         ReadMode::Plain | ReadMode::Looking(_) => run.txn.get(key.clone()).await,
     };
     Ok(value.or_sql()?.map(|value| (key, value)))
@@ -147,7 +167,12 @@ pub(crate) fn row_keys(
     index: &IndexDescriptor,
     entries: &Rows,
 ) -> SqlResult<Vec<Bytes>> {
-    entries.iter().map(|(key, value)| row::primary_key_of_entry(table, index, key, value)).collect()
+    let decoder = row::PointerDecoder::new(table, index)?;
+    let mut keys = Vec::with_capacity(entries.len());
+    for (key, value) in entries.iter() {
+        keys.push(decoder.primary_key(key, value)?);
+    }
+    Ok(keys)
 }
 
 /// Fetches the rows for entries of any index.
@@ -179,8 +204,13 @@ pub(crate) async fn rows_of(
     keys.into_iter().zip(values).filter_map(row).collect()
 }
 
-/// Runs a point scan. Returns the row's columns if it exists and passes the filter.
-pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
+/// Runs a point scan. Returns the row's columns if it exists and passes the filter. `update` is
+/// the statement, if it updates this row and returns nothing.
+pub(crate) async fn point_row(
+    node: &node::Scan,
+    update: Option<&Node>,
+    run: &mut Run<'_>,
+) -> SqlResult<Option<Row>> {
     let node::Scan { table, index, columns, .. } = node;
     if !run.shared.replaced.is_empty()
         && let Some(row) = Box::pin(recheck::replaced(node, run)).await?
@@ -206,7 +236,7 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
         let row = rows.iter().next().map(|(_, stored)| row::decode_wanted(table, columns, stored));
         return row.transpose();
     }
-    let entry = point(key, how.of_entries(table, index), run).await.map_err(named)?;
+    let entry = point(key, how.of_entries(table, index), update, run).await.map_err(named)?;
     run.ctx.changes.count_reads(node, 1, entry.is_some().into());
     let Some(entry) = entry else {
         return Ok(None);

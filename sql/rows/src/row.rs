@@ -20,9 +20,11 @@
 //! - I5: decoding never panics and never allocates more than the input could fill.
 
 mod buckets;
+mod encoder;
 mod entry;
 mod key;
 mod ordered;
+mod pointer;
 mod value;
 
 use std::ops::Range;
@@ -30,17 +32,19 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub use buckets::in_buckets;
+pub use encoder::KeyEncoder;
 pub use entry::EntryLayout;
 pub use key::{decode_key_datum, encode_key_datum};
 pub use ordered::steps;
+pub use pointer::PointerDecoder;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 pub use value::{
-    Encoded, Projection, append_column, decode_columns, decode_datum, decode_passing, decode_row,
-    decode_wanted, encode_datum, encode_passing, encode_row, missing, of_encoded,
+    Encoded, Projection, RowDecoder, append_column, decode_columns, decode_datum, decode_passing,
+    decode_row, decode_wanted, encode_datum, encode_passing, encode_row, missing, of_encoded,
 };
 
 /// First byte of system table keys. Duplicates `kv::range::bootstrap::SYSTEM_PREFIX`, which this
@@ -220,18 +224,28 @@ pub fn index_entry(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<(Bytes, Bytes)> {
+    let (mut key, mut value) = (index_prefix(table.place(), index.id), Vec::with_capacity(1));
+    append_index_entry(table, index, row, (&mut key, &mut value))?;
+    Ok((key.into(), value.into()))
+}
+
+/// Like [`index_entry`], into buffers. `key` must hold the [`index_prefix`], and `value` nothing.
+pub fn append_index_entry(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+    (key, value): (&mut Vec<u8>, &mut Vec<u8>),
+) -> SqlResult<()> {
     if !index.is_ordered() {
         return Err(SqlError::internal("expected an ordered index"));
     }
-    let mut key = index_prefix(table.place(), index.id);
     let start = key.len();
-    let has_null = append_columns(&mut key, table, index, row)?;
-    buckets::insert(&mut key, start, index);
-    let mut value = vec![VALUE_VERSION];
+    let has_null = append_columns(key, table, index, row)?;
+    buckets::insert(key, start, index);
+    value.push(VALUE_VERSION);
     // NULLs are distinct, so a unique entry with a NULL is encoded like a non-unique one.
-    let to = if index.unique && !has_null { &mut value } else { &mut key };
-    append_columns(to, table, primary(table, index)?, row)?;
-    Ok((key.into(), value.into()))
+    let to = if index.unique && !has_null { value } else { key };
+    append_columns(to, table, primary(table, index)?, row).map(drop)
 }
 
 /// Returns the encoded primary key columns that an index's entries point to.
@@ -273,27 +287,7 @@ pub fn primary_key_of_entry(
     key: &[u8],
     value: &[u8],
 ) -> SqlResult<Bytes> {
-    let mut rest = columns_in(table, index, key)?;
-    for at in 0..index.key.len() {
-        let (ty, descending) = key_column(table, index, at)?;
-        decode_key_datum(&mut rest, ty, descending)?;
-    }
-    let (version, pointer) =
-        value.split_first().ok_or_else(|| corrupted("an index entry is empty"))?;
-    if *version != VALUE_VERSION {
-        return Err(corrupted("an index entry has an unknown version"));
-    }
-    // The primary key is in either the key suffix or the value, never both.
-    let suffix = if rest.is_empty() { pointer } else { rest };
-    if suffix.is_empty() || (!rest.is_empty() && !pointer.is_empty()) {
-        return Err(corrupted("index entry has an invalid primary key"));
-    }
-    let primary = primary(table, index)?;
-    let mut out = index_prefix(table.place(), primary.id);
-    let start = out.len();
-    out.extend_from_slice(suffix);
-    buckets::insert(&mut out, start, primary);
-    Ok(out.into())
+    PointerDecoder::new(table, index)?.primary_key(key, value)
 }
 
 /// Decodes an entry's key columns. They equal the row's values but may not be identical (I3).

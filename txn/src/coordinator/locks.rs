@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::clock::Clock;
-use kv::keys::successor;
 use tokio::sync::oneshot;
 
+use super::async_locks::AsyncLocks;
 use super::buffer::Savepoint;
 use super::sender::{FanOutDeadline, Sender, request};
-use super::spans::SpanSet;
-use crate::api::{BatchRequest, BatchResponse, LockNumbers, RequestKind, Resolve};
+use crate::api::{
+    BatchRequest, BatchResponse, HeldLock, LockNumbers, LockStrength, Put, RequestKind, Resolve,
+};
 
 /// Completes when the locks are released, or the release has failed and they stay until their owner
 /// ends.
@@ -27,8 +28,13 @@ pub(super) struct HeldLocks {
     /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
     /// (V5 of `isolation`).
     pub(super) kept: BTreeSet<Bytes>,
-    /// The keys and numbers of the locks that stand in for replicated ones (V6 of `isolation`).
-    pub(super) local: BTreeMap<Bytes, u32>,
+    /// Rows whose FOR UPDATE locks the leaseholder may not have (V6 of `isolation`).
+    pub(super) exclusive: BTreeSet<Bytes>,
+    pub(super) asynchronous: AsyncLocks,
+    /// See [`super::Txn::protect_locks`].
+    pub(super) are_protected: bool,
+    /// See [`super::Txn::set_synchronous_locks`].
+    pub(super) are_synchronous: bool,
     pub(super) numbers: LockNumbering,
     /// Locks are being released.
     pub(super) releasing: Option<Released>,
@@ -39,7 +45,10 @@ impl HeldLocks {
         HeldLocks {
             keys: BTreeMap::new(),
             kept: BTreeSet::new(),
-            local: BTreeMap::new(),
+            exclusive: BTreeSet::new(),
+            asynchronous: AsyncLocks::default(),
+            are_protected: false,
+            are_synchronous: false,
             numbers: LockNumbering::new(),
             releasing: None,
         }
@@ -56,24 +65,31 @@ impl HeldLocks {
     pub(super) fn forget(&mut self, key: &Bytes) {
         self.keys.remove(key);
         self.kept.remove(key);
+        self.exclusive.remove(key);
+        self.asynchronous.forget(key);
     }
 
-    /// Adds the keys of the local locks to a read set that has been reset.
-    pub(super) fn track_local(&self, reads: &mut SpanSet) {
-        for key in self.local.keys() {
-            reads.insert(key.clone(), successor(key));
+    /// Adds to writes the locks that they rely on, and that may have been lost.
+    pub(super) fn attach(&self, puts: &mut [Put]) {
+        self.asynchronous.attach(puts);
+        // The row's first lock, or the commit's refresh, already rules out a change.
+        let unchecked = HeldLock { since: u64::MAX, strength: LockStrength::Update as i32 };
+        for put in puts.iter_mut().filter(|put| self.exclusive.contains(&put.key)) {
+            put.lock =
+                Some(HeldLock { strength: unchecked.strength, ..put.lock.unwrap_or(unchecked) });
         }
     }
 
     /// Releases the locks taken since a savepoint, in the background.
     pub(super) fn release_since(&mut self, savepoint: Savepoint, sender: &Sender, txn_id: &Bytes) {
         let Some(numbers) = self.numbers.roll_back(savepoint) else { return };
-        self.local.retain(|_, number| *number < numbers.first);
+        self.asynchronous.roll_back(numbers.first);
         let mut keys = Vec::new();
         self.keys.retain(|key, number| {
             let stays = *number < numbers.first;
             if !stays {
                 self.kept.remove(key);
+                self.exclusive.remove(key);
                 keys.push(key.clone());
             }
             stays

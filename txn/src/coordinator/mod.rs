@@ -10,8 +10,9 @@
 //!    outgrows it sends intents early (`flush`) without waiting (`pipeline`), and then tracks only
 //!    their spans.
 //! 2. `read` queries leaseholders range by range and overlays the buffer. Locking reads lock and
-//!    wait at the leaseholder (`locks`, `wait`), and plain reads pass idle writers (`passing`).
-//!    `scan_stream` has leaseholders compute on long scans.
+//!    wait at the leaseholder (`locks`, `async_locks`, `wait`), and plain reads pass idle writers
+//!    (`passing`). `scan_stream` has leaseholders compute on long scans. `provisional` lets an update
+//!    start before the row's last commit is durable.
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work, and `snapshot` gives a
 //!    READ COMMITTED statement a timestamp of its own.
@@ -46,6 +47,7 @@
 //!
 //! Not implemented: flushing the buffer for reads that are evaluated elsewhere.
 
+mod async_locks;
 mod buffer;
 mod certainty;
 pub(crate) mod cleanup;
@@ -55,6 +57,7 @@ pub(crate) mod config;
 mod deadline;
 mod delete_span;
 mod error;
+mod fast_scan;
 mod fetch;
 mod flush;
 mod heartbeat;
@@ -64,6 +67,7 @@ mod locks;
 mod parallel_commit;
 mod passing;
 mod pipeline;
+mod provisional;
 mod read;
 mod read_log;
 mod refresh;
@@ -118,6 +122,7 @@ use commit::CommitState;
 use heartbeat::{Heartbeater, aborted_error};
 use locks::HeldLocks;
 use pipeline::InFlightWrites;
+use provisional::ProvisionalReads;
 use running::RunningGuard;
 use sender::Sender;
 use snapshot::Snapshots;
@@ -163,6 +168,7 @@ pub struct Txn {
     replicates: bool,
     certainty: Certainty,
     snapshots: Snapshots,
+    provisional: ProvisionalReads,
     read_log: Option<Box<ReadLog>>,
     /// The last error failed only the current statement.
     survives: bool,
@@ -218,6 +224,7 @@ impl Txn {
             replicates: false,
             certainty: Certainty::default(),
             snapshots: Snapshots::default(),
+            provisional: ProvisionalReads::default(),
             read_log: None,
             survives: false,
             erased: Vec::new(),
@@ -725,18 +732,20 @@ impl Txn {
 
     fn ensure_alive(&self) -> Result<(), TxnError> {
         match self.heartbeater.as_ref().is_some_and(Heartbeater::is_aborted) {
-            true => Err(aborted_error()),
-            false => Ok(()),
+            true if !self.outlives_aborts() => Err(aborted_error()),
+            _ => Ok(()),
         }
     }
 
     /// Fails the transaction if `result` requires a restart (G4).
     fn settle<T>(&mut self, result: Result<T, TxnError>) -> Result<T, TxnError> {
         self.deselect_snapshot();
+        self.provisional.is_accepted = false;
         let survives = std::mem::take(&mut self.survives);
         if let Err(error) = &result
             && error.is_retry()
             && !survives
+            && !self.outlives(error)
         {
             self.abandon();
             self.end_as(Phase::Failed(error.clone()));
@@ -767,6 +776,7 @@ impl Txn {
     fn abandon(&mut self) {
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
+        self.locks.asynchronous.stop();
         // Without heartbeats, nothing was locked or written (G5), or cleanup has begun.
         if self.heartbeater.take().is_none() {
             return;

@@ -23,15 +23,16 @@ use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 
-use super::Txn;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
 use super::read_log::ReadLog;
-use super::row_lock::RowLock;
+use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
+use super::{Isolation, Txn};
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, MAX_KEY_BYTES, RequestKind, Response, Scan, Span,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, MAX_KEY_BYTES, RequestKind, Response, Scan,
+    Span,
 };
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
@@ -44,6 +45,9 @@ const FAST_LOCKS: usize = 4;
 
 /// A plain read of more keys than this skips the fast path, which never yields.
 const FAST_READS: usize = 256;
+
+/// A read of more spans than this skips the fast path, because they can share a batch.
+const FAST_SPANS: usize = 4;
 
 /// A multi-span read sends no more requests once it has this many bytes.
 const SPANS_BYTES: usize = 4 << 20;
@@ -74,11 +78,14 @@ impl Txn {
         key: Bytes,
         lock: Option<RowLock>,
     ) -> Result<Option<Bytes>, TxnError> {
+        self.confirm_before_read(|it| *it == key).await?;
         let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
         // A buffered write answers the read, unless the key still has to be locked.
         if let Some(value) = &buffered
             && (lock.is_none() || self.locks.keys.contains_key(&key))
         {
+            // The key's lock may be weaker than this one.
+            lock.into_iter().for_each(|lock| self.lock_at_write(&key, lock));
             return Ok(value.clone());
         }
         // The write has left the buffer, but may not have reached the server (P2 of `pipeline`).
@@ -95,7 +102,7 @@ impl Txn {
         if let Some(value) = lock.and_then(|lock| self.fast_lock(&key, lock)) {
             return Ok(buffered.unwrap_or(value));
         }
-        let locked = lock.map(|lock| (lock, self.replicates()));
+        let locked = lock.map(|lock| (lock, self.replication()));
         let (mut responses, _) =
             self.read(ReadTarget::Key(&key), lock, self.gets(chunk, locked, None)).await?;
         let response = responses.pop().expect("the sender counts answers");
@@ -103,10 +110,9 @@ impl Txn {
             return Ok(None);
         }
         self.note_read((key.clone(), successor(&key)), locked, std::iter::once(key.clone()));
-        Ok(match buffered {
-            Some(value) => value,
-            None => value_of(response, &key)?,
-        })
+        let value = value_of(response, &key)?;
+        self.note_locked_row(&key, locked.filter(|_| value.is_some()));
+        Ok(buffered.unwrap_or(value))
     }
 
     /// Tries the local fast path for a point read. Returns `None` if a request is needed.
@@ -138,8 +144,14 @@ impl Txn {
         }
         let observed = self.state.observed(self.sender.env.node_id);
         let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys)?;
-        for key in keys {
-            self.note_read((key.clone(), successor(key)), None, std::iter::empty());
+        // At SERIALIZABLE only the read set records them, and it sorts them if it is refreshed.
+        if self.isolation == Isolation::Serializable && keys.len() > 1 {
+            let read = keys.iter().map(|key| (key, b"")).collect();
+            self.state.reads.insert_keys(read, &self.sender.config);
+        } else {
+            for key in keys {
+                self.note_read((key.clone(), successor(key)), None, std::iter::empty());
+            }
         }
         if let Some(log) = &mut self.read_log {
             log.note_fast_read(&self.sender, &keys[0], None);
@@ -153,20 +165,15 @@ impl Txn {
     /// Tries the local fast path for a locking read, after [`Txn::may_lock`]. Returns `None` if a
     /// request is needed, as it always is once the transaction has intents (R3).
     fn fast_lock(&mut self, key: &Bytes, lock: RowLock) -> Option<Option<Bytes>> {
-        let is_local = self.replicates();
-        if self.flushed || is_local && !self.may_lock_locally(lock) {
+        let replication = self.replication();
+        if self.flushed || replication == Replication::Sync {
             return None;
         }
-        let number = *self.locks.keys.get(key)?;
-        let read =
-            self.sender.here()?.fast_lock(&self.state.meta, key, lock.mode(number, false))?;
-        if is_local {
-            self.locks.local.insert(key.clone(), number);
-            self.state.reads.insert(key.clone(), successor(key));
-        } else {
-            let covered = (key.clone(), successor(key));
-            self.note_read(covered, Some((lock, false)), std::iter::once(key.clone()));
-        }
+        let mode = lock.mode(*self.locks.keys.get(key)?, replication);
+        let read = self.sender.here()?.fast_lock(&self.state.meta, key, mode)?;
+        let covered = (key.clone(), successor(key));
+        self.note_read(covered, Some((lock, replication)), std::iter::once(key.clone()));
+        self.note_locked_row(key, read.value.is_some().then_some((lock, replication)));
         if let Some(log) = &mut self.read_log {
             log.note_fast_read(&self.sender, key, read.value.as_ref());
         }
@@ -182,6 +189,7 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<KeysRead, TxnError> {
+        self.confirm_before_read(|it| keys.contains(it)).await?;
         if keys.iter().any(|key| self.is_in_flight(key)) {
             self.await_pipelined_writes().await?;
         }
@@ -192,6 +200,11 @@ impl Txn {
             is_nowhere || is_buffered && (lock.is_none() || self.locks.keys.contains_key(key))
         };
         let mut order: Vec<usize> = (0..keys.len()).filter(|at| !is_known(&keys[*at])).collect();
+        if let Some(lock) = lock.filter(|_| order.len() < keys.len()) {
+            // Their locks may be weaker than this one.
+            let known: Vec<&Bytes> = keys.iter().filter(|key| is_known(key)).collect();
+            known.into_iter().for_each(|key| self.lock_at_write(key, lock));
+        }
         order.sort_by_key(|at| &keys[*at]);
         // The distinct keys in order, and the position of each given key among them.
         let mut asked: Vec<Bytes> = Vec::with_capacity(order.len());
@@ -214,13 +227,15 @@ impl Txn {
             let chunk = self.chunk(rest);
             self.may_lock(lock, chunk)?;
             // With an empty read set, a batch can move to the newest versions without a refresh.
-            let is_few = asked.len() == 1 || asked.len() <= FAST_LOCKS && self.has_read();
+            // An asynchronous lock leaves the read set as it is.
+            let is_free = self.has_read() || self.replication() == Replication::Async;
+            let is_few = asked.len() == 1 || asked.len() <= FAST_LOCKS && is_free;
             if is_few && let Some(value) = lock.and_then(|lock| self.fast_lock(first, lock)) {
                 found.push(value);
                 rest = &rest[1..];
                 continue;
             }
-            let locked = lock.map(|lock| (lock, self.replicates()));
+            let locked = lock.map(|lock| (lock, self.replication()));
             let gets = self.gets(chunk, locked, look);
             let (responses, _) = self.read(ReadTarget::Key(first), lock, gets).await?;
             let mut read = 0;
@@ -241,7 +256,9 @@ impl Txn {
                 if response.own_sequence > 0 {
                     own.push((key.clone(), response.own_sequence));
                 }
-                found.push(value_of(response, key)?);
+                let value = value_of(response, key)?;
+                self.note_locked_row(key, locked.filter(|_| value.is_some()));
+                found.push(value);
             }
             if read == 0 {
                 return Err(TxnError::Invalid("read batch returned no results".into()));
@@ -259,7 +276,7 @@ impl Txn {
     }
 
     /// Returns whether the transaction's intents cannot have been removed yet (R3).
-    fn has_its_intents(&self) -> bool {
+    pub(super) fn has_its_intents(&self) -> bool {
         let lasts =
             |heartbeater: &Heartbeater| self.sender.env.clock.now() < heartbeater.lasts().get();
         !self.flushed
@@ -300,13 +317,13 @@ impl Txn {
     fn gets(
         &self,
         keys: &[Bytes],
-        lock: Option<(RowLock, bool)>,
+        lock: Option<(RowLock, Replication)>,
         look: Option<RowLock>,
     ) -> impl Fn(&RangeDescriptor) -> Vec<RequestKind> + use<> {
         let look = look.and_then(RowLock::look_mode);
         let get = |key: &Bytes| {
             let number = self.locks.keys.get(key).copied().unwrap_or_default();
-            let mode = lock.map(|(lock, replicated)| lock.mode(number, replicated)).or(look);
+            let mode = lock.map(|(lock, replication)| lock.mode(number, replication)).or(look);
             Get { key: key.clone(), lock: lock.is_some(), mode }
         };
         let gets: Vec<Get> = keys.iter().map(get).collect();
@@ -338,6 +355,7 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<Rows, TxnError> {
+        self.confirm_before_read(|it| (&start..&end).contains(&it)).await?;
         if self.has_in_flight(&start, &end) {
             self.await_pipelined_writes().await?;
         }
@@ -351,46 +369,25 @@ impl Txn {
                 self.hold(&start.clone().max(Bytes::from_static(b"\0")));
                 number = self.locks.numbers.take();
             }
-            let locked = lock.map(|lock| (lock, self.replicates()));
+            let locked = lock.map(|lock| (lock, self.replication()));
             // The next iteration makes up for rows hidden by buffered deletions.
             let page = (limit - rows.len()).min(PAGE_ROWS) as u32;
-            let clip = |range: &RangeDescriptor| Span {
-                start: start.clone().max(range.start.clone()),
-                end: end.clone().min(range.end.clone()),
-            };
-            let scan = |range: &RangeDescriptor| {
-                vec![RequestKind::Scan(Scan {
-                    span: clip(range),
-                    limit: page,
-                    lock: lock.is_some(),
-                    mode: locked
-                        .map(|(lock, replicated)| lock.mode(number, replicated))
-                        .or(look.and_then(RowLock::look_mode)),
-                    reverse: order == Order::Descending,
-                })]
-            };
-            let at = match order {
-                Order::Ascending => ReadTarget::Key(&start),
-                Order::Descending => ReadTarget::Before(&end, &start),
-            };
-            let (mut responses, range) = self.read(at, lock, scan).await?;
-            let response = responses.pop().expect("the sender counts answers");
-            let resume = response.resume.clone();
-            let found = rows_of(response)?;
-            self.certainty.scanned_rows += found.len();
-            let mut covered = clip(&range);
-            match (resume, order) {
-                (none, _) if none.is_empty() => {}
-                (resume, _) if resume <= covered.start || covered.end < resume => {
-                    return Err(TxnError::Invalid("a scan resumes outside of its span".into()));
+            let is_plain = lock.or(look).is_none();
+            let local = is_plain.then(|| self.fast_scan((&start, &end), order, page)).flatten();
+            let (found, covered) = match local {
+                Some(read) => (read.rows, read.covered),
+                None => {
+                    let mode = locked
+                        .map(|(lock, replication)| lock.mode(number, replication))
+                        .or(look.and_then(RowLock::look_mode));
+                    self.request_page((&start, &end), order, page, (lock, mode)).await?
                 }
-                (resume, Order::Ascending) => covered.end = resume,
-                (resume, Order::Descending) if resume < covered.end => covered.start = resume,
-                _ => return Err(TxnError::Invalid("scan made no progress".into())),
-            }
+            };
+            self.certainty.scanned_rows += found.len();
             if lock.is_some() {
                 for (key, _) in found.iter() {
                     self.locks.keys.entry(Bytes::copy_from_slice(key)).or_insert(number);
+                    self.note_locked_row(key, locked);
                 }
                 if self.locks.keys.len() > self.sender.config.max_locks {
                     return Err(TxnError::TooLarge);
@@ -423,12 +420,68 @@ impl Txn {
         Ok(rows.finish())
     }
 
+    /// Asks the range at one end of a span for a page. Returns its rows and the part that they cover.
+    async fn request_page(
+        &mut self,
+        (start, end): (&Bytes, &Bytes),
+        order: Order,
+        limit: u32,
+        (lock, mode): (Option<RowLock>, Option<LockMode>),
+    ) -> Result<(Rows, Span), TxnError> {
+        let clip = |range: &RangeDescriptor| Span {
+            start: start.max(&range.start).clone(),
+            end: end.min(&range.end).clone(),
+        };
+        let scan = |range: &RangeDescriptor| {
+            let (span, reverse) = (clip(range), order == Order::Descending);
+            vec![RequestKind::Scan(Scan { span, limit, lock: lock.is_some(), mode, reverse })]
+        };
+        let at = match order {
+            Order::Ascending => ReadTarget::Key(start),
+            Order::Descending => ReadTarget::Before(end, start),
+        };
+        let (mut responses, range) = self.read(at, lock, scan).await?;
+        let response = responses.pop().expect("the sender counts answers");
+        let resume = response.resume.clone();
+        let found = rows_of(response)?;
+        let mut covered = clip(&range);
+        match (resume, order) {
+            (none, _) if none.is_empty() => {}
+            (resume, _) if resume <= covered.start || covered.end < resume => {
+                return Err(TxnError::Invalid("a scan resumes outside of its span".into()));
+            }
+            (resume, Order::Ascending) => covered.end = resume,
+            (resume, Order::Descending) if resume < covered.end => covered.start = resume,
+            _ => return Err(TxnError::Invalid("scan made no progress".into())),
+        }
+        Ok((found, covered))
+    }
+
+    /// Overlays the stored rows of the start of a span with buffered writes, and records the read.
+    fn page_of(&mut self, found: Rows, covered: Span, span_end: &Bytes, limit: u32) -> SpanPage {
+        let Span { start, end } = covered;
+        self.certainty.scanned_rows += found.len();
+        // The limit also applies to buffered writes.
+        let excess = self.buffer.range(&start, &end, self.last_visible()).nth(limit as usize);
+        let end = excess.map_or(&end, |(key, _)| key).clone();
+        let mut rows = RowsBuilder::default();
+        let found = match found.last_key().is_some_and(|last| last >= &end[..]) {
+            true => found.iter().take_while(|(key, _)| *key < &end[..]).collect(),
+            false => found,
+        };
+        let written = self.buffer.range(&start, &end, self.last_visible());
+        merge(&mut rows, found, written, usize::MAX, |a, b| a < b);
+        self.note_read((start, end.clone()), None, std::iter::empty());
+        (rows.finish(), (end < *span_end).then(|| end..span_end.clone()))
+    }
+
     /// Reads one page of each span. The spans may overlap and be in any order.
     pub(super) async fn read_spans(
         &mut self,
         spans: Vec<Range<Bytes>>,
         limit: usize,
     ) -> Result<Vec<SpanPage>, TxnError> {
+        self.confirm_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
         let unread = |span: Range<Bytes>| Some(span).filter(|span| span.start < span.end);
         let mut pages: Vec<_> =
             spans.iter().map(|span| (Rows::default(), unread(span.clone()))).collect();
@@ -445,6 +498,15 @@ impl Txn {
         };
         let (mut done, mut bytes) = (0, 0);
         while done < order.len() && bytes < SPANS_BYTES {
+            let (at, span) = (order[done], &spans[order[done]]);
+            if order.len() <= FAST_SPANS
+                && let Some(read) =
+                    self.fast_scan((&span.start, &span.end), Order::Ascending, limit)
+            {
+                pages[at] = self.page_of(read.rows, read.covered, &span.end, limit);
+                (done, bytes) = (done + 1, bytes + pages[at].0.bytes());
+                continue;
+            }
             // An empty resume key means "complete", so a span from the empty key must go first.
             let count = if starts[done].is_empty() { 1 } else { self.chunk(&starts[done..]).len() };
             let chunk = &order[done..done + count];
@@ -466,21 +528,8 @@ impl Txn {
                         return Err(TxnError::Invalid("a scan resumes outside of its span".into()));
                     }
                 }
-                let found = rows_of(response)?;
-                self.certainty.scanned_rows += found.len();
-                // The limit also applies to buffered writes.
-                let excess =
-                    self.buffer.range(&start, &end, self.last_visible()).nth(limit as usize);
-                let end = excess.map_or(&end, |(key, _)| key).clone();
-                let mut rows = RowsBuilder::default();
-                let found = match found.last_key().is_some_and(|last| last >= &end[..]) {
-                    true => found.iter().take_while(|(key, _)| *key < &end[..]).collect(),
-                    false => found,
-                };
-                let written = self.buffer.range(&start, &end, self.last_visible());
-                merge(&mut rows, found, written, usize::MAX, |a, b| a < b);
-                self.note_read((start, end.clone()), None, std::iter::empty());
-                pages[at] = (rows.finish(), unread(end..spans[at].end.clone()));
+                let covered = Span { start, end };
+                pages[at] = self.page_of(rows_of(response)?, covered, &spans[at].end, limit);
                 bytes += pages[at].0.bytes();
             }
         }
@@ -513,13 +562,15 @@ impl Txn {
             let mut requests: Vec<_> = read_on(&range).into_iter().map(request).collect();
             // A transaction with replicated locks must itself survive lease changes, so write its
             // record with the first lock.
-            let beats = lock.is_some() && self.replicates() && self.needs_record(&range);
+            let is_replicated = lock.is_some() && self.replication() == Replication::Sync;
+            let beats = is_replicated && self.needs_record(&range);
             if beats {
                 let now = self.sender.env.clock.now().raw();
                 requests
                     .push(request(RequestKind::Heartbeat(Heartbeat { now, is_committing: false })));
             }
             let batch = BatchRequest { may_pass: self.may_pass(), ..self.state.batch(requests) };
+            let batch = BatchRequest { takes_provisional: self.provisional.is_accepted, ..batch };
             let batch = wait.complete(batch, self.wait_budget(&wait)?);
             let sent = self.sender.send(range.clone(), Arc::new(batch), true, deadline);
             let answer = match self.unless_aborted(sent).await? {
@@ -543,6 +594,8 @@ impl Txn {
             }
             let Some(error) = answer.response.error else {
                 let mut responses = answer.response.responses;
+                self.provisional.offered =
+                    responses.first_mut().and_then(|it| it.provisional.take());
                 if beats
                     && let Some(record) = responses.pop().and_then(|response| response.record)
                     && let Some(heartbeater) = &self.heartbeater

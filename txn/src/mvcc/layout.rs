@@ -10,15 +10,19 @@
 //!   history.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use bytes::Bytes;
-use kv::api::{RangeEntry, RangeSnapshot, WriteBatch};
+use kv::api::{RangeEntry, RangeSnapshot, Repeated, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
 
 use super::range_tombstone::RangeTombstones;
 use super::version::{Times, Version, VersionRef};
+
+/// The age up to which a replica probably has a version in memory.
+const RECENT: Duration = Duration::from_secs(300);
 
 pub(super) fn suffix(ts: Timestamp) -> Bytes {
     Bytes::copy_from_slice(&(!ts.raw()).to_be_bytes())
@@ -113,6 +117,25 @@ pub(crate) fn find(
     }
 }
 
+/// Returns up to `most` of a key's versions above `ts`, newest first. A range tombstone counts as a
+/// deletion.
+pub(crate) fn versions_above(
+    snapshot: &RangeSnapshot,
+    key: &[u8],
+    ts: Timestamp,
+    most: usize,
+) -> Result<Vec<Version>, EngineError> {
+    let mut above = Vec::new();
+    if let Some(newest) = newest(snapshot, key)? {
+        let range_tombstones = RangeTombstones::over_key(snapshot, key)?;
+        find(snapshot, key, newest, range_tombstones.of(key), Timestamp::MAX, |version| {
+            above.extend((version.ts > ts).then(|| version.clone()));
+            version.ts <= ts || above.len() >= most
+        })?;
+    }
+    Ok(above)
+}
+
 /// Returns the highest version or range tombstone timestamp in a half-open span. Stops with a
 /// resume key after `most` keys.
 pub(crate) fn newest_ts_of_span(
@@ -201,7 +224,7 @@ pub(crate) fn one<'s, T: 's>(key: &[u8], found: Result<Option<T>, EngineError>) 
 }
 
 /// Adds a version to a key whose newest stored version is `newest`. Replaces a version with the
-/// same timestamp.
+/// same timestamp. The last operation that it adds writes `version`.
 pub(crate) fn put(batch: &mut WriteBatch, key: Bytes, version: &Version, newest: Option<&Version>) {
     match newest {
         Some(newest) if version.ts < newest.ts => {
@@ -210,6 +233,8 @@ pub(crate) fn put(batch: &mut WriteBatch, key: Bytes, version: &Version, newest:
         Some(newest) if version.ts > newest.ts => {
             batch.put(Space::History, key.clone(), suffix(newest.ts), newest.encode());
             let old = newest.stored_len();
+            let is_recent = newest.ts >= version.ts.saturating_sub(RECENT);
+            batch.note_repeated(Repeated { space: Space::Data, len: old, is_recent });
             batch.replace(Space::Data, key, Bytes::new(), version.encode(), old);
         }
         Some(newest) => {

@@ -18,7 +18,7 @@ use crate::api::{
     BatchError, BatchRequest, ErrorKind, LockMode, LockNumbers, LockStrength, Response, Span,
     TxnMeta, WaitPolicy,
 };
-use crate::concurrency::QueueGuard;
+use crate::concurrency::{Predecessor, ProposedWrite, QueueGuard};
 use crate::mvcc::{Finished, Intent, Owners, Version};
 
 /// How a request wants to lock its keys.
@@ -28,22 +28,25 @@ pub(super) struct Mode {
     pub(super) policy: WaitPolicy,
     pub(super) number: u32,
     pub(super) replicated: bool,
+    pub(super) is_async: bool,
 }
 
 impl Mode {
-    /// The mode of a write. A deletion has already taken a stronger lock.
+    /// The mode of a write that keeps its key.
     pub(super) const WRITE: Mode = Mode {
         strength: LockStrength::NoKeyUpdate,
         policy: WaitPolicy::Block,
         number: 0,
         replicated: false,
+        is_async: false,
     };
 
     /// Returns the mode of a locking read.
     pub(super) fn of_read(lock: bool, mode: Option<LockMode>) -> Option<Mode> {
         let mode = mode.unwrap_or_default();
         let (strength, policy, number) = (mode.strength(), mode.policy(), mode.number);
-        lock.then_some(Mode { strength, policy, number, replicated: mode.replicated })
+        let LockMode { replicated, is_async, .. } = mode;
+        lock.then_some(Mode { strength, policy, number, replicated, is_async })
     }
 
     /// Returns the mode of a non-locking read that skips locked rows.
@@ -79,6 +82,8 @@ pub(super) enum Stop {
     Forward(Timestamp),
     /// The range's replicated locks must be loaded first.
     UnreadLocks,
+    /// Evaluate again once the commits whose latches the batch has passed are applied or lost.
+    Unsettled,
     /// Respond with this error.
     Error(BatchError),
     /// The engine failed.
@@ -166,6 +171,12 @@ pub(super) struct Evaluation<'a> {
     pub(super) takes_handoff: bool,
     /// The versions that writes of this batch have made of such intents.
     pub(super) handed_off: Vec<(Bytes, Version)>,
+    /// The commits whose latches the batch has passed (`server::provisional`).
+    pub(super) predecessors: &'a [Predecessor],
+    /// The term of those whose versions it has used.
+    pub(super) required_term: Option<u64>,
+    /// The writes of its own one-phase commit, if that may be released early.
+    pub(super) committed: Option<Vec<ProposedWrite>>,
     /// There may be intents on the range.
     pub(super) has_intents: bool,
     /// The replica's node that is low on disk space, if any.
@@ -223,6 +234,9 @@ impl<'a> Evaluation<'a> {
             owners,
             takes_handoff: false,
             handed_off: Vec::new(),
+            predecessors: &[],
+            required_term: None,
+            committed: None,
             has_intents: server.may_have_intents(&eval.descriptor),
             shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),

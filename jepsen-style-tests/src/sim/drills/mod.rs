@@ -7,7 +7,9 @@
 mod contention;
 mod fault_free;
 pub mod fixture;
+mod hot_rows;
 mod leases;
+mod lost_locks;
 mod row_calls;
 mod scans;
 mod stalled_write;
@@ -41,6 +43,8 @@ enum Drill {
     Scans,
     RowCalls,
     Contention,
+    HotRows(&'static [hot_rows::Fate]),
+    LostLocks,
 }
 
 /// Which drills run.
@@ -51,6 +55,10 @@ pub(super) enum Selection {
     Scans,
     /// Those for row calls, deferred cleanup and lock handoff.
     Commits,
+    /// The one for hot rows, with every fate of their commits.
+    HotRows,
+    /// That for asynchronous locks.
+    Locks,
 }
 
 /// Runs each selected drill once, in the seed's order. An error names a drill that failed.
@@ -78,11 +86,14 @@ pub(super) async fn run(
     // The upgrade comes late, so that the drills above run with mixed binaries.
     drills.push(Upgrade(upgrade::Race::of_seed(fixture.cluster.seed)));
     // These need the newest version.
-    drills.extend([Scans, RowCalls, Contention]);
+    let fate = &hot_rows::FATES[(fixture.cluster.seed / 2) as usize % hot_rows::FATES.len()];
+    drills.extend([Scans, RowCalls, Contention, LostLocks, HotRows(std::slice::from_ref(fate))]);
     match selection {
         Selection::All => {}
         Selection::Scans => drills = vec![Scans],
         Selection::Commits => drills = vec![RowCalls, Contention],
+        Selection::HotRows => drills = vec![HotRows(&hot_rows::FATES)],
+        Selection::Locks => drills = vec![LostLocks],
     }
     if fixture.rng.percent(50) {
         for node in NODES {
@@ -109,6 +120,13 @@ pub(super) async fn run(
                 Scans => Box::pin(scans::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
                 RowCalls => {
                     Box::pin(row_calls::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
+                }
+                HotRows(fates) => {
+                    let drill = Box::pin(hot_rows::run(&fixture, fates));
+                    drill.await.map_err(|why| format!("{why:#}"))?
+                }
+                LostLocks => {
+                    Box::pin(lost_locks::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
                 }
                 Contention => {
                     Box::pin(contention::run(&fixture)).await.map_err(|why| format!("{why:#}"))?

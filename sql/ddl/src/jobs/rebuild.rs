@@ -259,7 +259,7 @@ impl Build {
                 let written = writer.finish(&mut txn, interrupt).await?;
                 self.written =
                     written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
-                writer.verify(self.written, interrupt).await?;
+                writer.verify(&cx.session.engine.env, self.written, interrupt).await?;
                 (self.scan, self.is_intact) = (None, true);
                 return Ok(());
             };
@@ -360,7 +360,7 @@ impl Build {
         } else {
             Level::Structure
         };
-        if level == Level::Writes {
+        if matches!(job.task, Some(Task::Index(_))) && level::has_narrow_levels(&cx.open.txn) {
             Box::pin(level::lock_when_unused(cx, &[self.table.id], level)).await?;
         }
         let open = &mut *cx.open;

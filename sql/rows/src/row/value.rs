@@ -1,6 +1,7 @@
 //! Row value encoding. Each column has a number and a type tag, so a reader can skip unknown
 //! columns without the schema.
 
+mod decoder;
 mod encoded;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use sql_values::types::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
+pub use self::decoder::RowDecoder;
 pub use self::encoded::Encoded;
 use super::{VALUE_VERSION, corrupted};
 
@@ -198,26 +200,15 @@ pub fn decode_wanted(
     wanted: &[ColumnId],
     bytes: &[u8],
 ) -> SqlResult<Vec<Datum>> {
-    let found = decode_columns(bytes, &table.layout.all_stored(wanted))?.into_iter().zip(wanted);
-    let ty = |id| table.position(id).map_or(SqlType::Unknown, |at| table.columns[at].ty);
-    let adopted = |(value, id): (Option<Datum>, &ColumnId)| match value {
-        // Restore enum labels and record field names, which rows do not store.
-        Some(
-            value @ (Datum::Packed(TypeId::Enum, _)
-            | Datum::Array(_)
-            | Datum::Record(_)
-            | Datum::Range(_)),
-        ) => ty(*id).adopt_stored(value),
-        Some(value @ (Datum::Int2(_) | Datum::Int4(_))) if table.layout.is_widened => {
-            Ok(ty(*id).adopt(value))
-        }
-        Some(value) => Ok(value),
-        None => Ok(missing(table, *id)),
+    let mut row = match table.columns.iter().any(|column| column.missing.is_some()) {
+        true => wanted.iter().map(|id| missing(table, *id)).collect(),
+        false => vec![Datum::Null; wanted.len()],
     };
-    let mut row = Vec::with_capacity(wanted.len());
-    for found in found {
-        row.push(adopted(found)?);
-    }
+    let (stored, is_widened) = (table.layout.all_stored(wanted), table.layout.is_widened);
+    Projection::new(&stored).each(bytes, &mut |at, value| {
+        row[at] = decoder::decoded(value, is_widened, || decoder::type_of(table, wanted[at]))?;
+        Ok(())
+    })?;
     Ok(row)
 }
 

@@ -9,6 +9,7 @@ mod change_lock;
 pub mod conflict;
 mod constraints;
 mod descriptors;
+mod epoch;
 mod execute;
 pub mod exemption;
 pub mod explain;
@@ -34,11 +35,13 @@ pub mod restricted;
 pub mod routines;
 pub mod row_call;
 mod row_security;
+pub(crate) mod scalars;
 pub mod schema_change;
 mod search_trigger;
 pub mod sequences;
 mod session_view;
 pub mod set_config;
+mod short;
 pub mod snapshots;
 mod sql_result;
 pub mod statistics;
@@ -72,6 +75,7 @@ use sql_values::memory::Pool;
 use crate::clock_literals::FirstRuns;
 use crate::engine::SqlEngine;
 use crate::notify::Listening;
+use crate::plpgsql_code::Functions;
 use advisory::SessionAdvisory;
 use authority::{CurrentRole, SessionIdentity};
 use exemption::Exemption;
@@ -119,6 +123,10 @@ pub struct SessionResources {
     pub listening: Listening,
     /// The times that `'now'` stands for in the statements of functions.
     pub first_runs: FirstRuns,
+    /// The checks that plans have passed.
+    checks: epoch::PassedChecks,
+    /// Compiled PL/pgSQL functions.
+    pub functions: Functions,
 }
 
 impl SessionResources {
@@ -130,6 +138,8 @@ impl SessionResources {
             advisory: SessionAdvisory::new(database, memory),
             listening: Listening::new(database, memory),
             first_runs: FirstRuns::default(),
+            checks: epoch::PassedChecks::default(),
+            functions: Functions::new(memory),
         }
     }
 }

@@ -5,6 +5,7 @@
 
 mod assignments;
 pub mod cluster;
+mod epoch;
 mod keepalive;
 mod list;
 mod newer;
@@ -31,6 +32,7 @@ use value::{LEVELS, MAX_AMOUNT};
 use values::{Value, Values};
 
 pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, Substitution, is_for_superusers};
+pub use epoch::SettingsEpoch;
 pub use keepalive::Keepalive;
 pub use value::{level_name, level_named};
 
@@ -98,6 +100,8 @@ pub struct Settings {
 /// Parsed values that every statement needs, recomputed when a setting changes.
 #[derive(Clone, Debug, Default)]
 pub struct ParsedSettings {
+    /// Changes with any setting.
+    pub epoch: SettingsEpoch,
     /// Text formatting options.
     pub style: TextStyle,
     /// The time zone, as an IANA name.
@@ -144,8 +148,14 @@ pub struct ParsedSettings {
     pub autocommit_before_ddl: bool,
     /// Acknowledge a commit only once no later transaction can be ordered before it.
     pub commit_wait: bool,
+    /// READ COMMITTED replicates each row lock before granting it.
+    pub synchronous_locks: bool,
     /// Optimizations disabled by `debug_plan_without`.
     pub without: Option<DisabledOptimization>,
+    /// `scan_pushdown` is `off`.
+    pub never_pushes_down: bool,
+    /// `scan_pushdown` is `always`.
+    pub always_pushes_down: bool,
     /// Default transaction modes.
     pub modes: Modes,
 }
@@ -406,6 +416,11 @@ impl Settings {
         &self.present
     }
 
+    fn present_mut(&mut self) -> &mut ParsedSettings {
+        self.present.epoch = SettingsEpoch::default();
+        &mut self.present
+    }
+
     fn derive(&mut self) {
         let before = self.user().to_owned();
         let mut style = self.present.style;
@@ -415,6 +430,7 @@ impl Settings {
             style.set(name, &self.get(name).unwrap_or_default());
         }
         self.present = ParsedSettings {
+            epoch: SettingsEpoch::default(),
             style,
             time_zone: self.get("timezone").unwrap_or_default().into(),
             version: match self.get(VERSION).as_deref() {
@@ -456,6 +472,7 @@ impl Settings {
                 .filter(|role| **role != *"none"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
             commit_wait: self.is_on("commit_wait"),
+            synchronous_locks: self.is_on("synchronous_locks"),
             without: match self.get("debug_plan_without").as_deref() {
                 Some("rules") => Some(DisabledOptimization::Rules),
                 Some("direct_operators") => Some(DisabledOptimization::DirectOperators),
@@ -463,6 +480,8 @@ impl Settings {
                 Some("real_statistics") => Some(DisabledOptimization::RealStatistics),
                 _ => None,
             },
+            never_pushes_down: self.get("scan_pushdown").as_deref() == Some("off"),
+            always_pushes_down: self.get("scan_pushdown").as_deref() == Some("always"),
             modes: Modes {
                 read_only: self.is_on("default_transaction_read_only"),
                 isolation: self.isolation(),
@@ -541,7 +560,7 @@ impl Settings {
     pub fn set_schema_of_user(&mut self, exists: Option<bool>) {
         if self.has_schema != exists {
             self.has_schema = exists;
-            self.present.search_path = self.search_path().into();
+            self.present_mut().search_path = self.search_path().into();
         }
     }
 
@@ -553,14 +572,14 @@ impl Settings {
 
     /// Sets or clears the temporary schema.
     pub fn set_temporary(&mut self, schema: Option<Arc<str>>) {
-        self.present.temporary = schema;
-        self.present.shadows += 1;
-        self.present.search_path = self.search_path().into();
+        self.present_mut().temporary = schema;
+        self.note_shadows();
+        self.present_mut().search_path = self.search_path().into();
     }
 
     /// Records a change to the temporary schema's contents.
     pub fn note_shadows(&mut self) {
-        self.present.shadows += 1;
+        self.present_mut().shadows += 1;
     }
 
     /// RESET ALL.

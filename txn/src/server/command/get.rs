@@ -48,6 +48,11 @@ impl Command for Get {
         {
             return Ok(skipped);
         }
+        if let Some(mode) = mode
+            && let Some(response) = evaluation.lock_provisional(&self.key, txn, mode)?
+        {
+            return Ok(response);
+        }
         let outcome = evaluation.reader(txn, self.lock).get(&self.key)?;
         let mut outcome = evaluation.read_handed_off(txn, outcome)?;
         evaluation.no_conflicts(&mut outcome, mode.or(look))?;
@@ -55,7 +60,8 @@ impl Command for Get {
             return Ok(skipped);
         }
         if let Some(mode) = mode {
-            evaluation.lock(&self.key, txn, mode);
+            let since = outcome.uncertain.unwrap_or_default().max(evaluation.read_ts);
+            evaluation.lock(&self.key, txn, mode, since);
         }
         if let Some(ts) = outcome.uncertain {
             evaluation.refresh_ts = evaluation.refresh_ts.max(refresh_target(mode, ts));

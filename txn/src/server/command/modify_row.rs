@@ -88,7 +88,8 @@ impl ModifyRow {
         if is_large(new.as_ref()) || is_locked() {
             return Ok(None);
         }
-        match (Put { key: self.key.clone(), value: new.clone(), sequence: 1 }).evaluate(evaluation)
+        match (Put { key: self.key.clone(), value: new.clone(), sequence: 1, lock: None })
+            .evaluate(evaluation)
         {
             Ok(_) => {}
             // The gateway's ordinary path waits, or reports the error.
@@ -115,6 +116,11 @@ impl ModifyRow {
         txn: &TxnMeta,
         evaluation: &mut Evaluation<'_>,
     ) -> Result<Option<Option<Bytes>>, Stop> {
+        if let Some((version, _)) = evaluation.provisional_and_stored(&self.key)? {
+            evaluation.read_ts = evaluation.read_ts.max(version.ts);
+            evaluation.write_ts = evaluation.write_ts.max(version.ts);
+            return Ok(Some(version.value));
+        }
         let is_stale = evaluation.server.env.mutation(Mutant::RowCallReadsSnapshot);
         loop {
             let (value, outcome) = evaluation.reader(txn, !is_stale).value(&self.key)?;

@@ -3,6 +3,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "plays the outside world, on tokio's paused clock")]
 
+mod chunks;
 mod commits;
 mod delete_span;
 mod leases;
@@ -48,7 +49,7 @@ fn span(start: &str, end: &str) -> Span {
 }
 
 fn put(at: &str, value: &str, sequence: u32) -> RequestKind {
-    RequestKind::Put(Put { key: key(at), value: Some(key(value)), sequence })
+    RequestKind::Put(Put { key: key(at), value: Some(key(value)), sequence, lock: None })
 }
 
 fn end(commit: bool, one_phase: bool, keys: &[&str]) -> RequestKind {
@@ -168,8 +169,12 @@ impl TestTxn {
     }
 
     async fn refresh(&mut self, from: &str, to: &str, from_ts: u64) -> Result<(), BatchError> {
-        let refresh =
-            RequestKind::Refresh(Refresh { span: span(from, to), from_ts, is_kept: false });
+        let refresh = RequestKind::Refresh(Refresh {
+            span: span(from, to),
+            from_ts,
+            is_kept: false,
+            lock: None,
+        });
         self.send(from, vec![refresh]).await.map(drop)
     }
 

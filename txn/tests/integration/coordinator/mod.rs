@@ -9,6 +9,7 @@
     reason = "the tests play the outside world, on tokio's paused clock"
 )]
 
+mod async_locks;
 mod commits;
 mod crashes;
 mod deferred;
@@ -16,6 +17,7 @@ mod delete_span;
 mod end_to_end;
 mod fake;
 mod fast_read;
+mod fast_scan;
 mod handoff;
 mod joint;
 mod large;
