@@ -22,6 +22,8 @@
 //!   and only asynchronous locks. All of them are still pending (A4), so A1 and A2 cover them.
 //! - A6. A statement takes earlier locks again only after such an abort, or after a background round
 //!   was refused.
+//! - A7. The anchor's leaseholder grants no lock to a transaction that it counts as aborted, such as
+//!   one that began on a slow clock just after a failover. The read continues under a new ID (A5).
 //!
 //! A cluster's only node loses its transactions together with its locks, so it starts no rounds.
 //!

@@ -612,6 +612,18 @@ impl Txn {
                 }
                 return Ok((responses, range));
             };
+            // The lock was refused because of the transaction's ID (A7 of `async_locks`).
+            if lock.is_some()
+                && error.kind() == ErrorKind::Aborted
+                && moves < self.sender.config.max_refreshes
+                && self.outlives(&aborted_error())
+            {
+                moves += 1;
+                Box::pin(self.recover_locks()).await?;
+                self.start_replicator();
+                wait = LockWait::default();
+                continue;
+            }
             // Refresh only if the server asks for it. A shared snapshot must keep its timestamp.
             if error.kind != ErrorKind::RetryAt as i32
                 || moves == self.sender.config.max_refreshes

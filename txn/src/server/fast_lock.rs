@@ -12,6 +12,7 @@ use kv::clock::Timestamp;
 use kv::keys;
 
 use super::ServerState;
+use super::markers::Creation;
 use super::read::answer;
 use super::wait::alone;
 use crate::api::{FastRead, Get, LockMode, RequestKind, TxnMeta};
@@ -39,6 +40,10 @@ pub(super) fn try_lock(
         || server.ended.has(&txn.id)
         || mode.is_async && !server.locks.has_room(key)
         || !server.locks.admits(key, &txn.id, mode.strength(), None)
+        // The batch decides whether the transaction needs a new ID (A7 of `coordinator::async_locks`).
+        || mode.is_async
+            && *key == txn.anchor
+            && server.markers.creation(key, &txn.id, txn.min_ts) == Creation::Refused
     {
         return None;
     }

@@ -15,7 +15,8 @@
 use bytes::Bytes;
 use kv::clock::Timestamp;
 
-use super::evaluation::{Effect, Evaluation, Stop, error};
+use super::evaluation::{Effect, Evaluation, Mode, Stop, error};
+use super::markers::Creation;
 use crate::api::{ErrorKind, Response, TxnMeta, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 
@@ -47,6 +48,20 @@ impl Evaluation<'_> {
     pub(super) fn put_record(&mut self, txn: &TxnMeta, record: &TxnRecord) {
         record::put(&mut self.batch, txn.anchor.clone(), txn.id.clone(), record);
         self.batch_ts = self.batch_ts.max(self.now);
+    }
+
+    /// Refuses an asynchronous lock to a transaction that can never have a record, if one that began
+    /// now could. Any waiter would take the lock from it (A7 of `coordinator::async_locks`).
+    pub(super) fn may_have_record(&self, txn: &TxnMeta, mode: Option<Mode>) -> Result<(), Stop> {
+        let creation = |min_ts| self.server.markers.creation(&txn.anchor, &txn.id, min_ts);
+        let is_refused = mode.is_some_and(|mode| mode.is_async)
+            // The batch's first lock has passed this check.
+            && self.owner.is_none()
+            && self.eval.descriptor.contains_key(&txn.anchor)
+            && creation(txn.min_ts) == Creation::Refused
+            && creation(self.now.raw()) == Creation::Allowed
+            && record::get(&self.eval.snapshot, &txn.anchor, &txn.id)?.is_none();
+        if is_refused { Err(aborted()) } else { Ok(()) }
     }
 
     /// Prevents the record's creation once this batch is applied.

@@ -42,6 +42,7 @@ impl Command for Get {
         }
         let mode = Mode::of_read(self.lock, self.mode);
         let look = Mode::of_look(self.lock, self.mode);
+        evaluation.may_have_record(txn, mode)?;
         let skipped = Response { skipped: true, ..Response::default() };
         if let Some(mode) = mode.or(look)
             && !evaluation.may_lock(&self.key, txn, mode)?

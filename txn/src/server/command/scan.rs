@@ -47,6 +47,7 @@ impl Command for Scan {
         let (start, end) = (&self.span.start, &self.span.end);
         let mode = Mode::of_read(self.lock, self.mode);
         let look = Mode::of_look(self.lock, self.mode);
+        evaluation.may_have_record(txn, mode)?;
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
         let dead = evaluation.server.dead.within((start, end), evaluation.read_ts);
         let mut reader = evaluation.reader(txn, self.lock);

@@ -349,3 +349,31 @@ async fn the_setting_and_an_earlier_cluster_version_replicate_each_lock_at_once(
         assert_eq!(cluster.count(Space::Held), 1);
     }
 }
+
+/// The anchor is chosen before the lease begins, as it appears to be on a slow clock.
+#[tokio::test(start_paused = true)]
+async fn a_first_lock_under_a_lease_that_is_newer_than_the_transaction_excludes_others() {
+    for scans in [false, true] {
+        let (cluster, db) = start(None).await;
+        let mut txn = block(&db, &[]).await;
+        txn.begin_statement().await.unwrap();
+        let mut holder = block(&db, &[("a", RowLock::UPDATE)]).await;
+        let lock = async {
+            if scans {
+                let span = ("a".into(), "b".into());
+                txn.scan_rows(span, Order::Ascending, 9, Some(RowLock::UPDATE)).await.unwrap();
+            } else {
+                txn.get_for_update("a".into()).await.unwrap();
+            }
+        };
+        let failover = async {
+            sleep(Duration::from_millis(10)).await;
+            cluster.change_lease(b"a");
+            holder.rollback();
+        };
+        tokio::join!(Box::pin(lock), Box::pin(failover));
+        assert!(is_locked(&db, "a").await, "{scans}");
+        commit(txn, &["a"]).await.unwrap();
+        assert_eq!(get(&db, "a").await, 2);
+    }
+}
