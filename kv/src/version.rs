@@ -79,6 +79,7 @@ gates! {
     PeerRuns = 3, "compact horizon reports";
     NotificationBuckets = 3, "notifications in several ranges";
     CopiedValues = 3, "log entries that refer to stored values";
+    Amendments = 3, "index values that are added to locked rows";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 

@@ -4,6 +4,7 @@
 //! A batch is evaluated on one range, in order and atomically: either all its requests take effect
 //! in one replicated command, or none does and the response carries an error.
 
+mod amend;
 mod provisional;
 mod response;
 
@@ -14,6 +15,7 @@ use kv::api::{MAX_BATCH_BYTES, Protocol};
 use kv::clock::Timestamp;
 use kv::engine::Run;
 
+pub use self::amend::Amend;
 pub use self::provisional::{CheckVersion, Provisional};
 pub use self::response::{BatchError, BatchResponse, ErrorKind, Response};
 use crate::processor::ModifyRow;
@@ -318,7 +320,7 @@ macro_rules! requests {
 }
 
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500, 820";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500, 820, 890";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -367,6 +369,8 @@ requests! {
     ("500", boxed) ModifyRow(Box<ModifyRow>): ModifyRow;
     /// Checks that a provisional version was not lost.
     ("820") CheckVersion(CheckVersion): CheckVersion;
+    /// Replaces a key's committed value with an equivalent one, regardless of locks.
+    ("890") Amend(Amend): Amend;
 }
 
 /// PostgreSQL's row lock strengths, strongest first.

@@ -181,7 +181,7 @@ fn answered(
                 let proposed = state.one_phase.range(..=refresh.from_ts).next_back();
                 follows_proposal |= proposed.map(|it| it.0) > newest.map(|it| it.0);
                 require!(
-                    newest.is_none_or(|(written, _)| *written <= refresh.from_ts),
+                    state.changed_until(ts).is_none_or(|written| written <= refresh.from_ts),
                     "T2 of coordinator::state",
                     "a refresh missed a write to {}",
                     key.escape_ascii()

@@ -62,9 +62,9 @@ pub(super) fn taken_again(
     (owner, strength): (TxnId, LockStrength),
     since: u64,
 ) -> Check {
-    let newest = model.keys.get(key).and_then(|state| state.versions.last_key_value());
+    let newest = model.keys.get(key).and_then(|state| state.changed_until(u64::MAX));
     require!(
-        strength == LockStrength::KeyShare || newest.is_none_or(|(written, _)| *written <= since),
+        strength == LockStrength::KeyShare || newest.is_none_or(|written| written <= since),
         "K1 of command::refresh",
         "{owner:x} took its lock on {} again after a change",
         key.escape_ascii()

@@ -218,6 +218,16 @@ pub(super) struct Key {
     pub(super) intent: Option<Intent>,
     /// Evaluated one-phase commits by timestamp.
     pub(super) one_phase: BTreeMap<u64, TxnId>,
+    /// The timestamps of the versions that are amendments.
+    pub(super) amendments: BTreeSet<u64>,
+}
+
+impl Key {
+    /// Returns the timestamp of the last write by a transaction, up to `ts`.
+    pub(super) fn changed_until(&self, ts: u64) -> Option<u64> {
+        let mut written = self.versions.range(..=ts).map(|(written, _)| *written);
+        written.rfind(|written| !self.amendments.contains(written))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

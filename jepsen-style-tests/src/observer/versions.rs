@@ -76,6 +76,10 @@ pub(super) fn written(model: &mut Model, node: NodeId, ops: &[BatchOp]) -> Check
     }
     for (key, version) in new {
         let ts = version.ts.raw();
+        if version.changed != version.ts {
+            amended(model, key, &version)?;
+            continue;
+        }
         let Some(id) = model.key(key).one_phase.remove(&ts) else {
             return Err(format!("no transaction wrote {} at {}", key.escape_ascii(), version.ts));
         };
@@ -83,6 +87,20 @@ pub(super) fn written(model: &mut Model, node: NodeId, ops: &[BatchOp]) -> Check
         decide(model, id, Fate::Committed(ts), "I1 of command::query_txn")?;
         add_version(model, key, &version);
     }
+    Ok(())
+}
+
+fn amended(model: &mut Model, key: &[u8], version: &Version) -> Check {
+    check_write(model, key, version.ts.raw(), TxnId::default())?;
+    let state = model.key(key);
+    require!(
+        state.changed_until(u64::MAX) == Some(version.changed.raw()),
+        "I1 of command::amend",
+        "an amendment replaced a later write to {}",
+        key.escape_ascii()
+    );
+    state.amendments.insert(version.ts.raw());
+    add_version(model, key, version);
     Ok(())
 }
 

@@ -4,10 +4,8 @@ use sql_catalog::descriptor::{Descriptor, ObjectKind, TableId};
 use sql_parse::{
     AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, DetachMode, Name, Refresh,
 };
-use sql_rows::pages::Pages;
-use sql_rows::row;
 use sql_schema::level::Level;
-use sql_statement::context::{StatementContext, loads, monitoring};
+use sql_statement::context::{StatementContext, monitoring};
 use sql_values::error::SqlResult;
 use txn::db::Txn;
 use txn::version::Gate;
@@ -18,8 +16,6 @@ use crate::change::Table;
 /// Prefixes of the storage parameters that no statement depends on.
 const PASSIVE_OPTIONS: [&str; 6] =
     ["fillfactor", "autovacuum_", "log_autovacuum_", "vacuum_", "toast", "parallel_workers"];
-/// An expression index is built beside readers up to this multiple of `ingest_threshold`.
-const IN_PLACE_FACTOR: usize = 50;
 
 /// Returns the level at which a statement changes existing descriptors. The catalog refuses a write
 /// that exceeds it.
@@ -160,48 +156,12 @@ async fn of_new_index(cx: &mut StatementContext<'_>, create: &CreateIndex) -> Sq
     if table.is_partitioned() && !Box::pin(has_complete_indexes(cx, &table)).await? {
         return Ok(Level::Structure);
     }
-    Ok(if is_on_columns(create) {
-        Level::Writes
-    } else if table.is_unbound || table.is_temporary() {
-        Level::Structure
-    } else if cx.open.alone && !table.is_partitioned() {
-        // A job locks a few rows at a time, and the statement for a small table can restart unseen.
-        Level::Writes
-    } else if Box::pin(is_too_large_to_extend(cx, &table)).await? {
-        // Ingestion is much faster, but moves the rows.
-        Level::Structure
-    } else {
-        // The build waits for the locks of the rows that it extends. Their holder may go on to
-        // write, and would deadlock with it if the table were already shut for writers.
-        Level::RowLocks
-    })
+    let rewrites = !is_on_columns(create) && (table.is_unbound || table.is_temporary());
+    Ok(if rewrites { Level::Structure } else { Level::Writes })
 }
 
 fn is_on_columns(create: &CreateIndex) -> bool {
     create.predicate.is_none() && create.parts.iter().all(|part| part.column.is_some())
-}
-
-/// Returns whether a table and its partitions have too many rows to update them with intents. The
-/// count precedes the lock, because raising a lock deadlocks with each reader that goes on to write.
-async fn is_too_large_to_extend(cx: &mut StatementContext<'_>, root: &Table) -> SqlResult<bool> {
-    let threshold = loads::threshold(cx).filter(|_| !cx.open.catalog.has_exclusive_use(root.id));
-    let Some(mut left) = threshold.map(|rows| rows * IN_PLACE_FACTOR) else { return Ok(false) };
-    // A statement that is about to be denied must not read the rows.
-    cx.check_owns(root)?;
-    let mut ids = vec![root.id];
-    if root.is_partitioned() {
-        ids = Catalog::of(cx).tables_below(root.id).await?;
-    }
-    for id in ids {
-        let Some(table) = Catalog::of(cx).table_by_id(id).await? else { continue };
-        let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()));
-        while let Some(page) = pages.next_unlocked(&mut cx.open.txn).await? {
-            let Some(rest) = left.checked_sub(page.len()) else { return Ok(true) };
-            left = rest;
-            cx.session.interrupt.give_way().await?;
-        }
-    }
-    Ok(false)
 }
 
 /// Returns whether all partitions have their parents' indexes. A new index adds the missing ones,

@@ -39,6 +39,7 @@ mod object_address;
 mod rights;
 mod rows;
 
+mod index_values;
 mod ingestion;
 mod recursion;
 pub mod zone;

@@ -18,10 +18,9 @@ use txn::db::Txn;
 
 use crate::change::{self, Table};
 use crate::columns::column_name;
+use crate::computed::IndexExpressions;
 pub(crate) use crate::computed::generated_value;
-use crate::computed::{self, IndexExpressions};
 use crate::errors::{about, shown_key};
-use crate::xmin;
 
 /// Maximum rows indexed without a job.
 const FEW: usize = 100;
@@ -252,40 +251,6 @@ pub(crate) async fn rewrite(
     }
     cx.open.txn.release(begun).or_sql()?;
     Ok(())
-}
-
-/// Stores the values of new hidden columns in the rows, under their present keys. Readers with the
-/// `old` descriptor ignore them. `values` yields a `new` row from a row of `source` (`xmin::carry`).
-pub(crate) async fn extend(
-    cx: &mut StatementContext<'_>,
-    (old, source): (&Table, &Table),
-    new: &TableDescriptor,
-    values: Vec<Expr>,
-) -> SqlResult<()> {
-    if change::dry_run(cx.open, old.id).is_some() {
-        return Ok(());
-    }
-    let primary = new.primary().ok_or_else(|| SqlError::internal("a table has no primary key"))?;
-    // Row locks are waited for as their holders' leases would be, without giving up early.
-    cx.open.txn.set_lock_timeout(cx.session.settings.present().lock_timeout);
-    let added = old.columns.len()..new.columns.len();
-    let mut pages = pages::Pages::new(row::index_span(old.place(), old.primary_id()));
-    while let Some(page) = pages.next(&mut cx.open.txn).await? {
-        let rows = page.iter().map(|(_, stored)| xmin::decode_row(&cx.open.txn, old, stored));
-        let input = computed::values(source, &rows.collect::<SqlResult<Vec<Row>>>()?);
-        let root = Node::Project(node::Project { input, exprs: values.clone() });
-        for row in computed::rows_of(cx, root).await? {
-            // An absent column reads as NULL, so the rows outside a partial index stay as they are.
-            if !row[added.clone()].iter().all(Datum::is_null) {
-                let entry = store::entry(new, primary, &row)?;
-                cx.open.txn.put(entry.key, entry.value).or_sql()?;
-            }
-        }
-        cx.open.txn.make_room().await.or_sql()?;
-        cx.session.interrupt.give_way().await?;
-    }
-    // The statement meets any row lock, rather than the commit.
-    cx.open.txn.write_through([]).await.or_sql()
 }
 
 /// Returns a plan that evaluates `values` for every row.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{Db, RowLock, Txn, TxnOptions, WaitPolicy};
+use txn::db::{Db, Txn, TxnOptions};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -45,15 +45,6 @@ impl Pages {
     pub async fn next(&mut self, txn: &mut Txn) -> SqlResult<Option<Rows>> {
         let span = (self.unread.start.clone(), self.unread.end.clone());
         let rows = txn.scan_rows(span, Order::Ascending, self.limit, None).await.or_sql()?;
-        Ok(self.pass(rows))
-    }
-
-    /// Like [`Pages::next`], but skips locked rows, and neither waits nor adds to the read set.
-    #[txn::boxed]
-    pub async fn next_unlocked(&mut self, txn: &mut Txn) -> SqlResult<Option<Rows>> {
-        let span = (self.unread.start.clone(), self.unread.end.clone());
-        let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
-        let rows = txn.look_at_rows(span, Order::Ascending, self.limit, skip).await.or_sql()?;
         Ok(self.pass(rows))
     }
 

@@ -45,6 +45,7 @@ use sql_values::types::{Datum, SqlType};
 pub use value::{
     Encoded, Projection, RowDecoder, append_column, decode_columns, decode_datum, decode_passing,
     decode_row, decode_wanted, encode_datum, encode_passing, encode_row, missing, of_encoded,
+    with_columns,
 };
 
 /// First byte of system table keys. Duplicates `kv::range::bootstrap::SYSTEM_PREFIX`, which this

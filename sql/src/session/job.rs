@@ -367,7 +367,8 @@ impl Runner {
             job.set_status(Status::Succeeded);
         } else if job.writes() {
             if !Box::pin(self.rebuild.step(&mut cx, &mut job)).await? {
-                let progress = sql_ddl::write_batch(&mut cx, &job, self.batch_rows).await?;
+                let (count, has_failed) = (self.batch_rows, self.batch_rows < BATCH_ROWS);
+                let progress = sql_ddl::write_batch(&mut cx, &job, count, has_failed).await?;
                 job.advance(progress);
             }
         } else {

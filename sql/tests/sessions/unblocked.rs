@@ -263,13 +263,7 @@ async fn a_reader_beside_an_expression_index_sees_all_rows_and_maintains_it() {
                 let build = if is_block { "commit" } else { index };
                 assert_eq!(outcome(builder, build, 20_000).await, "00000", "{case}");
                 assert_eq!(ok(reader, find).await[0], (rows / 10).to_string(), "{case}");
-                // The rows that an old snapshot has read were rewritten.
-                let write = "update t set n = 17 where id = 1; commit";
-                if level != "read committed" {
-                    assert_eq!(state(reader, write).await, "40001", "{case}");
-                    ok(reader, "rollback; begin").await;
-                }
-                ok(reader, write).await;
+                ok(reader, "update t set n = 17 where id = 1; commit").await;
                 ok(builder, "set enable_seqscan = off").await;
                 assert_eq!(ok(builder, find).await[0], (rows / 10 + 1).to_string(), "{case}");
             }
@@ -277,22 +271,41 @@ async fn a_reader_beside_an_expression_index_sees_all_rows_and_maintains_it() {
     }
 }
 
+/// Small tables are indexed by the statement, larger ones by a job in batches or by ingestion.
 #[tokio::test(start_paused = true)]
-async fn an_expression_index_lets_a_reader_with_a_row_lock_write_first() {
-    let block = "begin; select 1; create index on t ((-n)); commit";
-    let parts = "partition by list (id); create table a partition of t for values in (1)";
-    for (variant, build) in [("", "create index on t ((-n))"), ("", block), (parts, block)] {
-        let setup = format!(
-            "create table t (id int primary key, n int) {variant}; insert into t values (1, 1)"
-        );
-        let [builder, user] = &mut *pair(&setup).await;
-        ok(user, "begin isolation level read committed; select from t for update").await;
-        let write = async {
-            pause(3_000).await;
-            outcome(user, "update t set n = 2; commit", 5_000).await
-        };
-        assert_eq!(tokio::join!(outcome(builder, build, 15_000), write), ("00000", "00000"));
-        assert_eq!(ok(builder, "select id from t where -n = -2").await[0], "1");
+async fn an_index_build_neither_waits_for_row_locks_nor_fails_their_holders() {
+    let parts = "partition by list (id); create table a partition of t default";
+    let indexes = ["create index on t ((-n))", "create unique index on t (n) where n > 0"];
+    let cases = [("", 3, 0), (parts, 3, 0), ("", 120, 0), ("", 120, 50), (parts, 120, 50)];
+    for (number, (variant, rows, threshold)) in cases.into_iter().enumerate() {
+        for (at, level) in LEVELS.into_iter().enumerate() {
+            for is_block in [false, true] {
+                let index = indexes[(number + at + usize::from(is_block)) % 2];
+                let case = (variant, rows, threshold, level, is_block);
+                let setup = format!(
+                    "create table t (id int primary key, n int) {variant};
+                    insert into t select g, g from generate_series(1, {rows}) g;
+                    set ingest_threshold = {threshold}"
+                );
+                let [builder, user] = &mut *pair(&setup).await;
+                ok(user, &format!("begin isolation level {level}")).await;
+                ok(user, "select from t where id < 3 for update").await;
+                let build = if is_block { format!("begin; {index}") } else { index.to_owned() };
+                assert_eq!(outcome(builder, &build, 1_900).await, "00000", "{case:?}");
+                let lock = "select from t where id = 3 for update nowait";
+                assert_eq!(outcome(user, lock, 500).await, "00000", "{case:?}");
+                if is_block {
+                    ok(builder, "commit").await;
+                }
+                ok(user, "update t set n = 500 where id = 1; delete from t where id = 3").await;
+                assert_eq!(outcome(user, "commit", LONG).await, "00000", "{case:?}");
+                ok(builder, "set enable_seqscan = off").await;
+                let find = "select string_agg(n::text, ' ' order by n) from t where ";
+                for only in ["-n in (-1, -2, -3, -500)", "n > 0 and n in (1, 2, 3, 500)"] {
+                    assert_eq!(ok(builder, &format!("{find}{only}")).await[0], "2 500", "{case:?}");
+                }
+            }
+        }
     }
 }
 
@@ -326,7 +339,7 @@ async fn an_ingested_expression_index_admits_readers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_expression_index_excludes_readers_only_from_a_very_large_table() {
+async fn an_expression_index_admits_readers_of_a_very_large_table() {
     let parts = "partition by list (id); create table rest partition of t default";
     for variant in ["", parts] {
         let setup = format!(
@@ -334,16 +347,43 @@ async fn an_expression_index_excludes_readers_only_from_a_very_large_table() {
             insert into t select g, g from generate_series(1, 120) g"
         );
         let [builder, reader] = &mut *pair(&setup).await;
-        for (threshold, expected) in [(0, "00000"), (3, "00000"), (2, "waits")] {
+        for threshold in [0, 2] {
             ok(builder, &format!("set ingest_threshold = {threshold}")).await;
             ok(builder, "begin; create index on t ((-n))").await;
-            assert_eq!(outcome(reader, "select from t", LONG).await, expected, "{threshold}");
+            assert_eq!(outcome(reader, "select from t", LONG).await, "00000", "{threshold}");
             assert_eq!(ok(builder, "select id from t where -n = -7; rollback").await[0], "7");
         }
     }
 }
 
-/// A rolled-back build must leave no value behind, because the next one reuses its column's ID.
+/// A rolled-back build leaves its values in the rows, and the next column gets the same ID.
+#[tokio::test(start_paused = true)]
+async fn a_new_column_finds_no_value_of_a_failed_build() {
+    let setup = "create table t (id int primary key, n int); insert into t values (1, 1)";
+    let [builder, _] = &mut *pair(setup).await;
+    let before = ok(builder, "select xmin, t from t").await;
+    ok(builder, "begin; update t set n = 2; create index on t ((-n)); rollback").await;
+    ok(builder, "begin; create index on t ((-n)); rollback").await;
+    assert_eq!(ok(builder, "select xmin, t from t").await, before);
+    ok(builder, "alter table t add m int").await;
+    assert_eq!(ok(builder, "select count(*) from t where m is null").await[0], "1");
+}
+
+/// The block's snapshot is tied to a row that has changed, so it cannot see amendments.
+#[tokio::test(start_paused = true)]
+async fn a_block_with_an_old_snapshot_builds_a_complete_index() {
+    let setup = "create table t (id int primary key, n int); insert into t values (1, 1), (2, 2);
+        create table other (n int); insert into other values (1)";
+    let [builder, user] = &mut *pair(setup).await;
+    ok(builder, "begin isolation level repeatable read; select from other").await;
+    pause(600).await;
+    ok(user, "update other set n = 2").await;
+    ok(builder, "create index on t ((-n)); commit; set enable_seqscan = off").await;
+    ok(builder, "delete from t where id = 1").await;
+    assert_eq!(ok(builder, "select id from t where -n < 0").await, ["2", "SELECT 1"]);
+}
+
+/// The next build stores its values under the same ID as the one that was rolled back.
 #[tokio::test(start_paused = true)]
 async fn a_partial_index_finds_no_value_of_a_failed_build() {
     let setup = "create table t (id int primary key, n int); insert into t values (1, 1), (2, 0)";

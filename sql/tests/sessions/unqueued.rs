@@ -48,21 +48,13 @@ async fn others_pass_while_a_change_waits_for_a_long_transaction() {
     }
 }
 
-/// The job moves the rows, and so needs a moment without readers.
 #[tokio::test(start_paused = true)]
-async fn readers_pass_while_an_ingested_expression_index_waits_for_a_long_one() {
+async fn an_ingested_expression_index_does_not_wait_for_a_reader() {
     let [changer, holder, user] = &mut *sessions().await;
     ok(changer, "insert into u select generate_series(1, 120); set ingest_threshold = 50").await;
     ok(holder, "begin; select from u").await;
-    let others = async {
-        for round in 0..10 {
-            pause(500).await;
-            assert_eq!(outcome(user, "select from u", 100).await, "00000", "{round}");
-        }
-        ok(holder, "commit").await;
-    };
-    let index = Box::pin(outcome(changer, "create index on u ((-n))", 20_000));
-    assert_eq!(tokio::join!(index, Box::pin(others)).0, "00000");
+    assert_eq!(outcome(changer, "create index on u ((-n))", 5_000).await, "00000");
+    assert_eq!(ok(holder, "select count(*) from u; commit").await[0], "120");
     assert_eq!(ok(user, "select n from u where -n = -7").await, ["7", "SELECT 1"]);
 }
 

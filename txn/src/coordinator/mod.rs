@@ -17,7 +17,7 @@
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work, and `snapshot` gives a
 //!    READ COMMITTED statement a timestamp of its own.
 //! 4. `delete_span` deletes whole spans, as a transaction's only write. `row_call` sends a change
-//!    of one key with the commit, as a whole transaction.
+//!    of one key with the commit, as a whole transaction. `amend` writes outside the transaction.
 //! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
 //!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive,
 //!    `cleanup` resolves intents after the acknowledgement, and `commit_wait` optionally delays the
@@ -47,6 +47,7 @@
 //!
 //! Not implemented: flushing the buffer for reads that are evaluated elsewhere.
 
+mod amend;
 mod async_locks;
 mod buffer;
 mod certainty;

@@ -80,5 +80,5 @@ pub(crate) fn supersede(batch: &mut WriteBatch, key: &[u8], newest: &Version) {
 
 /// Writes the pairs as their keys' newest versions.
 pub(crate) fn put_run(batch: &mut WriteBatch, run: Run, Times { ts, local_ts }: Times) {
-    batch.ingest(run, Version { ts, local_ts, value: Some(Bytes::new()) }.encode());
+    batch.ingest(run, Version::new(ts, local_ts, Some(Bytes::new())).encode());
 }

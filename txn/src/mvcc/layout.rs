@@ -60,7 +60,8 @@ pub(crate) fn has_older(
     Ok(newest.is_some_and(|version| version.ts > after))
 }
 
-/// Returns the first key of a half-open span that has a version in `(after, at_most]`.
+/// Returns the first key of a half-open span that a transaction has written in `(after, at_most]`.
+/// An amendment is no change.
 pub(crate) fn first_changed(
     snapshot: &RangeSnapshot,
     (start, end): (&[u8], &[u8]),
@@ -69,9 +70,13 @@ pub(crate) fn first_changed(
 ) -> Result<Option<Bytes>, EngineError> {
     let mut changed = None;
     let mut check = |key: &[u8], stored: &[u8]| -> Result<ControlFlow<()>, EngineError> {
-        let ts = VersionRef::of(stored)?.ts;
+        let written = VersionRef::of(stored)?.changed;
         // A newest version above the interval may hide an older one within it.
-        if ts > after && (ts <= at_most || has_older(snapshot, key, at_most, after)?) {
+        let hides_one = || -> Result<bool, EngineError> {
+            let hidden = older(snapshot, key, at_most).next().transpose()?;
+            Ok(hidden.is_some_and(|version| version.changed > after))
+        };
+        if written > after && (written <= at_most || hides_one()?) {
             changed = Some(Bytes::copy_from_slice(key));
             return Ok(ControlFlow::Break(()));
         }

@@ -169,7 +169,8 @@ impl ScanBuffer {
 
 fn copied((key, seen): (&[u8], VersionRef<'_>)) -> (Bytes, Version) {
     let value = seen.value.map(Bytes::copy_from_slice);
-    (Bytes::copy_from_slice(key), Version { ts: seen.ts, local_ts: seen.local_ts, value })
+    let VersionRef { ts, local_ts, changed, .. } = seen;
+    (Bytes::copy_from_slice(key), Version { ts, local_ts, changed, value })
 }
 
 /// Tracks a run of consecutive deleted keys during a scan.

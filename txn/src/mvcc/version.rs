@@ -9,6 +9,8 @@ pub(crate) const VERSION_HEADER_BYTES: usize = 10;
 const FORMAT: u8 = 1;
 const FLAG_TOMBSTONE: u8 = 1;
 const FLAG_LOCAL_TS: u8 = 2;
+/// Requires `Gate::Amendments`.
+const FLAG_AMENDED: u8 = 4;
 
 /// One committed version of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +20,9 @@ pub struct Version {
     /// The leaseholder's clock at the write, capped at `ts`. A reader with an earlier observed
     /// timestamp began before the write was acknowledged.
     pub local_ts: Timestamp,
+    /// When a transaction last wrote the key. It is below `ts` only if the version is an amendment
+    /// (`server::command::amend`).
+    pub changed: Timestamp,
     /// The value; none says that the key was deleted.
     pub value: Option<Bytes>,
 }
@@ -41,7 +46,7 @@ impl Times {
 impl Version {
     /// A deletion.
     pub(super) fn tombstone(Times { ts, local_ts }: Times) -> Self {
-        Version { ts, local_ts, value: None }
+        Version { ts, local_ts, changed: ts, value: None }
     }
 
     pub(super) fn times(&self) -> Times {
@@ -52,16 +57,17 @@ impl Version {
     /// `clock` at `ts` saves eight bytes for most versions, and at worst costs a reader an
     /// unnecessary retry.
     pub fn new(ts: Timestamp, clock: Timestamp, value: Option<Bytes>) -> Self {
-        Version { ts, local_ts: clock.min(ts), value }
+        Version { ts, local_ts: clock.min(ts), changed: ts, value }
     }
 
     /// Returns the length of [`Version::encode`]'s result.
     pub(super) fn stored_len(&self) -> usize {
         let local_ts = if self.local_ts == self.ts { 0 } else { 8 };
-        VERSION_HEADER_BYTES + local_ts + self.value.as_ref().map_or(0, Bytes::len)
+        let changed = if self.changed == self.ts { 0 } else { 8 };
+        VERSION_HEADER_BYTES + local_ts + changed + self.value.as_ref().map_or(0, Bytes::len)
     }
 
-    /// Format byte, flags, timestamp, local timestamp if it differs, payload.
+    /// Format byte, flags, timestamp, the two other timestamps if they differ from it, payload.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(self.stored_len());
         let mut flags = 0;
@@ -71,11 +77,17 @@ impl Version {
         if self.local_ts != self.ts {
             flags |= FLAG_LOCAL_TS;
         }
+        if self.changed != self.ts {
+            flags |= FLAG_AMENDED;
+        }
         out.put_u8(FORMAT);
         out.put_u8(flags);
         out.put_u64(self.ts.raw());
         if self.local_ts != self.ts {
             out.put_u64(self.local_ts.raw());
+        }
+        if self.changed != self.ts {
+            out.put_u64(self.changed.raw());
         }
         if let Some(value) = &self.value {
             out.put_slice(value);
@@ -87,7 +99,7 @@ impl Version {
     pub fn decode(stored: Bytes) -> Result<Self, EngineError> {
         let seen = VersionRef::of(&stored)?;
         let value = seen.value.map(|value| stored.slice_ref(value));
-        Ok(Version { ts: seen.ts, local_ts: seen.local_ts, value })
+        Ok(Version { ts: seen.ts, local_ts: seen.local_ts, changed: seen.changed, value })
     }
 }
 
@@ -96,6 +108,7 @@ impl Version {
 pub(super) struct VersionRef<'a> {
     pub(super) ts: Timestamp,
     pub(super) local_ts: Timestamp,
+    pub(super) changed: Timestamp,
     pub(super) value: Option<&'a [u8]>,
 }
 
@@ -107,12 +120,13 @@ impl<'a> VersionRef<'a> {
         }
         let flags = stored.get_u8();
         let ts = Timestamp::from_raw(stored.get_u64());
-        let local_ts = if flags & FLAG_LOCAL_TS != 0 {
-            Timestamp::from_raw(stored.try_get_u64().map_err(|_| damaged())?)
-        } else {
-            ts
+        let mut optional = |flag: u8| match flags & flag {
+            0 => Ok(ts),
+            _ => stored.try_get_u64().map(Timestamp::from_raw).map_err(|_| damaged()),
         };
-        Ok(VersionRef { ts, local_ts, value: (flags & FLAG_TOMBSTONE == 0).then_some(stored) })
+        let (local_ts, changed) = (optional(FLAG_LOCAL_TS)?, optional(FLAG_AMENDED)?);
+        let value = (flags & FLAG_TOMBSTONE == 0).then_some(stored);
+        Ok(VersionRef { ts, local_ts, changed, value })
     }
 }
 
@@ -127,6 +141,7 @@ mod tests {
             Version::new(ts(10), ts(20), Some(Bytes::from_static(b"v"))),
             Version::new(ts(10), ts(5), Some(Bytes::new())),
             Version::new(ts(10), ts(5), None),
+            Version { changed: ts(3), ..Version::new(ts(10), ts(5), Some(Bytes::new())) },
         ] {
             let stored = version.encode();
             assert_eq!(stored.len(), version.stored_len());

@@ -33,6 +33,7 @@ pub(super) async fn admit(
 ) {
     let written = batch.requests.iter().filter_map(|request| match &request.kind {
         Some(RequestKind::Put(put)) => Some(put.key.len() + put.value.as_ref()?.len()),
+        Some(RequestKind::Amend(amend)) => Some(amend.key.len() + amend.value.len()),
         _ => None,
     });
     if run_of(batch).is_some() {

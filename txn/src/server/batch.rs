@@ -72,6 +72,7 @@ impl Evaluation<'_> {
     fn look_ahead(&mut self, requests: &[Request]) -> Result<(), EngineError> {
         let written = requests.iter().map_while(|request| match &request.kind {
             Some(RequestKind::Put(put)) => Some(&put.key),
+            Some(RequestKind::Amend(amend)) => Some(&amend.key),
             _ => None,
         });
         self.ahead = Window::over(&self.eval.snapshot, written)?;

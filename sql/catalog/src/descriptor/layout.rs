@@ -19,7 +19,8 @@ pub const CARRIER_SIGN: char = '\0';
 /// Metadata needed, besides the column list, to read and write rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
-    /// Maps a column ID to the ID of the former shadow column under which rows store it.
+    /// Maps a column ID to the ID under which rows store it: that of a former shadow column, or a
+    /// reserved one (`sql_ddl::index_values`).
     pub moved: Vec<(ColumnId, ColumnId)>,
     /// Rows may store integers narrower than their columns' current types.
     pub is_widened: bool,

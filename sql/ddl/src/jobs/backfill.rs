@@ -9,9 +9,9 @@
 //! - U1. No commit after the first step uses the previous version: its leases have ended, and
 //!   unleased transactions read the descriptor. Each row either exists when the job starts or is
 //!   handled by its writer.
-//! - U2. An index entry is written by the transaction that read and locked its row, so it is
-//!   current and overwrites no concurrent update. That transaction also stores the index's
-//!   expression values in the row.
+//! - U2. An index entry is written by a transaction that has locked its row, or whose commit depends
+//!   on its read of the row. The entry is therefore current, and overwrites no concurrent update.
+//!   The row has the index's expression values by then, or gets them in that transaction.
 //! - U3. Another row's entry under a unique key is current, and so a true duplicate. Writers delete
 //!   only their own rows' entries from an index being built (`sql_exec::write`).
 //! - U4. Validation reads all rows at one timestamp after the first step. With a timestamp per
@@ -39,16 +39,16 @@ use sql_schema::staging::change_log_of;
 use sql_statement::context::{StatementContext, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{Txn, TxnOptions};
+use txn::db::{RowLock, Txn, TxnOptions, WaitPolicy};
 
 use super::transition;
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column;
 use crate::computed::{computed, rows_of, values};
-use crate::ingestion;
 use crate::rows::{self, contains_null, duplicated, violated};
 use crate::table::{foreign_key, index};
+use crate::{index_values, ingestion};
 
 /// Returns the error for a job whose target was dropped.
 fn gone(job: &Job) -> SqlError {
@@ -84,12 +84,25 @@ pub(super) async fn table_of_job(catalog: &mut Catalog<'_>, job: &Job) -> SqlRes
     catalog.table_by_id(job.place().id).await
 }
 
-/// Backfills the next batch for an index or transition, under row locks (U2).
+/// Locks and reads rows for an index, without waiting for those that others have locked (U2).
+async fn read_beside_locks(txn: &mut Txn, keys: &[Bytes]) -> SqlResult<Vec<Option<Bytes>>> {
+    let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
+    let mut found = txn.get_many_locked(keys, skip).await.or_sql()?;
+    for (key, value) in keys.iter().zip(&mut found).filter(|(_, value)| value.is_none()) {
+        *value = txn.get(key.clone()).await.or_sql()?;
+        txn.rely_on(key);
+    }
+    Ok(found)
+}
+
+/// Backfills the next batch for an index or transition (U2). After a failed step it `waits` for all
+/// row locks, because writers could otherwise fail every attempt.
 #[txn::boxed]
 pub async fn write_batch(
     cx: &mut StatementContext<'_>,
     job: &Job,
     count: usize,
+    waits: bool,
 ) -> SqlResult<Progress> {
     let table = table_of_job(&mut Catalog::of(cx), job).await?.ok_or_else(|| gone(job))?;
     // The job's table version is committed at this read timestamp, so scan no earlier (U6).
@@ -98,18 +111,26 @@ pub async fn write_batch(
     let mut beside = cx.session.engine.db.begin(TxnOptions::default());
     let (found, progress) = next_rows(&mut beside, &table, job, count).await?;
     let transition = transition_of(job, &table);
-    let (indexes, columns): (_, Vec<_>) = match (building_of(job, &table), transition) {
+    let (indexes, mut columns): (_, Vec<_>) = match (building_of(job, &table), transition) {
         (Some(at), _) => {
-            let key = table.building[at].key.iter().map(|(id, _)| *id);
-            (&table.building[at..=at], key.collect())
+            (&table.building[at..=at], index_values::columns_of(&table, &table.building[at]))
         }
         (None, Some(transition)) => {
             (&table.building[..], shadow_columns(transition).chain([MARK]).collect())
         }
         (None, None) => return Err(gone(job)),
     };
-    let keys: Vec<Bytes> = found.into_iter().map(|(key, _)| key).collect();
-    let found = cx.open.txn.get_many_for_update(&keys).await.or_sql()?;
+    let keys: Vec<Bytes> = found.iter().map(|(key, _)| key.clone()).collect();
+    if transition.is_none() && !columns.is_empty() && index_values::can_amend(&cx.open.txn) {
+        let filled = index_values::fill(cx, (&table, &columns), beside, found).await?;
+        cx.open.txn.commit_after(filled);
+        cx.open.txn.catch_up().await.or_sql()?;
+        columns.clear();
+    }
+    let found = match waits || transition.is_some() || !columns.is_empty() {
+        true => cx.open.txn.get_many_for_update(&keys).await.or_sql()?,
+        false => read_beside_locks(&mut cx.open.txn, &keys).await?,
+    };
     let rows =
         found.iter().flatten().map(|value| crate::xmin::decode_row(&cx.open.txn, &table, value));
     let mut rows = rows.collect::<SqlResult<Vec<Row>>>()?;

@@ -17,10 +17,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::{ColumnId, Descriptor, IndexId};
+use sql_catalog::descriptor::{Descriptor, IndexId};
 use sql_exec::bulk::{self, BulkWriter};
 use sql_rows::pages::{self, Pages};
-use sql_rows::{Row, row};
+use sql_rows::row;
 use sql_schema::codec;
 use sql_schema::division::{Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker};
 use sql_schema::jobs::Job;
@@ -29,10 +29,9 @@ use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::ingest::{Checksum, IngestOptions, RunSource};
-use txn::rows::Rows;
 
 use crate::change::{self, Table};
-use crate::{computed, ingestion, rows, xmin};
+use crate::{ingestion, rows};
 
 /// The most ranges that a staged index gets in advance. Each takes a split and a scatter.
 const MAX_PREPARED_RANGES: usize = 32;
@@ -52,7 +51,6 @@ struct Builder<'a, 'c> {
     table: Table,
     staged_table: Table,
     staged: Vec<IndexId>,
-    computed: Vec<ColumnId>,
 }
 
 impl<'a, 'c> Builder<'a, 'c> {
@@ -71,16 +69,7 @@ impl<'a, 'c> Builder<'a, 'c> {
             table: table(&arguments.table)?,
             staged_table: table(&arguments.staged_table)?,
             staged: arguments.staged.iter().map(|id| IndexId(*id)).collect(),
-            computed: arguments.computed.iter().map(|id| ColumnId(*id as u16)).collect(),
         })
-    }
-
-    /// Decodes stored rows, and gives them the values of the new index's expressions.
-    async fn rows_of(&mut self, page: &Rows) -> SqlResult<Vec<Row>> {
-        let decode = |(_, value)| xmin::decode_row(&self.cx.open.txn, &self.table, value);
-        let rows = page.iter().map(decode).collect::<SqlResult<Vec<Row>>>()?;
-        let computed = computed::computed(self.cx, &self.table, &self.computed, &rows).await?;
-        Ok(computed.unwrap_or(rows))
     }
 
     async fn scan(&mut self, part: &Part) -> SqlResult<Totals> {
@@ -94,12 +83,7 @@ impl<'a, 'c> Builder<'a, 'c> {
         for span in &part.spans {
             let mut pages = Pages::new(span.range());
             while let Some(page) = pages.next(&mut txn).await? {
-                if self.computed.is_empty() {
-                    ingestion::add_page(&mut writer, (&table, &self.staged), &page, count)?;
-                } else {
-                    let rows = self.rows_of(&page).await?;
-                    (count..).zip(&rows).try_for_each(|(number, row)| writer.add(row, number))?;
-                }
+                ingestion::add_page(&mut writer, (&table, &self.staged), &page, count)?;
                 count += page.len() as u64;
                 writer.make_room(interrupt).await?;
                 engine.env.pace().await;
@@ -148,7 +132,8 @@ impl<'a, 'c> Builder<'a, 'c> {
         for span in spans.iter().step_by(spans.len().div_ceil(MAX_SAMPLED_SPANS).max(1)) {
             let mut pages = Pages::with_first(span.range(), SAMPLED_ROWS);
             let Some(page) = pages.next(&mut txn).await? else { continue };
-            for row in self.rows_of(&page).await? {
+            for (_, value) in page.iter() {
+                let row = row::decode_row(&self.table, value)?;
                 for (index, keys) in &mut samples {
                     let entries = bulk::entries(&table, index, &row)?.take(SAMPLED_ROWS);
                     keys.extend(entries.map(|entry| entry.key));
@@ -204,7 +189,7 @@ impl DividedScan {
     /// Plans the scan of a table as of `at`. Returns `None` if no other node can help.
     pub(super) async fn plan(
         cx: &mut StatementContext<'_>,
-        (table, computed): (&Table, &[ColumnId]),
+        table: &Table,
         staging: &Staging,
         at: Timestamp,
     ) -> SqlResult<Option<DividedScan>> {
@@ -222,7 +207,6 @@ impl DividedScan {
             table: codec::encode_table(&Descriptor::from(table)),
             staged_table: codec::encode_table(&Descriptor::from(&staging.table)),
             staged: staging.staged.iter().map(|id| id.0).collect(),
-            computed: computed.iter().map(|id| id.0.into()).collect(),
             load: None,
         };
         let totals = Totals { written: at.raw(), ..Totals::default() };

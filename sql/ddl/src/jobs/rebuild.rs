@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!  statement: version n + 1   writers record the keys of changed rows in a *change log*
-//!        job: scan            one snapshot, sorted and ingested into staged indexes, validated
+//!        job: fill            the rows get the values of index expressions (`index_values`)
+//!             scan            one snapshot, sorted and ingested into staged indexes, validated
 //!             catch up        rounds that bring the logged rows to a later snapshot
 //!             version n + 2   under the schema lock: the last round, then publication
 //! ```
@@ -48,7 +49,7 @@ use super::backfill;
 use super::divided_scan::DividedScan;
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
-use crate::{definition, ingestion, level, rows};
+use crate::{definition, index_values, ingestion, level, rows};
 
 /// Builds that a runner starts before it falls back to batches.
 const MAX_ATTEMPTS: u32 = 3;
@@ -76,7 +77,7 @@ struct Recipe {
 
 impl Recipe {
     /// Returns `None` if the job must work in batches.
-    fn of(job: &Job, table: &TableDescriptor) -> Option<Recipe> {
+    fn of(job: &Job, table: &TableDescriptor, txn: &Txn) -> Option<Recipe> {
         let mut replaced = Vec::new();
         if let Some(transition) = backfill::transition_of(job, table) {
             replaced.extend((!transition.moves_rows).then(|| table.primary_id()));
@@ -85,12 +86,12 @@ impl Recipe {
             return Some(Recipe { replaced, computed });
         }
         let index = &table.building[backfill::building_of(job, table)?];
-        let is_computed = |id: &ColumnId| {
-            let column = table.position(*id).map(|at| &table.columns[at]);
-            column.is_some_and(|column| column.hidden && column.generated.is_some())
-        };
-        let computed: Vec<_> = index.key.iter().map(|(id, _)| *id).filter(is_computed).collect();
-        // Rows store the values of index expressions. Another build may be reading those rows.
+        let mut computed = index_values::columns_of(table, index);
+        if index_values::can_amend(txn) {
+            computed.clear();
+        }
+        // Without amendments, the job copies the rows to give them the values of index expressions.
+        // Another build may be reading those rows.
         replaced.extend((!computed.is_empty()).then(|| table.primary_id()));
         replaced.push(index.id);
         (computed.is_empty() || table.building.len() == 1).then_some(Recipe { replaced, computed })
@@ -104,6 +105,8 @@ pub struct Rebuild {
     attempts: u32,
     /// A divided scan has met an error that only a scan on one node can report.
     stays_undivided: bool,
+    /// A table, and its rows that may still lack the values of the index's expressions.
+    unfilled: Option<(Table, Option<Pages>)>,
 }
 
 impl Rebuild {
@@ -115,7 +118,8 @@ impl Rebuild {
                 && job.progress.next.is_none()
                 && cx.open.txn.version().is_active(Gate::Ingestion)
         });
-        self.build.take_if(|build| table.as_ref().is_none_or(|table| !build.is_valid(job, table)));
+        let txn = &cx.open.txn;
+        self.build.take_if(|build| table.as_ref().is_none_or(|it| !build.is_valid(job, it, txn)));
         if let Some(build) = &mut self.build {
             let is_divided = build.divided.is_some();
             match build.step(cx, job).await {
@@ -137,16 +141,57 @@ impl Rebuild {
             job.progress.rows = 0;
         }
         let Some(table) = table.filter(|_| self.attempts < MAX_ATTEMPTS) else { return Ok(false) };
-        let Some(recipe) = Recipe::of(job, &table) else { return Ok(false) };
+        let Some(recipe) = Recipe::of(job, &table, &cx.open.txn) else { return Ok(false) };
+        if !self.fill(cx, job, &table).await? {
+            return Ok(true);
+        }
         self.attempts += 1;
         let mut build = Box::new(Build::begin(cx, job, table, recipe).await?);
         // A rewrite's values may differ if a part is repeated.
-        if matches!(job.task, Some(Task::Index(_))) && !self.stays_undivided {
-            let rows = (&build.table, build.recipe.computed.as_slice());
-            build.divided = DividedScan::plan(cx, rows, &build.staging, build.written).await?;
+        let only_indexes =
+            matches!(job.task, Some(Task::Index(_))) && build.recipe.computed.is_empty();
+        if only_indexes && !self.stays_undivided {
+            build.divided =
+                DividedScan::plan(cx, &build.table, &build.staging, build.written).await?;
         }
         self.build = Some(build);
         Ok(true)
+    }
+
+    /// Gives further rows the values of a new index's expressions. Returns true if none was left,
+    /// so that any snapshot from now on has them all.
+    async fn fill(
+        &mut self,
+        cx: &mut StatementContext<'_>,
+        job: &Job,
+        table: &Table,
+    ) -> SqlResult<bool> {
+        let index = backfill::building_of(job, table).map(|at| &table.building[at]);
+        let columns = index.map(|it| index_values::columns_of(table, it)).unwrap_or_default();
+        if columns.is_empty() || !index_values::can_amend(&cx.open.txn) {
+            return Ok(true);
+        }
+        // Another schema change may have copied the rows.
+        self.unfilled.take_if(|(known, _)| known.version != table.version);
+        let (engine, span) =
+            (cx.session.engine, row::index_span(table.place(), table.primary_id()));
+        let (_, unfilled) = self.unfilled.get_or_insert((table.clone(), Some(Pages::new(span))));
+        // Rows that are written after this timestamp have their values (U6 of `backfill`).
+        engine.env.clock.reach(cx.open.txn.read_ts()).await;
+        for _ in 0..STEP_PAGES {
+            let Some(mut rest) = unfilled.clone() else { return Ok(true) };
+            let mut source = pages::snapshot(&engine.db, engine.env.clock.now());
+            let Some(page) = rest.next(&mut source).await? else {
+                *unfilled = None;
+                break;
+            };
+            let rows = page.to_vec().into_iter().map(|row| (row.key, row.value)).collect();
+            index_values::fill(cx, (table, &columns), source, rows).await?;
+            *unfilled = Some(rest);
+            engine.env.pace().await;
+            cx.session.interrupt.give_way().await?;
+        }
+        Ok(false)
     }
 }
 
@@ -208,12 +253,12 @@ impl Build {
     }
 
     /// Returns whether the staged entries still suit the table's current descriptor.
-    fn is_valid(&self, job: &Job, table: &TableDescriptor) -> bool {
+    fn is_valid(&self, job: &Job, table: &TableDescriptor, txn: &Txn) -> bool {
         self.is_intact
             && (table.next_column, table.primary_id())
                 == (self.table.next_column, self.table.primary_id())
             && table.columns == self.table.columns
-            && Recipe::of(job, table).as_ref() == Some(&self.recipe)
+            && Recipe::of(job, table, txn).as_ref() == Some(&self.recipe)
     }
 
     async fn step(&mut self, cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<()> {
@@ -369,7 +414,7 @@ impl Build {
         let old = change::as_relation(&old)?.clone();
         let token = open.txn.get(self.log.clone()).await.or_sql()?;
         open.txn.rely_on(&self.log);
-        self.is_intact = self.is_valid(job, &old) && token.as_ref() == Some(&self.token);
+        self.is_intact = self.is_valid(job, &old, &open.txn) && token.as_ref() == Some(&self.token);
         let now = cx.session.engine.env.clock.reach(open.txn.read_ts()).await;
         if self.is_intact && !open.txn.mutation(Mutant::RebuildSkipsChanges) {
             self.catch_up(cx, now).await?;

@@ -25,7 +25,7 @@ use crate::errors::{about, not_supported_for, notice, taken, type_mismatch, unde
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Cascade, Propagate};
 use crate::{definition, level, rows, zone};
-use crate::{ingestion, lookup, names};
+use crate::{index_values, ingestion, lookup, names};
 
 /// Adds a hidden column with the values of an expression.
 fn hidden_column(table: &mut TableDescriptor, expr: &str, ty: SqlType) -> ColumnId {
@@ -255,14 +255,15 @@ async fn key_of_parts(
             let text = guard.as_ref().map_or_else(|| text.to_owned(), |guard| guarded(guard, text));
             values[at] = rows::generated_value(cx, &old, &text, &column.name, column.ty).await?;
         }
-        let source = crate::xmin::carry(&cx.open.txn, &old, &mut values);
         let restriction = Restriction::begin(cx, old.rights.own.owner).await?;
         let owner = &mut cx.as_role(Some(restriction.role()));
-        // Ingestion moves the rows to another span, where other readers would not find them.
+        // Ingestion is faster, but moves the rows to a span where other readers would not find them.
         if owner.open.catalog.has_exclusive_use(old.id) {
+            let source = crate::xmin::carry(&owner.open.txn, &old, &mut values);
             ingestion::rewrite(owner, &source, &mut table, values).await?;
         } else {
-            Box::pin(rows::extend(owner, (&old, &source), &table, values)).await?;
+            let added = &values[old.columns.len()..];
+            Box::pin(index_values::add_columns(owner, &old, &mut table, added)).await?;
         }
         restriction.finish(cx)?;
     }
@@ -408,6 +409,7 @@ pub(crate) async fn remove_index(
     table
         .columns
         .retain(|column| !column.hidden || column.is_row_id() || used.contains(&column.id));
+    table.layout.moved.retain(|(own, _)| table.columns.iter().any(|column| column.id == *own));
     Catalog::of(cx).update(old, table)
 }
 

@@ -98,6 +98,30 @@ pub fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<B
     Ok(out.freeze())
 }
 
+/// Returns a stored row with these values under these stored IDs. Its other columns keep their
+/// bytes, and its `xmin` stays the same.
+pub fn with_columns(row: &[u8], columns: &[ColumnId], values: &[Datum]) -> SqlResult<Bytes> {
+    let xmin = decode_columns(row, &[XMIN])?.pop().flatten();
+    let (mut out, mut rest) = (BytesMut::with_capacity(row.len() + 32), &row[1..]);
+    out.put_u8(VALUE_VERSION);
+    while !rest.is_empty() {
+        let start = rest;
+        let id = get_varint(&mut rest)?;
+        match encoded::skip(rest) {
+            Some(after) => rest = after,
+            None => drop(get_datum(&mut rest, MAX_DEPTH)?),
+        }
+        if columns.iter().chain([&XMIN]).all(|column| u64::from(column.0) != id) {
+            out.put_slice(&start[..start.len() - rest.len()]);
+        }
+    }
+    for (column, value) in columns.iter().zip(values).chain([&XMIN].into_iter().zip(&xmin)) {
+        put_varint(&mut out, u64::from(column.0));
+        put_datum(&mut out, value, MAX_DEPTH)?;
+    }
+    Ok(out.freeze())
+}
+
 /// Decodes the columns with the given stored IDs, in that order. `None` means that the column was
 /// added after the row was written, so its value is the default it was added with, or NULL.
 pub fn decode_columns(bytes: &[u8], wanted: &[ColumnId]) -> SqlResult<Vec<Option<Datum>>> {

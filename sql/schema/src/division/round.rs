@@ -104,9 +104,6 @@ pub struct IndexArguments {
     /// Those IDs.
     #[prost(uint32, repeated, tag = "473")]
     pub staged: Vec<u32>,
-    /// The hidden columns to compute.
-    #[prost(uint32, repeated, tag = "474")]
-    pub computed: Vec<u32>,
     /// The `txn::ingest::RunSource::load` of the parts. A node that ignores it is only slower.
     #[prost(fixed64, optional, tag = "730")]
     pub load: Option<u64>,

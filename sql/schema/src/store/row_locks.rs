@@ -1,9 +1,9 @@
 //! Lets a change keep row locks from a table without delaying its other readers.
 //!
-//! LOCK TABLE IN EXCLUSIVE MODE needs this, and so does an index build that writes to every row.
+//! LOCK TABLE IN EXCLUSIVE MODE needs this.
 //!
 //! - X1. Such a change has level `RowLocks`. A change at `Writes` leaves that lease valid, because
-//!   CREATE INDEX on columns must admit row locks.
+//!   CREATE INDEX must admit row locks.
 //! - X2. Before it locks rows, a transaction takes a lease at `RowLocks` or wider. It does so even
 //!   before `Gate::ScopedLocks`, which may open while it runs.
 //! - X3. The lease only makes the change wait. The row locks protect the rows by themselves, so a

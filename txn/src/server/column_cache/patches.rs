@@ -198,7 +198,7 @@ impl Patches {
             // A rollback to a savepoint may also have restored an earlier write.
             let finished = (sight.outcome_of)(owner).filter(|it| it.ignored.is_empty());
             let Some(finished) = finished else { return false };
-            let Version { ts, local_ts, value } = version.clone();
+            let Version { ts, local_ts, value, .. } = version.clone();
             let intent = Intent::new(&TxnMeta::default(), ts, local_ts, 0, value);
             let list = Arc::make_mut(&mut self.list);
             match finished.version_of(&intent) {

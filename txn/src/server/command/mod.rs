@@ -3,6 +3,7 @@
 //!
 //! `declare` validates all network input, and evaluation relies on that.
 
+mod amend;
 mod break_wait;
 mod changes;
 mod check_version;

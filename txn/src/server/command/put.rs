@@ -135,10 +135,11 @@ impl Command for Put {
         };
         let stored_ts = newest.as_ref().map_or(Timestamp::ZERO, |version| version.ts);
         // A write below a range tombstone would be hidden by a deletion that never saw it.
-        let newest_ts = stored_ts.max(mvcc::erased_at(&evaluation.eval.snapshot, &self.key)?);
+        let erased_ts = mvcc::erased_at(&evaluation.eval.snapshot, &self.key)?;
+        let newest_ts = stored_ts.max(erased_ts);
         // An earlier write has been checked, or the locking read saw it instead of any version.
         if existing.as_ref().is_none_or(|own| own.visible_at(u32::MAX, &txn.ignored).is_none()) {
-            self.check_lock(evaluation, newest.as_ref().map(|_| newest_ts))?;
+            self.check_lock(evaluation, newest.as_ref().map(|it| it.changed.max(erased_ts)))?;
         }
         // Followers already serve reads at closed timestamps, without the timestamp cache.
         let above_closed = evaluation.above_closed();

@@ -166,6 +166,7 @@ pub(super) fn word(request: &Request) -> &'static str {
         RequestKind::ModifyRow(_) => "modify",
         RequestKind::CheckVersion(_) => "check",
         RequestKind::Ingest(_) => "ingest",
+        RequestKind::Amend(_) => "amend",
         RequestKind::ShowLocks(_) => "show",
         RequestKind::Changes(_) => "changes",
         RequestKind::Stage(_) => "stage",

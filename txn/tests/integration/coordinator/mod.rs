@@ -9,6 +9,7 @@
     reason = "the tests play the outside world, on tokio's paused clock"
 )]
 
+mod amend;
 mod async_locks;
 mod commits;
 mod crashes;

@@ -169,6 +169,7 @@ impl State {
             | RequestKind::ModifyRow(_)
             | RequestKind::CheckVersion(_)
             | RequestKind::Ingest(_)
+            | RequestKind::Amend(_)
             | RequestKind::ShowLocks(_) => {
                 unreachable!("a coordinator never pushes")
             }

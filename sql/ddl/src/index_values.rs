@@ -1,0 +1,168 @@
+//! Stores the values of a new index's expressions and predicate in the existing rows.
+//!
+//! The values are written as amendments ([`Txn::amend`]), outside the schema change's transaction.
+//! Readers with an earlier descriptor skip them like a dropped column, and row locks do not matter.
+//!
+//! - H1. A rollback leaves the values behind, and frees their column IDs. A statement therefore
+//!   stores them under reserved IDs, which no other kind of column uses. It writes every row, even
+//!   for NULL, so that it replaces what a failed build has left and refuses its late requests.
+//! - H2. A job's columns are committed, and writers fill them. The job computes a row's values only
+//!   if all are NULL, and builds the entries from stored values. A function that is wrongly marked
+//!   IMMUTABLE therefore cannot make an entry differ from its row.
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
+use sql_plan::{Expr, Node, node};
+use sql_rows::pages::{self, Pages};
+use sql_rows::{OrSql, Row, row};
+use sql_statement::context::StatementContext;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+use txn::Timestamp;
+use txn::api::Amend;
+use txn::db::Txn;
+use txn::version::Gate;
+
+use crate::change::{self, Table};
+use crate::{computed, rows};
+
+/// The first reserved ID (H1).
+const RESERVED: u16 = 0x8000;
+/// The attempts of a job before it locks the rows that writers keep changing, and in all.
+const UNLOCKED_ATTEMPTS: usize = 2;
+const MAX_ATTEMPTS: usize = 5;
+
+/// Returns whether all nodes can read amendments.
+pub(crate) fn can_amend(txn: &Txn) -> bool {
+    txn.version().is_active(Gate::Amendments)
+}
+
+/// Returns the hidden columns that hold an index's expressions and predicate.
+pub(crate) fn columns_of(table: &TableDescriptor, index: &IndexDescriptor) -> Vec<ColumnId> {
+    let is_computed = |id: &ColumnId| {
+        let column = table.position(*id).map(|at| &table.columns[at]);
+        column.is_some_and(|column| column.hidden && column.generated.is_some())
+    };
+    index.key.iter().map(|(id, _)| *id).filter(is_computed).collect()
+}
+
+/// Gives all rows the columns that `new` adds to `old`, while the schema lock excludes writers.
+/// `values` computes them from an `old` row.
+pub(crate) async fn add_columns(
+    cx: &mut StatementContext<'_>,
+    old: &Table,
+    new: &mut TableDescriptor,
+    values: &[Expr],
+) -> SqlResult<()> {
+    if change::dry_run(cx.open, old.id).is_some()
+        || !rows::has_more_rows_than(&mut cx.open.txn, old, 0).await?
+    {
+        return Ok(());
+    }
+    if new.next_column >= RESERVED {
+        let text = format!("table \"{}\" has had too many index expressions", new.name);
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
+    }
+    let added = new.columns[old.columns.len()..].iter().map(|column| column.id);
+    let stored: Vec<_> = added.clone().map(|id| ColumnId(RESERVED + id.0)).collect();
+    new.layout.moved.extend(added.zip(stored.iter().copied()));
+    write_all(cx, old, (&stored, values), true).await?;
+    if cx.open.txn.try_catch_up().await.or_sql()? {
+        return Ok(());
+    }
+    // The snapshot cannot reach the amendments, so the transaction needs writes of its own. It waits
+    // for row locks as it would for their holders' leases, and in the statement, not at the commit.
+    cx.open.txn.set_lock_timeout(cx.session.settings.present().lock_timeout);
+    write_all(cx, old, (&stored, values), false).await?;
+    cx.open.txn.write_through([]).await.or_sql()
+}
+
+async fn write_all(
+    cx: &mut StatementContext<'_>,
+    table: &Table,
+    (stored, values): (&[ColumnId], &[Expr]),
+    amends: bool,
+) -> SqlResult<()> {
+    let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()));
+    while let Some(page) = pages.next(&mut cx.open.txn).await? {
+        let rows = page.iter().map(|(_, value)| row::decode_row(table, value));
+        let input = computed::values(table, &rows.collect::<SqlResult<Vec<Row>>>()?);
+        let root = Node::Project(node::Project { input, exprs: values.to_vec() });
+        let results = computed::rows_of(cx, root).await?;
+        let mut left = Vec::with_capacity(results.len());
+        for ((key, value), result) in page.iter().zip(results) {
+            let amended = row::with_columns(value, stored, &result)?;
+            left.push(Amend::new(Bytes::copy_from_slice(key), value, amended));
+        }
+        let txn = &mut cx.open.txn;
+        if amends {
+            // These are the rows that the transaction has written itself.
+            (_, left) = txn.amend(left).await.or_sql()?;
+        }
+        left.into_iter().try_for_each(|row| txn.put(row.key, row.value)).or_sql()?;
+        txn.make_room().await.or_sql()?;
+        cx.session.interrupt.give_way().await?;
+    }
+    Ok(())
+}
+
+/// Gives a job's `columns` to the rows that `source` has read (H2). Returns a timestamp at which
+/// they all have their values, and which the local clock has reached.
+#[txn::boxed]
+pub(crate) async fn fill(
+    cx: &mut StatementContext<'_>,
+    (table, columns): (&Table, &[ColumnId]),
+    mut source: Txn,
+    mut found: Vec<(Bytes, Bytes)>,
+) -> SqlResult<Timestamp> {
+    let (engine, mut filled) = (cx.session.engine, Timestamp::ZERO);
+    for attempt in 1..=MAX_ATTEMPTS {
+        let amends = amendments(cx, (table, columns), found).await?;
+        let (written, refused) = source.amend(amends).await.or_sql()?;
+        // The snapshot may have rows that another runner has amended.
+        filled = filled.max(written).max(source.read_ts());
+        if refused.is_empty() {
+            return Ok(engine.env.clock.reach(filled).await);
+        }
+        let keys: Vec<Bytes> = refused.into_iter().map(|amend| amend.key).collect();
+        if attempt >= UNLOCKED_ATTEMPTS {
+            // Unlike an amendment, this wait takes part in deadlock detection.
+            cx.open.txn.get_many_for_update(&keys).await.or_sql()?;
+        }
+        engine.env.clock.reach(cx.open.txn.read_ts()).await;
+        source = pages::snapshot(&engine.db, engine.env.clock.now());
+        let values = source.get_many(&keys).await.or_sql()?;
+        found = keys.into_iter().zip(values).filter_map(|(key, it)| Some((key, it?))).collect();
+    }
+    let text = format!("could not store index values in table \"{}\"", table.name);
+    Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text))
+}
+
+/// Returns the amendments of the rows that lack their values.
+async fn amendments(
+    cx: &mut StatementContext<'_>,
+    (table, columns): (&Table, &[ColumnId]),
+    found: Vec<(Bytes, Bytes)>,
+) -> SqlResult<Vec<Amend>> {
+    let places: Vec<usize> = columns.iter().filter_map(|id| table.position(*id)).collect();
+    let is_empty = |row: &Row| places.iter().all(|at| row[*at].is_null());
+    let (mut entries, mut rows) = (Vec::new(), Vec::new());
+    for (key, value) in found {
+        let row = row::decode_row(table, &value)?;
+        if is_empty(&row) {
+            entries.push((key, value));
+            rows.push(row);
+        }
+    }
+    if rows.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rows = computed::computed(cx, table, columns, &rows).await?.unwrap_or(rows);
+    let (stored, mut amends) = (table.layout.all_stored(columns), Vec::new());
+    // An absent column reads as NULL, so the rows outside a partial index stay as they are.
+    for ((key, value), row) in entries.into_iter().zip(rows).filter(|(_, row)| !is_empty(row)) {
+        let values: Vec<Datum> = places.iter().map(|at| row[*at].clone()).collect();
+        amends.push(Amend::new(key, &value, row::with_columns(&value, &stored, &values)?));
+    }
+    Ok(amends)
+}
