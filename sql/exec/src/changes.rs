@@ -278,10 +278,11 @@ impl ChangeLog {
         let Inner { changes, held, mut calls, calls_held, .. } =
             self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
-        let held = Arc::new(held);
-        let noted =
-            move |(concern, changes)| ConstraintChanges { concern, changes, held: held.clone() };
-        (changes.into_iter().map(noted), calls)
+        let held = (!changes.is_empty()).then(|| Arc::new(held));
+        let noted = move |(concern, changes)| {
+            Some(ConstraintChanges { concern, changes, held: held.clone()? })
+        };
+        (changes.into_iter().filter_map(noted), calls)
     }
 
     fn note(&self, concern: AffectedConstraint, change: KeyChange) -> SqlResult<()> {

@@ -519,7 +519,8 @@ impl Execution {
                 run.shared.is_single_read =
                     run.txn.has_snapshot() && !run.shared.is_paused && program.is_single_read;
                 run.trace_locks(&plan.root);
-                let (rows, written) = direct::rows(&plan.root, &mut run).await?;
+                let (rows, written) =
+                    direct::rows((&plan.root, program.scan.as_ref()), &mut run).await?;
                 self.written = written;
                 rows
             }

@@ -8,6 +8,7 @@ mod lookups;
 mod matching;
 mod merge;
 mod nearest;
+mod point_scan;
 mod posting_list;
 mod postings;
 pub(crate) mod recheck;
@@ -28,6 +29,7 @@ pub(crate) use self::found::FoundRows;
 pub(crate) use self::lookups::{FIRST_LOOKUPS, LookupQueue, next_count};
 pub(crate) use self::matching::{Candidates, Matcher};
 pub(crate) use self::merge::{Merge, page_of};
+pub(crate) use self::point_scan::PointScan;
 pub(crate) use self::searches::run_search;
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
@@ -207,7 +209,7 @@ pub(crate) async fn rows_of(
 /// Runs a point scan. Returns the row's columns if it exists and passes the filter. `update` is
 /// the statement, if it updates this row and returns nothing.
 pub(crate) async fn point_row(
-    node: &node::Scan,
+    (node, resolved): (&node::Scan, Option<&PointScan>),
     update: Option<&Node>,
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Row>> {
@@ -220,8 +222,12 @@ pub(crate) async fn point_row(
     let how = ReadMode::of(node, run);
     let index = table.index(*index);
     let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
-    let Some(Keys::Point(key)) = keys(node, index, run).await?.pop() else {
-        return Ok(None);
+    let key = match resolved.and_then(|it| it.key((node, index), run.ctx.params)) {
+        Some(key) => key,
+        None => match keys(node, index, run).await?.pop() {
+            Some(Keys::Point(key)) => key,
+            _ => return Ok(None),
+        },
     };
     let named = |error| of_table(error, &table.name);
     if let Some(matcher) = Matcher::of(node, run) {
@@ -245,7 +251,10 @@ pub(crate) async fn point_row(
     // A statement that reads nothing else may as well have begun after its wait.
     let is_current = run.shared.is_single_read || !run.txn.is_snapshot_behind();
     let row = if table.holds_rows(index) && (!is_locked || is_current && !run.shared.is_paused) {
-        Some(row::decode_wanted(table, columns, &entry.1))
+        Some(match resolved {
+            Some(resolved) => resolved.row(&entry.1, columns.len()),
+            None => row::decode_wanted(table, columns, &entry.1),
+        })
     } else {
         let entries = [entry].into_iter().collect();
         let mut rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;

@@ -7,7 +7,7 @@ use sql_values::error::{SqlError, SqlResult};
 use crate::context::{ExecContext, Run};
 use crate::lookup_cache::LookupCache;
 use crate::read;
-use crate::read::point_row;
+use crate::read::{PointScan, point_row};
 use crate::write::{WriteResult, input_of};
 
 /// Maximum chain length. Longer chains are rare and run in batches.
@@ -50,16 +50,32 @@ pub(crate) fn is_chain(node: &Node) -> bool {
     false
 }
 
-/// Runs a direct plan. Returns its rows and, for a write, the number of rows affected.
-pub(crate) async fn rows(root: &Node, run: &mut Run<'_>) -> SqlResult<(Vec<Row>, Option<u64>)> {
-    let Ok(input) = input_of(root) else {
-        return Ok((chain(root, run).await?.into_iter().collect(), None));
-    };
+/// Resolves the scan of a direct plan, unless it has none or chooses among partitions.
+pub(super) fn resolve_scan(root: &Node) -> Option<PointScan> {
+    let mut node = if root.is_modification() { input_of(root).ok()? } else { root };
+    while let Node::Filter(node::Filter { input, .. })
+    | Node::Project(node::Project { input, .. }) = node
+    {
+        node = input;
+    }
+    if let Node::Scan(scan) = node { PointScan::new(scan) } else { None }
+}
+
+/// Runs a direct plan, with the result of [`resolve_scan`]. Returns its rows and, for a write, the
+/// number of rows affected.
+pub(crate) async fn rows(
+    (root, scan): (&Node, Option<&PointScan>),
+    run: &mut Run<'_>,
+) -> SqlResult<(Vec<Row>, Option<u64>)> {
+    if !root.is_modification() {
+        return Ok((chain_under(None, (root, scan), run).await?.into_iter().collect(), None));
+    }
+    let input = input_of(root)?;
     let measurement = run.begin_measuring();
     let mut written = WriteResult::new(run);
     run.begin_write(root).await?;
     let update = matches!(root, Node::Update(node::Update { returning: None, .. })).then_some(root);
-    if let Some(row) = chain_under(update, input, run).await? {
+    if let Some(row) = chain_under(update, (input, scan), run).await? {
         written.write_all(root, vec![row], run).await.map_err(|(_, error)| error)?;
     }
     run.end_write(root).await?;
@@ -126,13 +142,13 @@ pub(crate) fn chain(
     node: &Node,
     run: &mut Run<'_>,
 ) -> impl Future<Output = SqlResult<Option<Row>>> {
-    chain_under(None, node, run)
+    chain_under(None, (node, None), run)
 }
 
 /// Like [`chain`]. See [`point_row`] for `update`.
 async fn chain_under(
     update: Option<&Node>,
-    node: &Node,
+    (node, resolved): (&Node, Option<&PointScan>),
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Row>> {
     let mut steps = Vec::new();
@@ -151,7 +167,7 @@ async fn chain_under(
                 [exprs] => break Some(run.eval_all(exprs, &[]).await?),
                 _ => return Err(SqlError::internal("a chain over several rows")),
             },
-            Node::Scan(scan) => break point_row(scan, update, run).await?,
+            Node::Scan(scan) => break point_row((scan, resolved), update, run).await?,
             _ => return Err(SqlError::internal("a chain over many rows")),
         };
         steps.push((source, measurement));

@@ -38,6 +38,7 @@ pub use self::rows::RowList;
 use crate::access::{Access, AccessKey};
 use crate::authorized::Authorized;
 use crate::batch_policy::BatchPolicy;
+use crate::read::PointScan;
 
 /// A query whose rows are always many is tried once in two to the power of this many executions.
 const MAX_MISSES: u32 = 10;
@@ -48,6 +49,8 @@ pub(crate) struct Program {
     pub(crate) is_single_row: bool,
     /// That chain has no condition or subquery that could see the statement's snapshot.
     pub(crate) is_single_read: bool,
+    /// The scan of that chain.
+    pub(crate) scan: Option<PointScan>,
     pub(crate) pace: BatchPolicy,
     query: Option<Query>,
     /// How often in a row the query has met many rows.
@@ -62,11 +65,14 @@ impl Program {
             let is_single_row = chain::is_direct(&plan.root);
             let reads_more =
                 |node: &Node| matches!(node, Node::Filter(_)) || !node.subplans().is_empty();
+            let query = Query::of(plan);
+            let is_chain = is_single_row && query.is_none();
             Program {
+                scan: is_chain.then(|| chain::resolve_scan(&plan.root)).flatten(),
                 is_single_row,
                 is_single_read: is_single_row && !plan.root.contains(&reads_more),
                 pace: BatchPolicy::of(plan),
-                query: Query::of(plan),
+                query,
                 misses: AtomicU32::new(0),
                 skips: AtomicU32::new(0),
             }
@@ -91,6 +97,12 @@ impl<'p> ShortQuery<'p> {
             return None;
         }
         Some(ShortQuery { program, query })
+    }
+
+    /// True if a plan's program has not given up in its latest attempt because of many rows.
+    pub fn suffices_for(plan: &Plan) -> bool {
+        let program = Program::of(plan);
+        program.query.is_some() && !plan.in_batches && program.misses.load(Ordering::Relaxed) == 0
     }
 
     /// True if it reads at most one row, by its key.

@@ -41,19 +41,18 @@ impl Run<'_> {
         if self.is_left(table, old).await? {
             return Ok(None);
         }
-        let old = old.to_vec();
-        let mut new = old.clone();
+        let mut new = old.to_vec();
         super::assign(&mut new, assignments, &input, None, self).await?;
-        if !self.before((table, rules), Event::Update, Some(&old), Some(&mut new)).await? {
+        if !self.before((table, rules), Event::Update, Some(old), Some(&mut new)).await? {
             return Ok(None);
         }
         if !table.is_view() {
             self.generate(table, &mut new, rules).await?;
             Policies::of(table, rules, PolicyStage::Updated).check(&new, self).await?;
-            self.replace(table, &old, &new, rules).await?;
+            self.replace(table, old, &new, rules).await?;
         }
-        input.splice(..new.len(), new);
-        Ok(Some(input))
+        new.extend(input.drain(new.len()..));
+        Ok(Some(new))
     }
 
     /// Deletes the table row at the start of `input`. Returns `input`, or `None` if the row was

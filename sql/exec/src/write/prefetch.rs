@@ -26,6 +26,12 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         Node::Update(node::Update { leaves: Some(_), .. })
         | Node::Delete(node::Delete { leaves: Some(_), .. })
         | Node::Merge(node::Merge { leaves: Some(_), .. }) => Ok(()),
+        // A single key is read on demand.
+        Node::Insert(node::Insert { table, on_conflict: None, .. })
+            if rows.len() == 1 && table.maintained().filter(|it| it.unique).nth(1).is_none() =>
+        {
+            Ok(())
+        }
         Node::Insert(node::Insert { table, on_conflict: None, .. }) => {
             let keys = keys_of(table, table.maintained(), rows);
             run.prefetch(keys).await

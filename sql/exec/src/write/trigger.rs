@@ -22,8 +22,17 @@ use crate::context::Run;
 use crate::store;
 
 /// Returns a write's table, rules and events, in the firing order of BEFORE statement triggers.
+/// Returns `None` if the table has no triggers.
 fn deeds(node: &Node) -> Option<(&TableDescriptor, &WriteRules, Vec<Event>)> {
     Some(match node {
+        Node::Insert(node::Insert { table, .. })
+        | Node::Update(node::Update { table, .. })
+        | Node::Delete(node::Delete { table, .. })
+        | Node::Merge(node::Merge { table, .. })
+            if table.triggers.is_empty() =>
+        {
+            return None;
+        }
         Node::Insert(node::Insert { table, rules, on_conflict, .. }) => {
             let may_update = on_conflict.as_ref().is_some_and(|clause| clause.update.is_some());
             let events = [Event::Insert, Event::Update];
@@ -193,9 +202,6 @@ impl Run<'_> {
             self.shared.pending.keep_own();
         }
         let Some((table, rules, events)) = deeds(node) else { return Ok(()) };
-        if table.triggers.is_empty() {
-            return Ok(());
-        }
         for event in events {
             if self.ctx.changes.begin(table.id, event) {
                 Box::pin(self.call_first(table, rules, event)).await?;
@@ -227,9 +233,6 @@ impl Run<'_> {
     /// Queues AFTER statement triggers, once all rows are written.
     pub(crate) async fn end_write(&mut self, node: &Node) -> SqlResult<()> {
         let Some((table, rules, events)) = deeds(node) else { return Ok(()) };
-        if table.triggers.is_empty() {
-            return Ok(());
-        }
         for event in events.into_iter().rev() {
             for fires in rules.fires.iter().filter(|fires| fires.event == event) {
                 let trigger = &table.triggers[fires.at];
