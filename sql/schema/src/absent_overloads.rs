@@ -60,7 +60,12 @@ impl AbsentOverloads {
 
     /// Returns whether the name may be taken as absent (O1).
     pub(crate) fn contains(&self, key: &Key, now: Duration) -> bool {
+        self.absent_until(key).is_some_and(|until| now < until)
+    }
+
+    /// Returns the monotonic time until which the name may be taken as absent.
+    pub(crate) fn absent_until(&self, key: &Key) -> Option<Duration> {
         let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
-        names.get(key).is_some_and(|started| now < *started + LIFETIME)
+        names.get(key).map(|started| *started + LIFETIME)
     }
 }

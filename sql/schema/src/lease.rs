@@ -37,15 +37,20 @@
 //!   and the change's scan would then miss that commit's rows.
 //! - L11. A node does not use a lease whose response arrives after it has released a later one on the
 //!   table. The two shared a row, so the release has ended both.
+//! - L12. A node counts each time that it stops sharing a lease at every level, before it releases
+//!   anything. While the count stands and a lease has not ended, its version is the committed one. A
+//!   read that finds this true after it has finished, and records its timestamp for L10 under the
+//!   same lock, is ordered like one that has used the lease throughout.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::Registry;
 use tokio::sync::Notify;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
@@ -57,7 +62,7 @@ use crate::codec::{self, invalid};
 use crate::descriptor_cache::DescriptorCache;
 use crate::ids::Ids;
 use crate::keys;
-use crate::lease_state::{Held, LeaseRecord, epoch_of};
+use crate::lease_state::{Held, LeaseRecord, Period, epoch_of};
 pub use crate::lease_state::{Lease, Taken};
 use crate::level::Level;
 use crate::lock_notices::{LockNotices, POLL_INTERVAL};
@@ -149,6 +154,8 @@ pub struct Leases {
     pub(crate) renewals: Renewals,
     survey: Survey,
     state: Mutex<State>,
+    /// See [`Held::withdrawals`].
+    withdrawals: Arc<AtomicU64>,
     /// Signals that a table is no longer `busy`.
     settled: Notify,
     /// Cache of decoded descriptors.
@@ -161,7 +168,7 @@ impl Leases {
     /// Creates an empty lease set.
     pub fn new(db: Db, env: Env, sweep: Sweep, built_ins: &'static Registry) -> Arc<Self> {
         let holder = env.rng.next_u64();
-        let (state, decoded) = (Mutex::default(), DescriptorCache::default());
+        let (state, decoded) = (State::default(), DescriptorCache::default());
         let statistics = Arc::new(Statistics::new(db.clone(), env.clone()));
         let (ids, settled) = (Ids::default(), Notify::new());
         let absent_overloads = AbsentOverloads::new(built_ins);
@@ -176,7 +183,8 @@ impl Leases {
             holder,
             ids,
             sweep,
-            state,
+            withdrawals: state.held.withdrawals.clone(),
+            state: Mutex::new(state),
             settled,
             decoded,
             statistics,
@@ -259,10 +267,66 @@ impl Leases {
         (now.saturating_add(RENEW_BELOW / 4) < lease.end).then_some((lease, has_privileges))
     }
 
+    /// Returns the count of L12.
+    pub(crate) fn withdrawals(&self) -> u64 {
+        self.withdrawals.load(Ordering::SeqCst)
+    }
+
+    /// Returns how long a shared lease needs no renewal, unless that time is over at `now`. Callers
+    /// then turn to [`Leases::by_id`], which renews it. The caller must hold the state's lock.
+    fn period_of(&self, shared: &Taken, now: Timestamp) -> Option<Period> {
+        let until = shared.end.saturating_sub(RENEW_BELOW);
+        (now < until).then(|| Period {
+            withdrawals: self.withdrawals(),
+            start: shared.start,
+            until,
+        })
+    }
+
+    /// Returns the committed descriptor, if the node shares its lease at every level (L12).
+    pub(crate) fn shared(
+        &self,
+        table: QualifiedTableId,
+        now: Timestamp,
+    ) -> Option<(Descriptor, Period)> {
+        let held = &self.state().held;
+        let shared = held.shared(table)?;
+        Some((shared.table.clone(), self.period_of(shared, now)?))
+    }
+
+    /// Begins to use such a lease at `Structure`, and at `level` if that is wider.
+    pub(crate) fn use_shared(
+        &self,
+        table: QualifiedTableId,
+        level: Level,
+        now: Timestamp,
+    ) -> Option<(Lease, Option<Lease>, Period)> {
+        let held = &self.state().held;
+        let shared = held.shared(table)?;
+        let period = self.period_of(shared, now)?;
+        let wider = match level {
+            Level::Structure => None,
+            level => Some(held.begin_use(shared, level)?),
+        };
+        Some((held.begin_use(shared, Level::Structure)?, wider, period))
+    }
+
+    /// Returns whether a finished read at `at` may rely on the leases of a period (L12).
+    pub(crate) fn confirm(&self, period: Period, at: Timestamp) -> bool {
+        let mut state = self.state();
+        state.relied_until = state.relied_until.max(at);
+        period.start <= at && period.lasts(self.withdrawals(), at)
+    }
+
     /// Returns the commit deadline for this version, renewing a nearly expired lease. A lapse is
     /// harmless: versions only increase, so one that is current twice was current in between.
     pub async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
         self.extended_at(lease, self.env().clock.now()).await
+    }
+
+    /// Returns the end of a lease that is in use, if [`Leases::extended_at`] would not renew it.
+    pub(crate) fn distant_end(lease: &Lease, now: Timestamp) -> Option<Timestamp> {
+        Some(lease.deadline.get()).filter(|end| *end > now.saturating_add(RENEW_BELOW / 4))
     }
 
     /// As [`Leases::extended`], with a recent reading of the clock.

@@ -1,9 +1,11 @@
 //! A node's schema leases and the transactions that use them. See `lease` for the invariants.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Header, TableId};
 use txn::Timestamp;
 use txn::db::CommitDeadline;
@@ -111,6 +113,28 @@ pub struct Taken {
     pub(crate) shared: Option<Level>,
 }
 
+/// A period in which a node shares some leases at every level, and need not renew them (L12).
+#[derive(Clone, Copy)]
+pub(crate) struct Period {
+    /// The value of [`Held::withdrawals`].
+    pub(crate) withdrawals: u64,
+    pub(crate) start: Timestamp,
+    pub(crate) until: Timestamp,
+}
+
+impl Period {
+    /// True if the leases are still shared at `now`.
+    pub(crate) fn lasts(self, withdrawals: u64, now: Timestamp) -> bool {
+        self.withdrawals == withdrawals && now < self.until
+    }
+
+    /// Returns the period in which both hold, unless a withdrawal lies between them.
+    pub(crate) fn and(self, other: Period) -> Option<Period> {
+        let (start, until) = (self.start.max(other.start), self.until.min(other.until));
+        (self.withdrawals == other.withdrawals).then_some(Period { start, until, ..self })
+    }
+}
+
 /// The use of all leases that the node has had on one epoch of a table.
 #[derive(Default)]
 pub(crate) struct Uses {
@@ -151,9 +175,25 @@ pub(crate) struct Held {
     pub(crate) cached: BTreeMap<TableId, Taken>,
     pub(crate) names: BTreeMap<(DatabaseId, String, String), TableId>,
     pub(crate) uses: BTreeMap<(TableId, Level, u64), Uses>,
+    /// Counts the changes other than expiry after which [`Held::shared`] may deny a lease (L12).
+    /// Readers need no lock.
+    pub(crate) withdrawals: Arc<AtomicU64>,
 }
 
 impl Held {
+    fn note_withdrawal(&self) {
+        self.withdrawals.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Returns a table's lease if transactions may begin to use it at every level.
+    pub(crate) fn shared(&self, table: QualifiedTableId) -> Option<&Taken> {
+        self.cached.get(&table.id).filter(|cached| {
+            cached.shared == Some(Level::Privileges)
+                && (cached.table.database == table.database || table.id == ROLES)
+                && self.uses.contains_key(&epoch_of(&cached.table, Level::Privileges))
+        })
+    }
+
     /// Records a lease, and caches it if it may be shared.
     pub(crate) fn install(&mut self, mut taken: Taken) {
         if self.cached.len() >= MAX_KEPT {
@@ -177,8 +217,12 @@ impl Held {
             _ => {}
         }
         let Header { id, database, schema, name, .. } = &*taken.table;
-        self.names.insert((*database, schema.clone(), name.clone()), *id);
-        self.cached.insert(*id, taken);
+        let id = *id;
+        self.names.insert((*database, schema.clone(), name.clone()), id);
+        let new = (taken.table.version, taken.shared);
+        if self.cached.insert(id, taken).is_some_and(|old| (old.table.version, old.shared) != new) {
+            self.note_withdrawal();
+        }
     }
 
     /// Begins to use an installed lease at a level.
@@ -223,6 +267,7 @@ impl Held {
         self.uses.retain(|(table, at, _), uses| {
             (*table, *at) != (id, level) || uses.end > end || uses.are_in_use()
         });
+        self.note_withdrawal();
     }
 
     /// The epochs whose lease is in use and ends between `since` and `soon`, widest level first.
@@ -240,10 +285,14 @@ impl Held {
     /// Stops handing out the leases on a table that a change at this level waits for.
     pub(crate) fn withdraw(&mut self, id: TableId, change: Level) {
         let Some(cached) = self.cached.get_mut(&id) else { return };
+        let was_shared = cached.shared == Some(Level::Privileges);
         cached.shared = cached.shared.min(change.unaffected());
         if cached.shared.is_none() {
             self.cached.remove(&id);
             self.names.retain(|_, named| *named != id);
+        }
+        if was_shared {
+            self.note_withdrawal();
         }
     }
 }

@@ -95,7 +95,7 @@ impl Presence {
     }
 
     /// Bounds a commit by the row's expiration (P2).
-    pub(crate) fn bind(&self, txn: &mut Txn) -> SqlResult<()> {
+    pub fn bind(&self, txn: &mut Txn) -> SqlResult<()> {
         if let Some(error) = self.lost() {
             return Err(error);
         }

@@ -14,6 +14,7 @@ mod browse;
 mod by_key;
 mod children;
 mod dependents;
+mod epoch;
 mod fork;
 mod glance;
 mod locks;
@@ -25,6 +26,7 @@ mod release;
 mod role_scope;
 mod roles;
 mod row_locks;
+mod shared;
 mod snapshots;
 mod versions;
 
@@ -49,7 +51,7 @@ use crate::comments::{self, Comment, Place};
 use crate::deadlock::Holder;
 pub use crate::deadlock::SessionWaits;
 use crate::lease::Leases;
-use crate::lease_state::Lease;
+use crate::lease_state::{Lease, Period};
 use crate::level::{Level, is_object, reads_alike};
 use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
@@ -58,9 +60,11 @@ use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops, staging};
 use acquire::{FoundTable, decoded};
 use dependents::Searches;
 pub use dependents::copies_in;
+pub use epoch::CatalogEpoch;
 pub use publish::Staged;
 pub use release::LockMark;
 pub use roles::{MAX_ROLES, RoleChanges};
+pub use shared::TableUse;
 
 /// The OID stored for a built-in schema that was dropped.
 pub(crate) const DROPPED: u32 = 0;
@@ -112,6 +116,8 @@ struct Used {
     is_unfenced: bool,
     /// A first child of the table would have to wait for this transaction (G3 of `children`).
     stays_childless: bool,
+    /// While this lasts, the table has no newer version (`shared`).
+    period: Option<Period>,
 }
 
 impl Used {
@@ -133,6 +139,7 @@ impl Used {
             is_in_use: false,
             is_unfenced: false,
             stays_childless: false,
+            period: None,
         }
     }
 
@@ -203,6 +210,8 @@ pub struct TxnCatalog {
     databases: Option<Vec<Database>>,
     used: BTreeMap<TableId, Used>,
     names: BTreeMap<QualifiedName, TableId>,
+    /// `names` may lack the tables that have a [`Used::period`].
+    lacks_names: bool,
     /// Leased objects that another transaction has dropped (`objects`).
     dropped: Vec<TableId>,
     /// Changed or created here: never leased.
@@ -266,6 +275,7 @@ impl TxnCatalog {
             databases: None,
             used: BTreeMap::new(),
             names: BTreeMap::new(),
+            lacks_names: false,
             dropped: Vec::new(),
             changing: BTreeSet::new(),
             entered: BTreeMap::new(),
@@ -321,9 +331,13 @@ impl TxnCatalog {
 
     /// A statement begins, which must see current privileges.
     pub fn begin_statement(&mut self) {
-        self.forget_glances();
+        let mut has_glanced = false;
         for used in self.used.values_mut() {
             (used.is_stale, used.is_rechecked, used.is_in_use) = (true, false, true);
+            has_glanced |= used.is_glanced;
+        }
+        if has_glanced {
+            self.forget_glances();
         }
     }
 
@@ -709,10 +723,16 @@ impl TxnCatalog {
         self.is_whole = false;
         self.browsed_keys.clear();
         (self.schemas, self.comments, self.databases) = (None, None, None);
-        self.used.retain(|_, used| used.lease.is_some());
-        self.used.values_mut().for_each(|used| (used.is_stale, used.is_rechecked) = (true, false));
-        let used = &self.used;
-        self.names.retain(|_, id| used.contains_key(id));
+        let mut has_unleased = false;
+        for used in self.used.values_mut() {
+            (used.is_stale, used.is_rechecked) = (true, false);
+            has_unleased |= used.lease.is_none();
+        }
+        if has_unleased {
+            self.used.retain(|_, used| used.lease.is_some());
+            let used = &self.used;
+            self.names.retain(|_, id| used.contains_key(id));
+        }
     }
 
     /// Fails with 40001 if a table in use was changed concurrently. The transaction could not
@@ -825,7 +845,10 @@ impl TxnCatalog {
                 }
                 // The time only decides whether to renew. It is read again after a renewal.
                 let now = read_at.unwrap_or_else(|| self.leases.env().clock.now());
-                let end = self.leases.extended_at(lease, now).await;
+                let end = match Leases::distant_end(lease, now) {
+                    None => self.leases.extended_at(lease, now).await,
+                    known => known,
+                };
                 read_at = (end == Some(lease.end)).then_some(now);
                 lease.end = lease.end.max(end.unwrap_or_default());
                 if lease.end == Timestamp::MAX

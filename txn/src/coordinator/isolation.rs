@@ -133,7 +133,7 @@ impl Txn {
         // repair them, so a failure ends the transaction.
         self.survives = false;
         self.settle(moved)?;
-        self.state.begin_statement(&self.sender.env);
+        self.state.begin_statement_at(&self.sender.env, now);
         self.firm_before = self.firm.clone();
         // A second node may have joined.
         self.start_replicator();

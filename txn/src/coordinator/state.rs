@@ -155,7 +155,11 @@ impl TxnState {
     /// Begins a statement that must see all previously acknowledged commits. Only the remaining
     /// read set constrains its timestamp.
     pub(crate) fn begin_statement(&mut self, env: &Env) {
-        let now = env.clock.now();
+        self.begin_statement_at(env, env.clock.now());
+    }
+
+    /// As [`TxnState::begin_statement`], with a clock reading that follows the statement's arrival.
+    pub(crate) fn begin_statement_at(&mut self, env: &Env, now: Timestamp) {
         if self.reads.is_empty() {
             self.forward(now);
         }

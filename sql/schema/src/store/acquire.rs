@@ -65,6 +65,7 @@ impl TxnCatalog {
     /// Returns the descriptor of this name, leased or read.
     #[txn::boxed]
     pub async fn descriptor(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
+        self.complete_names();
         let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
         if known.is_none() && !self.is_past {
             known = self.leases.id_of(self.database, schema, name, txn.read_ts());

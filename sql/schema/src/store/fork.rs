@@ -21,6 +21,7 @@ impl TxnCatalog {
             databases: None,
             used: self.used.clone(),
             names: self.names.clone(),
+            lacks_names: self.lacks_names,
             dropped: self.dropped.clone(),
             changing: self.changing.clone(),
             entered: self.entered.clone(),
@@ -71,6 +72,7 @@ impl TxnCatalog {
         for (id, table) in std::mem::take(&mut other.unleased_writes) {
             self.unleased_writes.entry(id).or_insert(table);
         }
+        self.lacks_names |= other.lacks_names;
         for (name, id) in std::mem::take(&mut other.names) {
             self.names.entry(name).or_insert(id);
         }

@@ -93,7 +93,10 @@ impl TxnCatalog {
         }
         let mut lease = used.and_then(|used| used.lease.clone());
         let is_in_use = lease.is_some();
-        let mut committed = self.committed_descriptor(txn, ROLES).await?;
+        let mut committed = match self.leases.shared(self.place(ROLES), self.statement_time()) {
+            Some((roles, _)) => Some(roles),
+            None => self.committed_descriptor(txn, ROLES).await?,
+        };
         let needs_lease = self.statement.changes_schema && lease.is_none() && !is_scoped(txn);
         if needs_lease && !self.holds_schema_lock(ROLES) && committed.is_some() {
             lease = Box::pin(self.wait_for_lease(txn, ROLES, Level::Structure)).await?.0;

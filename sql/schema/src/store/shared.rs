@@ -1,0 +1,109 @@
+//! Acquires the tables of a cached plan at once, if nothing has changed.
+//!
+//! This is the outcome of `acquire` for a table whose lease the node shares at every level. A later
+//! statement of the transaction compares only the node's count of withdrawals (L12 of
+//! `sql_schema::lease`). Every other case is left to `acquire`, which may follow at any point.
+
+use sql_catalog::descriptor::{Descriptor, TableId};
+use txn::Timestamp;
+use txn::db::Txn;
+
+use super::{LockMark, TxnCatalog, Used};
+use crate::level::{Level, generation};
+
+/// A table as a plan uses it.
+#[derive(Clone, Copy)]
+pub struct TableUse {
+    /// The table.
+    pub id: TableId,
+    /// The version that the plan was made for.
+    pub version: u64,
+    /// `Structure` for reads, `RowLocks` or `Writes`.
+    pub level: Level,
+}
+
+/// True if a table has neither parents nor children, and has never had a child. No other
+/// descriptor then decides which rows it has (G3 of `children`).
+pub(super) fn stands_alone(table: &Descriptor) -> bool {
+    generation(table) == 0
+        && table.relation().is_none_or(|it| !it.has_family() && it.family.parents.is_empty())
+}
+
+impl Used {
+    fn is_leased_at(&self, level: Level) -> bool {
+        let is_wide_enough = match level {
+            Level::Structure => true,
+            Level::RowLocks => self.lock_lease.is_some() || self.write_lease.is_some(),
+            Level::Writes | Level::Privileges => self.write_lease.is_some(),
+        };
+        is_wide_enough && self.lease.is_some() && !self.is_browsed
+    }
+}
+
+impl TxnCatalog {
+    /// Returns a time at or after the start of the running statement, at which the session has read
+    /// the clock. A change that was acknowledged before that start has ended its leases by then.
+    pub(super) fn statement_time(&self) -> Timestamp {
+        self.leases.env().clock.latest()
+    }
+
+    /// True if the transaction sees the committed catalog, and has no part in changing it.
+    pub(super) fn is_plain(&self) -> bool {
+        !(self.is_past || self.statement.changes_schema)
+            && self.changing.is_empty()
+            && self.locked.is_empty()
+            && self.dropped.is_empty()
+    }
+
+    /// Returns true after acquiring all tables with their current privileges, if they have the
+    /// given versions and nothing needs a wait.
+    pub fn acquire_shared(&mut self, txn: &mut Txn, tables: &[TableUse]) -> bool {
+        if tables.is_empty() || !self.is_plain() {
+            return tables.is_empty();
+        }
+        let now = self.statement_time();
+        tables.iter().all(|table| self.acquire_one(txn, *table, now).is_some())
+    }
+
+    fn acquire_one(&mut self, txn: &mut Txn, table: TableUse, now: Timestamp) -> Option<()> {
+        let (TableUse { id, version, level }, place) = (table, self.place(table.id));
+        let is_wanted = |found: &Descriptor| found.version == version && stands_alone(found);
+        if let Some(used) = self.used.get_mut(&id) {
+            (used.is_leased_at(level) && is_wanted(&used.table)).then_some(())?;
+            let withdrawals = self.leases.withdrawals();
+            if used.is_stale && !used.period.is_some_and(|it| it.lasts(withdrawals, now)) {
+                let (committed, period) = self.leases.shared(place, now)?;
+                is_wanted(&committed).then_some(())?;
+                (used.period, used.stays_childless) = (Some(period), true);
+            }
+            used.is_stale = false;
+            return Some(());
+        }
+        let (lease, wider, period) = self.leases.use_shared(place, level, now)?;
+        (is_wanted(&lease.table) && lease.start <= txn.read_ts()).then_some(())?;
+        self.note_held(txn, wider.as_ref().unwrap_or(&lease));
+        lease.table.types.hold();
+        let mut used = Used::of(lease.table.clone());
+        (used.lease, used.leased_since) = (Some(lease), [self.mark, LockMark::default()]);
+        (used.snapshot_version, used.period, used.stays_childless) =
+            (Some(version), Some(period), true);
+        match wider {
+            Some(lease) if level == Level::RowLocks => used.lock_lease = Some((lease, self.mark)),
+            Some(lease) => (used.write_lease, used.leased_since[1]) = (Some(lease), self.mark),
+            None => {}
+        }
+        self.used.insert(id, used);
+        self.lacks_names = true;
+        Some(())
+    }
+
+    /// Enters the names of the tables that were acquired here. Most transactions never ask for one.
+    pub(super) fn complete_names(&mut self) {
+        if !std::mem::take(&mut self.lacks_names) {
+            return;
+        }
+        for Used { table, .. } in self.used.values().filter(|used| used.period.is_some()) {
+            self.names.entry((table.schema.clone(), table.name.clone())).or_insert(table.id);
+        }
+    }
+}
